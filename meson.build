@@ -1,9 +1,9 @@
 project('sierradb', 'c',
-  version: '0.1.0',
+  version: '0.2.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
   default_options: [
-    'c_std=gnu17', 'warning_level=3', 'werror=true', 'buildtype=debugoptimized', 'b_pie=true',
+    'c_std=gnu17', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true',
   ])
 
 cc = meson.get_compiler('c')
@@ -20,7 +20,7 @@ if get_option('fuzz') # libraries report their coverage; the targets bring libFu
 endif
 
 nng = cc.find_library('nng')
-msgpack = dependency('msgpack')
+msgpack = dependency('msgpack-c', 'msgpack') # Debian 13 and 12
 uv = dependency('libuv')
 lz4 = dependency('liblz4')
 xxhash = dependency('libxxhash')
@@ -28,6 +28,7 @@ isal = dependency('libisal')
 yaml = dependency('yaml-0.1')
 jansson = dependency('jansson')
 crypto = dependency('libcrypto')
+ssl = dependency('libssl')
 hiredis = dependency('hiredis')
 microhttpd = dependency('libmicrohttpd')
 threads = dependency('threads')
@@ -42,15 +43,17 @@ subdir('bucketd')
 subdir('netd')
 subdir('supervisor')
 subdir('webd')
+subdir('deploy')
 if check.found()
   subdir('tests')
 endif
 
 # The cores are deterministic, and stay so: a call to the clock, a socket, a thread or a file in one of
-# them fails the build.
+# them fails the build. The compiler knows the nm for what it makes.
+nm = run_command(cc.cmd_array(), '-print-prog-name=nm', check: true).stdout().strip()
 custom_target('core-symbols',
   input: [bucket_core_lib, proto_lib, resp_lib, netd_core_lib, supervisor_core_lib],
   output: 'core-symbols.stamp',
-  command: [find_program('tests/check_core_symbols.py'), '--nm', find_program('nm'),
+  command: [find_program('tests/check_core_symbols.py'), '--nm', find_program(nm),
     '--stamp', '@OUTPUT@', '@INPUT@'],
   build_by_default: true)

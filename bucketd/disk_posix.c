@@ -6,12 +6,17 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fs.h>
+#include <linux/magic.h>
 #include <stdlib.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
+#include "bucketd/disk_direct.h"
 #include "common/assert.h"
 
 #define LOCK_WAIT_MS_MAX 5000
@@ -30,6 +35,7 @@ struct disk_posix {
 struct file {
     int fd;
     char *path; /* for the log */
+    struct direct direct;
 };
 
 static const struct disk_ops posix_ops;
@@ -133,6 +139,20 @@ static enum err result_of(struct disk *disk, int result, const char *operation, 
 
 /* --- Files --- */
 
+/* btrfs writes each block to a new place, unless a file is marked while it is empty. Then a write
+ * needs room even where the file has it already, and a full disk is met in the middle of a flush.
+ * The log's own checksums stand in for those that such a file lacks. */
+static void write_in_place(int fd)
+{
+    struct statfs info;
+    int flags;
+    if (fstatfs(fd, &info) != 0 || info.f_type != BTRFS_SUPER_MAGIC ||
+        ioctl(fd, FS_IOC_GETFLAGS, &flags) != 0)
+        return;
+    flags |= FS_NOCOW_FL;
+    (void)ioctl(fd, FS_IOC_SETFLAGS, &flags); /* without it the disk is full a little earlier */
+}
+
 static enum err posix_open(struct disk *disk, const char *path, enum open_mode mode,
                            struct file **ret_file)
 {
@@ -144,10 +164,11 @@ static enum err posix_open(struct disk *disk, const char *path, enum open_mode m
     while (fd < 0 && errno == EINTR);
     if (fd < 0)
         return error_of(disk, "open", path);
+    if (mode == OPEN_CREATE)
+        write_in_place(fd);
     struct file *file = malloc(sizeof *file);
     ASSERT(file != NULL);
-    file->fd = fd;
-    file->path = strdup(path);
+    *file = (struct file){.fd = fd, .path = strdup(path)};
     ASSERT(file->path != NULL);
     *ret_file = file;
     return ERR_OK;
@@ -157,6 +178,7 @@ static void posix_close(struct disk *disk, struct file *file)
 {
     (void)disk;
     close(file->fd);
+    direct_release(&file->direct);
     free(file->path);
     free(file);
 }
@@ -165,6 +187,7 @@ static enum err posix_pread(struct disk *disk, struct file *file, uint64_t offse
                             size_t len, size_t *ret_len)
 {
     size_t done = 0;
+    direct_end(&file->direct, file->fd);
     while (done < len) {
         ssize_t got = pread(file->fd, (char *)to + done, len - done, (off_t)(offset + done));
         if (got < 0 && errno == EINTR)
@@ -182,6 +205,7 @@ static enum err posix_pread(struct disk *disk, struct file *file, uint64_t offse
 static enum err posix_pwrite(struct disk *disk, struct file *file, uint64_t offset,
                              const void *from, size_t len)
 {
+    direct_end(&file->direct, file->fd);
     for (size_t done = 0; done < len;) {
         ssize_t put =
             pwrite(file->fd, (const char *)from + done, len - done, (off_t)(offset + done));
@@ -205,6 +229,19 @@ static enum err posix_sync(struct disk *disk, struct file *file)
         result = fdatasync(file->fd);
     while (result != 0 && errno == EINTR);
     return result_of(disk, result, "fdatasync", file->path);
+}
+
+static enum err posix_pwrite_sync(struct disk *disk, struct file *file, uint64_t offset,
+                                  const void *from, size_t len, uint64_t zeros_end)
+{
+    if (direct_begin(&file->direct, file->fd, offset, len, zeros_end)) {
+        if (direct_write(&file->direct, file->fd, offset, from, len))
+            return ERR_OK;
+        if (errno != EINVAL)
+            return error_of(disk, "write", file->path);
+    }
+    enum err err = posix_pwrite(disk, file, offset, from, len);
+    return err == ERR_OK ? posix_sync(disk, file) : err;
 }
 
 /* File systems without fallocate get zeros written, but only where the file doesn't reach yet:
@@ -364,6 +401,7 @@ static const struct disk_ops posix_ops = {
     .pread = posix_pread,
     .pwrite = posix_pwrite,
     .sync = posix_sync,
+    .pwrite_sync = posix_pwrite_sync,
     .allocate = posix_allocate,
     .size = posix_size,
     .truncate = posix_truncate,

@@ -11,9 +11,12 @@
 #include "bucketd/relay.h"
 #include "bucketd/report.h"
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "common/placement.h"
 #include "common/priority.h"
+#include "common/sandbox.h"
 #include "proto/child.h"
+#include "proto/shelf_map.h"
 #include "proto/turns.h"
 
 /* Links at a time: one to netd, and the last one while its end isn't known yet. */
@@ -41,15 +44,17 @@ struct daemon {
     struct bucket *bucket;
     struct bucket_link links[LINKS_MAX];
     struct bucket_link *netd; /* the one that is up; NULL: none */
-    bool replicated;          /* other nodes have replicas of this bucket */
+    bool replicated;          /* other nodes may have replicas of this bucket */
     bool log_begun;           /* the supervisor knows */
     struct relay relay;
+    struct shelf shelf;
     struct report report;
     bool stopping;
 };
 
 static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret_config);
 static void init_relay(struct daemon *d, const struct bucket_config *config);
+static void open_shelf(struct daemon *d, struct bucket_config *config);
 static struct disk *open_disk(const struct daemon *d);
 static void open_bucket(struct daemon *d);
 static void end_turn(void *ctx);
@@ -224,14 +229,16 @@ int main(int argc, char **argv)
                                         .on_stop = on_stop,
                                         .on_stats = on_stats,
                                         .on_damage_found = on_damage_found};
-    if (child_open(&d->loop, &d->args, &d->log, &callbacks, &d->child) != ERR_OK)
-        return EXIT_FAILURE;
-    struct disk *disk = open_disk(d);
+    struct disk *disk = open_disk(d); /* makes the directory that remains to it */
     if (disk == NULL)
+        return EXIT_FAILURE;
+    sandbox_enter_bucketd(&d->config, d->args.index, &d->log);
+    if (child_open(&d->loop, &d->args, &d->log, &callbacks, &d->child) != ERR_OK)
         return EXIT_FAILURE;
     struct bucket_config config;
     fill_bucket_config(d, &config);
-    d->replicated = config.replica_count > 1;
+    open_shelf(d, &config);
+    d->replicated = config.replica_count > 1 || config.listed;
     d->log_begun = d->args.had_log;
     init_relay(d, &config);
     env_posix_init(&d->env, &d->loop, disk, &d->log,
@@ -248,30 +255,38 @@ int main(int argc, char **argv)
     abort(); /* it ends in child_bye */
 }
 
-/* Buckets of this node share its caches. */
-static uint32_t local_buckets(const struct config *c)
+/* It takes its room from the blocks' cache. */
+static void open_shelf(struct daemon *d, struct bucket_config *config)
 {
-    uint32_t count = c->bucket.ids_count;
-    for (uint32_t bucket = 0; c->bucket.ids_count == 0 && bucket < c->bucket.count; bucket++)
-        count += placement_holds(bucket, c->node.count, c->replication.factor, c->node.index);
-    return count;
+    size_t len;
+    if (d->args.shelves == 0 ||
+        !shelf_map(&d->shelf, d->args.config_fd + 1, true, &d->config, &len))
+        return;
+    shelf_clear(&d->shelf);
+    config->shelf = &d->shelf;
+    config->cache_bytes -= min_u64(len, config->cache_bytes);
 }
 
 static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret_config)
 {
     const struct config *c = &d->config;
-    uint64_t sharers = max_u64(local_buckets(c), 1);
+    uint64_t sharers = max_u64(d->args.sharers, 1); /* of the node's caches */
     *ret_config = (struct bucket_config){
         .bucket = (uint32_t)d->args.index,
         .bucket_count = c->bucket.count,
         .partition_count = c->partition.count,
         .cluster_id = d->args.cluster_id,
         .had_log = d->args.had_log,
+        .listed = d->args.listed,
         .node = c->node.index,
         .segment_bytes = c->segment.size_bytes,
         .compression = c->segment.compression,
         .event_bytes_max = c->append.max_event_bytes,
         .transaction_bytes_max = c->append.max_transaction_bytes,
+        .lease_ns = c->groups.lease_ms * NS_PER_MS,
+        .deliveries_max = c->groups.max_deliveries,
+        .pending_max = c->groups.max_pending,
+        .may_have_groups = d->args.format >= DATA_FORMAT_GROUPS,
         .cache_bytes = c->cache.capacity_bytes / sharers,
         .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
         .boot = d->args.boot,
@@ -296,7 +311,7 @@ static void init_relay(struct daemon *d, const struct bucket_config *config)
                             .on_request = on_request,
                             .on_link_lost = on_remote_lost,
                             .on_peer_down = on_peer_down};
-    relay_init(&d->relay, config->node, config->replicas, config->replica_count, &ops, &d->log);
+    relay_init(&d->relay, config->node, &ops, &d->log);
 }
 
 static struct disk *open_disk(const struct daemon *d)
@@ -341,7 +356,9 @@ static void end_turn(void *ctx)
                    next_ns == UINT64_MAX ? next_ns : (wait_ns + NS_PER_MS - 1) / NS_PER_MS);
     if (!d->log_begun)
         tell_log_begun(d);
-    if (d->stopping && bucket_idle(d->bucket) && all_sent(d))
+    if (bucket_is_released(d->bucket))
+        child_released(d->child);
+    else if (d->stopping && bucket_idle(d->bucket) && all_sent(d))
         child_bye(d->child);
     child_flush(d->child);
 }

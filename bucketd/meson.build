@@ -1,19 +1,24 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
-  'core/bucket.c', 'core/repairs.c', 'core/stats.c',
+  'core/bucket.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/cache.c', 'core/events/commit.c',
   'core/events/fetch.c', 'core/events/gate.c', 'core/events/locate.c', 'core/events/order.c',
-  'core/events/query.c',
+  'core/events/query.c', 'core/events/search.c', 'core/events/sieve.c', 'core/events/window.c',
   'core/events/requests.c', 'core/events/streams.c', 'core/events/versions.c',
+  'core/events/acks.c', 'core/events/figures.c', 'core/events/groups.c',
+  'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',
+  'core/groups/give.c', 'core/groups/known.c', 'core/groups/ledger.c', 'core/groups/rules.c', 'core/groups/state.c',
+  'core/groups/tags.c',
   'core/index/begun.c', 'core/index/bloom.c', 'core/index/catalog.c', 'core/index/check.c', 'core/index/find.c',
-  'core/index/format.c', 'core/index/index.c', 'core/index/memory.c', 'core/index/read.c',
+  'core/index/format.c', 'core/index/index.c', 'core/index/memory.c', 'core/index/names.c', 'core/index/naming.c',
+  'core/index/read.c',
   'core/index/summaries.c', 'core/index/summary.c', 'core/index/walk.c', 'core/index/write.c',
   'core/log/batch.c', 'core/log/decode.c', 'core/log/event.c', 'core/log/front.c', 'core/log/history.c',
   'core/log/log.c', 'core/log/newest.c', 'core/log/recent.c', 'core/log/record.c', 'core/log/recover.c',
   'core/log/scan.c', 'core/log/space.c', 'core/log/start.c', 'core/log/tail.c', 'core/log/verify.c',
   'core/log/write.c',
-  'core/raft/catchup.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
-  'core/raft/members.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
+  'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
+  'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
   'core/raft/ticks.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/lend.c', 'core/repair/notes.c',
   'core/repair/repair.c', 'core/repair/rewrite.c', 'core/repair/salvage.c', 'core/repair/scrub.c',
@@ -31,7 +36,7 @@ bucket_core_planted_lib = static_library('bucket_core_planted', bucket_core_sour
 
 bucket_relay_lib = static_library('bucket_relay', 'relay.c',
   include_directories: root, link_with: [proto_lib, common_lib])
-executable('sierradb-bucketd', 'main.c', 'disk_posix.c', 'env_posix.c', 'report.c',
+executable('sierradb-bucketd', 'main.c', 'disk_direct.c', 'disk_posix.c', 'env_posix.c', 'report.c',
   include_directories: root, dependencies: [uv, threads],
   link_with: [bucket_core_lib, bucket_relay_lib, link_lib, proto_lib, common_lib],
   install: true, install_dir: get_option('libexecdir') / 'sierradb')

@@ -9,6 +9,7 @@
 #define PEER_KEEP_BYTES (256u << 10)
 #define LINK_KEEP_BYTES (64u << 10)
 
+static struct relay_out *free_peer(struct relay *relay);
 static void on_requests(struct relay *relay, const struct msg_relay *m);
 static void on_notice(struct relay *relay, const struct msg_relay *m);
 static bool is_request(const struct msg *msg);
@@ -25,16 +26,10 @@ static void pack(struct relay *relay, const struct relay_out *out, enum relay_ki
 static struct span next_run(struct span bytes, bool *ret_entries);
 static bool is_routine(struct span bytes);
 
-void relay_init(struct relay *relay, uint32_t node, const uint32_t *replicas, uint32_t count,
-                const struct relay_ops *ops, const struct log *log)
+void relay_init(struct relay *relay, uint32_t node, const struct relay_ops *ops,
+                const struct log *log)
 {
-    ASSERT(count <= REPLICAS_MAX);
-    *relay = (struct relay){.ops = *ops, .log = log};
-    for (uint32_t i = 0; i < count; i++) {
-        if (replicas[i] != node)
-            relay->peers[relay->peer_count++] =
-                (struct relay_out){.kind = RELAY_PEER, .node = replicas[i]};
-    }
+    *relay = (struct relay){.ops = *ops, .log = log, .node = node};
 }
 
 void relay_release(struct relay *relay)
@@ -54,11 +49,27 @@ uint32_t relay_new_link(struct relay *relay)
 
 struct buf *relay_peer(struct relay *relay, uint32_t node)
 {
+    if (node == relay->node)
+        return NULL;
     for (uint32_t i = 0; i < relay->peer_count; i++) {
         if (relay->peers[i].node == node)
             return room(relay, &relay->peers[i]);
     }
-    return NULL;
+    struct relay_out *out = free_peer(relay);
+    out->kind = RELAY_PEER;
+    out->node = node;
+    return room(relay, out);
+}
+
+static struct relay_out *free_peer(struct relay *relay)
+{
+    if (relay->peer_count < ENV_PEERS_MAX)
+        return &relay->peers[relay->peer_count++];
+    struct relay_out *out = relay->peers;
+    while (out->bytes.len > 0 && out < &relay->peers[ENV_PEERS_MAX - 1])
+        out++;
+    ship(relay, out);
+    return out;
 }
 
 struct buf *relay_outbox(struct relay *relay, uint32_t link)
@@ -140,7 +151,9 @@ static bool is_request(const struct msg *msg)
     case TAG_follow_req:
     case TAG_unfollow_req:
     case TAG_info_req:
+    case TAG_group_req:
     case TAG_streams_req:
+    case TAG_find_req:
         return true;
     default:
         return false;

@@ -8,6 +8,7 @@
  * dropped. */
 #pragma once
 
+#include "bucketd/core/env.h"
 #include "common/buf.h"
 #include "common/limits.h"
 #include "common/log.h"
@@ -43,7 +44,8 @@ struct relay_link {
 struct relay {
     struct relay_ops ops;
     const struct log *log;
-    struct relay_out peers[REPLICAS_MAX];
+    uint32_t node;                         /* this one */
+    struct relay_out peers[ENV_PEERS_MAX]; /* an empty one may be given to another node */
     uint32_t peer_count;
     struct relay_link *links; /* one for each node at most */
     uint32_t link_count, link_cap;
@@ -51,9 +53,8 @@ struct relay {
     uint32_t last_number;
 };
 
-/* replicas: nodes that hold this bucket, this one (`node`) may be among them. */
-void relay_init(struct relay *relay, uint32_t node, const uint32_t *replicas, uint32_t count,
-                const struct relay_ops *ops, const struct log *log);
+void relay_init(struct relay *relay, uint32_t node, const struct relay_ops *ops,
+                const struct log *log);
 void relay_release(struct relay *relay);
 
 /* A number for a link of the core that no other had before: answers to a lost link's appends may

@@ -1,11 +1,29 @@
 /* Counters as text, the replica's state as a message. */
 #include "bucketd/report.h"
 
+#include "proto/groups.h"
 #include "proto/names.h"
 
 #define ENDS_NS 1000000000u
 
-void report_stats(const struct bucket *bucket, bool replicated, struct buf *out)
+/* A line for each: "group KEY,NAME lag pending parked oldest_us acknowledged". */
+static void report_groups(struct bucket *bucket, struct buf *out)
+{
+    struct buf records = {0};
+    struct rec_group_info info;
+    bucket_get_groups(bucket, GROUP_FIGURES_MAX, &records);
+    for (struct span list = buf_span(&records); rec_next_group_info(&list, &info) == ERR_OK;) {
+        buf_printf(out, "group ");
+        group_print_word(out, info.key);
+        buf_printf(out, ",");
+        group_print_word(out, info.group);
+        buf_printf(out, " %lu %lu %lu %lu %lu\n", info.lag, info.pending, info.parked,
+                   info.oldest_ms * 1000, info.acknowledged);
+    }
+    buf_release(&records);
+}
+
+void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
 {
     struct bucket_stats s;
     struct replica_state r;
@@ -27,6 +45,7 @@ void report_stats(const struct bucket *bucket, bool replicated, struct buf *out)
     histogram_print(&s.syncs, "fsync_us", out);
     buf_printf(out, "scrub_rounds %lu\nscrub_bytes %lu\nscrub_damaged %lu\n", s.scrub_rounds,
                s.scrub_bytes, s.scrub_damaged);
+    report_groups(bucket, out);
     struct backup_point point;
     if (bucket_get_backup_point(bucket, &point))
         buf_printf(out, "backup_by_ns %lu\nbackup_idx %lu\nbackup_chain x%016lx\n", point.by_ns,
@@ -59,15 +78,21 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .commit_idx = r.commit_idx,
         .last_idx = r.last_idx,
         .full = r.full,
+        .feeds = r.feeds,
+        .leaving = r.leaving,
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
                 now.leader == last->leader && now.settled == last->settled &&
                 now.ready == last->ready && now.stale == last->stale &&
-                now.damaged == last->damaged && now.voter == last->voter && now.full == last->full;
+                now.damaged == last->damaged && now.voter == last->voter &&
+                now.full == last->full && now.feeds == last->feeds && now.leaving == last->leaving;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;
+    struct bucket_stats stats;
+    bucket_get_stats(bucket, &stats);
+    now.bytes = stats.disk_bytes;
     *report = (struct report){.sent = true, .sent_ns = now_ns, .last = now};
     msg_pack_replica_state(out, &now);
 }

@@ -12,7 +12,7 @@ struct report {
 };
 
 /* "name value\n" lines. replicated: there are several replicas. */
-void report_stats(const struct bucket *bucket, bool replicated, struct buf *out);
+void report_stats(struct bucket *bucket, bool replicated, struct buf *out);
 /* Packs a replica_state where there is news: at once of everything but the log's ends, of those
  * once a second. */
 void report_replica(struct report *report, const struct bucket *bucket, uint64_t now_ns,

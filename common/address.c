@@ -62,3 +62,24 @@ void address_print(const struct sockaddr *address, bool port, char to[static ADD
     else
         snprintf(to, ADDRESS_TEXT_LEN, "%s", ip);
 }
+
+bool address_is_any(const char *text)
+{
+    static const uint8_t zeros[16];
+    struct sockaddr_storage address;
+    socklen_t len;
+    if (!address_parse(text, &address, &len))
+        return false;
+    struct span ip = address_ip((const struct sockaddr *)&address);
+    return memcmp(ip.ptr, zeros, ip.len) == 0;
+}
+
+uint16_t address_port(const char *text)
+{
+    return (uint16_t)strtoul(strrchr(text, ':') + 1, NULL, 10);
+}
+
+void address_join(const char *ip, uint16_t port, char to[static ADDRESS_TEXT_LEN])
+{
+    snprintf(to, ADDRESS_TEXT_LEN, strchr(ip, ':') != NULL ? "[%.50s]:%u" : "%.50s:%u", ip, port);
+}

@@ -16,3 +16,9 @@ struct span address_ip(const struct sockaddr *address);
 bool address_is_own_machine(int fd, const struct sockaddr_storage *from);
 /* port false: the IP alone, without brackets. "?" for an address of another family. */
 void address_print(const struct sockaddr *address, bool port, char to[static ADDRESS_TEXT_LEN]);
+/* Of an address that address_parse takes: it is 0.0.0.0 or [::], and so names no machine; its
+ * port. */
+bool address_is_any(const char *text);
+uint16_t address_port(const char *text);
+/* An IP as address_print gives it, with a port. */
+void address_join(const char *ip, uint16_t port, char to[static ADDRESS_TEXT_LEN]);

@@ -25,6 +25,11 @@ void buf_consume(struct buf *buf, size_t len);
 /* Empties the buffer, and gives memory beyond `keep` bytes of capacity back. */
 void buf_clear(struct buf *buf, size_t keep);
 
+/* A buffer as a growing array of one type. */
+#define BUF_ITEMS(type, buf)      ((type *)(void *)(buf)->ptr)
+#define BUF_COUNT(type, buf)      ((buf)->len / sizeof(type))
+#define BUF_PUSH(type, buf, item) (*(type *)(void *)buf_extend(buf, sizeof(type)) = (item))
+
 static inline struct span buf_span(const struct buf *buf)
 {
     return span_of(buf->ptr, buf->len);

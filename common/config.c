@@ -41,8 +41,10 @@ struct config_memory {
 #define ENV_PREFIX "SIERRADB_"
 
 static const struct config_key *find_env_key(const char *name, size_t len);
-static bool is_service_link(const char *name, size_t len);
+static bool is_service_link(const char *name, size_t len, const char *value);
+static bool may_be_empty(const struct config_key *key);
 static void print_expected(const struct config_key *key, struct buf *out);
+static const char *type_name(enum config_type type);
 
 static void *field_of(struct config *config, const struct config_key *key)
 {
@@ -122,12 +124,13 @@ enum err config_load_env(struct config *config, char *const envp[], struct buf *
             continue;
         const char *name = *var + strlen(ENV_PREFIX);
         size_t name_len = (size_t)(value - name);
-        if (is_service_link(name, name_len))
+        const struct config_key *key = find_env_key(name, name_len);
+        if (key == NULL ? is_service_link(name, name_len, value + 1)
+                        : value[1] == '\0' && !may_be_empty(key))
             continue;
         struct buf where = {0};
         buf_printf(&where, "environment variable %.*s", (int)(value - *var), *var);
         buf_append_zeros(&where, 1);
-        const struct config_key *key = find_env_key(name, name_len);
         enum err err = ERR_CONFIG;
         if (key == NULL)
             buf_printf(error, "%s: unknown key; `sierradb --help-config` lists all keys\n",
@@ -336,7 +339,8 @@ static void print_expected(const struct config_key *key, struct buf *out)
         break;
     case CONFIG_number:
     case CONFIG_count:
-        buf_printf(out, "a number from %lu to %lu", key->min, key->max);
+        buf_printf(out, "a number%s from %lu to %lu",
+                   strstr(key->name, "_ms") != NULL ? " of milliseconds" : "", key->min, key->max);
         break;
     case CONFIG_bytes:
         buf_printf(out, "a number of bytes from %lu to %lu (64k, 256MiB, 2G are fine too)",
@@ -367,6 +371,36 @@ static void print_expected(const struct config_key *key, struct buf *out)
     }
 }
 
+/* --- Help --- */
+
+void config_print_help(struct buf *out)
+{
+    buf_printf(out, "%-35s %-9s %-15s %s\n", "KEY", "TYPE", "DEFAULT", "MEANING");
+    for (unsigned i = 0; i < config_key_count; i++) {
+        const struct config_key *key = &config_keys[i];
+        struct buf name = {0};
+        config_key_print(key, &name);
+        buf_append_zeros(&name, 1);
+        buf_printf(out, "%-35s %-9s %-15s %s", (char *)name.ptr, type_name(key->type),
+                   key->default_text[0] != '\0' ? key->default_text : "\"\"", key->doc);
+        if (key->max > 0 && key->type != CONFIG_ids)
+            buf_printf(out, " (%lu to %lu)", key->min, key->max);
+        buf_printf(out, "\n");
+        buf_release(&name);
+    }
+}
+
+static const char *type_name(enum config_type type)
+{
+    static const char *const names[] = {
+        [CONFIG_boolean] = "boolean",   [CONFIG_number] = "number",   [CONFIG_count] = "number",
+        [CONFIG_bytes] = "bytes",       [CONFIG_text] = "text",       [CONFIG_path] = "path",
+        [CONFIG_secret] = "secret",     [CONFIG_address] = "IP:PORT", [CONFIG_peers] = "peers",
+        [CONFIG_protocol] = "protocol", [CONFIG_level] = "level",     [CONFIG_ids] = "ids",
+    };
+    return names[type];
+}
+
 /* --- Environment --- */
 
 /* SEGMENT_SIZE_BYTES or SEGMENT__SIZE_BYTES. */
@@ -392,19 +426,32 @@ static const struct config_key *find_env_key(const char *name, size_t len)
 }
 
 /* Docker and Kubernetes describe a service called sierradb to its neighbours with variables of
- * our prefix: SIERRADB_SERVICE_HOST, SIERRADB_PORT, SIERRADB_PORT_9090_TCP_ADDR. They aren't
+ * our prefix: SIERRADB_SERVICE_HOST, SIERRADB_PORT, SIERRADB_PORT_9090_TCP_ADDR; of a linked
+ * container also SIERRADB_NAME=/this/that, and SIERRADB_ENV_ with its own variables. They aren't
  * meant for us. */
-static bool is_service_link(const char *name, size_t len)
+static bool is_service_link(const char *name, size_t len, const char *value)
 {
+    static const char link_name[] = "_NAME";
+    const size_t suffix = sizeof link_name - 1;
     struct buf text = {0};
     buf_printf(&text, "_%.*s", (int)len, name);
     buf_append_zeros(&text, 1);
     const char *port = strstr((char *)text.ptr, "_PORT");
     bool link = strstr((char *)text.ptr, "_SERVICE_HOST") != NULL ||
                 strstr((char *)text.ptr, "_SERVICE_PORT") != NULL ||
-                (port != NULL && (port[5] == '\0' || port[5] == '_'));
+                strstr((char *)text.ptr, "_ENV_") != NULL ||
+                (port != NULL && (port[5] == '\0' || port[5] == '_')) ||
+                (len + 1 >= suffix && value[0] == '/' &&
+                 strcmp((char *)text.ptr + len + 1 - suffix, link_name) == 0);
     buf_release(&text);
     return link;
+}
+
+/* For other keys an empty variable is none, as ${COUNT:-} leaves it in a compose file. */
+static bool may_be_empty(const struct config_key *key)
+{
+    return key->type == CONFIG_text || key->type == CONFIG_path || key->type == CONFIG_secret ||
+           key->type == CONFIG_peers;
 }
 
 /* --- nodes: overrides --- */

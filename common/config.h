@@ -31,6 +31,9 @@ struct config {
     char *dir;     /* absolute */
     char *run_dir; /* absolute; default <dir>/run */
     char *log_level;
+    /* No key: the nodes in this node's list (common/roster.h); 0: it has none. With a list,
+     * node.count and replication.factor are those of the cluster's birth. */
+    uint32_t listed;
 
     struct {
         bool strict_versioning;
@@ -47,9 +50,14 @@ struct config {
     struct {
         char *name;
         char *secret; /* given, or read from secret_file; may be empty */
+        char *old_secret; /* as secret */
         char *secret_file;
         bool balance_leaders;
+        uint64_t replace_after_ms, copy_bytes_per_s;
     } cluster;
+    struct {
+        uint64_t lease_ms, max_deliveries, max_pending;
+    } groups;
     struct {
         uint64_t interval_ms, timeout_ms;
     } heartbeat;
@@ -65,6 +73,9 @@ struct config {
         char *password_file;
         bool make_password; /* password.h of the supervisor does it */
         bool protected;     /* without a password only this machine is served */
+        char *tls_cert_file, *tls_key_file; /* both or none */
+        bool tls_only;                      /* with a certificate */
+        char *users_file;
         uint64_t max_clients;
         uint64_t output_buffer_bytes; /* a client's unread replies */
         uint64_t reply_bytes;         /* a scan's reply is cut here; default 8 MiB */
@@ -108,6 +119,25 @@ struct config {
     } supervisor;
 };
 
+/* Clients and browsers have to say who they are: there is a password, or users. */
+static inline bool config_wants_login(const struct config *config)
+{
+    return config->network.password[0] != '\0' || config->network.users_file[0] != '\0';
+}
+
+/* There are other nodes, or they may come at any moment. */
+static inline bool config_has_others(const struct config *config)
+{
+    return config->node.count > 1 || config->listed > 0;
+}
+
+/* With an empty directory this node joins the cluster that network.peers name, and takes the
+ * numbers of its birth from it. */
+static inline bool config_joins(const struct config *config)
+{
+    return config->network.peers.count > 0 && config->node.index >= config->network.peers.count;
+}
+
 /* Fills in defaults. */
 void config_init(struct config *config);
 void config_release(struct config *config);
@@ -128,6 +158,11 @@ enum err config_finish(struct config *config, struct buf *error) MUST_CHECK;
 /* Reads the secrets that are in files of their own (cluster.secret_file, network.password_file),
  * where they aren't known yet. config_finish does it. */
 enum err config_read_secrets(struct config *config, struct buf *error) MUST_CHECK;
+/* In the data directory: the cluster's secret, where a node that has joined or grown was given
+ * none. */
+#define CONFIG_SECRET_FILE "secret"
+/* For such a node: reads that file if it is needed, and checks that there is a good secret. */
+enum err config_need_secret(struct config *config, struct buf *error) MUST_CHECK;
 /* The file holds a secret, and every user of the machine may read it. */
 bool config_file_is_exposed(const struct config *config, const char *path);
 

@@ -15,9 +15,10 @@
 #include "common/limits.h"
 
 #define FILE_BYTES_MAX (1u << 20)
-#define KEYS_MAX       64u
+#define KEYS_MAX       128u
 
 struct reader {
+    struct span text;
     yaml_parser_t parser;
     yaml_event_t event; /* the current one */
     struct config *config;
@@ -40,11 +41,14 @@ static enum err unknown_key(struct reader *reader, const char *section, const ch
 static const char *event_kind(const yaml_event_t *event);
 static void print_quoted(const char *text, struct buf *out);
 static bool wants_text(const struct config_key *key);
+static bool is_null(const yaml_event_t *event);
+static const char *advice(const struct reader *reader, size_t line);
+static struct span line_at(const struct reader *reader, size_t line);
+static bool is_comment(const struct reader *reader);
 static void print_all(const struct config *config, bool shown, struct buf *out);
 static bool secret_is_set(const struct config *config, const struct config_key *key);
 static void print_value(const struct config *config, const struct config_key *key, struct buf *out);
 static void print_peers(const struct config_peers *peers, struct buf *out);
-static const char *type_name(enum config_type type);
 
 enum err config_load_file(struct config *config, const char *path, struct buf *error)
 {
@@ -76,7 +80,11 @@ enum err config_parse(struct config *config, struct span text, const char *sourc
         buf_printf(error, "%s: expected at most %u bytes\n", source, FILE_BYTES_MAX);
         return ERR_CONFIG;
     }
-    struct reader reader = {.config = config, .source = source, .error = error, .node = -1};
+    struct buf joined = {0};
+    if (config_join_escapes(text, &joined))
+        text = buf_span(&joined);
+    struct reader reader = {
+        .text = text, .config = config, .source = source, .error = error, .node = -1};
     ASSERT(config_key_count <= KEYS_MAX);
     ASSERT(yaml_parser_initialize(&reader.parser) == 1);
     yaml_parser_set_input_string(&reader.parser, text.ptr != NULL ? text.ptr : (const uint8_t *)"",
@@ -84,6 +92,7 @@ enum err config_parse(struct config *config, struct span text, const char *sourc
     enum err err = read_document(&reader);
     yaml_event_delete(&reader.event);
     yaml_parser_delete(&reader.parser);
+    buf_release(&joined);
     return err;
 }
 
@@ -156,23 +165,6 @@ void config_shown_release(struct config_shown *shown)
     free(shown->value);
 }
 
-void config_print_help(struct buf *out)
-{
-    buf_printf(out, "%-35s %-9s %-15s %s\n", "KEY", "TYPE", "DEFAULT", "MEANING");
-    for (unsigned i = 0; i < config_key_count; i++) {
-        const struct config_key *key = &config_keys[i];
-        struct buf name = {0};
-        config_key_print(key, &name);
-        buf_append_zeros(&name, 1);
-        buf_printf(out, "%-35s %-9s %-15s %s", (char *)name.ptr, type_name(key->type),
-                   key->default_text[0] != '\0' ? key->default_text : "\"\"", key->doc);
-        if (key->max > 0 && key->type != CONFIG_ids)
-            buf_printf(out, " (%lu to %lu)", key->min, key->max);
-        buf_printf(out, "\n");
-        buf_release(&name);
-    }
-}
-
 /* --- Reading --- */
 
 static enum err read_document(struct reader *reader)
@@ -219,6 +211,17 @@ static enum err next_key(struct reader *reader, char **ret_key)
     return ERR_OK;
 }
 
+/* At the top level, keys may also be written with their section: network.password. */
+static const struct config_key *find_written(const char *name)
+{
+    const char *dot = strchr(name, '.');
+    char section[32];
+    if (dot == NULL || (size_t)(dot - name) >= sizeof section)
+        return config_key_find("", name);
+    snprintf(section, sizeof section, "%.*s", (int)(dot - name), name);
+    return config_key_find(section, dot + 1);
+}
+
 static bool is_section(const char *name)
 {
     for (unsigned i = 0; i < config_key_count; i++) {
@@ -234,7 +237,7 @@ static enum err read_sections(struct reader *reader)
     char *name = NULL;
     enum err err;
     while ((err = next_key(reader, &name)) == ERR_OK && name != NULL) {
-        const struct config_key *key = config_key_find("", name);
+        const struct config_key *key = find_written(name);
         if (strcmp(name, "nodes") == 0 && reader->node < 0)
             err = read_nodes(reader);
         else if (key != NULL)
@@ -253,7 +256,7 @@ static enum err read_sections(struct reader *reader)
 static enum err read_section(struct reader *reader, const char *section)
 {
     enum err err = next_event(reader);
-    if (err != ERR_OK)
+    if (err != ERR_OK || is_null(&reader->event))
         return err;
     if (reader->event.type != YAML_MAPPING_START_EVENT)
         return fail(reader, "%s: expected a section with keys, got %s", section,
@@ -272,6 +275,8 @@ static enum err read_section(struct reader *reader, const char *section)
 static enum err read_nodes(struct reader *reader)
 {
     enum err err = next_event(reader);
+    if (err == ERR_OK && is_null(&reader->event))
+        return err;
     if (err == ERR_OK && reader->event.type != YAML_SEQUENCE_START_EVENT)
         return fail(reader, "nodes: expected a list of entries, one for each node, got %s",
                     event_kind(&reader->event));
@@ -279,11 +284,12 @@ static enum err read_nodes(struct reader *reader)
            reader->event.type != YAML_SEQUENCE_END_EVENT) {
         reader->node++;
         memset(reader->seen[1], 0, sizeof reader->seen[1]);
-        if (reader->event.type != YAML_MAPPING_START_EVENT)
+        if (reader->event.type != YAML_MAPPING_START_EVENT && !is_null(&reader->event))
             return fail(reader, "expected sections with keys, got %s", event_kind(&reader->event));
         if (reader->node >= (int)NODE_COUNT_MAX)
             return fail(reader, "nodes: expected at most %u entries", NODE_COUNT_MAX);
-        err = read_sections(reader);
+        if (!is_null(&reader->event))
+            err = read_sections(reader);
     }
     config_set_node_entries(reader->config, (unsigned)(reader->node + 1));
     reader->node = -1;
@@ -297,11 +303,32 @@ static bool wants_text(const struct config_key *key)
            key->type == CONFIG_protocol || key->type == CONFIG_bytes || key->type == CONFIG_ids;
 }
 
+/* Nothing stands behind a key, as where all keys of a section are comments. */
 static bool is_null(const yaml_event_t *event)
 {
     const char *value = (const char *)event->data.scalar.value;
-    return event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+    return event->type == YAML_SCALAR_EVENT &&
+           event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
            (value[0] == '\0' || strcmp(value, "~") == 0 || strcasecmp(value, "null") == 0);
+}
+
+/* What YAML has made of a text that isn't in quotes; NULL: nothing else. A secret that it takes for
+ * a mark of its own would be lost, and the node open. */
+static const char *misread(const struct reader *reader, const struct config_key *key)
+{
+    const yaml_event_t *event = &reader->event;
+    const char *value = (const char *)event->data.scalar.value;
+    const char *tag = (const char *)event->data.scalar.tag;
+    bool secret = key->type == CONFIG_secret;
+    if (secret && event->data.scalar.anchor != NULL)
+        return "an anchor: in quotes, a text may begin with &";
+    if (secret && tag != NULL && tag[0] == '!')
+        return "a tag: in quotes, a text may begin with !";
+    if (!is_null(event))
+        return strlen(value) != event->data.scalar.length ? "text with a NUL byte" : NULL;
+    if (secret && is_comment(reader))
+        return "a comment: in quotes, a text may begin with #";
+    return key->type == CONFIG_path && value[0] == '~' ? "~, which means nothing in YAML" : NULL;
 }
 
 static enum err read_value(struct reader *reader, const struct config_key *key)
@@ -315,6 +342,7 @@ static enum err read_value(struct reader *reader, const struct config_key *key)
         buf_printf(&where, ": nodes[%d]", reader->node);
     buf_append_zeros(&where, 1);
     const char *got = NULL;
+    bool keeps_default = false;
     bool *seen = &reader->seen[reader->node >= 0][key - config_keys];
     if (*seen) {
         got = "it a second time";
@@ -323,20 +351,17 @@ static enum err read_value(struct reader *reader, const struct config_key *key)
         err = read_list(reader, key, &value);
     } else if (reader->event.type != YAML_SCALAR_EVENT) {
         got = event_kind(&reader->event);
-    } else if (is_null(&reader->event)) {
-        got = "nothing";
-    } else if (strlen((char *)reader->event.data.scalar.value) !=
-               reader->event.data.scalar.length) {
-        got = "text with a NUL byte";
-    } else if (reader->event.data.scalar.style != YAML_PLAIN_SCALAR_STYLE && !wants_text(key)) {
-        got = "a string";
     } else {
+        got = misread(reader, key);
+        keeps_default = is_null(&reader->event);
         buf_append_span(&value, span_str((char *)reader->event.data.scalar.value));
     }
     *seen = true;
     buf_append_zeros(&value, 1);
     if (got != NULL) {
         err = config_mismatch(key, got, (char *)where.ptr, reader->error);
+    } else if (err == ERR_OK && keeps_default) {
+        /* Nothing to set. */
     } else if (err == ERR_OK && reader->node >= 0) {
         /* Checked now, for every node, though it counts only on one of them. */
         struct config scratch;
@@ -386,15 +411,61 @@ static enum err next_event(struct reader *reader)
     if (yaml_parser_parse(&reader->parser, &reader->event) != 1) {
         const yaml_parser_t *parser = &reader->parser;
         bool marked = parser->problem_mark.line > 0 || parser->problem_mark.column > 0;
-        buf_printf(reader->error, "%s:%zu: not YAML or JSON: %s\n", reader->source,
-                   marked ? parser->problem_mark.line + 1 : parser->mark.line + 1,
-                   parser->problem != NULL ? parser->problem : "unreadable");
+        size_t line = marked ? parser->problem_mark.line : parser->mark.line;
+        buf_printf(reader->error, "%s:%zu: not YAML or JSON: %s%s\n", reader->source, line + 1,
+                   parser->problem != NULL ? parser->problem : "unreadable", advice(reader, line));
         return ERR_CONFIG;
     }
     if (reader->event.type == YAML_ALIAS_EVENT)
-        return fail(reader, "expected plain values, got an alias (*%s)",
-                    (char *)reader->event.data.alias.anchor);
+        /* Without its name, which may be a password. */
+        return fail(reader,
+                    "expected plain values, got an alias; in quotes, a text may begin with *");
     return ERR_OK;
+}
+
+/* What libyaml doesn't say about what people write most often. */
+static const char *advice(const struct reader *reader, size_t line)
+{
+    static const char *const known[][2] = {
+        {"cannot start any token", "; a text that begins so stands in quotes"},
+        {"mapping values", "; a text with ': ' in it stands in quotes"},
+        {"unknown escape", "; with \\ in it, a text stands in single quotes"},
+        {"Unicode character escape",
+         "; write the character itself, or \\U0001f511 with eight digits"},
+    };
+    const char *problem = reader->parser.problem != NULL ? reader->parser.problem : "";
+    struct span text = line_at(reader, line);
+    if (memchr(reader->text.ptr, '\0', reader->text.len) != NULL)
+        return "; save the file as UTF-8";
+    if (text.len > 0 && text.ptr[0] == '\t')
+        return "; it begins with a tab, and YAML takes only spaces";
+    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+        if (strstr(problem, known[i][0]) != NULL)
+            return known[i][1];
+    }
+    return "";
+}
+
+/* Without the spaces that it begins with. */
+static struct span line_at(const struct reader *reader, size_t line)
+{
+    struct span rest = reader->text;
+    const uint8_t *end = NULL;
+    for (; line > 0 && (end = memchr(rest.ptr, '\n', rest.len)) != NULL; line--)
+        rest = span_of(end + 1, rest.len - (size_t)(end + 1 - rest.ptr));
+    end = memchr(rest.ptr, '\n', rest.len);
+    rest.len = end != NULL ? (size_t)(end - rest.ptr) : rest.len;
+    for (; rest.len > 0 && rest.ptr[0] == ' '; rest.len--)
+        rest.ptr++;
+    return rest;
+}
+
+/* `password: #secret` has no value: YAML takes it for a comment. */
+static bool is_comment(const struct reader *reader)
+{
+    struct span line = line_at(reader, reader->event.start_mark.line);
+    const uint8_t *mark = memmem(line.ptr, line.len, " #", 2);
+    return mark != NULL && mark + 2 < line.ptr + line.len && mark[2] > ' ';
 }
 
 static enum err fail(struct reader *reader, const char *format, ...)
@@ -516,15 +587,4 @@ static void print_quoted(const char *text, struct buf *out)
     for (; *text != '\0'; text++)
         buf_printf(out, *text == '"' || *text == '\\' ? "\\%c" : "%c", *text);
     buf_printf(out, "\"");
-}
-
-static const char *type_name(enum config_type type)
-{
-    static const char *const names[] = {
-        [CONFIG_boolean] = "boolean",   [CONFIG_number] = "number",   [CONFIG_count] = "number",
-        [CONFIG_bytes] = "bytes",       [CONFIG_text] = "text",       [CONFIG_path] = "path",
-        [CONFIG_secret] = "secret",     [CONFIG_address] = "IP:PORT", [CONFIG_peers] = "peers",
-        [CONFIG_protocol] = "protocol", [CONFIG_level] = "level",     [CONFIG_ids] = "ids",
-    };
-    return names[type];
 }

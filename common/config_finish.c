@@ -18,18 +18,23 @@
 #define SECRET_FILE_BYTES_MAX 4096u
 
 static void resolve_node_count(struct config *config);
+static enum err resolve_certificate(struct config *config, struct buf *error);
 static enum err config_refuse(const struct config *config, struct buf *error, const char *section,
                               const char *name, const char *format, ...)
     __attribute__((format(printf, 5, 6)));
+static enum err check_path(const struct config *config, struct buf *error, const char *section,
+                           const char *name, const char *path);
 static void make_absolute(char **path);
 static enum err read_secret(struct config *config, const char *section, const char *name,
-                            const char *path, char **secret, struct buf *error);
+                            const char *path, char **secret, char **old, struct buf *error);
 static enum err read_secret_file(int fd, const struct config *config, const char *section,
-                                 const char *name, const char *path, char **secret,
+                                 const char *name, const char *path, char **secret, char **old,
                                  struct buf *error);
 static enum err check_relations(struct config *config, struct buf *error);
 static enum err check_topology(const struct config *config, struct buf *error);
+static enum err check_birth(const struct config *config, struct buf *error);
 static enum err check_cluster(const struct config *config, struct buf *error);
+static enum err check_secrets(const struct config *config, struct buf *error);
 static enum err check_times(const struct config *config, struct buf *error);
 static enum err check_ids(const struct config *config, const char *section, const uint32_t *ids,
                           unsigned count, uint32_t bound, struct buf *error);
@@ -51,10 +56,15 @@ enum err config_finish(struct config *config, struct buf *error)
         return err;
     /* An entry of nodes may have brought the peers. */
     resolve_node_count(config);
-    if (config->replication.factor == 0)
+    if (config->replication.factor == 0 && !config_joins(config))
         config->replication.factor = (uint32_t)min_u64(3, config->node.count);
     if (config->dir[0] == '\0')
         return config_refuse(config, error, "", "dir", "a path, got nothing");
+    err = check_path(config, error, "", "dir", config->dir);
+    if (err == ERR_OK && strncmp(config->run_dir, config->dir, strlen(config->dir)) != 0)
+        err = check_path(config, error, "", "run_dir", config->run_dir);
+    if (err != ERR_OK)
+        return err;
     make_absolute(&config->dir);
     if (config->run_dir[0] == '\0') {
         struct buf path = {0};
@@ -64,18 +74,72 @@ enum err config_finish(struct config *config, struct buf *error)
         config->run_dir = (char *)path.ptr;
     }
     make_absolute(&config->run_dir);
-    err = config_read_secrets(config, error);
+    err = resolve_certificate(config, error);
+    if (err == ERR_OK && config->network.users_file[0] != '\0') {
+        err = check_path(config, error, "network", "users_file", config->network.users_file);
+        make_absolute(&config->network.users_file);
+    }
+    if (err == ERR_OK)
+        err = config_read_secrets(config, error);
+    if (err == ERR_OK && config_joins(config))
+        err = config_need_secret(config, error);
     return err == ERR_OK ? check_relations(config, error) : err;
 }
 
 static void resolve_node_count(struct config *config)
 {
-    if (config_origin_of(config, "node", "count") != ORIGIN_DEFAULT)
+    if (config_origin_of(config, "node", "count") != ORIGIN_DEFAULT || config_joins(config))
         return;
     if (config->network.peers.count > 0)
         config->node.count = config->network.peers.count;
     else if (config_node_entries(config) > 0)
         config->node.count = config_node_entries(config);
+}
+
+/* What is in the files is checked by a node's start alone (netd/tls/certificate.h): they are
+ * replaced while it runs, and then nothing may fail because only one of them is there. */
+static enum err resolve_certificate(struct config *config, struct buf *error)
+{
+    static const char *const names[] = {"tls_cert_file", "tls_key_file"};
+    char **const paths[] = {&config->network.tls_cert_file, &config->network.tls_key_file};
+    for (unsigned i = 0; i < 2; i++) {
+        if ((*paths[i])[0] == '\0' && (*paths[1 - i])[0] != '\0')
+            return config_refuse(config, error, "network", names[i],
+                                 "a file where network.%s is given, got nothing", names[1 - i]);
+        if ((*paths[i])[0] == '\0')
+            continue;
+        enum err err = check_path(config, error, "network", names[i], *paths[i]);
+        if (err != ERR_OK)
+            return err;
+        make_absolute(paths[i]);
+    }
+    return ERR_OK;
+}
+
+/* Nobody but a shell replaces ~ and $HOME, and the data would go to a directory of that name. Where
+ * there is one, it is meant. */
+static enum err check_path(const struct config *config, struct buf *error, const char *section,
+                           const char *name, const char *path)
+{
+    static const char *const homes[] = {"~/", "$HOME/", "${HOME}/"};
+    const char *home = getenv("HOME");
+    bool quoted = strncmp(path, "\u201c", 3) == 0 || strncmp(path, "\u2018", 3) == 0;
+    if ((path[0] != '~' && strchr(path, '$') == NULL && !quoted) || access(path, F_OK) == 0)
+        return ERR_OK;
+    if (quoted)
+        return config_refuse(config, error, section, name,
+                             "a path, got typographic quotes: '%.60s'", path);
+    for (size_t i = 0; i < sizeof homes / sizeof *homes && home != NULL; i++) {
+        size_t len = strlen(homes[i]);
+        if (strncmp(path, homes[i], len) == 0)
+            return config_refuse(config, error, section, name,
+                                 "a path without ~ and variables, which only a shell knows, got "
+                                 "'%.60s': write %.60s/%.60s",
+                                 path, home, path + len);
+    }
+    return config_refuse(config, error, section, name,
+                         "a path without ~ and variables, which only a shell knows, got '%.60s'",
+                         path);
 }
 
 static void make_absolute(char **path)
@@ -121,31 +185,73 @@ static enum err check_relations(struct config *config, struct buf *error)
 enum err config_read_secrets(struct config *config, struct buf *error)
 {
     enum err err = read_secret(config, "cluster", "secret_file", config->cluster.secret_file,
-                               &config->cluster.secret, error);
+                               &config->cluster.secret, &config->cluster.old_secret, error);
     return err == ERR_OK
                ? read_secret(config, "network", "password_file", config->network.password_file,
-                             &config->network.password, error)
+                             &config->network.password, NULL, error)
                : err;
 }
 
-/* From the file that the key names, where there is one and no secret yet. */
+enum err config_need_secret(struct config *config, struct buf *error)
+{
+    struct buf path = {0};
+    buf_printf(&path, "%s/" CONFIG_SECRET_FILE, config->dir);
+    buf_append_zeros(&path, 1);
+    enum err err = ERR_OK;
+    if (access((char *)path.ptr, F_OK) == 0)
+        err = read_secret(config, "cluster", "secret_file", (char *)path.ptr,
+                          &config->cluster.secret, &config->cluster.old_secret, error);
+    if (err == ERR_OK && config->cluster.secret[0] == '\0')
+        err = config_refuse(config, error, "cluster", "secret",
+                            "the secret of the cluster's other nodes, got none: give "
+                            "cluster.secret_file, or copy their file to %.120s",
+                            (char *)path.ptr);
+    buf_release(&path);
+    return err == ERR_OK ? check_secrets(config, error) : err;
+}
+
+/* From the file that the key names, where there is one and no secret yet. old: takes a second line;
+ * NULL: there must be none. */
 static enum err read_secret(struct config *config, const char *section, const char *name,
-                            const char *path, char **secret, struct buf *error)
+                            const char *path, char **secret, char **old, struct buf *error)
 {
     if ((*secret)[0] != '\0' || path[0] == '\0')
         return ERR_OK;
+    enum err err = check_path(config, error, section, name, path);
+    if (err != ERR_OK)
+        return err;
     /* Without blocking: the path may be that of a FIFO, which isn't read. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     if (fd < 0)
         return config_refuse(config, error, section, name,
                              "a file with the secret, got '%.150s': %s", path, strerror(errno));
-    enum err err = read_secret_file(fd, config, section, name, path, secret, error);
+    err = read_secret_file(fd, config, section, name, path, secret, old, error);
     close(fd);
     return err;
 }
 
+/* Ends the first line, without blanks behind it; returns the rest. */
+static char *cut_line(char *text)
+{
+    char *end = strchr(text, '\n');
+    if (end == NULL)
+        return text + strlen(text);
+    char *rest = end + 1;
+    while (end > text && strchr(" \t\r", end[-1]) != NULL)
+        end--;
+    *end = '\0';
+    return rest;
+}
+
+static void replace_text(char **text, const char *by)
+{
+    free(*text);
+    *text = strdup(by);
+    ASSERT(*text != NULL);
+}
+
 static enum err read_secret_file(int fd, const struct config *config, const char *section,
-                                 const char *name, const char *path, char **secret,
+                                 const char *name, const char *path, char **secret, char **old,
                                  struct buf *error)
 {
     struct stat status;
@@ -156,51 +262,56 @@ static enum err read_secret_file(int fd, const struct config *config, const char
                              "a file that nobody else may use (chmod 600), got mode %03o of "
                              "'%.150s'",
                              status.st_mode & 0777u, path);
+    static const char mark[] = "\xef\xbb\xbf"; /* Windows' editors begin UTF-8 with it */
     char text[SECRET_FILE_BYTES_MAX + 1];
     ssize_t len = read(fd, text, sizeof text);
+    if (len >= 3 && memcmp(text, mark, 3) == 0) {
+        len -= 3;
+        memmove(text, text + 3, (size_t)len);
+    }
     while (len > 0 && (size_t)len < sizeof text && strchr(" \t\r\n", text[len - 1]) != NULL)
         len--;
     bool valid = len > 0 && (size_t)len < sizeof text && memchr(text, '\0', (size_t)len) == NULL;
+    const char *second = "";
     if (valid) {
         text[len] = '\0';
-        valid = config_text_valid(text);
+        second = old != NULL ? cut_line(text) : "";
+        valid = text[0] != '\0' && config_text_valid(text) && config_text_valid(second);
     }
     enum err err = ERR_OK;
     if (!valid) {
-        err = config_refuse(config, error, section, name,
-                            "one line of UTF-8 text, at most %u bytes, in '%.150s'",
-                            SECRET_FILE_BYTES_MAX, path);
+        err = config_refuse(
+            config, error, section, name, "%s of UTF-8 text, at most %u bytes, in '%.150s'",
+            old != NULL ? "one or two lines" : "one line", SECRET_FILE_BYTES_MAX, path);
     } else {
-        free(*secret);
-        *secret = strdup(text);
-        ASSERT(*secret != NULL);
+        replace_text(secret, text);
+        if (second[0] != '\0')
+            replace_text(old, second);
     }
     explicit_bzero(text, sizeof text);
     return err;
+}
+
+/* The configuration itself says which nodes there are. */
+static bool has_birth(const struct config *config)
+{
+    return config->listed == 0 && !config_joins(config);
 }
 
 static enum err check_topology(const struct config *config, struct buf *error)
 {
     uint32_t buckets = config->bucket.count;
     uint32_t partitions = config->partition.count;
-    uint32_t nodes = config->node.count;
     if ((buckets & (buckets - 1)) != 0)
         return config_refuse(config, error, "bucket", "count", "a power of two, got %u", buckets);
     if (partitions < buckets)
         return config_refuse(config, error, "bucket", "count",
                              "at most partition.count (%u), got %u", partitions, buckets);
-    if (partitions < nodes)
-        return config_refuse(config, error, "partition", "count",
-                             "at least node.count (%u), got %u", nodes, partitions);
-    if (config->node.index >= nodes)
-        return config_refuse(config, error, "node", "index", "less than node.count (%u), got %u",
-                             nodes, config->node.index);
-    if (nodes > 1 && !config->network.cluster_enabled)
+    if (config_joins(config) && !config->network.cluster_enabled)
         return config_refuse(config, error, "network", "cluster_enabled",
-                             "true where node.count is above 1 (it is %u), got false", nodes);
-    if (config->replication.factor > nodes)
-        return config_refuse(config, error, "replication", "factor",
-                             "at most node.count (%u), got %u", nodes, config->replication.factor);
+                             "true for a node that joins a cluster, got false");
+    if (has_birth(config) && check_birth(config, error) != ERR_OK)
+        return ERR_CONFIG;
     if (config->partition.ids_count > 0 && config->partition.ids_count != partitions)
         return config_refuse(config, error, "partition", "ids",
                              "all of the %u partitions, each once, got %u", partitions,
@@ -213,24 +324,51 @@ static enum err check_topology(const struct config *config, struct buf *error)
     return err;
 }
 
+static enum err check_birth(const struct config *config, struct buf *error)
+{
+    uint32_t partitions = config->partition.count, nodes = config->node.count;
+    if (partitions < nodes)
+        return config_refuse(config, error, "partition", "count",
+                             "at least node.count (%u), got %u", nodes, partitions);
+    if (config->node.index >= nodes)
+        return config_refuse(config, error, "node", "index", "less than node.count (%u), got %u",
+                             nodes, config->node.index);
+    if (nodes > 1 && !config->network.cluster_enabled)
+        return config_refuse(config, error, "network", "cluster_enabled",
+                             "true where node.count is above 1 (it is %u), got false", nodes);
+    if (config->replication.factor > nodes)
+        return config_refuse(config, error, "replication", "factor",
+                             "at most node.count (%u), got %u", nodes, config->replication.factor);
+    return ERR_OK;
+}
+
 static enum err check_cluster(const struct config *config, struct buf *error)
 {
     uint32_t nodes = config->node.count;
     unsigned peers = config->network.peers.count;
-    const char *secret = config->cluster.secret;
     if (config->cluster.name[0] == '\0')
         return config_refuse(config, error, "cluster", "name", "a name, got nothing");
     bool found = peers == 0 && config->network.mdns;
-    if ((nodes > 1 && peers != nodes && !found) || (nodes == 1 && peers > 1))
+    if (has_birth(config) && ((nodes > 1 && peers != nodes && !found) || (nodes == 1 && peers > 1)))
         return config_refuse(config, error, "network", "peers",
                              "node.count (%u) entries, one for each node in the order of "
                              "node.index, got %u%s",
                              nodes, peers, peers == 0 ? "; or network.mdns true" : "");
+    return check_secrets(config, error);
+}
+
+static enum err check_secrets(const struct config *config, struct buf *error)
+{
+    uint32_t nodes = config->node.count;
+    const char *secret = config->cluster.secret, *old = config->cluster.old_secret;
     if (secret[0] != '\0' && strlen(secret) < SECRET_LEN_MIN)
         return config_refuse(config, error, "cluster", "secret",
                              "%u characters at least, got %zu: `openssl rand -hex 32` makes a good "
                              "one",
                              SECRET_LEN_MIN, strlen(secret));
+    if (old[0] != '\0' && strlen(old) < SECRET_LEN_MIN)
+        return config_refuse(config, error, "cluster", "old_secret",
+                             "%u characters at least, got %zu", SECRET_LEN_MIN, strlen(old));
     if (nodes > 1 && secret[0] == '\0')
         return config_refuse(config, error, "cluster", "secret",
                              "a secret that all nodes share, where node.count is above 1 (it is "

@@ -71,3 +71,6 @@ bool config_parse_peers(const char *text, struct config_peers *ret_peers, struct
 void config_release_peers(struct config_peers *peers);
 /* UTF-8 without control characters: what YAML can carry to the children as it is. */
 bool config_text_valid(const char *text);
+/* JSON may write a character beyond U+FFFF as two escapes, \ud83d\udd11. libyaml knows only the one
+ * of YAML, \U0001f511. False where the text isn't JSON: there, a backslash may be just that. */
+bool config_join_escapes(struct span json, struct buf *out);

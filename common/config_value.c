@@ -32,14 +32,14 @@ bool config_parse_bytes(const char *text, uint64_t *ret_value)
     uint64_t value;
     if (!config_parse_u64(number, &value))
         return false;
-    const char *suffix = text + digits;
+    const char *suffix = text + digits + (text[digits] == ' ' && text[digits + 1] > ' ');
     static const char units[] = "kmgt";
     const char *unit = *suffix != '\0' ? strchr(units, tolower((unsigned char)*suffix)) : NULL;
     unsigned shift = 0;
     if (unit != NULL) {
         shift = 10 * (unsigned)(unit - units + 1);
         suffix++;
-        if (*suffix == 'i' && (suffix[1] == 'B' || suffix[1] == 'b'))
+        if ((*suffix == 'i' || *suffix == 'I') && (suffix[1] == 'B' || suffix[1] == 'b'))
             suffix++;
     }
     if (*suffix == 'B' || *suffix == 'b')
@@ -232,6 +232,46 @@ bool config_text_valid(const char *text)
             point == 0x2029)
             return false;
         p += 1 + more;
+    }
+    return true;
+}
+
+/* The 16 bits of \uXXXX at this place; 0: there is no such escape. */
+static uint32_t escape_at(struct span json, size_t at)
+{
+    uint32_t value = 0;
+    if (at + 6 > json.len || json.ptr[at] != '\\' || json.ptr[at + 1] != 'u')
+        return 0;
+    for (size_t i = at + 2; i < at + 6; i++) {
+        uint8_t c = json.ptr[i];
+        if (!isxdigit(c))
+            return 0;
+        value = value << 4 | (c <= '9' ? c & 15u : (c & 7u) + 9);
+    }
+    return value;
+}
+
+bool config_join_escapes(struct span json, struct buf *out)
+{
+    static const char outside[] = " \t\r\n{}[],:+-.0123456789truefalsn";
+    bool in_string = false;
+    size_t at = json.len >= 3 && memcmp(json.ptr, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    while (at < json.len) {
+        uint8_t c = json.ptr[at];
+        uint32_t high = in_string ? escape_at(json, at) : 0;
+        uint32_t low = high >> 10 == 0x36 ? escape_at(json, at + 6) : 0;
+        size_t len = in_string && c == '\\' && at + 1 < json.len ? 2 : 1;
+        if (c == '"')
+            in_string = !in_string;
+        else if (!in_string && memchr(outside, c, sizeof outside - 1) == NULL)
+            return false;
+        if (low >> 10 == 0x37) {
+            buf_printf(out, "\\U%08x", 0x10000 + ((high & 0x3ff) << 10 | (low & 0x3ff)));
+            len = 12;
+        } else {
+            buf_append(out, json.ptr + at, len);
+        }
+        at += len;
     }
     return true;
 }

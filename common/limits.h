@@ -4,12 +4,32 @@
 #include <stdint.h>
 
 /* --- Ids and names ---------------------------------------------------------------------------- */
-#define STREAM_ID_LEN_MAX  64u
-#define EVENT_NAME_LEN_MAX 255u
+#define STREAM_ID_LEN_MAX 255u
+/* Programs that know only DATA_FORMAT_FIRST take no longer names. */
+#define STREAM_SHORT_LEN_MAX 64u
+#define EVENT_NAME_LEN_MAX   255u
 /* Of a pattern for names of streams: each name costs time for both lengths. */
 #define STREAM_PATTERN_LEN_MAX 256u
+/* Patterns of one filter (proto/filter.h), and names of events in it: each event is compared with
+ * all of them, wherever it comes by. */
+#define FILTER_WORDS_MAX 100u
 /* A client's token for an append, and the name of its producer (common/uuid.h). */
 #define TOKEN_LEN_MAX 255u
+
+/* --- Consumer groups: each replica keeps them in memory, and writes them with each segment ---- */
+/* Of groups and of consumers. */
+#define GROUP_NAME_LEN_MAX 255u
+/* Behind $ce-: each byte may need an escape in the pattern that is made of it. */
+#define CATEGORY_LEN_MAX 120u
+/* In one bucket. A group has a part in each partition that its key shows. */
+#define GROUPS_MAX          10000u
+#define GROUP_PARTS_MAX     1000000u
+#define GROUP_CONSUMERS_MAX 100000u
+#define GROUP_PENDING_MAX   100000u
+/* Events in one answer, and ids in one request to a bucket. */
+#define GROUP_EVENTS_MAX 1000u
+/* Groups that a node has figures for: each is five series in Prometheus. */
+#define GROUP_FIGURES_MAX 100u
 
 /* --- Topology: ids are u16 on the wire ------------------------------------------------------- */
 #define PARTITION_COUNT_MAX 65535u
@@ -37,6 +57,9 @@
 /* Names that one SCAN looks at, and one answer of a bucket. */
 #define SCAN_COUNT_MAX 10000u
 #define STREAMS_PAGE   1000u
+/* Events that one EFIND answers, and the text that it looks for. */
+#define FIND_COUNT_MAX    1000u
+#define FIND_TEXT_LEN_MAX 255u
 /* A scan's answer travels in chunks of about this size. */
 #define SCAN_CHUNK_BYTES (256u << 10)
 

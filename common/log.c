@@ -68,7 +68,11 @@ static void write_to_stderr(const struct log *log, const char *line)
 static void escape_control_bytes(char *text)
 {
     for (; *text != '\0'; text++) {
-        if ((unsigned char)*text < 0x20 || *text == 0x7f)
+        unsigned char c = (unsigned char)text[0], next = (unsigned char)text[1];
+        bool is_c1 = c == 0xc2 && next >= 0x80 && next < 0xa0; /* U+0080 to U+009F */
+        if (is_c1)
+            *text++ = '?';
+        if (c < 0x20 || c == 0x7f || is_c1)
             *text = '?';
     }
 }

@@ -8,7 +8,11 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/config.h"
 #include "common/limits.h"
+#include "common/roster.h"
+
+/* --- At a cluster's birth, and as long as it has no list of its nodes --- */
 
 /* Writes the nodes that hold the bucket's replicas, the first choice for its leadership first, and
  * returns how many: the lesser of factor (REPLICAS_MAX at most) and node_count. */
@@ -22,3 +26,31 @@ struct placement_share {
 void placement_count(uint32_t bucket_count, uint32_t node_count, uint32_t factor,
                      struct placement_share *ret_shares);
 bool placement_holds(uint32_t bucket, uint32_t node_count, uint32_t factor, uint32_t node);
+/* The buckets that run on this node, always in the same order; returns how many. ret_buckets has
+ * room for bucket.count. */
+unsigned placement_own(const struct config *config, uint32_t *ret_buckets);
+
+/* --- With a list --- */
+
+/* A node gets copies only where there are too few of the ranks before its own. */
+enum placement_rank {
+    RANK_WANTED,
+    RANK_REMOVED,
+    RANK_SILENT, /* for cluster.replace_after_ms */
+    RANK_GONE,   /* removed, and not heard */
+    RANK_NONE    /* no node has this index */
+};
+
+/* The nodes that should hold a bucket; the first one should lead. */
+struct placement {
+    uint32_t count;
+    uint32_t nodes[REPLICAS_MAX];
+};
+
+/* Of all buckets. ranks: of each index below node_count; one at least isn't RANK_NONE. factor: of
+ * the birth; 3 copies are the least. */
+void placement_wanted(const enum placement_rank *ranks, uint32_t node_count, uint32_t factor,
+                      uint32_t bucket_count, struct placement *ret_buckets);
+bool placement_has(const struct placement *placement, uint32_t node);
+/* How many buckets this node should hold while all nodes of the list are there. */
+unsigned placement_own_count(const struct config *config, const struct roster *roster);

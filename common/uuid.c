@@ -99,16 +99,17 @@ static struct uuid key_compute(struct span stream_id)
 /* Keys that this thread has computed, by the hash of the name. Stored events don't have their key,
  * so those of one stream ask for it again and again. */
 #define KEYS_KEPT 256u
+#define KEPT_NAME_LEN_MAX 64u
 static _Thread_local struct {
     uint8_t len; /* 0: there is none */
-    uint8_t name[STREAM_ID_LEN_MAX];
+    uint8_t name[KEPT_NAME_LEN_MAX];
     struct uuid key;
 } keys_kept[KEYS_KEPT];
 
 struct uuid uuid_partition_key(struct span stream_id)
 {
     size_t len = stream_id.len;
-    if (len == 0 || len > STREAM_ID_LEN_MAX)
+    if (len == 0 || len > KEPT_NAME_LEN_MAX)
         return key_compute(stream_id);
     size_t at = XXH3_64bits(stream_id.ptr, len) % KEYS_KEPT;
     if (keys_kept[at].len != len || memcmp(keys_kept[at].name, stream_id.ptr, len) != 0) {

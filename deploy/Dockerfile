@@ -26,6 +26,7 @@ COPY netd/ netd/
 COPY supervisor/ supervisor/
 COPY webd/ webd/
 COPY web/ web/
+COPY deploy/meson.build deploy/sierradb.service deploy/
 RUN bash -euo pipefail -c 'root=/src; . deploy/common.sh; \
         build /build "${release_options[@]}" --prefix=/usr -Dtests=disabled; \
         DESTDIR=/image meson install -C /build --no-rebuild --strip'

@@ -57,6 +57,35 @@ groups:
         annotations:
           summary: "{{ $labels.process }} on {{ $labels.instance }} ends again and again"
 
+      # Each node tells of a group's events in the buckets that it leads.
+      - alert: EventsParked
+        expr: sum by (job, group) (sierradb_group_parked_events) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "the group {{ $labels.group }} has {{ $value }} parked events"
+
+      - alert: GroupStuck
+        expr: max by (job, group) (sierradb_group_oldest_seconds) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "an event of the group {{ $labels.group }} has been pending for {{ $value | humanizeDuration }}"
+
+      # Lag must have been there all the time: a group that had nothing to do isn't late with its first new event.
+      - alert: GroupFallsBehind
+        expr: |
+          sum by (job, group) (sierradb_group_lag_events) > sum by (job, group) (sierradb_group_lag_events offset 30m)
+          and min_over_time(sum by (job, group) (sierradb_group_lag_events)[30m:1m]) > 0
+          unless sum by (job, group) (increase(sierradb_group_acknowledged_events_total[30m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "the group {{ $labels.group }} is {{ $value }} events behind, and acknowledges nothing"
+
+      - alert: CertificateEnds
+        expr: (sierradb_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+
       # One node's backup is enough for its cluster.
       - alert: NoBackup
         expr: time() - max by (job) (sierradb_last_backup_timestamp_seconds) > 2 * 86400

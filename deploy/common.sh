@@ -10,13 +10,14 @@ fail() {
     exit 1
 }
 
-# Packages of the named sections of deploy/packages.txt.
+# Packages of the named sections of deploy/packages.txt, as this Debian calls them.
 packages_of() {
-    local section
+    local section release
+    release=$(. /etc/os-release && echo "${VERSION_ID:-13}") # testing has no number
     for section in "$@"; do
-        awk -v want="[$section]" '
+        awk -v want="[$section]" -v release="$((${release%%.*} < 13 ? 12 : 13))" '
             /^\[/ { on = ($1 == want); found = found || on; next }
-            on && NF && $1 !~ /^#/ { print $1 }
+            on && NF && $1 !~ /^#/ && (NF == 1 || $2 == release) { print $1 }
             END { exit !found }' "$root/deploy/packages.txt" ||
             fail "deploy/packages.txt has no section [$section]"
     done | sort -u
@@ -94,7 +95,7 @@ venv() {
         flock 9
         [[ -x "$root/.venv/bin/pip" ]] || python3 -m venv "$root/.venv"
         say "installing into .venv: $*"
-        "$root/.venv/bin/pip" install --quiet --disable-pip-version-check "$@"
+        "$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
         touch "$stamp"
     ) 9>"$root/.venv/.lock"
 }

@@ -6,8 +6,10 @@
 #   docker-compose -f deploy/docker-compose.single.yml exec sierradb sierradb status
 #
 # Clients log in with the password that the node makes at its first start, or with yours, if SIERRADB_NETWORK_PASSWORD
-# is set (in the environment or in deploy/.env). `down` keeps the data, `down -v` removes it. The image brings its own health check: a node is healthy when it
-# answers a client's PING and has recovered its buckets. Any configuration key can be set under `environment`.
+# is set (in the environment or in deploy/.env). For TLS, mount a folder with certificate and key, which user 10001 can
+# read, and name both: SIERRADB_NETWORK_TLS_CERT_FILE, SIERRADB_NETWORK_TLS_KEY_FILE (docs/security.md). `down` keeps the
+# data, `down -v` removes it. The image brings its own health check: a node is healthy when it answers a client's PING and
+# has recovered its buckets. Any configuration key can be set under `environment`.
 services:
   sierradb:
     image: sierradb

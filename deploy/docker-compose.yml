@@ -12,6 +12,9 @@
 # use yours, set SIERRADB_CLUSTER_SECRET (`openssl rand -hex 32`) and SIERRADB_NETWORK_PASSWORD, in the environment or in
 # deploy/.env.
 #
+# A further node is one more service like node2, with the next SIERRADB_NODE_INDEX and a volume and ports of its own. It
+# joins by itself; SIERRADB_NETWORK_PEERS stays as it is.
+#
 # All three on one machine survive the death of processes and containers, not of the machine: for that give each node
 # a machine of its own (docs/cluster.md, deploy/kubernetes.yaml).
 x-node: &node

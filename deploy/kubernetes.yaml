@@ -8,8 +8,14 @@
 #   kubectl exec sierradb-0 -- sierradb status
 #
 # Clients inside the cluster connect to sierradb:9090 and log in with the secret's `password`, which their pods can take
-# as a variable (valueFrom: secretKeyRef). For another number of nodes change `replicas` and
-# SIERRADB_NETWORK_PEERS together, before the first start: members are fixed.
+# as a variable (valueFrom: secretKeyRef).
+#
+# Further pods join by themselves. SIERRADB_NETWORK_PEERS stays as it is: it names the nodes that the cluster began with.
+# Before pods go, move their copies away:
+#
+#   kubectl scale statefulset/sierradb --replicas=5
+#   kubectl exec sierradb-0 -- sierradb cluster remove 4
+#   kubectl scale statefulset/sierradb --replicas=4
 
 # The nodes' names among each other: sierradb-0.sierradb-peers and so on. Nodes that aren't ready have theirs too,
 # or they could never find each other to become it.

@@ -1,9 +1,12 @@
 /* sierradb-netd: the daemon that speaks with clients. Started by the supervisor alone. */
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "common/assert.h"
 #include "common/priority.h"
+#include "common/sandbox.h"
 #include "netd/netd.h"
+#include "netd/peers/join.h"
 
 struct daemon {
     struct netd netd;
@@ -33,13 +36,13 @@ static enum err on_link_listen(void *ctx, uint64_t link, uint64_t peer_index, ui
     return ERR_INVALID;
 }
 
-static void on_bucket_state(void *ctx, uint64_t bucket, enum bucket_state state)
+static void on_bucket_state(void *ctx, uint64_t bucket, enum bucket_state state, bool held)
 {
     struct netd *netd = ctx;
     if (bucket >= netd->services.config->bucket.count)
         return;
     router_bucket_state(netd->services.router, (uint32_t)bucket, state);
-    cluster_on_bucket_state(netd->services.cluster, (uint32_t)bucket, state);
+    cluster_on_bucket_state(netd->services.cluster, (uint32_t)bucket, state, held);
 }
 
 static void on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot)
@@ -47,6 +50,20 @@ static void on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot)
     struct netd *netd = ctx;
     if (bucket < netd->services.config->bucket.count)
         cluster_on_bucket_ended(netd->services.cluster, (uint32_t)bucket, boot);
+}
+
+static void on_format_raised(void *ctx, uint64_t format)
+{
+    struct netd *netd = ctx;
+    formats_on_raised(&netd->services.formats, format);
+    cluster_on_format(netd->services.cluster, format);
+}
+
+static void on_growth(void *ctx, const struct msg *msg)
+{
+    struct netd *netd = ctx;
+    cluster_on_growth(netd->services.cluster, msg);
+    netd->services.formats.peers = cluster_peers(netd->services.cluster);
 }
 
 static void on_report(void *ctx, struct msg_report_reply *ret_report)
@@ -65,27 +82,48 @@ static void on_stats(void *ctx, struct buf *out)
     netd_print_stats(ctx, out);
 }
 
+/* A node that joins starts this program once for that alone, so that the supervisor needn't talk to
+ * the network. The answer goes to descriptor 0, a file in memory. */
+_Noreturn static void join(const struct daemon *daemon, const struct msg_join_req *request)
+{
+    struct buf reply = {0};
+    sandbox_enter_netd(&daemon->config, &daemon->log);
+    join_ask(&daemon->config, &daemon->log, *request, &reply);
+    _exit(write(STDIN_FILENO, reply.ptr, reply.len) == (ssize_t)reply.len ? 0 : 1);
+}
+
 int main(int argc, char **argv)
 {
     struct daemon *daemon = calloc(1, sizeof *daemon);
     ASSERT(daemon != NULL);
     child_init(argc, argv, "netd", &daemon->args, &daemon->config, &daemon->log);
+    struct span attached = buf_span(&daemon->args.attached);
+    struct msg msg;
+    if (attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_join_req)
+        join(daemon, &msg.u.join_req);
     priority_prompt();
     int error = uv_loop_init(&daemon->loop);
     ASSERT(error == 0);
     if (netd_init(&daemon->netd, &daemon->loop, &daemon->config, &daemon->log, &daemon->args) !=
         ERR_OK)
         return 1;
+    int fd = daemon->args.config_fd + 1;
+    netd_map_shelves(&daemon->netd, fd, daemon->args.shelves);
+    clients_listen(&daemon->netd.clients, fd + (int)daemon->args.shelves, daemon->args.ports);
     struct child_callbacks callbacks = {
         .ctx = &daemon->netd,
         .on_link_listen = on_link_listen,
         .on_link_dial = on_link_dial,
         .on_bucket_state = on_bucket_state,
         .on_bucket_ended = on_bucket_ended,
+        .on_format_raised = on_format_raised,
+        .on_growth = on_growth,
         .on_report = on_report,
         .on_stop = on_stop,
         .on_stats = on_stats,
     };
+    sandbox_enter_netd(&daemon->config, &daemon->log);
+    daemon->netd.clients.senders = senders_new(uv_available_parallelism());
     enum err err =
         child_open(&daemon->loop, &daemon->args, &daemon->log, &callbacks, &daemon->netd.child);
     if (err != ERR_OK) {

@@ -1,35 +1,50 @@
+# A certificate and its key: netd and the console serve with them, and a node's start checks them.
+certificate_lib = static_library('certificate', 'tls/certificate.c',
+  include_directories: root, dependencies: [crypto, ssl], link_with: common_lib)
 # The clients' protocol.
-resp_lib = static_library('resp', 'resp/inline.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
+resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
   include_directories: root, link_with: common_lib)
 # The parts without sockets, loops and clocks: unit tests link these alone.
 netd_core_lib = static_library('netd_core',
-  'clients/replies.c', 'clients/seen.c', 'clients/strangers.c', 'clients/times.c', 'clients/transaction.c',
-  'commands/args.c', 'commands/args_streams.c', 'commands/args_subscribe.c',
+  'clients/arrivals.c', 'clients/replies.c', 'clients/seen.c', 'clients/strangers.c', 'clients/times.c',
+  'clients/transaction.c',
+  'commands/args.c', 'commands/args_scan.c', 'commands/args_streams.c', 'commands/args_subscribe.c',
+  'commands/args_groups.c', 'subscriptions/line.c',
+  'commands/args_find.c',
   'discovery/packet.c', 'discovery/schedule.c', 'discovery/table.c',
-  'peers/frame.c', 'peers/items.c', 'peers/session.c', 'peers/settings.c', 'peers/warnings.c',
+  'peers/frame.c', 'peers/items.c', 'peers/session.c', 'peers/settings.c',
+  'peers/tls.c', 'peers/warnings.c',
   'resp/entry.c', 'resp/events.c',
-  'routing/replicas.c', 'routing/route.c', 'routing/router.c', 'routing/slots.c',
+  'routing/gather.c', 'routing/replicas.c', 'routing/route.c', 'routing/router.c', 'routing/shelves.c',
+  'routing/slots.c',
   'subscriptions/hub.c', 'subscriptions/subscription.c', 'subscriptions/wait.c',
-  include_directories: root, dependencies: [crypto, lz4, xxhash],
+  'users/acts.c', 'users/refusals.c', 'users/user.c', 'users/users.c',
+  include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],
   link_with: [resp_lib, proto_lib, common_lib])
 # Connections and sessions with the other nodes.
 peers_lib = static_library('peers',
   'discovery/mdns.c', 'discovery/socket.c',
-  'peers/dial.c', 'peers/gossip.c', 'peers/peers.c', 'peers/sockets.c', 'peers/wire.c',
-  include_directories: root, dependencies: [uv, xxhash],
+  'peers/dial.c', 'peers/gossip.c', 'peers/join.c', 'peers/listing.c', 'peers/peers.c', 'peers/refusals.c',
+  'peers/sockets.c', 'peers/wire.c',
+  include_directories: root, dependencies: [uv, xxhash, ssl],
   link_with: [netd_core_lib, proto_lib, common_lib])
 # What ECLUSTER answers.
 cluster_view_lib = static_library('cluster_view', 'cluster/view.c',
   include_directories: root, link_with: [proto_lib, common_lib])
-netd_lib = static_library('netd', 'netd.c', 'services.c',
-  'clients/client.c', 'clients/clients.c', 'clients/listener.c', 'clients/login.c',
-  'cluster/relay.c',
-  'commands/append.c', 'commands/block.c', 'commands/cluster.c', 'commands/command.c', 'commands/connection.c',
-  'commands/info.c', 'commands/keys.c', 'commands/lookup.c', 'commands/multi.c', 'commands/range.c',
-  'commands/read.c', 'commands/server.c', 'commands/streams.c', 'commands/subscribe.c', 'commands/table.c',
-  'routing/links.c',
-  include_directories: root, dependencies: [uv],
-  link_with: [peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib, common_lib])
+netd_lib = static_library('netd', 'netd.c', 'services.c', 'shelves.c',
+  'clients/accounts.c', 'clients/client.c', 'clients/clients.c', 'clients/listener.c', 'clients/login.c',
+  'clients/opening.c', 'clients/senders.c',
+  'cluster/changes.c', 'cluster/formats.c', 'cluster/moves.c', 'cluster/relay.c', 'cluster/report.c',
+  'commands/acl.c', 'commands/append.c', 'commands/block.c', 'commands/cluster.c', 'commands/command.c',
+  'commands/connection.c', 'commands/info.c', 'commands/keys.c', 'commands/lookup.c', 'commands/multi.c',
+  'commands/group_acks.c', 'commands/group_claims.c', 'commands/group_info.c', 'commands/group_read.c',
+  'commands/group_work.c', 'commands/groups.c',
+  'commands/range.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c', 'commands/streams.c',
+  'commands/subscribe.c', 'commands/table.c', 'commands/unknown.c',
+  'commands/find.c',
+  'routing/links.c', 'tls/server.c',
+  include_directories: root, dependencies: [uv, ssl],
+  link_with: [certificate_lib, peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib, common_lib])
 executable('sierradb-netd', 'main.c',
-  include_directories: root, dependencies: [uv, nng, threads, msgpack, yaml, isal, crypto, xxhash],
+  include_directories: root, dependencies: [uv, nng, threads, msgpack, yaml, isal, crypto, ssl, xxhash],
   link_with: [netd_lib], install: true, install_dir: get_option('libexecdir') / 'sierradb')

@@ -1,13 +1,22 @@
 /* The network daemon: joins its parts, runs the end of each turn, stops. */
 #include "netd/netd.h"
 
+#include <malloc.h>
+#include <sched.h>
+
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
 
 #define TICK_MS 50u
+/* How often the heap is looked at, and how much memory that it keeps in vain is worth a walk
+ * through it. */
+#define TRIM_MS    1000u
+#define TRIM_BYTES (16u << 20)
 
 static void on_tick(uv_timer_t *timer);
 static void end_turn(void *ctx);
+static void stay_awake(uv_idle_t *awake);
+static void give_back_memory(struct netd *netd, uint64_t now_ms);
 static void send_calls(struct netd *netd);
 static void leave_if_quiet(struct netd *netd);
 
@@ -111,10 +120,40 @@ static void tail_damaged(void *ctx, uint32_t partition, struct span text)
              text.len > 0 ? (const char *)text.ptr : "");
 }
 
+static struct buf *supervisor_outbox(void *ctx)
+{
+    struct netd *netd = ctx;
+    return child_outbox(netd->child);
+}
+
 /* --- The daemon --- */
 
-enum err netd_init(struct netd *netd, uv_loop_t *loop, const struct config *config,
-                   const struct log *log, const struct child_args *args)
+static enum err open_cluster(struct netd *netd, struct config *config,
+                             const struct child_args *args)
+{
+    struct services *services = &netd->services;
+    struct cluster_config cluster = {.loop = services->loop,
+                                     .config = config,
+                                     .log = netd->log,
+                                     .links = netd->links,
+                                     .router = services->router,
+                                     .cluster_id = args->cluster_id,
+                                     .boot = args->boot,
+                                     .age_ms = args->age_ms,
+                                     .has_data = args->had_log,
+                                     .format = args->format,
+                                     .directory = args->directory,
+                                     .ctx = netd,
+                                     .supervisor_outbox = supervisor_outbox};
+    struct span attached = buf_span(&args->attached);
+    struct msg msg;
+    if (args->listed && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_nodes)
+        cluster.nodes = msg.u.nodes.nodes;
+    return cluster_new(&cluster, &services->cluster);
+}
+
+enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, const struct log *log,
+                   const struct child_args *args)
 {
     struct services *services = &netd->services;
     *netd = (struct netd){.log = log};
@@ -122,8 +161,12 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, const struct config *conf
         .loop = loop, .config = config, .clients = &netd->clients, .started_ms = uv_now(loop)};
     struct uuid id = uuid_random(services_random(services, 16));
     uuid_format(&id, services->node_id);
-    netd->clients = (struct clients){
-        .loop = loop, .config = config, .log = log, .start = command_start, .services = services};
+    netd->clients = (struct clients){.loop = loop,
+                                     .config = config,
+                                     .log = log,
+                                     .start = command_start,
+                                     .services = services,
+                                     .accounts.acts = &command_acts};
     clients_init(&netd->clients, load_u64(services_random(services, 8)));
     netd->links = links_new(loop, config, log, args->boot,
                             &(struct links_callbacks){
@@ -152,23 +195,19 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, const struct config *conf
                                                            .push_room = tail_push_room,
                                                            .damaged = tail_damaged,
                                                        });
-    struct cluster_config cluster = {.loop = loop,
-                                     .config = config,
-                                     .log = log,
-                                     .links = netd->links,
-                                     .router = services->router,
-                                     .cluster_id = args->cluster_id,
-                                     .boot = args->boot,
-                                     .age_ms = args->age_ms,
-                                     .has_data = args->had_log};
-    enum err err = cluster_new(&cluster, &services->cluster);
+    services->lines = lines_of(services->hubs, config->bucket.count);
+    enum err err = open_cluster(netd, config, args);
     if (err != ERR_OK)
         return err;
+    formats_init(&services->formats, cluster_peers(services->cluster), args->format,
+                 config->network.request_timeout_ms);
+    uv_idle_init(loop, &netd->awake);
+    netd->awake.data = netd;
     uv_timer_init(loop, &netd->tick);
     netd->tick.data = netd;
     uv_timer_start(&netd->tick, on_tick, TICK_MS, TICK_MS);
     turns_start(&netd->turns, loop, end_turn, netd);
-    return clients_listen(&netd->clients);
+    return ERR_OK;
 }
 
 void netd_stop(struct netd *netd, uint64_t deadline_ms)
@@ -207,13 +246,16 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                "events %lu\nevents_read %lu\nevents_pushed %lu\nbytes_in %lu\nbytes_out "
                "%lu\nappend_frames %lu\n"
                "appends_in_frames %lu\nappends_sent_again %lu\nappends_waiting %lu\nbytes_waiting "
-               "%lu\nmemory_bytes %lu\n",
+               "%lu\nmemory_bytes %lu\nreads_shown %lu\n",
                clients->count, clients->strangers.count, hubs_subscriptions(hubs),
                stats->connections, stats->rejected, done->commands, clients->requests.errors,
                done->appends, done->events_appended, done->events_read, hubs_pushed(hubs),
                stats->bytes_in, stats->bytes_out, router.frames, router.frame_appends,
-               router.resent, router.queued_appends, router.queued_bytes, services_memory_bytes());
+               router.resent, router.queued_appends, router.queued_bytes, services_memory_bytes(),
+               router.shown);
+    buf_printf(out, "certificate_expiry_s %lu\n", clients->tls.expires_s);
     print_times_and_refusals(clients, out);
+    accounts_print_stats(&clients->accounts, out);
     cluster_print_stats(netd->services.cluster, out);
 }
 
@@ -223,11 +265,35 @@ static void on_tick(uv_timer_t *timer)
     const struct services *services = &netd->services;
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
-    cluster_tick(services->cluster, services->stats.commands);
+    cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
+    formats_tick(&netd->services.formats);
     subscriptions_tick(services->hubs, now);
     hubs_tick(services->hubs, now);
     clients_tick(&netd->clients);
     block_tick(&netd->services, now);
+    lines_tick(&netd->services.lines, now, config_has_others(services->config));
+    if (now >= netd->trim_at_ms)
+        give_back_memory(netd, now);
+}
+
+/* Resident, but not in use. The heap keeps what lies below anything that is still in use: most of
+ * what a crowd of clients had that has left. */
+static uint64_t spare_bytes(void)
+{
+    struct mallinfo2 heap = mallinfo2();
+    uint64_t resident = services_memory_bytes(), used = heap.uordblks + heap.hblkhd;
+    return resident > used ? resident - used : 0;
+}
+
+static void give_back_memory(struct netd *netd, uint64_t now_ms)
+{
+    uint64_t spare = spare_bytes();
+    netd->trim_at_ms = now_ms + TRIM_MS;
+    if (spare >= netd->spare_min + TRIM_BYTES) {
+        malloc_trim(0);
+        netd->spare_min = spare_bytes();
+    }
+    netd->spare_min = min_u64(netd->spare_min, spare);
 }
 
 /* The end of a turn. Calls leave before replies are written: the buckets can work meanwhile. */
@@ -237,20 +303,44 @@ static void end_turn(void *ctx)
     struct clients *clients = &netd->clients;
     do {
         bool room = router_take_room_made(netd->services.router);
+        room |= formats_take_news(&netd->services.formats);
         struct client *dirty = clients_process(clients, room);
         send_calls(netd);
         clients_write(clients, dirty);
     } while (clients->dirty != NULL);
     send_calls(netd);
+    if (router_is_gathering(netd->services.router))
+        uv_idle_start(&netd->awake, stay_awake);
     leave_if_quiet(netd);
+    uint64_t format = netd->child != NULL ? formats_take_question(&netd->services.formats) : 0;
+    if (format != 0)
+        child_need_format(netd->child, format);
     if (netd->child != NULL)
         child_flush(netd->child);
+}
+
+/* While this is started, the loop looks for events, but doesn't sleep: its timers count
+ * milliseconds. Those who are waited for may need this processor. */
+static void stay_awake(uv_idle_t *awake)
+{
+    const struct netd *netd = awake->data;
+    if (router_is_gathering(netd->services.router))
+        sched_yield();
+    else
+        uv_idle_stop(awake);
 }
 
 /* Calls leave before answers to clients: buckets and nodes work while those are written. */
 static void send_calls(struct netd *netd)
 {
-    router_flush(netd->services.router, services_now_ms(&netd->services));
+    struct call *call;
+    struct msg reply;
+    uint64_t now_ns = uv_hrtime();
+    while ((call = router_take_shown(netd->services.router, now_ns, &reply)) != NULL) {
+        call->done(call, &reply);
+        now_ns = uv_hrtime();
+    }
+    router_flush(netd->services.router, services_now_ms(&netd->services), now_ns);
     links_flush_all(netd->links);
     cluster_flush(netd->services.cluster);
 }

@@ -1,4 +1,4 @@
-/* The network daemon: clients in, calls to buckets out, answers back. One loop, one thread. Joins
+/* The network daemon: clients in, calls to buckets out, answers back. One thread decides. Joins
  * the folders beside this file and runs the end of each turn. */
 #pragma once
 
@@ -15,13 +15,19 @@ struct netd {
     struct links *links;
     struct turns turns;
     uv_timer_t tick;
+    uv_idle_t awake; /* while the router gathers appends */
+    uint64_t trim_at_ms;
+    uint64_t spare_min; /* memory that isn't in use and can't be given back */
     bool said_bye;
     uint64_t stop_at_ms; /* loop time: leave, whatever is in flight */
 };
 
-/* Listens for other nodes and clients. ERR_IO: it can't; the log says why. */
-enum err netd_init(struct netd *netd, uv_loop_t *loop, const struct config *config,
-                   const struct log *log, const struct child_args *args) MUST_CHECK;
+/* Listens for other nodes and clients. ERR_IO: it can't; the log says why. A list of
+ * nodes changes config->listed, and a single node's first one the secret. */
+enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, const struct log *log,
+                   const struct child_args *args) MUST_CHECK;
 /* Takes no more requests, answers what is in flight, then says bye. */
 void netd_stop(struct netd *netd, uint64_t deadline_ms);
+/* Uses the shelves that stand from this descriptor on, one for each bucket that may run here. */
+void netd_map_shelves(struct netd *netd, int fd, unsigned count);
 void netd_print_stats(struct netd *netd, struct buf *out);

@@ -2,9 +2,10 @@
 #pragma once
 
 #include "netd/clients/clients.h"
+#include "netd/cluster/formats.h"
 #include "netd/cluster/relay.h"
 #include "netd/routing/router.h"
-#include "netd/subscriptions/hub.h"
+#include "netd/subscriptions/line.h"
 
 struct command_stats {
     uint64_t commands, appends, events_appended, events_read;
@@ -23,7 +24,9 @@ struct services {
     struct clients *clients;
     struct router *router;
     struct cluster *cluster;
+    struct formats formats;
     struct hubs *hubs;
+    struct lines lines;
     uint64_t started_ms;             /* loop time */
     char node_id[UUID_TEXT_LEN + 1]; /* of this start */
     struct buf error;                /* of the command being started */

@@ -24,7 +24,7 @@ struct child {
 
 static void parse_args(int argc, char **argv, struct child_args *ret_args, uint64_t *ret_parent);
 static uint64_t parse_number(const char *option, const char *text);
-static void read_config(int fd, struct config *ret_config);
+static void read_config(struct child_args *args, struct config *ret_config);
 _Noreturn static void refuse(const char *what, const char *detail);
 static void on_up(void *ctx, struct link *link);
 static void on_down(void *ctx, struct link *link);
@@ -44,14 +44,17 @@ void child_init(int argc, char **argv, const char *proc, struct child_args *ret_
     unsigned keep = (unsigned)ret_args->config_fd;
     if (keep > 3)
         close_range(3, keep - 1, 0);
-    close_range(keep + 1, ~0u, 0);
+    close_range(keep + 1 + ret_args->shelves + ret_args->ports, ~0u, 0);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
+    /* It was started by a descriptor: else `ps` would show that one's number. */
+    prctl(PR_SET_NAME, program_invocation_short_name);
     if ((uint64_t)getppid() != parent)
         _exit(EXIT_FAILURE); /* it died before we asked to be told */
-    static const int ignored[] = {SIGPIPE, SIGINT, SIGTERM, SIGHUP};
+    /* SIGXFSZ: a write beyond a limit on the size of files fails instead, as on a full disk. */
+    static const int ignored[] = {SIGPIPE, SIGINT, SIGTERM, SIGHUP, SIGXFSZ};
     for (unsigned i = 0; i < sizeof ignored / sizeof *ignored; i++)
         signal(ignored[i], SIG_IGN);
-    read_config(ret_args->config_fd, ret_config);
+    read_config(ret_args, ret_config);
     close(ret_args->config_fd);
     *ret_log = (struct log){0};
     log_level_parse(ret_config->log_level, &ret_log->level);
@@ -109,6 +112,11 @@ void child_link_state(struct child *child, uint64_t link, bool up)
     msg_pack_link_state(link_outbox(child->link), &(struct msg_link_state){.link = link, .up = up});
 }
 
+void child_need_format(struct child *child, uint64_t format)
+{
+    msg_pack_format_needed(link_outbox(child->link), &(struct msg_format_needed){.format = format});
+}
+
 /* The supervisor closes the link when it has read bye. */
 void child_bye(struct child *child)
 {
@@ -121,6 +129,19 @@ void child_bye(struct child *child)
     uv_timer_start(&child->bye_timer, on_bye_timer, BYE_MS_MAX, 0);
 }
 
+void child_released(struct child *child)
+{
+    static const struct msg_released released;
+    if (!child->bye)
+        msg_pack_released(link_outbox(child->link), &released);
+    child_bye(child);
+}
+
+struct buf *child_outbox(struct child *child)
+{
+    return link_outbox(child->link);
+}
+
 void child_flush(struct child *child)
 {
     link_flush(child->link);
@@ -128,32 +149,45 @@ void child_flush(struct child *child)
 
 /* --- Start --- */
 
+enum {
+    INDEX = 1,
+    BOOT,
+    SUPERVISOR_BOOT,
+    AGE,
+    SUPERVISOR,
+    CONFIG_FD,
+    PARENT,
+    CLUSTER,
+    HAD_LOG,
+    FORMAT,
+    SHELVES,
+    PORTS,
+    LISTED,
+    SHARERS,
+    DIRECTORY,
+    OPTIONS
+};
+static const struct option options[] = {
+    {"index", required_argument, NULL, INDEX},
+    {"boot", required_argument, NULL, BOOT},
+    {"supervisor-boot", required_argument, NULL, SUPERVISOR_BOOT},
+    {"age", required_argument, NULL, AGE},
+    {"supervisor", required_argument, NULL, SUPERVISOR},
+    {"config-fd", required_argument, NULL, CONFIG_FD},
+    {"parent", required_argument, NULL, PARENT},
+    {"cluster", required_argument, NULL, CLUSTER},
+    {"had-log", required_argument, NULL, HAD_LOG},
+    {"format", required_argument, NULL, FORMAT},
+    {"shelves", required_argument, NULL, SHELVES},
+    {"ports", required_argument, NULL, PORTS},
+    {"listed", required_argument, NULL, LISTED},
+    {"sharers", required_argument, NULL, SHARERS},
+    {"directory", required_argument, NULL, DIRECTORY},
+    {0},
+};
+
 static void parse_args(int argc, char **argv, struct child_args *ret_args, uint64_t *ret_parent)
 {
-    enum {
-        INDEX = 1,
-        BOOT,
-        SUPERVISOR_BOOT,
-        AGE,
-        SUPERVISOR,
-        CONFIG_FD,
-        PARENT,
-        CLUSTER,
-        HAD_LOG,
-        OPTIONS
-    };
-    static const struct option options[] = {
-        {"index", required_argument, NULL, INDEX},
-        {"boot", required_argument, NULL, BOOT},
-        {"supervisor-boot", required_argument, NULL, SUPERVISOR_BOOT},
-        {"age", required_argument, NULL, AGE},
-        {"supervisor", required_argument, NULL, SUPERVISOR},
-        {"config-fd", required_argument, NULL, CONFIG_FD},
-        {"parent", required_argument, NULL, PARENT},
-        {"cluster", required_argument, NULL, CLUSTER},
-        {"had-log", required_argument, NULL, HAD_LOG},
-        {0},
-    };
     const char *values[OPTIONS] = {0};
     int option;
     while ((option = getopt_long(argc, argv, "", options, NULL)) != -1) {
@@ -172,7 +206,13 @@ static void parse_args(int argc, char **argv, struct child_args *ret_args, uint6
         .age_ms = parse_number("age", values[AGE]),
         .supervisor_path = values[SUPERVISOR],
         .had_log = parse_number("had-log", values[HAD_LOG]) != 0,
+        .format = parse_number("format", values[FORMAT]),
         .config_fd = (int)parse_number("config-fd", values[CONFIG_FD]),
+        .shelves = (unsigned)parse_number("shelves", values[SHELVES]),
+        .ports = (unsigned)parse_number("ports", values[PORTS]),
+        .listed = parse_number("listed", values[LISTED]) != 0,
+        .sharers = (unsigned)max_u64(parse_number("sharers", values[SHARERS]), 1),
+        .directory = parse_number("directory", values[DIRECTORY]),
     };
     if (!uuid_parse(span_str(values[CLUSTER]), &ret_args->cluster_id))
         refuse("not a UUID: --", "cluster");
@@ -189,12 +229,13 @@ static uint64_t parse_number(const char *option, const char *text)
     return value;
 }
 
-static void read_config(int fd, struct config *ret_config)
+/* A NUL ends the text where a message is attached. */
+static void read_config(struct child_args *args, struct config *ret_config)
 {
     struct buf text = {0}, error = {0};
     for (;;) {
         /* pread: all children share the descriptor's offset. */
-        ssize_t len = pread(fd, buf_reserve(&text, 65536), 65536, (off_t)text.len);
+        ssize_t len = pread(args->config_fd, buf_reserve(&text, 65536), 65536, (off_t)text.len);
         if (len < 0 && errno == EINTR)
             continue;
         if (len < 0)
@@ -203,7 +244,12 @@ static void read_config(int fd, struct config *ret_config)
             break;
         text.len += (size_t)len;
     }
+    size_t len = strnlen((char *)text.ptr, text.len);
+    if (len < text.len)
+        buf_append(&args->attached, text.ptr + len + 1, text.len - len - 1);
+    text.len = len;
     config_init(ret_config);
+    ret_config->listed = args->listed;
     enum err err = config_parse(ret_config, buf_span(&text), "configuration", &error);
     if (err == ERR_OK)
         err = config_finish(ret_config, &error);
@@ -250,12 +296,18 @@ static void on_message(void *ctx, struct link *link, const struct msg *msg)
     else if (msg->tag == TAG_link_dial)
         on_link_dial(child, &msg->u.link_dial);
     else if (msg->tag == TAG_bucket_state && callbacks->on_bucket_state != NULL &&
-             msg->u.bucket_state.state <= BUCKET_DOWN)
+             msg->u.bucket_state.state <= BUCKET_SILENT)
         callbacks->on_bucket_state(callbacks->ctx, msg->u.bucket_state.bucket,
-                                   (enum bucket_state)msg->u.bucket_state.state);
+                                   (enum bucket_state)msg->u.bucket_state.state,
+                                   msg->u.bucket_state.held);
+    else if (callbacks->on_growth != NULL &&
+             (msg->tag == TAG_nodes || msg->tag == TAG_cluster_open || msg->tag == TAG_change_req))
+        callbacks->on_growth(callbacks->ctx, msg);
     else if (msg->tag == TAG_bucket_ended && callbacks->on_bucket_ended != NULL)
         callbacks->on_bucket_ended(callbacks->ctx, msg->u.bucket_ended.bucket,
                                    msg->u.bucket_ended.boot);
+    else if (msg->tag == TAG_format_raised && callbacks->on_format_raised != NULL)
+        callbacks->on_format_raised(callbacks->ctx, msg->u.format_raised.format);
     else if (msg->tag == TAG_damage_found && callbacks->on_damage_found != NULL)
         callbacks->on_damage_found(callbacks->ctx, msg->u.damage_found.segment);
     else if (msg->tag == TAG_report_req && callbacks->on_report != NULL)

@@ -14,7 +14,8 @@ struct child;
 /* What the supervisor put on the command line:
  *   sierradb-bucketd --index 3 --boot 17 --supervisor-boot 1 --age 1764000000000
  *     --supervisor /…/run/sup-b3.17.ipc --config-fd 3 --parent 4711
- *     --cluster 0c3f…  (its id) --had-log 1 */
+ *     --cluster 0c3f…  (its id) --had-log 1 --format 1 --shelves 1 --ports 0
+ *     --listed 0 --sharers 4 --directory 0 */
 struct child_args {
     uint64_t index; /* bucket number; 0 for netd */
     uint64_t boot, supervisor_boot;
@@ -22,7 +23,17 @@ struct child_args {
     const char *supervisor_path;
     struct uuid cluster_id;
     bool had_log; /* this bucket has said child_log_begun before; netd: any has */
+    uint64_t format; /* of the data directory: common/data_format.h */
+    bool listed;     /* meta.json has a list of the nodes: a bucket is a replica then */
+    unsigned sharers; /* buckets that share this node's caches; 1 at least */
+    /* The number of a data directory that has joined a cluster, or is about to; else 0. */
+    uint64_t directory;
+    /* A packed message behind the configuration, or nothing. netd gets `nodes` or `join_req`. */
+    struct buf attached;
     int config_fd;
+    /* Further descriptors stand behind config_fd: shelves (proto/shelf_map.h), then sockets that
+     * listen for clients. */
+    unsigned shelves, ports;
 };
 
 struct child_callbacks {
@@ -33,8 +44,11 @@ struct child_callbacks {
     void (*on_link_dial)(void *ctx, uint64_t link, uint64_t peer_index, uint64_t peer_boot,
                          const char *path);
     /* netd; may be NULL */
-    void (*on_bucket_state)(void *ctx, uint64_t bucket, enum bucket_state state);
+    void (*on_bucket_state)(void *ctx, uint64_t bucket, enum bucket_state state, bool held);
+    /* nodes, cluster_open, change_req */
+    void (*on_growth)(void *ctx, const struct msg *msg);
     void (*on_bucket_ended)(void *ctx, uint64_t bucket, uint64_t boot);
+    void (*on_format_raised)(void *ctx, uint64_t format);
     /* bucketd; may be NULL */
     void (*on_damage_found)(void *ctx, uint64_t segment);
     /* Fills in all but req_id; views must live until the next call. */
@@ -45,10 +59,10 @@ struct child_callbacks {
     void (*on_stats)(void *ctx, struct buf *out);
 };
 
-/* First thing in main, before any thread: closes inherited descriptors but 0, 1, 2
- * and the config's, dies with the parent, ignores SIGPIPE, SIGINT and SIGTERM (the supervisor
- * says stop over the link), parses argv, reads the configuration and sets up the log. Exits with
- * a message where something is wrong: nobody but the supervisor starts a child. */
+/* First thing in main, before any thread: closes inherited descriptors but 0, 1, 2,
+ * the config's and those behind it, dies with the parent, ignores signals that would end it (the
+ * supervisor says stop over the link), parses argv, reads the configuration and sets up the log.
+ * Exits with a message where something is wrong: nobody but the supervisor starts a child. */
 void child_init(int argc, char **argv, const char *proc, struct child_args *ret_args,
                 struct config *ret_config, struct log *ret_log);
 /* Opens the link to the supervisor and says hello when it is up. */
@@ -60,7 +74,13 @@ void child_ready(struct child *child, uint64_t recovery_us);
 /* From now on an empty directory of this bucket is a lost log: the supervisor writes that down. */
 void child_log_begun(struct child *child);
 void child_link_state(struct child *child, uint64_t link, bool up);
+/* The data directory must have this format; on_format_raised follows. */
+void child_need_format(struct child *child, uint64_t format);
 /* Sends bye, and _exit(0) when the supervisor has read it. */
 void child_bye(struct child *child);
+/* The bucket's copy is gone: says so, and ends as with child_bye. */
+void child_released(struct child *child);
+/* Where further messages for the supervisor are packed. */
+struct buf *child_outbox(struct child *child);
 /* End of a turn. */
 void child_flush(struct child *child);

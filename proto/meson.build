@@ -1,7 +1,8 @@
-proto_lib = static_library('proto', 'cursor.c', 'messages.c', 'names.c', 'pair.c', 'resp_reply.c',
+proto_lib = static_library('proto', 'cursor.c', 'filter.c', 'groups.c', 'key.c', 'messages.c', 'names.c',
+  'pair.c', 'resp_reply.c', 'shelf.c',
   include_directories: root, dependencies: [msgpack], link_with: common_lib)
-link_lib = static_library('link', 'link.c', 'child.c', 'stream.c', 'turns.c',
+link_lib = static_library('link', 'link.c', 'child.c', 'shelf_map.c', 'stream.c', 'turns.c',
   include_directories: root, dependencies: [uv, nng], link_with: [proto_lib, common_lib])
 # A Redis client, for the operator's commands.
 resp_client_lib = static_library('resp_client', 'resp_client.c',
-  include_directories: root, link_with: [proto_lib, common_lib])
+  include_directories: root, dependencies: [ssl, crypto], link_with: [proto_lib, common_lib])

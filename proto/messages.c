@@ -47,42 +47,56 @@ static inline size_t size_max_bytes(struct span value)
 #define SIZE_MAX_bin(value)  size_max_bytes(value)
 #define SIZE_MAX_list(value) size_max_bytes(value)
 
-static inline void pack_u64(msgpack_packer *packer, uint64_t value)
+/* Each has a packer of its own, so that the callback is known where it is called. */
+#define PACKS static __attribute__((flatten)) void
+
+PACKS pack_array(struct buf *out, size_t count)
 {
-    msgpack_pack_uint64(packer, value);
+    msgpack_packer packer = packer_of(out);
+    msgpack_pack_array(&packer, count);
 }
 
-static inline void pack_bool(msgpack_packer *packer, bool value)
+PACKS pack_u64(struct buf *out, uint64_t value)
 {
+    msgpack_packer packer = packer_of(out);
+    msgpack_pack_uint64(&packer, value);
+}
+
+PACKS pack_bool(struct buf *out, bool value)
+{
+    msgpack_packer packer = packer_of(out);
     if (value)
-        msgpack_pack_true(packer);
+        msgpack_pack_true(&packer);
     else
-        msgpack_pack_false(packer);
+        msgpack_pack_false(&packer);
 }
 
-static inline void pack_bin(msgpack_packer *packer, struct span value)
+PACKS pack_bin(struct buf *out, struct span value)
 {
-    msgpack_pack_bin(packer, value.len);
+    msgpack_packer packer = packer_of(out);
+    msgpack_pack_bin(&packer, value.len);
     if (value.len > 0)
-        msgpack_pack_bin_body(packer, value.ptr, value.len);
+        msgpack_pack_bin_body(&packer, value.ptr, value.len);
 }
 
-static inline void pack_list(msgpack_packer *packer, struct span value)
+static inline void pack_list(struct buf *out, struct span value)
 {
-    pack_bin(packer, value);
+    pack_bin(out, value);
 }
 
-static inline void pack_str(msgpack_packer *packer, struct span value)
+PACKS pack_str(struct buf *out, struct span value)
 {
-    msgpack_pack_str(packer, value.len);
+    msgpack_packer packer = packer_of(out);
+    msgpack_pack_str(&packer, value.len);
     if (value.len > 0)
-        msgpack_pack_str_body(packer, value.ptr, value.len);
+        msgpack_pack_str_body(&packer, value.ptr, value.len);
 }
 
-static inline void pack_uuid(msgpack_packer *packer, struct uuid value)
+PACKS pack_uuid(struct buf *out, struct uuid value)
 {
-    msgpack_pack_bin(packer, sizeof value.bytes);
-    msgpack_pack_bin_body(packer, value.bytes, sizeof value.bytes);
+    msgpack_packer packer = packer_of(out);
+    msgpack_pack_bin(&packer, sizeof value.bytes);
+    msgpack_pack_bin_body(&packer, value.bytes, sizeof value.bytes);
 }
 
 /* --- How each kind of field is unpacked ------------------------------------------------------- */
@@ -139,11 +153,10 @@ static enum err skip_fields(struct cursor *cursor, uint64_t count)
 void frame_pack_head(struct buf *out, const struct frame_head *head)
 {
     buf_reserve(out, HEADER_BYTES_MAX + 3 * SIZE_MAX_u64());
-    msgpack_packer packer = packer_of(out);
-    msgpack_pack_array(&packer, 3);
-    pack_u64(&packer, head->version);
-    pack_u64(&packer, head->from_boot);
-    pack_u64(&packer, head->to_boot);
+    pack_array(out, 3);
+    pack_u64(out, head->version);
+    pack_u64(out, head->from_boot);
+    pack_u64(out, head->to_boot);
 }
 
 enum err frame_unpack_head(struct span *frame, struct frame_head *ret_head)
@@ -213,17 +226,15 @@ enum {
     void msg_pack_##name(struct buf *out, const struct msg_##name *m)                              \
     {                                                                                              \
         buf_reserve(out, size_max_msg_##name(m));                                                  \
-        msgpack_packer packer = packer_of(out);                                                    \
-        msgpack_pack_array(&packer, 1 + FIELDS_msg_##name);                                        \
-        pack_u64(&packer, tag);
+        pack_array(out, 1 + FIELDS_msg_##name);                                                    \
+        pack_u64(out, tag);
 #define RECORD(name)                                                                               \
     void rec_pack_##name(struct buf *out, const struct rec_##name *m)                              \
     {                                                                                              \
         buf_reserve(out, size_max_rec_##name(m));                                                  \
-        msgpack_packer packer = packer_of(out);                                                    \
-        msgpack_pack_array(&packer, FIELDS_rec_##name);
-#define FIELD(kind, name)    pack_##kind(&packer, m->name);
-#define OPTIONAL(kind, name) pack_##kind(&packer, m->name);
+        pack_array(out, FIELDS_rec_##name);
+#define FIELD(kind, name)    pack_##kind(out, m->name);
+#define OPTIONAL(kind, name) pack_##kind(out, m->name);
 #define END(name)            }
 #include "proto/messages.def"
 

@@ -29,9 +29,15 @@ enum read_mode {
  * makes SCAN's cursor, which must stay below 2^53, since some clients read it into a double. */
 #define STREAM_HASH_BITS 32u
 
+enum find_what {
+    FIND_EVENTS,
+    FIND_STREAMS, /* of each stream only the first event that is met */
+    FIND_NAMES,   /* how many events have each name */
+};
+
 enum expect { EXPECT_ANY, EXPECT_EXISTS, EXPECT_EMPTY, EXPECT_VERSION };
 
-enum bucket_state { BUCKET_STARTING, BUCKET_UP, BUCKET_DOWN };
+enum bucket_state { BUCKET_STARTING, BUCKET_UP, BUCKET_DOWN, BUCKET_SILENT };
 
 /* What a relay or an item carries. */
 enum relay_kind {
@@ -60,6 +66,17 @@ enum view_state {
 };
 
 enum node_health { NODE_HEALTHY, NODE_DEGRADED /* a bucket is down or damaged */, NODE_STOPPING };
+
+/* What an operator wants of the list of nodes. */
+enum node_change { NODE_ADD, NODE_REMOVE, NODE_KEEP };
+
+/* What becomes of a copy of a bucket. */
+enum copy_change {
+    COPY_STAYS,
+    COPY_COMES, /* it is being made, and has no vote yet */
+    COPY_GOES,  /* it is removed when all wanted copies vote */
+    COPY_SPARE  /* the second of two: it has the events, but no vote */
+};
 
 /* C types of the field kinds. */
 typedef uint64_t field_u64;

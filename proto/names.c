@@ -26,6 +26,6 @@ const char *view_health_name(uint64_t health)
 
 const char *view_process_name(uint64_t state)
 {
-    static const char *const names[] = {"starting", "up", "down"};
-    return name_of(names, 3, state);
+    static const char *const names[] = {"starting", "up", "down", "silent"};
+    return name_of(names, 4, state);
 }

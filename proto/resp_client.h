@@ -5,15 +5,31 @@
 #include "common/buf.h"
 #include "proto/resp_reply.h"
 
+/* Of OpenSSL. */
+struct ssl_st;
+struct bio_method_st;
+
 struct resp_client {
     int fd;
-    struct buf in; /* replies; the first `used` bytes were read */
+    struct ssl_st *tls;           /* NULL: what is sent isn't encrypted */
+    struct bio_method_st *socket; /* how tls reads and writes */
+    struct buf in;                /* replies; the first `used` bytes were read */
     size_t used;
     struct resp_end end; /* of the next reply */
 };
 
+/* A server on another machine. */
+struct resp_server {
+    const char *address; /* HOST, HOST:PORT, [IPV6]:PORT */
+    bool tls;            /* its certificate must be for HOST */
+    const char *ca_file; /* who may have signed that; NULL: whom this machine trusts */
+};
+
 /* address: IP:PORT. Returns 0, or the errno of what went wrong. */
 int resp_client_open(struct resp_client *client, const char *address);
+/* Each step may take timeout_ms. *why says what went wrong. ERR_DOWN: it may work later. */
+enum err resp_client_reach(struct resp_client *client, const struct resp_server *server,
+                           unsigned timeout_ms, struct buf *why) MUST_CHECK;
 void resp_client_close(struct resp_client *client);
 /* Reading and writing fail after so long without a byte; 0: never. */
 void resp_client_limit(struct resp_client *client, unsigned timeout_ms);

@@ -57,6 +57,17 @@ enum err resp_item_next(struct span *input, struct resp_item *ret_item)
     return ERR_OK;
 }
 
+uint64_t resp_text_number(struct span text)
+{
+    uint64_t number = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.ptr[i] < '0' || text.ptr[i] > '9')
+            return 0;
+        number = number * 10 + (uint64_t)(text.ptr[i] - '0');
+    }
+    return number;
+}
+
 enum err resp_end_find(struct resp_end *end, struct span input)
 {
     if (end->at == 0)

@@ -15,6 +15,8 @@ struct resp_item {
 
 /* Takes the next item off *input. ERR_AGAIN: it isn't there in full yet; ERR_PROTOCOL. */
 enum err resp_item_next(struct span *input, struct resp_item *ret_item) MUST_CHECK;
+/* What digits say; 0 for any other text. */
+uint64_t resp_text_number(struct span text);
 
 /* Finds the end of a reply whose bytes come in pieces. A zeroed struct begins with a new one. */
 struct resp_end {

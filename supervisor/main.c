@@ -3,24 +3,32 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "netd/tls/certificate.h"
 #include "supervisor/backup/backup.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/files/dump.h"
-#include "supervisor/files/verify.h"
 #include "supervisor/node/node.h"
 #include "supervisor/operator/append.h"
+#include "supervisor/operator/change.h"
 #include "supervisor/operator/config_show.h"
+#include "supervisor/operator/events.h"
+#include "supervisor/operator/find.h"
 #include "supervisor/operator/help.h"
 #include "supervisor/operator/manual.h"
 #include "supervisor/operator/operate.h"
 #include "supervisor/operator/options.h"
 #include "supervisor/operator/run.h"
+#include "supervisor/operator/streams.h"
 #include "supervisor/operator/tail.h"
 #include "supervisor/operator/top.h"
+#include "supervisor/operator/verify.h"
 
-static int run_command(const struct options *options);
-static int misplaced(const struct options *options);
+static bool takes(struct options *options, const char *name);
+static int run_command(const struct options *options, bool help);
+static int refuse_unknown(const char *word);
+static int dump_run(const struct options *options);
 static void warn_of_readers(const struct options *options, const struct config *config);
+static enum err load_for_node(const struct options *options, struct config *ret_config);
 static int check_config(const struct options *options);
 static int run_node(const struct options *options);
 
@@ -30,22 +38,11 @@ static int (*const functions[])(const struct options *options) = {
 #include "supervisor/operator/commands.def"
 };
 
-/* Commands that read their arguments themselves. */
-static const struct {
-    const char *name;
-    int (*run)(int argc, char **argv);
-} programs[] = {{"verify", verify_main}, {"dump", dump_main}};
-
 int main(int argc, char **argv)
 {
     /* What a careless parent left open must not reach the children. */
     close_range(3, ~0u, 0);
     struct options options;
-    bool help = argc > 2 && (strcmp(argv[2], "--help") == 0 || strcmp(argv[2], "-h") == 0);
-    for (unsigned i = 0; argc > 1 && !help && i < sizeof programs / sizeof *programs; i++) {
-        if (strcmp(argv[1], programs[i].name) == 0)
-            return programs[i].run(argc - 1, argv + 1);
-    }
     if (!options_parse(argc, argv, &options))
         return 2;
     const char *print = options_get(&options, "print");
@@ -55,20 +52,18 @@ int main(int argc, char **argv)
         fprintf(stderr, "sierradb: --print: expected man, bash or zsh, got '%s'\n", print);
         return 2;
     }
-    if (options_get(&options, "version") != NULL) {
+    bool help = takes(&options, "help");
+    if (takes(&options, "version")) {
         printf("sierradb %s\n", SIERRADB_VERSION);
         return EXIT_SUCCESS;
     }
     if (options_get(&options, "help-config") != NULL) {
-        struct buf text = {0};
-        config_print_help(&text);
-        fwrite(text.ptr, 1, text.len, stdout);
-        buf_release(&text);
+        help_print_config();
         return EXIT_SUCCESS;
     }
     if (options.words_count > 0)
-        return run_command(&options);
-    if (options_get(&options, "help") != NULL) {
+        return run_command(&options, help);
+    if (help) {
         help_print(NULL);
         return EXIT_SUCCESS;
     }
@@ -76,19 +71,21 @@ int main(int argc, char **argv)
                                                          : run_node(&options);
 }
 
-static int run_command(const struct options *options)
+/* The option, or the same as the first word: `sierradb help status`. */
+static bool takes(struct options *options, const char *name)
+{
+    bool is_word = options->words_count > 0 && strcmp(options->words[0], name) == 0;
+    options->words += is_word;
+    options->words_count -= is_word;
+    return is_word || options_get(options, name) != NULL;
+}
+
+static int run_command(const struct options *options, bool help)
 {
     const struct operator_command *command = commands_find(options->words, options->words_count);
-    if (command == NULL) {
-        const struct operator_command *longer = commands_find_begun(options->words[0]);
-        if (longer != NULL)
-            fprintf(stderr, "sierradb: expected `sierradb %s`\n", longer->name);
-        else
-            fprintf(stderr, "sierradb: unknown command '%s'; see `sierradb --help`\n",
-                    options->words[0]);
-        return 2;
-    }
-    if (options_get(options, "help") != NULL) {
+    if (command == NULL)
+        return refuse_unknown(options->words[0]);
+    if (help) {
         help_print(command);
         return EXIT_SUCCESS;
     }
@@ -101,17 +98,47 @@ static int run_command(const struct options *options)
     return functions[command - operator_commands](options);
 }
 
-static int misplaced(const struct options *options)
+static int refuse_unknown(const char *word)
 {
-    fprintf(stderr, "sierradb: the command comes first: sierradb %s ...\n", options->words[0]);
+    const struct operator_command *longer = commands_find_begun(word);
+    const struct operator_command *near = commands_find_near(word);
+    if (longer != NULL)
+        fprintf(stderr, "sierradb: expected `sierradb %s`\n", longer->name);
+    else if (near != NULL)
+        fprintf(stderr, "sierradb: unknown command '%s'; did you mean `sierradb %s`?\n", word,
+                near->name);
+    else
+        fprintf(stderr,
+                "sierradb: unknown command '%s'; `sierradb --help` shows all. A node starts "
+                "without one: `sierradb -d DIR`\n",
+                word);
     return 2;
+}
+
+static int dump_run(const struct options *options)
+{
+    if (options->words_count == 2)
+        return dump_print(options->words[1], options_get(options, "payload") != NULL);
+    fprintf(stderr, "sierradb: expected one file; see `sierradb dump --help`\n");
+    return 2;
+}
+
+/* A certificate that can't be served stops a start, but none of the operator's commands. */
+static enum err load_for_node(const struct options *options, struct config *ret_config)
+{
+    struct buf error = {0};
+    enum err err = options_load_own(options, ret_config);
+    if (err == ERR_OK && (err = certificate_check(ret_config, &error)) != ERR_OK)
+        fprintf(stderr, "sierradb: configuration: %.*s\n", (int)error.len, (char *)error.ptr);
+    buf_release(&error);
+    return err;
 }
 
 static int check_config(const struct options *options)
 {
     struct config config;
     struct buf text = {0};
-    if (options_load_config(options, &config) != ERR_OK) {
+    if (load_for_node(options, &config) != ERR_OK) {
         config_release(&config);
         return EXIT_FAILURE;
     }
@@ -126,7 +153,7 @@ static int check_config(const struct options *options)
 static int run_node(const struct options *options)
 {
     struct config config;
-    if (options_load_config(options, &config) == ERR_OK) {
+    if (load_for_node(options, &config) == ERR_OK) {
         warn_of_readers(options, &config);
         node_run(&config);
     }

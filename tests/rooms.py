@@ -16,29 +16,33 @@ ROOMS = {
     "netd/discovery": "",
     "netd/peers": "netd/discovery",
     "netd/routing": "",
+    "netd/users": "",
     "netd/subscriptions": "netd/routing netd/resp",
     "netd/cluster": "netd/routing netd/peers",
-    "netd/clients": "netd/subscriptions netd/routing netd/resp",
-    "netd/commands": "netd/services.h netd/clients netd/subscriptions netd/cluster netd/routing netd/resp",
+    "netd/tls": "",
+    "netd/clients": "netd/tls netd/users netd/subscriptions netd/routing netd/resp",
+    "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/routing netd/resp",
     "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/routing netd/peers netd/resp",
 
     "bucketd/core/log": "bucketd/core/env.h bucketd/core/planted.h",
     "bucketd/core/index": "bucketd/core/env.h bucketd/core/log",
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/repair": "bucketd/core/env.h bucketd/core/index bucketd/core/log",
-    "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/index"
-                           " bucketd/core/log",
-    "bucketd/core": "bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/index bucketd/core/log",
+    "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
+    "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
+                           " bucketd/core/index bucketd/core/log",
+    "bucketd/core": "bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
+                    " bucketd/core/index bucketd/core/log",
     "bucketd": "bucketd/core",
 
     "supervisor/node": "bucketd/core/log/format.h",
-    "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/index bucketd/core/log",
+    "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log",
     "supervisor/operator": "supervisor/node supervisor/files",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
-    "webd": "supervisor/operator",
+    "webd": "supervisor/operator netd/tls/certificate.h",
 
-    "supervisor": "supervisor/node supervisor/operator supervisor/files supervisor/backup",
+    "supervisor": "supervisor/node supervisor/operator supervisor/files supervisor/backup netd/tls/certificate.h",
 }
 
 

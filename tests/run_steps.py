@@ -3,11 +3,18 @@
 Every step's output goes to build-logs/STEP.log. A step's counts come from the last line of its own that
 has them; a step that ends badly without saying how many failed counts as one failure more, and so does
 one that ends well without having counted anything.
+
+Tests of real processes wait about half of their time, but need a processor at once when they want one. So
+only two of them run at a time. Steps that only compute run in lanes of their own, in the background: they
+get what the others leave.
 """
 
 import argparse
+import contextlib
+import glob
 import os
 import re
+import select
 import shlex
 import shutil
 import subprocess
@@ -21,24 +28,30 @@ RELEASE = os.path.join(ROOT, "build")
 ASAN = os.path.join(ROOT, "build", "asan")
 PYTHON = sys.executable
 
-# Steps run beside each other: each has ports of its own.
-PORT_FIRST = 21000
-PORTS_PER_STEP = 40
+# Steps run beside each other: each has ports of its own. Several runs on one machine need another first port each.
+PORT_FIRST = int(os.environ.get("SIERRADB_TEST_PORT", "18000"))
+PORTS_PER_STEP = 100
 
 SANITIZER_REPORT = re.compile(
     rb"ERROR: (Address|Leak)Sanitizer|SUMMARY: \w+Sanitizer|: runtime error: ")
 
 
-class Step:
-    """needs: steps that must have passed. alone: nothing else runs beside it (it measures time)."""
+# Against a busy processor, a step in the background gets a tenth of it.
+BACKGROUND_NICE = 10
 
-    def __init__(self, name, command, build=None, needs=(), alone=False, minutes=15):
+
+class Step:
+    """needs: steps that must have passed. background: it passes however slowly it runs.
+    minutes: then it counts as hung; several times what a slow machine needs."""
+
+    def __init__(self, name, command, build=None, needs=(), background=False, minutes=20):
         self.name, self.command, self.build = name, command, build
-        self.needs, self.alone, self.minutes = needs, alone, minutes
+        self.needs, self.background = needs, background
+        self.minutes = 3 * minutes if background else minutes
         self.port = 0
         self.state = "waiting"
         self.passed = self.failed = self.skipped = 0
-        self.seconds = 0.0
+        self.seconds = self.processor_s = 0.0
         self.note = ""
 
     @property
@@ -51,47 +64,68 @@ class Step:
 
 
 def steps(full):
-    asan, release = ["build-asan"], ["build-release"]
+    """In each kind of lane: first what others need, then the longest, so that the lanes end together."""
+    asan, release, tsan = ["build-asan"], ["build-release"], ["build-tsan"]
     pytest = f"{PYTHON} -m pytest -q --color=no -p no:cacheprovider --durations=15"
-    example = "tests/example --kill " + ("--full" if full else "--fraction 0.1")
+    units = "--no-rebuild --suite unit --print-errorlogs --timeout-multiplier 4"
+    # All unit and wire tests run with sanitizers. Only those that ask more of the release build run with it, too.
+    wire_again = "" if full else "-m builds_differ"
+    units_again = "" if full else " ".join(units_whose_builds_differ())
     return [
-        Step("tidy", f"{PYTHON} tests/tidy.py", minutes=2),
-        Step("docs", f"{PYTHON} tests/doc_tables.py", minutes=2),
+        Step("tidy", f"{PYTHON} tests/tidy.py"),
+        Step("docs", f"{PYTHON} tests/doc_tables.py"),
         Step("build-asan", "tests/build asan"),
-        Step("build-release", "tests/build release"),
-        Step("build-tsan", "tests/build tsan"),
-        Step("threads-tsan", "build/tsan/tests/unit/threads_test", None, ["build-tsan"]),
-        Step("link-tsan", "build/tsan/tests/unit/link", None, ["build-tsan"]),
-        Step("symbols", "tests/symbols", RELEASE, release, minutes=2),
-        Step("model", "tests/model/run", minutes=30),
-        Step("unit-asan", "meson test -C build/asan --no-rebuild --suite unit --print-errorlogs"
-             " --timeout-multiplier 4", ASAN, asan),
-        Step("unit-release", "meson test -C build --no-rebuild --suite unit --print-errorlogs",
-             RELEASE, release),
-        Step("wire-asan", f"{pytest} tests/wire", ASAN, asan),
-        Step("sim", "tests/sim/run --seeds 500 --corpus", RELEASE, release),
-        Step("sim-determinism", "tests/sim/run --seeds 50 --check-determinism", RELEASE, release),
-        Step("sim-plants", "tests/sim/run --self-test", RELEASE, release),
-        Step("sim-asan", "tests/sim/run --seeds 30", ASAN, asan),
-        Step("sim-scale", "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", RELEASE, release),
-        Step("wire-release", f"{pytest} tests/wire", RELEASE, release),
-        Step("web", "tests/web/run", RELEASE, release, minutes=5),
-        Step("instructions", "tests/bench/instructions", RELEASE, release, minutes=5),
-        Step("measuring", "tests/bench/measuring", RELEASE, release),
-        Step("clients", "tests/clients/run", RELEASE, release),
-        Step("redis-suite", "tests/redis/run", RELEASE, release, minutes=5),
-        Step("fuzz", "tests/fuzz/run --seconds 20", None, []),
-        Step("crash", "tests/crash/run --cycles 200 --port {port}", RELEASE, release),
+        Step("build-release", f"tests/build release {units_again or '--all'}"),
+        Step("wire-asan", f"{pytest} tests/wire", ASAN, asan, minutes=60),
+        Step("cluster", "tests/cluster/run --quick --port {port}", RELEASE, release, minutes=30),
+        Step("wire-release", f"{pytest} {wire_again} tests/wire", RELEASE, release, minutes=45),
+        Step("unit-asan", f"meson test -C build/asan {units}", ASAN, asan, minutes=30),
+        Step("web", "tests/web/run", RELEASE, release),
         Step("crash-syscalls", "tests/crash/syscalls --port {port}", RELEASE, release),
-        Step("crash-disk-full", "tests/crash/disk_full --port {port}", RELEASE, release),
-        Step("crash-backup", "tests/crash/backup --points 20 --port {port}", RELEASE, release, minutes=5),
+        Step("upgrade", "tests/upgrade/run", RELEASE, release),
+        Step("crash", "tests/crash/run --cycles 200 --port {port}", RELEASE, release),
+        Step("fuzz", "tests/fuzz/run " + ("--seconds 30" if full else "--seconds 10 --seed 1"), None, ["build-fuzz"]),
+        Step("unit-release", f"meson test -C build {units} {units_again}", RELEASE, release),
+        Step("clients", "tests/clients/run", RELEASE, release),
         Step("crash-supervisor", "tests/crash/supervisor --port {port}", RELEASE, release),
+        Step("cluster-backup", "tests/cluster/run --quick scrubbed backups --port {port}", RELEASE, release),
+        Step("link-tsan", "build/tsan/tests/unit/link", None, tsan),
+        Step("example-release", "tests/example --kill " + ("--full" if full else "--fraction 0.1"), RELEASE, release),
+        Step("shelf-tsan", "build/tsan/tests/unit/shelf", None, tsan),
+        Step("redis-suite", "tests/redis/run", RELEASE, release),
+        Step("crash-disk-full", "tests/crash/disk_full --port {port}", RELEASE, release),
+        Step("crash-backup", "tests/crash/backup --points 20 --port {port}", RELEASE, release),
         Step("crash-restart", "tests/crash/restart --port {port}", RELEASE, release),
-        Step("cluster", "tests/cluster/run --quick --port {port}", RELEASE, release),
-        Step("cluster-backup", "tests/cluster/run --quick scrubbed backups --port {port}", RELEASE, release, minutes=5),
-        Step("example-release", example, RELEASE, release),
+        Step("senders-tsan", "build/tsan/tests/unit/senders", None, tsan),
         Step("example-asan", "tests/example --fraction 0.02", ASAN, asan),
+        Step("measuring", "tests/bench/measuring", RELEASE, release),
+        Step("crash-netds", "tests/crash/netds restart --port {port}", RELEASE, release),
+        Step("threads-tsan", "build/tsan/tests/unit/threads_test", None, tsan),
+        Step("instructions", "tests/bench/instructions", RELEASE, release),
+        Step("symbols", "tests/symbols", RELEASE, release),
+    ] + ([
+        Step("wire-senders", f"{PYTHON} -m tests.support.processors 4 {pytest} tests/wire", RELEASE, release,
+             minutes=45),
+    ] if full else []) + [
+        Step("platforms", "tests/platforms/run", background=True),
+        Step("build-tsan", "tests/build tsan", background=True),
+        Step("build-fuzz", "tests/fuzz/run --build-only", background=True),
+        Step("model", "tests/model/run", background=True),
+        Step("lint", "tests/lint", background=True),
+        Step("sim-plants", "tests/sim/run --self-test", RELEASE, release, background=True),
+        Step("sim", "tests/sim/run --seeds 500 --corpus", RELEASE, release, background=True),
+        Step("sim-asan", "tests/sim/run --seeds 30", ASAN, asan, background=True),
+        Step("sim-determinism", "tests/sim/run --seeds 50 --check-determinism", RELEASE, release, background=True),
+        Step("sim-scale", "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", RELEASE, release,
+             background=True),
     ]
+
+
+def units_whose_builds_differ():
+    """The unit tests that count memory, or that ask whether they have a sanitizer."""
+    sources = glob.glob(os.path.join(ROOT, "tests", "unit", "*", "*_test.c"))
+    return sorted(os.path.basename(path).removesuffix("_test.c") for path in sources
+                  if re.search(rb"mallinfo2|test_memory_bytes|__SANITIZE_ADDRESS__", read(path)))
 
 
 def read(path):
@@ -134,6 +168,7 @@ def environment(step):
     env = dict(os.environ)
     env["SIERRADB_TEST_LOGS"] = step.folder
     env["SIERRADB_TEST_PORT"] = str(step.port)
+    env["CK_TIMEOUT_MULTIPLIER"] = "10"  # Check ends a unit test after 4 s, which a busy machine may need
     if step.build:
         env["SIERRADB_BUILD"] = step.build
         env["CSIM"] = os.path.join(step.build, "tests", "sim", "csim")
@@ -146,21 +181,34 @@ def environment(step):
 
 def execute(step):
     """Runs the step's command; returns its exit code, or None where it took too long."""
+    words = shlex.split(step.command.format(port=step.port))
+    if step.background:
+        words = ["nice", "-n", str(BACKGROUND_NICE), *words]
     with open(step.log, "wb") as log:
         try:
-            words = shlex.split(step.command.format(port=step.port))
             process = subprocess.Popen(words, cwd=ROOT, env=environment(step), stdin=subprocess.DEVNULL,
                                        stdout=log, stderr=log, start_new_session=True)
         except OSError as error:
             log.write(f"cannot run {step.command}: {error.strerror}\n".encode())
             return 127
-        try:
-            return process.wait(step.minutes * 60)
-        except subprocess.TimeoutExpired:
+        if step.background:
+            lower_session(process.pid)
+        end = os.pidfd_open(process.pid)
+        in_time = select.select([end], [], [], step.minutes * 60)[0]
+        os.close(end)
+        if not in_time:
             os.killpg(process.pid, 9)
-            process.wait()
             log.write(b"\nkilled: took too long\n")
-            return None
+        _, status, used = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        step.processor_s = used.ru_utime + used.ru_stime
+        return process.returncode if in_time else None
+
+
+def lower_session(pid):
+    """Linux may share processors among sessions first (autogroup in sched(7)); `nice` then counts only within one."""
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/autogroup", "w", encoding="ascii") as file:
+        file.write(str(BACKGROUND_NICE))
 
 
 def sanitizer_reports(step):
@@ -203,7 +251,7 @@ def run_step(step, say):
 
 
 class Lanes:
-    """Two workers take the first step in order that may run now."""
+    """So many workers of each kind take the first step of their kind that may run now."""
 
     def __init__(self, chosen, lanes):
         self.steps, self.lanes = chosen, lanes
@@ -214,31 +262,25 @@ class Lanes:
         with self.print_lock:
             print(text, flush=True)
 
-    def pick(self):
+    def waiting(self, background):
+        return [step for step in self.steps if step.state == "waiting" and step.background == background]
+
+    def pick(self, background):
         """A step, or None where none may run now; a step whose needs failed is settled here."""
         by_name = {step.name: step for step in self.steps}
-        running = [step for step in self.steps if step.state == "running"]
-        for step in self.steps:
-            if step.state != "waiting":
-                continue
+        for step in self.waiting(background):
             needs = [by_name[name] for name in step.needs if name in by_name]
             if any(need.state == "failed" for need in needs):
                 step.state, step.failed, step.note = "failed", 1, "not run: what it needs failed"
-                continue
-            if any(need.state != "passed" for need in needs):
-                continue
-            if any(other.alone for other in running) or (step.alone and running):
-                return None
-            return step
+            elif all(need.state == "passed" for need in needs):
+                return step
         return None
 
-    def work(self):
+    def work(self, background):
         while True:
             with self.changed:
-                step = self.pick()
-                while step is None and any(s.state == "waiting" for s in self.steps):
+                while (step := self.pick(background)) is None and self.waiting(background):
                     self.changed.wait()
-                    step = self.pick()
                 if step is None:
                     self.changed.notify_all()
                     return
@@ -251,14 +293,15 @@ class Lanes:
                 self.changed.notify_all()
 
     def run(self):
-        workers = [threading.Thread(target=self.work) for _ in range(self.lanes)]
+        workers = [threading.Thread(target=self.work, args=[background])
+                   for background in (False, True) for _ in range(self.lanes)]
         for worker in workers:
             worker.start()
         for worker in workers:
             worker.join()
 
 
-def select(every, only):
+def choose(every, only):
     if not only:
         return every
     names = {step.name for step in every}
@@ -274,10 +317,10 @@ def select(every, only):
 
 
 def summary(chosen, seconds):
-    print(f"\n{'step':24} {'passed':>7} {'failed':>7} {'skipped':>8} {'seconds':>8}")
+    print(f"\n{'step':24} {'passed':>7} {'failed':>7} {'skipped':>8} {'seconds':>8} {'processor':>10}")
     for step in chosen:
         print(f"{step.name:24} {step.passed:7} {step.failed:7} {step.skipped:8} {step.seconds:8.0f}"
-              f"  {step.note}".rstrip())
+              f" {step.processor_s:10.0f}  {step.note}".rstrip())
     print(f"\nlogs in {LOGS}; {seconds / 60:.1f} minutes")
     passed, failed = sum(s.passed for s in chosen), sum(s.failed for s in chosen)
     print(f"{passed} passed, {failed} failed", flush=True)
@@ -288,9 +331,12 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/run", description=__doc__.splitlines()[0])
     parser.add_argument("--only", action="append", metavar="STEP",
                         help="this step, or all whose names begin so; with what they need; may be repeated")
-    parser.add_argument("--full", action="store_true", help="the example with all of its data")
+    parser.add_argument("--full", action="store_true",
+                        help="also what takes long: all tests with both builds, longer fuzzing, the whole example, "
+                             "and clients beside threads that send")
     parser.add_argument("--list", action="store_true", help="show the steps and leave")
-    parser.add_argument("--lanes", type=int, default=2, help="steps at the same time (default 2)")
+    parser.add_argument("--lanes", type=int, default=2,
+                        help="steps at the same time, and as many in the background (default 2)")
     options = parser.parse_args()
     every = steps(options.full)
     for number, step in enumerate(every):
@@ -299,7 +345,7 @@ def main():
         for step in every:
             print(f"{step.name:24} {step.command}")
         return 0
-    chosen = select(every, options.only)
+    chosen = choose(every, options.only)
     os.makedirs(LOGS, exist_ok=True)
     start = time.monotonic()
     Lanes(chosen, options.lanes).run()

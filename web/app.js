@@ -1,34 +1,48 @@
 // Which screen is shown, the line below it, and the keys.
 
-import {make, show, copyable} from "./parts.js";
-import {node, ask, look, verdict} from "./node.js";
-import * as now from "./now.js";
 import * as cluster from "./cluster.js";
-import * as streams from "./streams.js";
-import * as live from "./live.js";
 import * as figures from "./figures.js";
+import * as find from "./find.js";
+import * as groups from "./groups.js";
+import * as live from "./live.js";
 import {read} from "./metrics.js";
+import * as events from "./names.js";
+import {ask, look, node, verdict} from "./node.js";
+import * as now from "./now.js";
+import {copyable, decoded, make, show} from "./parts.js";
+import * as streams from "./streams.js";
 
 // A screen has title, open(main, argument) -> close, update(main), and shell(argument).
-const screens = {now, cluster, streams, live, figures};
-const names = Object.keys(screens);
+const screens = {
+  now,
+  cluster,
+  streams,
+  events,
+  live,
+  groups,
+  figures,
+  find
+};
+const names = Object.keys(screens).filter(name => !screens[name].unlisted);
 const $ = id => document.getElementById(id);
 let name, argument, close, line, turns = 0;
 
 function route() {
   const [wanted, ...rest] = location.hash.slice(1).split("/");
   const before = name;
-  name = screens[wanted] ? wanted : "now";
-  argument = decodeURIComponent(rest.join("/"));
+  name = Object.hasOwn(screens, wanted) ? wanted : "now";
+  argument = decoded(rest.join("/"));
   document.title = `${screens[name].title} · SierraDB`;
-  show(document.querySelector("nav"), names.map(n => make("a", {href: "#" + n, "aria-current": n === name && "page"}, screens[n].title)));
+  show(document.querySelector("nav"),
+    names.map(n => make("a", {href: "#" + n, "aria-current": n === name && "page"}, screens[n].title)));
+  if (document.activeElement !== $("find") || name !== "find") $("find").value = find.asked().text;
   if (before === name && screens[name].move?.($("main"), argument)) return tick();
   close?.();
   $("main").className = name;
   $("main").replaceChildren();
   close = screens[name].open?.($("main"), argument);
   if (before) {
-    $("main").focus({preventScroll: true});
+    if (name !== "find" || document.activeElement !== $("find")) $("main").focus({preventScroll: true});
     scrollTo(0, 0);
   }
   tick();
@@ -41,14 +55,16 @@ function tick() {
   const text = screens[name].shell(argument);
   if (text + node.login === line) return;
   line = text + node.login;
-  $("shell").replaceChildren(make("span", "The same from a shell"), ...copyable(text), make("button.quiet.keys", {type: "button", onclick: help}, "Keys"),
+  $("shell").replaceChildren(make("span", "The same from a shell"), ...copyable(text),
+    make("button.quiet.keys", {type: "button", onclick: help}, "Keys"),
     node.login ? make("button.quiet", {type: "button", onclick: logOut}, "Log out") : "");
 }
 
 async function watch() {
-  await Promise.all([look(), (name === "now" || name === "figures") && turns++ % 2 === 0 && read()]);
+  await Promise.all([look(), turns++ % 2 === 0 && read()]);
   tick();
-  setTimeout(() => document.hidden ? document.addEventListener("visibilitychange", watch, {once: true}) : watch(), 1000);
+  setTimeout(
+    () => (document.hidden ? document.addEventListener("visibilitychange", watch, {once: true}) : watch()), 1000);
 }
 
 async function logOut() {
@@ -56,14 +72,40 @@ async function logOut() {
   location.reload();
 }
 
+// --- the field on every screen ---
+
+let typing;
+
+// All that is typed in one go is one step of the browser's history.
+function lookUp() {
+  clearTimeout(typing);
+  const text = $("find").value.trim(), address = find.address({...find.asked(), text});
+  if (name === "find" && text !== find.asked().text) location.replace(address);
+  else if (name !== "find" && text) location.hash = address;
+}
+
+$("find").oninput = () => {
+  clearTimeout(typing);
+  typing = setTimeout(lookUp, 250);
+};
+$("find").form.onsubmit = event => {
+  event.preventDefault();
+  lookUp();
+};
+$("find").addEventListener("keydown", event => event.key === "ArrowDown" && step(1));
+
 // --- keys ---
 
-const KEYS = [["1 – 5", "the screens"], ["/", "search"], ["j  k", "next and previous row"], ["Enter", "open or close a row"], ["?", "this list"]];
+const KEYS = [
+  [`1 – ${names.length}`, "the screens"], ["/", "find"], ["j  k", "next and previous row"],
+  ["Enter", "open or close a row"], ["?", "this list"]
+];
 
 function help() {
   const box = make("input", {type: "checkbox", checked: localStorage.keys !== "off"});
-  box.onchange = () => localStorage.keys = box.checked ? "on" : "off";
-  const dialog = make("dialog.help", {"aria-label": "Keys"}, make("h2", "Keys"), make("dl", KEYS.map(([key, what]) => make("div", make("dt", make("kbd", key)), make("dd", what)))),
+  box.onchange = () => (localStorage.keys = box.checked ? "on" : "off");
+  const dialog = make("dialog.help", {"aria-label": "Keys"}, make("h2", "Keys"),
+    make("dl", KEYS.map(([key, what]) => make("div", make("dt", make("kbd", key)), make("dd", what)))),
     make("label", box, " Single keys do this"), make("form", {method: "dialog"}, make("button", "Close")));
   dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
@@ -76,10 +118,12 @@ function step(by) {
 }
 
 addEventListener("keydown", event => {
-  if (event.ctrlKey || event.metaKey || event.altKey || /^(INPUT|TEXTAREA|SELECT)$/.test(event.target.tagName) || document.querySelector("dialog[open]")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || /^(INPUT|TEXTAREA|SELECT)$/.test(event.target.tagName) ||
+    document.querySelector("dialog[open]"))
+    return;
   if (localStorage.keys === "off" && event.key !== "?") return;
-  const does = {"/": () => document.querySelector("main input")?.focus(), j: () => step(1), k: () => step(-1), "?": help}[event.key]
-    ?? (names[event.key - 1] && (() => location.hash = names[event.key - 1]));
+  const screen = names[event.key - 1], open = screen && (() => (location.hash = screen));
+  const does = {"/": () => $("find").select(), j: () => step(1), k: () => step(-1), "?": help}[event.key] ?? open;
   if (does) {
     event.preventDefault();
     does();

@@ -1,44 +1,132 @@
-// Which node holds what, and the processes of this one.
+// Which node holds what, what moves, and the processes of this node.
 
-import {make, show, table, count, some, rate, bytes, seconds} from "./parts.js";
-import {node, isStuck, sierradb} from "./node.js";
+import {isStuck, node, sierradb} from "./node.js";
+import {bytes, count, make, rate, seconds, show, some, table} from "./parts.js";
 
 export const title = "Cluster";
 export const shell = () => sierradb("cluster", "status");
 
-const ROLES = {leads: "leads", level: "has all events", behind: "is behind", away: "is away"};
+// What a copy can be: the class of its cell, and the same in words.
+const ROLES = {
+  leads: "leads",
+  level: "has all events",
+  behind: "is behind",
+  away: "is away",
+  comes: "is being copied",
+  goes: "moves away",
+  spare: "has no vote",
+};
+const LAG_MAX = 100;
 
 export function update(main) {
   const {cluster, status} = node;
   show(main, make("h1", title),
-    cluster ? [make("p.lead", summary(cluster)), map(cluster), legend(cluster)] : make("p.lead", status ? "netd doesn't answer, so the other nodes aren't known." : "One moment …"),
+    cluster ? [make("p.lead", summary(cluster)), moving(cluster), map(cluster), legend(cluster)]
+            : make("p.lead", unknown(status)),
     status && [make("h2", "Processes of this node"), processes(status)]);
 }
 
-const summary = c => c.node_count === 1 ? "One node. Three keep a copy of every event each, and go on when one of them ends: docs/cluster.md shows how to start them."
-  : `${c.node_count} nodes share ${some(c.buckets.length, "bucket")}. Each bucket is on ${c.replication_factor} of them; one leads and takes its appends.`;
+function unknown(status) {
+  if (node.missing) return node.why;
+  return status ? "netd doesn't answer, so the other nodes aren't known." : "One moment …";
+}
+
+const copies = c => c.buckets.flatMap(bucket => bucket.replicas.map(replica => ({bucket, replica})));
+
+function summary(c) {
+  const add = make("code", sierradb("cluster", "add"));
+  if (c.node_count === 1) {
+    return ["One node. Three keep a copy of every event each, and go on when one of them ends. ", add,
+      " shows how to start the next one."];
+  }
+  const shared = `${c.node_count} nodes share ${some(c.buckets.length, "bucket")}. ` +
+    `Each bucket is on ${c.replication_factor} of them; one leads and takes its appends.`;
+  if (!copies(c).some(({replica}) => replica.change === "spare")) return shared;
+  return [shared, " The second node has no vote. With a third one, any one may fail: ", add];
+}
+
+function moving(c) {
+  if (!c.moving) return null;
+  const {copies: number, bytes: all, bytes_done: done, left_ms: left} = c.moving;
+  return make("div.moving",
+    make("p", make("strong", `${some(number, "copy", "copies")} ${number === 1 ? "is" : "are"} being made`),
+      `: ${bytes(done)} of ${bytes(all)} done`, left > 0 && `, about ${seconds(Math.ceil(left / 1000))} left`),
+    make("progress", {max: Math.max(all, 1), value: done, "aria-label": "How much is copied"}));
+}
 
 function roleOf(bucket, replica) {
-  if (!replica.alive || bucket.leader === replica.node && replica.node === node.cluster.node && isStuck(bucket.bucket)) return "away";
-  if (bucket.leader === replica.node) return "leads";
-  return replica.ready && !replica.damaged && replica.lag < 100 ? "level" : "behind";
+  const leads = bucket.leader === replica.node;
+  const there = node.cluster.nodes.some(n => n.node === replica.node && n.alive);
+  if (there && replica.change === "comes") return "comes";
+  if (!replica.alive || (leads && replica.node === node.cluster.node && isStuck(bucket.bucket))) return "away";
+  if (leads) return "leads";
+  if (replica.change in ROLES) return replica.change;
+  return replica.ready && !replica.damaged && replica.lag < LAG_MAX ? "level" : "behind";
+}
+
+function cell({bucket, replica}) {
+  const role = roleOf(bucket, replica);
+  const far = role === "comes" ? ` (${replica.percent} %)` : "";
+  return make(`span.cell.${role}`,
+    {title: `bucket ${bucket.bucket}: ${ROLES[role]}${far}`, "--done": `${replica.percent ?? 0}%`}, bucket.bucket);
+}
+
+// What a node is doing, where it isn't just there.
+function noteOf(n, held) {
+  const changes = change => held.filter(({replica}) => replica.change === change).length;
+  if (n.removed && held.length === 0) return "removed: it may be stopped";
+  if (n.removed) return changes("goes") < held.length ? "removed: no other node can take its copies" : "leaves";
+  return n.alive && held.length > 0 && changes("comes") === held.length ? "joins" : null;
+}
+
+function reach(n) {
+  if (n.self) return "here";
+  if (n.alive) return n.rtt_us ? seconds(n.rtt_us / 1e6) : "–";
+  if (n.refusal) return make("span.wrong", "refused");
+  return make("span.wrong", n.boot ? `away for ${seconds(n.since_ms / 1000)}` : "never heard");
 }
 
 function map(c) {
-  const held = c.nodes.map(n => c.buckets.flatMap(b => b.replicas.filter(r => r.node === n.node).map(r => [b.bucket, roleOf(b, r)])));
-  const rows = c.nodes.map((n, i) => [
-    make("span.who", make("span.sign." + (n.alive ? "good" : "bad")), `Node ${n.node}`, make("small", n.name || node.status?.client_address)),
-    make("span.cells", held[i].map(([bucket, role]) => make("span.cell." + role, {title: `bucket ${bucket}: ${ROLES[role]}`}, bucket))),
-    held[i].filter(([, role]) => role === "leads").length,
-    n.self ? "here" : n.alive ? (n.rtt_us ? seconds(n.rtt_us / 1e6) : "–") : make("span.wrong", n.refusal ? "refused" : n.boot ? `away for ${seconds(n.since_ms / 1000)}` : "never heard"),
-  ]);
-  return table("Nodes and their buckets", ["Node", "Buckets", "Leads#", "Round trip#"], rows);
+  const all = copies(c);
+  return table("Nodes and their buckets", ["Node", "Buckets", "Leads#", "Round trip#"], c.nodes.map(n => {
+    const held = all.filter(({replica}) => replica.node === n.node);
+    const note = noteOf(n, held);
+    const sign = note ? "soon" : "good";
+    return [
+      make("span.who", make(`span.sign.${n.alive ? sign : "bad"}`), `Node ${n.node}`,
+        make("small", n.name || node.status?.client_address), note && make("small", note)),
+      make("span.cells", held.map(cell)),
+      held.filter(({bucket, replica}) => roleOf(bucket, replica) === "leads").length,
+      reach(n),
+    ];
+  }));
 }
 
-const legend = c => make("p.legend", Object.entries(ROLES).filter(([role]) => c.node_count > 1 || role === "leads" || role === "away")
-  .map(([role, what]) => make("span", make("span.cell." + role, {"aria-hidden": "true"}, "0"), what)));
+// Changes stand in it only while there are some.
+function legend(c) {
+  const usual = c.node_count > 1 ? ["leads", "level", "behind", "away"] : ["leads", "away"];
+  const shown = new Set([...usual, ...copies(c).map(({bucket, replica}) => roleOf(bucket, replica))]);
+  return make("p.legend", Object.entries(ROLES).filter(([role]) => shown.has(role)).map(([role, what]) =>
+    make("span", make(`span.cell.${role}`, {"aria-hidden": "true", "--done": "50%"}, "0"), what)));
+}
 
-const processes = status => table("Processes of this node", ["Process", "State", "Events#", "Appends/s#", "Reads/s#", "Memory#", "Up for#", "Restarts#"], status.processes.map(p => [
-  p.name, make("span", make("span.sign." + (p.state === "up" && !p.waits_for ? "good" : p.state === "down" ? "bad" : "soon")), p.waits_for ? p.waits_for.replace(p.name + " ", "") : p.state),
-  p.events != null && count(p.events), p.kind === "bucket" && p.appends_per_s != null && rate(p.appends_per_s), p.kind === "bucket" && p.reads_per_s != null && rate(p.reads_per_s),
-  p.rss_bytes != null && bytes(p.rss_bytes), p.uptime_ms != null && seconds(p.uptime_ms / 1000), p.restarts].map(cell => cell === false ? "" : cell)));
+function stateOf(p) {
+  const well = p.state === "up" && !p.waits_for ? "good" : "soon";
+  return make("span", make(`span.sign.${p.state === "down" ? "bad" : well}`),
+    p.waits_for ? p.waits_for.replace(`${p.name} `, "") : p.state);
+}
+
+function processes(status) {
+  const known = (value, text) => (value == null ? "" : text(value));
+  const columns = ["Process", "State", "Events#", "Appends/s#", "Reads/s#", "Memory#", "Up for#", "Restarts#"];
+  return table("Processes of this node", columns, status.processes.map(p => [
+    p.name,
+    stateOf(p),
+    known(p.events, count),
+    p.kind === "bucket" ? known(p.appends_per_s, rate) : "",
+    p.kind === "bucket" ? known(p.reads_per_s, rate) : "",
+    known(p.rss_bytes, bytes),
+    known(p.uptime_ms, ms => seconds(ms / 1000)),
+    p.restarts,
+  ]));
+}

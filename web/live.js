@@ -1,70 +1,272 @@
-// Events as they are stored.
+// The newest events, and then those that come. The node sends only those of the streams and names that are asked for;
+// the page looks for the text in them.
 
-import {make, words, some, count, eventRow} from "./parts.js";
-import {follow, run, sierradb} from "./node.js";
+import {brief, eventRow, words} from "./events.js";
+import {follow, glob, run, sierradb} from "./node.js";
+import {clockSeconds, count, decoded, make, show, some, visible} from "./parts.js";
+import {progress, Search} from "./search.js";
 
 export const title = "Live";
-const ROWS = 500, ROWS_AT_ONCE = 60, DRAW_MS = 200; // nobody reads more in that time
-const isName = text => text !== "" && !/[*?[]/.test(text);
-export const shell = stream => sierradb("tail", isName(stream) ? stream : "--all");
+// So many stored events come first.
+const EARLIER = 50;
+const ROWS = 500, ROWS_AT_ONCE = 60, DRAW_MS = 200;  // nobody reads more in that time
 
-export function open(main, stream) {
-  const since = new Date().toLocaleTimeString("en", {hour12: false, hour: "2-digit", minute: "2-digit"});
-  const field = (label, value) => make("input", {type: "search", placeholder: label, "aria-label": label + "; * stands for anything", value, autocomplete: "off", spellcheck: "false"});
-  const inputs = {stream: field("Stream", stream), event: field("Event", ""), text: field("Text", "")};
-  const pause = make("button", {type: "button"}, "Pause"), state = make("p.dim", {role: "status"}), rows = make("div.events");
-  const nothing = make("div.empty.waiting", make("span.pulse", {"aria-hidden": "true"}), make("p", "Waiting for events"), make("small", "since " + since));
-  let closed = false, seen = 0, shown = 0, next = null, fresh = [], paused = false, pausedAt = 0, connected = null, tests = [], recent = 0;
+// --- what is asked for: #live/cart-*?events=Paid,Shipped&text=tea ---
 
+function asked() {
+  const [, stream, rest] = location.hash.match(/^#live\/?([^?]*)\??(.*)$/) ?? ["", "", ""];
+  const query = new URLSearchParams(rest);
+  return {stream: decoded(stream), events: query.get("events") ?? "", text: query.get("text") ?? ""};
+}
+
+function address({stream, events, text}) {
+  const query = new URLSearchParams(Object.entries({events, text}).filter(([, value]) => value));
+  const where = stream || String(query) ? "/" + encodeURIComponent(stream) : "";
+  return "#live" + where + (String(query) && "?" + query);
+}
+
+const isName = stream => stream !== "" && !stream.includes("*");
+const namesOf = events => events.split(",").map(name => name.trim()).filter(Boolean);
+// The node compares whole names.
+const sent = events => (events.includes("*") ? [] : namesOf(events));
+
+export function shell() {
+  const {stream, events} = asked();
+  const which = /[*?[]/.test(stream) ? glob(stream) : stream;
+  return sierradb("tail", which || "--all", ...sent(events).flatMap(name => ["--event", name]), "-n", EARLIER);
+}
+
+// Has the text the wanted one in it? With a *, which stands for anything, the whole text must fit.
+function like(wanted) {
+  const parts = wanted.split("*").map(part => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
+  const pattern = new RegExp(parts.length > 1 ? `^${parts.join(".*")}$` : parts[0], "is");
+  return text => pattern.test(text);
+}
+
+// --- one subscription ---
+
+// What has come, and how many events the node has passed over.
+class Following {
+  // begun(): it is known from where on events come, or that none will.
+  constructor({stream, events}, begun) {
+    Object.assign(this, {stream, events, since: clockSeconds(Date.now()).slice(0, 5)});
+    Object.assign(this, {fresh: [], seen: 0, first: 0, next: null, connected: null, why: ""});
+    // Of each source {from, next}, since the connection was made, and how many events came of these; others before.
+    Object.assign(this, {places: new Map(), received: 0, others: 0});
+    this.close = follow(() => this.command(), events => this.take(events),
+      (connected, why) => {
+        const isFirst = this.connected === null;
+        Object.assign(this, {connected, why});
+        if (isFirst) begun();
+      }, places => this.reach(places));
+  }
+
+  // One stream goes on at the version behind the last one seen, so none is missed and none comes twice.
+  async command() {
+    const names = sent(this.events), only = names.length ? ["EVENT", names.length, ...names] : [];
+    Object.assign(this, {others: this.passed(), places: new Map(), received: 0});
+    if (!isName(this.stream))
+      return ["EPSUB", "*", "FROM", "LATEST", ...(this.stream ? ["MATCH", glob(this.stream)] : []), ...only];
+    if (this.next === null) {
+      const last = await run("ESVER", this.stream);
+      this.first = last === null ? 0 : Number(last) + 1;
+      this.next = Math.max(0, this.first - EARLIER);
+    }
+    this.places.set("stream", {from: this.next, next: this.next});
+    return ["ESUB", this.stream, "FROM", this.next, ...only];
+  }
+
+  isNew(e) {
+    return !isName(this.stream) || e.stream_version >= this.first;
+  }
+
+  take(events) {
+    this.seen += events.filter(e => this.isNew(e)).length;
+    this.received += events.length;
+    for (const e of events) {
+      if (isName(this.stream)) this.reach({stream: e.stream_version + 1});
+      else this.reach({[e.partition_id]: e.partition_sequence + 1}, e.partition_sequence);
+    }
+    this.fresh.push(...events);
+    if (this.fresh.length > 20 * ROWS) this.fresh = this.fresh.slice(-ROWS);
+  }
+
+  reach(places, from) {
+    for (const [source, next] of Object.entries(places)) {
+      const place = this.places.get(source) ?? {from: from ?? next, next};
+      this.places.set(source, {from: place.from, next: Math.max(place.next, next)});
+    }
+    if (isName(this.stream)) this.next = this.places.get("stream").next;
+  }
+
+  passed() {
+    const looked = [...this.places.values()].reduce((sum, place) => sum + place.next - place.from, 0);
+    return this.others + looked - this.received;
+  }
+}
+
+// --- what was stored before ---
+
+// The search begins after the subscription, so no event lies between them; one may come by both.
+class Earlier {
+  // passes(e): the page's own tests. add(e): shows one.
+  constructor({stream, events, text}, passes, add) {
+    // The node looks for a word of the text: an entry's fields are stored without blanks and quotes between them.
+    const word = text.split(/[*\s"\\]/).sort((a, b) => b.length - a.length)[0], names = sent(events);
+    const args = [
+      stream ? ["MATCH", glob(stream)] : [], names.length ? ["EVENT", names.length, ...names] : [],
+      /^[ -~]{1,255}$/.test(word) ? ["TEXT", word] : []
+    ];
+    Object.assign(this, {ids: new Set(), firstLive: new Map()});
+    const take = e => {
+      const cameLive = this.firstLive.get(e.partition_id) <= e.partition_sequence;
+      if (this.ids.size === EARLIER || cameLive || !passes(e)) return;
+      this.ids.add(e.event_id);
+      add(e);
+    };
+    this.search = new Search(["EFIND", ...args.flat(), "COUNT", EARLIER], page => page.forEach(take), () => {});
+    this.search.go(() => this.ids.size === EARLIER);
+  }
+
+  // Of an event that comes live. False: it is shown already.
+  admits(e) {
+    if (this.ids.has(e.event_id)) return false;
+    if (!this.firstLive.has(e.partition_id)) this.firstLive.set(e.partition_id, e.partition_sequence);
+    return true;
+  }
+}
+
+// --- the screen ---
+
+let restart;
+
+export function open(main) {
+  const field = (label, hint) => make("input",
+    {type: "search", placeholder: label, "aria-label": `${label}; ${hint}`, autocomplete: "off", spellcheck: "false"});
+  const inputs = {
+    stream: field("Stream", "* stands for anything"),
+    events: field("Events", "whole names, with commas between them; * stands for anything"),
+    text: field("Text", "* stands for anything")
+  };
+  const pause = make("button", {type: "button"}, "Pause");
+  const state = make("p.dim", {role: "status"}), nothing = make("div.empty.waiting"), rows = make("div.events");
+  const how = make("div");
+  let following, earlier, typing, shown, recent, paused = false, pausedAt = 0, tests = [], written = null;
+
+  const typed = () => Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, input.value.trim()]));
+  const choose = () => {
+    const {events, text} = typed(), names = events.includes("*") ? namesOf(events).map(like) : [];
+    tests = [
+      names.length && (e => names.some(fits => fits(words(e.event_name)))),
+      text && (fits => e => fits(brief(e)))(like(text))
+    ].filter(Boolean);
+  };
+
+  // One stream's subscription brings its earlier events itself.
+  const recall = () => {
+    if (isName(following.stream)) return;
+    earlier?.search.close();
+    rows.replaceChildren();
+    earlier = new Earlier(asked(), e => tests.every(test => test(e)), e => rows.append(eventRow(e, true)));
+  };
+
+  restart = () => {
+    following?.close();
+    earlier?.search.close();
+    earlier = null;
+    const wanted = asked();
+    // Where the address comes from the fields, somebody may type on already.
+    if (location.hash !== written)
+      for (const [name, input] of Object.entries(inputs)) input.value = wanted[name];
+    choose();
+    rows.replaceChildren();
+    shown = recent = pausedAt = 0;
+    following = new Following(wanted, recall);
+    const {stream, events, since} = following;
+    const which = [stream && ` of ${stream}`, events && `, named ${namesOf(events).join(" or ")}`];
+    nothing.replaceChildren(make("span.pulse", {"aria-hidden": "true"}),
+      make("p", visible("Waiting for events" + which.filter(Boolean).join(""))),
+      make("small", `since ${since}`));
+    draw();
+  };
+
+  const told = () => {
+    const {connected, why, seen, since} = following, passed = following.passed();
+    if (connected === false) return refusal(why) ?? "The connection was lost. Trying again …";
+    if (paused) return `Paused. ${some(seen - pausedAt, "event")} came meanwhile.`;
+    const others = passed > 0 ? ` ${some(passed, "other")} passed by.` : "";
+    if (seen) return `${count(shown)} shown of ${count(seen)} since ${since}.${others}`;
+    if (rows.childElementCount) return `These were stored before. Waiting for the next one since ${since}.${others}`;
+    return others.trim();
+  };
   const draw = () => {
+    const {fresh, connected, why, stream} = following;
     recent = recent * 0.8 + fresh.length;
     if (!paused && fresh.length) {
       const wanted = fresh.filter(e => tests.every(test => test(e))).slice(isName(stream) ? -ROWS : -ROWS_AT_ONCE);
-      shown += wanted.length;
-      rows.prepend(...wanted.reverse().map(e => eventRow(e, true)));
+      shown += wanted.filter(e => following.isNew(e)).length;
+      rows.prepend(...wanted.filter(e => earlier?.admits(e) ?? true).reverse().map(e => eventRow(e, true)));
       while (rows.childElementCount > ROWS) rows.lastChild.remove();
-      fresh = [];
+      following.fresh = [];
     }
-    rows.classList.toggle("calm", recent > 20); // too many to move each
-    nothing.hidden = rows.childElementCount > 0;
-    const text = connected === false ? "The connection was lost. Trying again …" : paused ? `Paused. ${some(seen - pausedAt, "event")} came meanwhile.` : seen ? `${count(shown)} shown of ${count(seen)} since ${since}` : "";
+    rows.classList.toggle("calm", recent > 20);  // too many to move each
+    // Where the search is refused, the events that come are shown all the same.
+    show(how, earlier?.search.error && !earlier.search.running ? null : progress(earlier ? [earlier.search] : []));
+    const isRefused = connected === false && refusal(why) !== null;
+    nothing.hidden = rows.childElementCount > 0 || isRefused || connected === null || Boolean(earlier?.search.running);
+    const text = told();
     if (state.textContent !== text) state.textContent = text;
   };
   // A page that needs long for its rows draws less often, so that it has time for people.
-  let timer;
+  let timer, closed = false;
   const turn = () => {
     const began = performance.now();
     draw();
-    requestAnimationFrame(() => closed || (timer = setTimeout(turn, Math.max(DRAW_MS, 4 * (performance.now() - began)))));
+    requestAnimationFrame(() => {
+      if (!closed) timer = setTimeout(turn, Math.max(DRAW_MS, 4 * (performance.now() - began)));
+    });
   };
-  timer = setTimeout(turn);
 
-  // One stream goes on at the version behind the last one seen, so none is missed and none comes twice.
-  const command = async () => {
-    if (!isName(stream)) return ["EPSUB", "*", "FROM", "LATEST"];
-    next ??= (await run("ESVER", stream).then(last => last === null ? 0 : Number(last) + 1));
-    return ["ESUB", stream, "FROM", next];
+  inputs.stream.onchange = inputs.events.onchange = () => {
+    location.hash = address(typed());
+    written = location.hash;
   };
-  const close = follow(command, events => {
-    seen += events.length;
-    next = isName(stream) ? events.at(-1).stream_version + 1 : null;
-    fresh.push(...events);
-    if (fresh.length > 20 * ROWS) fresh = fresh.slice(-ROWS);
-  }, now => connected = now);
-
-  const choose = () => {
-    const like = (text, of) => text && (test => e => test.test(words(of(e))))(new RegExp((/[*?]/.test(text) ? "^" : "") + text.replace(/[.+^${}()|[\]\\]/g, "\\$&").replaceAll("*", ".*").replaceAll("?", ".") + (/[*?]/.test(text) ? "$" : ""), "is"));
-    tests = [!isName(stream) && like(stream, e => e.stream_id), like(inputs.event.value.trim(), e => e.event_name), like(inputs.text.value.trim(), e => e.payload)].filter(Boolean);
+  inputs.text.oninput = () => {
+    choose();
+    history.replaceState(null, "", address({...asked(), text: typed().text}));
+    written = location.hash;
+    clearTimeout(typing);
+    typing = setTimeout(recall, 250);
   };
-  inputs.event.oninput = inputs.text.oninput = choose;
-  inputs.stream.onchange = () => location.hash = "live/" + encodeURIComponent(inputs.stream.value.trim());
-  choose();
   pause.onclick = () => {
     paused = !paused;
-    pausedAt = seen;
+    pausedAt = following.seen;
     pause.textContent = paused ? "Go on" : "Pause";
     draw();
   };
-  main.append(make("h1", title), make("form", {role: "search", onsubmit: event => event.preventDefault()}, Object.values(inputs), pause), state, nothing, rows);
-  return () => { close(); closed = true; clearTimeout(timer); };
+  const form = {role: "search", "aria-label": "Live events", onsubmit: event => event.preventDefault()};
+  main.append(make("h1", title), make("form", form, Object.values(inputs), pause), state, nothing,
+    make("div.of-all", rows), how);
+  restart();
+  timer = setTimeout(turn);
+  return () => {
+    following.close();
+    earlier?.search.close();
+    closed = true;
+    clearTimeout(typing);
+    clearTimeout(timer);
+  };
+}
+
+// The address has changed: the fields stay, and who types in one of them goes on.
+export function move() {
+  restart();
+  return true;
+}
+
+// Why the node doesn't do what is asked; null: it isn't there.
+function refusal(why) {
+  if (why?.startsWith("This user")) return why;
+  const [, code, text] = why?.match(/^(TRYAGAIN|INVALIDARG) (.*)$/s) ?? [];
+  return code === "TRYAGAIN" ? `Not yet: ${visible(text)}. Trying again …` : code ? visible(text) : null;
 }

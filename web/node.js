@@ -1,76 +1,117 @@
 // What the page knows of its node, and how it asks.
 
-import {make, pairs} from "./parts.js";
+import {clockSeconds, make, visible} from "./parts.js";
 
-export const node = {status: null, cluster: null, samples: [], lost: null, figures: null};
-const SAMPLES = 600;
+export const KEPT_S = 600;  // so long the figures of the past are kept
 
-// What was counted before the page was loaded again.
-const kept = JSON.parse(sessionStorage.samples ?? "[]");
-if (Date.now() / 1000 - kept.at(-1)?.at < 10) node.samples = kept;
-addEventListener("pagehide", () => sessionStorage.samples = JSON.stringify(node.samples));
+// samples: {at, ...counters}, from the time when the page was opened on, also before it was loaded again.
+export const node = {
+  status: null,
+  cluster: null,
+  samples: JSON.parse(sessionStorage.samples ?? "[]"),
+  lost: null
+};
+addEventListener("pagehide", () => (sessionStorage.samples = JSON.stringify(node.samples)));
 
 // --- requests ---
 
 let login = null;
 
 // Who isn't logged in gets the form, and the request goes on when it is done.
-export async function ask(path, body) {
+async function request(path, body) {
+  const headers = {"Content-Type": "application/json"};
   for (;;) {
-    const answer = await fetch(path, body === undefined ? {} : {method: "POST", headers: {"Content-Type": "application/json"}, body: JSON.stringify(body)});
-    if (answer.status === 401) {
-      await (login ??= logIn().finally(() => login = null));
-      continue;
+    const answer = await fetch(path, body === undefined ? {} : {method: "POST", headers, body: JSON.stringify(body)});
+    if (answer.ok) return answer;
+    if (answer.status !== 401) {
+      const {error} = await answer.json().catch(() => ({error: `the console answered ${answer.status}`}));
+      throw new Error(error);
     }
-    const json = await answer.json().catch(() => ({error: `the console answered ${answer.status}`}));
-    if (!answer.ok) throw new Error(json.error);
-    return json;
+    await (login ??= logIn().finally(() => (login = null)));
   }
 }
 
+export const ask = async (path, body) => (await request(path, body)).json();
+
 export async function run(...command) {
   const reply = await ask("/api/run", command.map(String));
-  if (reply?.error) throw new Error(reply.error);
+  if (reply?.error) throw new Error(missing(reply.error, command));
   return reply;
 }
 
+// Which right a user of this node lacks, where that is the reason.
+function missing(error, [name, ...args]) {
+  if (!error.startsWith("NOPERM")) return error;
+  const [, command] = error.match(/run the '(.+)' command/) ?? [];
+  const pattern = args[args.indexOf("MATCH") + 1];
+  const key = name !== "EPSUB" ? args[0] : args.includes("MATCH") ? pattern : "$partition-*";
+  const right = command ? "+" + command : "%R~" + key;
+  return `This user has no right to see this. It takes ${visible(right)} in network.users_file.`;
+}
+
+// All bytes of an event's payload or metadata.
+export async function textOf(event, of) {
+  const answer = await request(`/api/text?event=${event}&of=${of}`);
+  return new Uint8Array(await answer.arrayBuffer());
+}
+
+// What commands answer for an object: names and values in turn.
+export const pairs = list =>
+  Object.fromEntries(Array.from({length: list.length / 2}, (_, i) => [list[2 * i], list[2 * i + 1]]));
+
 function logIn() {
   const wrong = make("p.wrong", {role: "alert"}), button = make("button", "Log in");
-  const form = make("form", {method: "dialog"}, make("img", {src: "icon.svg", alt: "", width: 44, height: 44}), make("h1", "SierraDB"),
-    make("input", {type: "hidden", name: "user", value: "default", autocomplete: "username"}),
-    make("label", "Password", make("input", {name: "password", type: "password", autocomplete: "current-password", required: true, autofocus: true})),
-    button, wrong, make("p.dim", "It is the one that programs log in with: ", make("code", "network.password"), "."));
+  const form = make("form", {method: "dialog"}, make("img", {src: "icon.svg", alt: "", width: 44, height: 44}),
+    make("h1", "SierraDB"),
+    make("label", "User",
+      make("input", {name: "user", value: "default", autocomplete: "username", required: true, spellcheck: "false"})),
+    make("label", "Password",
+      make("input",
+        {name: "password", type: "password", autocomplete: "current-password", required: true, autofocus: true})),
+    button, wrong,
+    make("p.dim", "Log in as programs do: with ", make("code", "network.password"), ", or as a user of ",
+      make("code", "network.users_file"), "."));
   const dialog = make("dialog.login", {"aria-label": "Log in"}, form);
   document.body.append(dialog);
   dialog.addEventListener("cancel", event => event.preventDefault());
   dialog.showModal();
-  return new Promise(done => form.onsubmit = async event => {
+  return new Promise(done => (form.onsubmit = async event => {
     event.preventDefault();
     button.disabled = true;
-    const answer = await fetch("/api/login", {method: "POST", headers: {"Content-Type": "application/json"}, body: JSON.stringify(Object.fromEntries(new FormData(form)))}).catch(() => null);
+    const answer = await fetch("/api/login", {
+      method: "POST",
+      headers: {"Content-Type": "application/json"},
+      body: JSON.stringify(Object.fromEntries(new FormData(form)))
+    }).catch(() => null);
     button.disabled = false;
     if (answer?.ok) {
       dialog.remove();
       done();
     } else {
-      wrong.textContent = answer?.status === 403 ? "That isn't the password." : "The node doesn't answer. Try again in a moment.";
+      const {error} = (await answer?.json().catch(() => null)) ?? {};
+      wrong.textContent = answer?.status !== 403 ? "The node doesn't answer. Try again in a moment." :
+        error?.startsWith("WRONGPASS")           ? "That isn't the password." :
+                                                   error;
       form.elements.password.select();
     }
-  });
+  }));
 }
 
 // --- events as they come ---
 
 // command(): the subscription, from where the page has got to. Goes on by itself after any interruption.
-export function follow(command, onEvents, onState) {
+// onPlaces({source: position}): a filter has passed over all events before these.
+export function follow(command, onEvents, onState, onPlaces) {
   let source, timer, closed = false;
   async function open() {
     try {
       const args = await command();
+      await run(...args);  // an EventSource doesn't tell why it was refused
       if (closed) return;
       source = new EventSource("/api/follow?run=" + encodeURIComponent(JSON.stringify(args.map(String))));
       source.onopen = () => onState(true);
       source.onmessage = message => onEvents(JSON.parse(message.data).map(pairs));
+      source.addEventListener("position", message => onPlaces(JSON.parse(message.data)));
       source.onerror = again;
     } catch (error) {
       again(error);
@@ -84,7 +125,11 @@ export function follow(command, onEvents, onState) {
     timer = setTimeout(open, 1000);
   }
   open();
-  return () => { closed = true; clearTimeout(timer); source?.close(); };
+  return () => {
+    closed = true;
+    clearTimeout(timer);
+    source?.close();
+  };
 }
 
 // --- the node, once a second ---
@@ -99,12 +144,26 @@ export const isStuck = bucket => buckets().some(p => p.index === bucket && (p.st
 
 export async function look() {
   try {
-    const {login, status, cluster} = await ask("/api/watch");
-    Object.assign(node, {login, status: status.error ? null : status, cluster: cluster.error ? null : cluster, lost: null, why: status.error ?? cluster.error});
+    const {login, user, missing, status = {}, cluster = {}} = await ask("/api/watch");
+    if (missing) status.error = cluster.error = `This user has no right to see how the node is. It takes ${missing}.`;
+    Object.assign(node, {
+      login,
+      user,
+      missing,
+      status: status.error ? null : status,
+      cluster: cluster.error ? null : cluster,
+      lost: null,
+      why: status.error ?? cluster.error
+    });
     const stats = netd()?.stats;
-    node.samples.push({at: (Date.now() - (netd()?.stats_age_ms ?? 0)) / 1000, boot: netd()?.boot, ...(stats && Object.fromEntries(COUNTERS.map(name => [name, stats[name]]))),
-      memory: node.status?.processes.reduce((sum, p) => sum + (p.rss_bytes ?? 0), 0), clients: stats?.clients});
-    if (node.samples.length > SAMPLES) node.samples.shift();
+    node.samples.push({
+      at: (Date.now() - (netd()?.stats_age_ms ?? 0)) / 1000,
+      boot: netd()?.boot,
+      ...(stats && Object.fromEntries(COUNTERS.map(name => [name, stats[name]]))),
+      memory: node.status?.processes.reduce((sum, p) => sum + (p.rss_bytes ?? 0), 0),
+      clients: stats?.clients
+    });
+    while (node.samples[0]?.at < Date.now() / 1000 - KEPT_S) node.samples.shift();
   } catch {
     node.lost ??= Date.now();
   }
@@ -114,7 +173,9 @@ export async function look() {
 export function rates(name) {
   return node.samples.map((sample, i) => {
     const before = node.samples[Math.max(0, i - 3)], time = sample.at - before.at;
-    return time > 0.5 && sample.boot === before.boot && sample[name] >= before[name] ? (sample[name] - before[name]) / time : null;
+    return time > 0.5 && sample.boot === before.boot && sample[name] >= before[name] ?
+      (sample[name] - before[name]) / time :
+      null;
   });
 }
 
@@ -123,24 +184,67 @@ export function rates(name) {
 // How it is: {level: "good", "soon" or "bad", title, meaning, problems}.
 export function verdict() {
   const {status, cluster, lost} = node;
-  if (lost) return {level: "bad", title: "This node doesn't answer.", meaning: "Its console has been silent since " + new Date(lost).toLocaleTimeString("en", {hour12: false}) + ". The page goes on by itself when it is back.", problems: []};
-  if (!status) return {level: "soon", title: node.why ? "The node is silent." : "One moment …", meaning: node.why ?? "", problems: []};
+  if (lost)
+    return {
+      level: "bad",
+      title: "This node doesn't answer.",
+      meaning:
+        "Its console has been silent since " + clockSeconds(lost) + ". The page goes on by itself when it is back.",
+      problems: []
+    };
+  if (!status)
+    return {
+      level: "soon",
+      title: node.missing ? `You are logged in as ${node.user}.` :
+        node.why ? "The node is silent." :
+                   "One moment …",
+      meaning: node.why ?? "",
+      problems: []
+    };
   const problems = [...new Set([...(cluster?.problems ?? []), ...status.problems, ...status.waits_for])];
   if (!cluster && !problems.some(p => p.startsWith("netd"))) problems.push(node.why);
-  const leaderless = cluster?.buckets.filter(b => b.leader == null || b.leader === cluster.node && isStuck(b.bucket)).length ?? 0;
-  if (problems.length === 0 && leaderless === 0 && cluster) return {level: "good", title: "All is well.", meaning: "", problems};
+  const leaderless =
+    cluster?.buckets.filter(b => b.leader == null || (b.leader === cluster.node && isStuck(b.bucket))).length ?? 0;
+  if (problems.length === 0 && leaderless === 0 && cluster)
+    return {level: "good", title: "All is well.", meaning: "", problems};
   const all = cluster?.buckets.length, alone = cluster?.node_count === 1;
-  if (!cluster) return {level: "bad", problems, title: "Programs can't reach this node.", meaning: "Their requests wait, or go to another node."};
-  if (leaderless) return {level: "bad", problems, title: leaderless === all ? "No bucket takes appends." : `${leaderless} of ${all} buckets ${leaderless === 1 ? "takes" : "take"} no appends.`,
-    meaning: alone ? (leaderless === all ? "" : "The others go on.") : "Reads go on."};
-  const spare = Math.min(...cluster.buckets.map(b => b.replicas.filter(r => r.alive).length - Math.floor(b.replicas.length / 2) - 1));
-  return {level: "soon", problems, title: problems.length === 1 ? "1 thing is wrong." : `${problems.length} things are wrong.`,
-    meaning: "All buckets take appends" + (!alone && spare === 0 ? ". If one more node goes away, some won't." : ".")};
+  if (!cluster)
+    return {
+      level: "bad",
+      problems,
+      title: "Programs can't reach this node.",
+      meaning: "Their requests wait, or go to another node."
+    };
+  if (leaderless)
+    return {
+      level: "bad",
+      problems,
+      title: leaderless === all ? "No bucket takes appends." :
+                                  `${leaderless} of ${all} buckets ${leaderless === 1 ? "takes" : "take"} no appends.`,
+      meaning: alone ? (leaderless === all ? "" : "The others go on.") : "Reads go on."
+    };
+  const spare = Math.min(
+    ...cluster.buckets.map(b => b.replicas.filter(r => r.alive).length - Math.floor(b.replicas.length / 2) - 1));
+  return {
+    level: "soon",
+    problems,
+    title: problems.length === 1 ? "1 thing is wrong." : `${problems.length} things are wrong.`,
+    meaning: "All buckets take appends" + (!alone && spare === 0 ? ". If one more node goes away, some won't." : ".")
+  };
 }
 
 // --- the same from a shell ---
 
-const quote = text => /^[\w.:+\-\/@=,]+$/.test(text) ? text : `'${String(text).replaceAll("'", `'\\''`)}'`;
+// A pattern as commands take it. In the console only * stands for anything.
+export const glob = text => text.replace(/[\\?[\]]/g, "\\$&");
+
+// Names may hold what a terminal would obey, or show in another order.
+function quote(text) {
+  text = String(text);
+  if (/^[\w.:+\-\/@=,]+$/.test(text)) return text;
+  const plain = visible(text) === text;
+  return plain ? `'${text.replaceAll("'", `'\\''`)}'` : `$'${visible(text.replace(/[\\']/g, "\\$&"))}'`;
+}
 
 // A command that works in a shell on the node's machine, also without knowing the password.
 export function redisCli(...command) {

@@ -1,72 +1,88 @@
 // Is all well, and how do events flow?
 
-import {make, show, chart, count, some, rate, bytes, seconds, copyable} from "./parts.js";
-import {node, netd, buckets, isStuck, rates, verdict, run, redisCli, sierradb} from "./node.js";
 import {facts} from "./metrics.js";
+import {buckets, isStuck, netd, node, rates, redisCli, run, sierradb, verdict} from "./node.js";
+import {bytes, chart, copyable, count, make, rate, seconds, show, some} from "./parts.js";
 
 export const title = "Now";
 export const shell = () => sierradb("status");
 
-const SIGNS = {good: "M7 12.5l3.4 3.4L17 9", soon: "M12 7v6M12 16.6v.1", bad: "M8.5 8.5l7 7M15.5 8.5l-7 7"};
-const FIRST = ["EAPPEND", "hello", "Greeted", "PAYLOAD", '{"text":"Hello, world"}'];
+const SIGNS = {
+  good: "M7 12.5l3.4 3.4L17 9",
+  soon: "M12 7v6M12 16.6v.1",
+  bad: "M8.5 8.5l7 7M15.5 8.5l-7 7"
+};
+const FIRST = ["EAPPEND", "hello", "Greeted", "PAYLOAD", "{\"text\":\"Hello, world\"}"];
 
 export function update(main) {
   const {level, title: how, meaning, problems} = verdict();
-  show(main, make("section.verdict." + level,
-    make("svg", {viewBox: "0 0 24 24", "aria-hidden": "true"}, make("circle", {cx: 12, cy: 12, r: 11}), make("path", {d: SIGNS[level]})),
-    make("div", make("h1", how), make("p", meaning || (node.status ? calm() : "")), problems.length > 0 && list(problems))),
+  show(main,
+    make("section.verdict." + level,
+      make("svg", {viewBox: "0 0 24 24", "aria-hidden": "true"}, make("circle", {cx: 12, cy: 12, r: 11}),
+        make("path", {d: SIGNS[level]})),
+      make("div", make("h1", how), make("p", meaning || (node.status ? calm() : "")),
+        problems.length > 0 && list(problems))),
     node.status && [netd()?.stats && stored() === 0 && first(), flow(), small()]);
 }
 
 const stored = () => buckets().reduce((sum, b) => sum + (b.events ?? 0), 0);
 
 function calm() {
-  const {node_count: nodes, replication_factor: copies} = node.cluster, up = seconds(node.status.processes[0].uptime_ms / 1000);
+  const {node_count: nodes, replication_factor: copies} = node.cluster;
+  const up = seconds(node.status.processes[0].uptime_ms / 1000);
   const spare = Math.floor((copies - 1) / 2);
-  return nodes === 1 ? `This node takes appends, and has done so for ${up}.`
-    : `${nodes} nodes keep ${copies} copies of every event. ${spare > 0 ? `Any ${spare === 1 ? "one of them" : spare + " of them"} may fail.` : ""}`;
+  const may = spare > 0 ? `Any ${spare === 1 ? "one of them" : spare + " of them"} may fail.` : "";
+  return nodes === 1 ? `This node takes appends, and has done so for ${up}.` :
+                       `${nodes} nodes keep ${copies} copies of every event. ${may}`;
 }
 
 function list(problems) {
-  const items = problems.map(p => make("li", p.replace(/^(the|node|bucket) /, word => word[0].toUpperCase() + word.slice(1))));
-  return [make("ul", items.slice(0, 3)), items.length > 3 && make("details", make("summary", `${items.length - 3} more`), make("ul", items.slice(3)))];
+  const items =
+    problems.map(p => make("li", p.replace(/^(the|node|bucket) /, word => word[0].toUpperCase() + word.slice(1))));
+  return [
+    make("ul", items.slice(0, 3)),
+    items.length > 3 && make("details", make("summary", `${items.length - 3} more`), make("ul", items.slice(3)))
+  ];
 }
 
 // --- programs append, the buckets store, programs read and follow ---
 
 function flow() {
-  const appended = rates("events"), read = rates("events_read"), pushed = rates("events_pushed"), subscriptions = netd()?.stats?.subscriptions ?? 0;
+  const appended = rates("events"), read = rates("events_read"), pushed = rates("events_pushed");
+  const subscriptions = netd()?.stats?.subscriptions ?? 0;
   return make("section.flow", {"aria-label": "How events flow"},
-    station("in", "Programs append", appended, "events a second"),
-    pipe("a", appended.at(-1)),
-    make("div.station.store", make("h2", "SierraDB stores"), make("p.big", count(stored())), make("p.dim", `events in ${some(buckets().length, "bucket")}`), columns()),
-    pipe("b", read.at(-1)), pipe("c", pushed.at(-1)),
-    station("out", "Programs read", read, "events a second"),
-    station("out", "Programs follow", pushed, subscriptions ? `live events a second, ${some(subscriptions, "subscription")}` : "nobody follows live"));
+    station("in", "Programs append", appended, "events a second"), pipe("a", appended.at(-1)),
+    make("div.station.store", make("h2", "SierraDB stores"), make("p.big", count(stored())),
+      make("p.dim", `events in ${some(buckets().length, "bucket")}`), columns()),
+    pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Programs read", read, "events a second"),
+    station("out", "Programs follow", pushed,
+      subscriptions ? `live events a second, ${some(subscriptions, "subscription")}` : "nobody follows live"));
 }
 
-const station = (where, what, values, unit) => make("div.station." + where, make("h2", what), make("p.big", rate(values.at(-1))), make("p.dim", unit), chart(values));
+const station = (where, what, values, unit) => make("div.station." + where, make("h2", what),
+  make("p.big", rate(values.at(-1))), make("p.dim", unit), chart(values, node.samples.map(sample => sample.at)));
 
 // Dots that travel: faster with more events, none where nothing moves.
 function pipe(place, events) {
   const speed = events > 0 ? Math.max(0.35, 2.4 - 0.45 * Math.log10(events + 1)) : 0;
-  return make(`div.pipe.${place}${speed ? ".moves" : ""}`, {"aria-hidden": "true", "--time": speed.toFixed(1) + "s"}, make("i"));
+  return make(
+    `div.pipe.${place}${speed ? ".moves" : ""}`, {"aria-hidden": "true", "--time": speed.toFixed(1) + "s"}, make("i"));
 }
 
 function columns() {
   const list = buckets().slice(0, 64), most = Math.max(...list.map(b => b.events ?? 0), 1);
-  return make("div.columns", {"aria-hidden": "true"}, list.map(b => make(isStuck(b.index) ? "i.away" : "i", {"--part": ((b.events ?? 0) / most).toFixed(3)})));
+  return make("div.columns", {"aria-hidden": "true"},
+    list.map(b => make(isStuck(b.index) ? "i.away" : "i", {"--part": ((b.events ?? 0) / most).toFixed(3)})));
 }
 
 // --- below ---
 
 const small = () => make("dl.facts", [
-  ["Node", `${node.status.node}, ${node.status.client_address}`],
-  ["Version", node.status.version],
-  ["Clients", count(netd()?.stats?.clients ?? 0)],
-  ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)],
-  ...facts(),
+  ["Node", `${node.status.node}, ${node.status.client_address}`], ["Version", node.status.version],
+  ["Clients", count(netd()?.stats?.clients ?? 0)], ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)], ...facts()
 ].map(([name, value]) => make("div", make("dt", name), make("dd", value))));
 
-const first = () => make("section.first", make("h2", "Store the first event"), make("p", "An event says what has happened. It goes to the end of a stream, here to one with the name hello."),
-  make("div", make("p.line", copyable(redisCli(...FIRST))), make("button", {type: "button", onclick: () => run(...FIRST)}, "Do it from here")));
+const first = () => make("section.first", make("h2", "Store the first event"),
+  make("p", "An event says what has happened. It goes to the end of a stream, here to one with the name hello."),
+  make("div", make("p.line", copyable(redisCli(...FIRST))),
+    make("button", {type: "button", onclick: () => run(...FIRST)}, "Do it from here")));

@@ -1,119 +1,126 @@
-// Find a stream, and read it from its newest event.
+// The streams that changed last, and beside them the one that is chosen.
 
-import {make, show, pairs, words, some, count, clock, seconds, copyable, eventRow} from "./parts.js";
-import {ask, run, redisCli} from "./node.js";
+import {redisCli, run, sierradb} from "./node.js";
+import {ago, copyable, make, show, some, visible} from "./parts.js";
+import {anyCase, namesLike, progress, Search} from "./search.js";
+import {EVENTS, read} from "./stream.js";
+import {write} from "./write.js";
 
 export const title = "Streams";
-const NAMES = 100, PAGE = 500, EVENTS = 50;
-let pattern = "", cursor = "0", names = [], list, detail, shown;
+const NAMES = 100;
+const LOOKS_MAX = 10000;  // names that one SCAN looks at
 
-const glob = text => /[*?[]/.test(text) ? text : text ? `*${text}*` : "*";
-export const shell = stream => stream ? redisCli("ESCAN", stream, "+", "-", "COUNT", EVENTS) : redisCli("SCAN", 0, "MATCH", glob(pattern), "COUNT", PAGE);
+// names: by name, in the order in which they were found. rows: so many are shown. all: how many there are.
+let typed = "", names = new Map(), rows = 0, all, search, list, detail, shown;
+
+export const shell = stream => stream ? redisCli("ESCAN", stream, "+", "-", "COUNT", EVENTS) :
+                                        sierradb("streams", ...(typed ? [namesLike(typed)] : []), "--latest");
 
 export function open(main, stream) {
-  const find = make("input", {type: "search", placeholder: "Find a stream", "aria-label": "Find a stream: its name or a part of it; * stands for anything", value: pattern, autocomplete: "off", spellcheck: "false"});
+  const find = make("input", {
+    type: "search",
+    placeholder: "Filter by name",
+    "aria-label": "Filter streams: a name or a part of it; * stands for anything",
+    value: typed,
+    autocomplete: "off",
+    spellcheck: "false"
+  });
   let timer;
   find.oninput = () => {
     clearTimeout(timer);
-    timer = setTimeout(() => { pattern = find.value.trim(); search(); }, 200);
+    timer = setTimeout(() => {
+      typed = find.value.trim();
+      begin();
+    }, 200);
   };
   list = make("div.names");
   detail = make("section.detail");
   main.append(make("h1.hidden", title), make("div.finder", find, list), detail);
+  begin();
   move(main, stream);
-  search();
-  return () => clearTimeout(timer);
+  return () => {
+    clearTimeout(timer);
+    search.close();
+  };
 }
 
 export function move(main, stream) {
   shown = stream;
   main.classList.toggle("one", Boolean(stream));
-  if (names.length) draw();
-  reveal();
-  if (stream) read(stream);
+  draw();
+  list.querySelector("[aria-current]")?.scrollIntoView({block: "nearest"});
+  if (stream) read(detail, stream, () => shown === stream, written);
   return true;
 }
 
-const reveal = () => list.querySelector("[aria-current]")?.scrollIntoView({block: "nearest"});
+export const update = () => draw();
+
+function written(stream) {
+  begin();
+  if (stream === shown) read(detail, stream, () => shown === stream, written);
+  else location.hash = "streams/" + encodeURIComponent(stream);
+}
 
 // --- names ---
 
-async function search() {
-  cursor = "0";
-  names = [];
-  await more();
-  reveal();
+// The stream of exactly this name, as ESTREAMS tells of streams; null: there is none.
+export async function exactly(stream) {
+  const fields = ["FIELDS", 3, "stream_version", "event_name", "timestamp"];
+  const reply = await run("ESCAN", stream, "+", "-", "COUNT", 1, ...fields).catch(() => null);
+  const [stream_version, event_name, timestamp] = reply?.at(-1)[0] ?? [];
+  return timestamp === undefined ? null : {stream, stream_version, event_name, timestamp};
 }
 
-async function more() {
-  const wanted = pattern, before = names, until = names.length + NAMES;
-  try {
-    do {
-      const [next, found] = await run("SCAN", cursor, "MATCH", glob(wanted), "COUNT", PAGE);
-      if (wanted !== pattern || names !== before) return; // somebody typed on
-      cursor = next;
-      names.push(...found.map(name => ({name: words(name)})));
-    } while (cursor !== "0" && names.length < until);
-  } catch (error) {
-    return list.replaceChildren(make("p.wrong", {role: "alert"}, error.message));
-  }
-  names.sort((a, b) => a.name.localeCompare(b.name, "en", {numeric: true}));
-  draw();
-  const fresh = names.filter(entry => entry.length == null).slice(0, PAGE);
-  const lengths = fresh.length ? await ask("/api/run", fresh.map(entry => ["XLEN", entry.name])).catch(() => []) : [];
-  fresh.forEach((entry, i) => entry.length = lengths[i]);
-  if (names === before) draw();
+function begin(command = "ESTREAMS") {
+  const found = (names = new Map()), match = typed ? ["MATCH", anyCase(namesLike(typed))] : [];
+  const take = page => page.forEach(row => found.has(row.stream) || found.set(row.stream, row));
+  // Where ESTREAMS is refused, by an older node or for a user's rights, SCAN still tells the names.
+  const changed = () =>
+    (command === "ESTREAMS" && /^(This user|TRYAGAIN node)/.test(search.error) ? begin("SCAN") : draw());
+  search?.close();
+  search = new Search([command, ...match, "COUNT", command === "SCAN" && typed ? LOOKS_MAX : NAMES], take, changed);
+  rows = 0;
+  all = Infinity;
+  if (!typed) run("DBSIZE").then(count => found === names && (all = count), () => {});
+  else
+    exactly(typed).then(row => {
+      if (!row || found !== names) return;
+      const others = [...found.values()].filter(other => other.stream !== typed);
+      found.clear();
+      take([row, ...others]);
+      draw();
+    });
+  more();
 }
+
+// A few streams may have millions of events: when all of them are known, nothing is left to look for.
+function more() {
+  rows += NAMES;
+  search.go(() => names.size >= Math.min(rows, all));
+}
+
+// isEarlier: the version is that of an event that was found, perhaps not the last one.
+export const streamRow = ({stream, stream_version: version, timestamp, isEarlier}, current) => make("a.row",
+  {href: "#streams/" + encodeURIComponent(stream), "aria-current": current && "true"}, make("span", visible(stream)),
+  timestamp !== undefined &&
+    make("small", `${isEarlier ? "version " + version : some(version + 1, "event")} · ${ago(timestamp)}`));
 
 function draw() {
-  show(list, names.map(({name, length}) => make("a.row", {href: "#streams/" + encodeURIComponent(name), "aria-current": name === shown && "true"},
-    make("span", name), make("small", typeof length === "number" && count(length)))),
-    cursor !== "0" && make("button.quiet", {type: "button", onclick: more}, "More"),
-    names.length === 0 && make("p.empty", pattern ? "No stream has such a name." : "There are no streams yet."));
-  if (!shown) show(detail, names.length || pattern ? make("div.empty", make("h2", "Choose a stream"), make("p", "It is the history of one thing, such as an order or a customer: all that has happened to it, the newest event first."))
-    : make("div.empty", make("h2", "Nothing is stored yet"), make("p", "The first event of a stream makes it:"), make("p.line", copyable(redisCli("EAPPEND", "order-17", "OrderPlaced", "PAYLOAD", '{"item":"tea"}')))));
+  const isLong = search.error?.startsWith("INVALIDARG");  // longer than any name
+  const how = !isLong && progress([search], "streams can be listed");
+  const isMore = !how && !isLong && (names.size > rows || (!search.done && names.size < all));
+  const none = typed ? "No stream has such a name." : "There are no streams yet.";
+  show(list, [...names.values()].slice(0, rows).map(row => streamRow(row, row.stream === shown)), how,
+    isMore && make("button.quiet", {type: "button", onclick: more}, "More"),
+    !how && names.size === 0 && make("p.empty", {role: "status"}, none));
+  if (!shown) show(detail, names.size > 0 || typed || how ? choose() : first());
 }
 
-// --- one stream ---
+const HISTORY = "It is the history of one thing, such as an order or a customer. Those that changed last stand first.";
+const writing = () =>
+  make("button.second", {type: "button", onclick: () => write("", null, written)}, "Write an event");
+const choose = () => make("div.empty", make("h2", "Choose a stream"), make("p", HISTORY), writing());
 
-async function read(stream) {
-  const events = make("div.events"), head = make("header"), older = make("button.quiet", {type: "button"}, "Older events");
-  let from = "+", all = [];
-  async function page() {
-    older.disabled = true;
-    const reply = pairs(await run("ESCAN", stream, from, "-", "COUNT", EVENTS)), found = reply.events.map(pairs);
-    if (shown !== stream) return;
-    all = all.concat(found);
-    events.append(...found.map(e => eventRow(e)));
-    from = (all.at(-1)?.stream_version ?? 0) - 1;
-    older.disabled = false;
-    older.hidden = from < 0;
-    show(head, heading(stream, all));
-  }
-  older.onclick = () => page().catch(wrong);
-  const wrong = error => shown === stream && detail.replaceChildren(make("p.wrong", {role: "alert"}, error.message));
-  try {
-    await page();
-  } catch (error) {
-    return wrong(error);
-  }
-  if (shown !== stream) return;
-  detail.replaceChildren(head, ...(all.length ? [events, older] : [make("div.empty", make("p", "This stream has no events. The first one makes it:"), make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))))]));
-}
-
-function heading(stream, all) {
-  const newest = all[0];
-  return [make("a.back", {href: "#streams"}, "All streams"), make("h2", stream), newest && make("p.dim", `${some(newest.stream_version + 1, "event")}, the last one ${ago(newest.timestamp)}`),
-    newest && make("a.button", {href: "#live/" + encodeURIComponent(stream)}, "Follow live"), all.length > 2 && strip(all)];
-}
-
-function ago(ms) {
-  const s = (Date.now() - ms) / 1000;
-  return s < 5 ? "just now" : seconds(s) + " ago";
-}
-
-// When the events came, from the oldest shown to now.
-function strip(all) {
-  const first = all.at(-1).timestamp, span = Math.max(all[0].timestamp - first, 1);
-  return make("div.strip", {"aria-hidden": "true"}, make("div", all.map(e => make("i", {"--at": ((e.timestamp - first) / span).toFixed(4)}))), make("small", clock(first).replace(/\.\d+$/, "")), make("small", clock(all[0].timestamp).replace(/\.\d+$/, "")));
-}
+const first = () => make("div.empty", make("h2", "Nothing is stored yet"),
+  make("p", "The first event of a stream makes it:"),
+  make("p.line", copyable(redisCli("EAPPEND", "order-17", "OrderPlaced", "PAYLOAD", "{\"item\":\"tea\"}"))), writing());

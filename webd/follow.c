@@ -1,6 +1,6 @@
 /* Carries a subscription's events to a browser. Its connection's thread waits for them; what has
  * come meanwhile goes as one message, and is acknowledged when the browser's socket has taken it.
- */
+ * Where a filter passes over events, the positions go as a message of their own kind. */
 #include "webd/follow.h"
 
 #include <poll.h>
@@ -27,6 +27,9 @@ struct follower {
 
 static ssize_t next_bytes(void *ctx, uint64_t position, char *to, size_t max);
 static bool gather(struct follower *follower);
+static bool take(struct follower *follower, const redisReply *push, json_t *events,
+                 json_t *positions);
+static void put_message(struct follower *follower, const char *head, json_t *content);
 static bool next_reply(redisContext *netd, int wait_ms, redisReply **ret_reply);
 static void acknowledge(struct follower *follower);
 static void end(void *ctx);
@@ -75,32 +78,58 @@ static ssize_t next_bytes(void *ctx, uint64_t position, char *to, size_t max)
 /* The next message: waits for one event, and takes those that are there, too. */
 static bool gather(struct follower *follower)
 {
-    json_t *events = json_array();
+    json_t *events = json_array(), *positions = json_object();
     redisReply *reply;
     int wait_ms = QUIET_MS_MAX;
     while (json_array_size(events) < BATCH_EVENTS) {
         if (!next_reply(follower->netd, wait_ms, &reply)) {
             json_decref(events);
+            json_decref(positions);
             return false;
         }
         if (reply == NULL)
             break;
-        if (reply->type == REDIS_REPLY_ARRAY && reply->elements == 4) { /* not EACK's answer */
-            follower->cursor = reply->element[2]->integer;
-            json_array_append_new(events, netd_reply_json(reply->element[3], LIVE_BYTES_MAX));
+        if (take(follower, reply, events, positions))
             wait_ms = 0;
-        }
         freeReplyObject(reply);
     }
-    char *text = json_dumps(events, JSON_COMPACT);
-    ASSERT(text != NULL);
     if (json_array_size(events) > 0)
-        buf_printf(&follower->text, "data: %s\n\n", text);
-    else
+        put_message(follower, "", events);
+    if (json_object_size(positions) > 0)
+        put_message(follower, "event: position\n", positions);
+    if (follower->text.len == 0)
         buf_printf(&follower->text, ": quiet\n\n");
-    free(text);
     json_decref(events);
+    json_decref(positions);
     return true;
+}
+
+/* False: it is neither an event nor a position, but EACK's answer. */
+static bool take(struct follower *follower, const redisReply *push, json_t *events,
+                 json_t *positions)
+{
+    if (push->type != REDIS_REPLY_ARRAY || push->elements != 4)
+        return false;
+    const redisReply *source = push->element[2], *last = push->element[3];
+    if (strcmp(push->element[0]->str, "position") != 0) {
+        follower->cursor = source->integer;
+        json_array_append_new(events, netd_reply_json(last, LIVE_BYTES_MAX));
+        return true;
+    }
+    char partition[24];
+    snprintf(partition, sizeof partition, "%lld", source->integer);
+    /* A stream has only one: the page knows its name. */
+    json_object_set_new(positions, source->type == REDIS_REPLY_INTEGER ? partition : "stream",
+                        json_integer(last->integer));
+    return true;
+}
+
+static void put_message(struct follower *follower, const char *head, json_t *content)
+{
+    char *text = json_dumps(content, JSON_COMPACT);
+    ASSERT(text != NULL);
+    buf_printf(&follower->text, "%sdata: %s\n\n", head, text);
+    free(text);
 }
 
 /* *ret_reply is NULL where none comes in time. False: the connection has ended. */

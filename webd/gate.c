@@ -20,7 +20,17 @@ static bool is_safe_host(const char *host)
 
 bool gate_admits(const struct config *config, bool own_machine, const char *host)
 {
-    if (config->network.password[0] != '\0')
-        return true;
+    return config_wants_login(config) || gate_is_near(config, own_machine, host);
+}
+
+bool gate_takes(const struct config *config, const char *command)
+{
+    return config->network.users_file[0] == '\0' ||
+           (strcasecmp(command, "AUTH") != 0 && strcasecmp(command, "HELLO") != 0 &&
+            strcasecmp(command, "RESET") != 0);
+}
+
+bool gate_is_near(const struct config *config, bool own_machine, const char *host)
+{
     return (own_machine || !config->network.protected) && host != NULL && is_safe_host(host);
 }

@@ -11,10 +11,10 @@
 #include "webd/answer.h"
 #include "webd/netd.h"
 
-#define PING_S_MAX 1
+#define HEALTH_S_MAX 1
 
-static json_t *ask(struct control_client *client, uint64_t tag);
-static json_t *ask_once(const struct config *config, uint64_t tag);
+static json_t *ask(struct control_client *client, enum msg_tag tag);
+static json_t *ask_once(const struct config *config, enum msg_tag tag);
 static json_t *error_json(struct span text);
 
 static uint64_t now_ms(void)
@@ -29,8 +29,8 @@ enum MHD_Result health_watch(struct MHD_Connection *connection, const struct con
 {
     pthread_mutex_lock(&watch->lock);
     if (watch->text == NULL || now_ms() - watch->asked_ms >= WATCH_MS) {
-        json_t *json = json_pack("{s:b, s:o, s:o}", "login", config->network.password[0] != '\0',
-                                 "status", ask_once(config, TAG_status_req), "cluster",
+        json_t *json = json_pack("{s:b, s:o, s:o}", "login", config_wants_login(config), "status",
+                                 ask_once(config, TAG_status_req), "cluster",
                                  ask_once(config, TAG_cluster_req));
         free(watch->text);
         watch->text = json_dumps(json, JSON_COMPACT);
@@ -43,7 +43,7 @@ enum MHD_Result health_watch(struct MHD_Connection *connection, const struct con
     return answer_bytes(connection, MHD_HTTP_OK, "application/json", text, strlen(text), NULL);
 }
 
-static json_t *ask_once(const struct config *config, uint64_t tag)
+static json_t *ask_once(const struct config *config, enum msg_tag tag)
 {
     struct control_client *client;
     if (control_client_open(config, &client) != ERR_OK)
@@ -53,7 +53,7 @@ static json_t *ask_once(const struct config *config, uint64_t tag)
     return json;
 }
 
-static json_t *ask(struct control_client *client, uint64_t tag)
+static json_t *ask(struct control_client *client, enum msg_tag tag)
 {
     struct msg answer;
     struct span refusal;
@@ -94,18 +94,12 @@ enum MHD_Result health_live(struct MHD_Connection *connection, const struct conf
     if (!alive)
         return answer_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
                            span_str("the supervisor doesn't answer\n"));
-    redisContext *netd = netd_open(config, &(struct login){0}, error, &refused);
-    if (netd != NULL)
-        redisSetTimeout(netd, (struct timeval){.tv_sec = PING_S_MAX});
-    /* Without a login it is refused, which is an answer, too. */
-    redisReply *pong = netd != NULL ? redisCommand(netd, "PING") : NULL;
-    alive = pong != NULL;
-    freeReplyObject(pong);
+    redisContext *netd = netd_open(config, &(struct login){0}, HEALTH_S_MAX, error, &refused);
     if (netd != NULL)
         redisFree(netd);
-    return alive ? answer_text(connection, MHD_HTTP_OK, span_str("ok\n"))
-                 : answer_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
-                               span_str("netd doesn't answer\n"));
+    return netd != NULL ? answer_text(connection, MHD_HTTP_OK, span_str("ok\n"))
+                        : answer_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
+                                      span_str("netd doesn't answer\n"));
 }
 
 enum MHD_Result health_ready(struct MHD_Connection *connection, const struct config *config)

@@ -8,6 +8,7 @@
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/priority.h"
+#include "common/sandbox.h"
 #include "proto/child.h"
 #include "webd/answer.h"
 #include "webd/follow.h"
@@ -15,8 +16,14 @@
 #include "webd/health.h"
 #include "webd/netd.h"
 #include "webd/pages.h"
+#include "webd/renewal.h"
+#include "webd/sampler.h"
 
-#define CONNECTIONS_MAX 64u
+/* Those of one machine leave places for others, such as Prometheus. */
+#define CONNECTIONS_MAX        256u
+#define CONNECTIONS_PER_IP_MAX 64u
+/* So long a connection may be silent: browsers open some that they never use. */
+#define FIRST_REQUEST_S 5u
 #define IDLE_S          60u
 #define BODY_BYTES_MAX  65536u
 #define COMMANDS_MAX    500u
@@ -25,7 +32,10 @@ struct webd {
     const struct config *config;
     struct sessions sessions;
     struct watch watch;
-    char cookie[64]; /* its name: browsers send a cookie to all ports of a machine */
+    struct sampler *sampler;
+    char cookie[64];                /* its name: browsers send a cookie to all ports of a machine */
+    struct certificate certificate; /* unused where the console speaks plain HTTP */
+    bool is_secure;                 /* it speaks HTTPS */
 };
 
 struct body {
@@ -33,23 +43,33 @@ struct body {
     char bytes[BODY_BYTES_MAX];
 };
 
+static struct MHD_Daemon *begin(struct webd *webd);
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, const char *url,
                                   const char *method, const char *version, const char *data,
                                   size_t *data_len, void **state);
 static void on_done(void *ctx, struct MHD_Connection *connection, void **state,
                     enum MHD_RequestTerminationCode why);
-static bool is_admitted(const struct webd *webd, struct MHD_Connection *connection);
+static bool passes(const struct webd *webd, struct MHD_Connection *connection,
+                   bool (*gate)(const struct config *, bool own_machine, const char *host));
 static enum MHD_Result get(struct webd *webd, struct MHD_Connection *connection, const char *url);
+static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *connection,
+                                 const struct login *login, bool of_past);
+static enum MHD_Result answer_state(struct webd *webd, struct MHD_Connection *connection,
+                                    bool of_past);
 static enum MHD_Result get_follow(struct webd *webd, struct MHD_Connection *connection,
                                   const struct login *login);
+static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connection,
+                                const struct login *login);
 static enum MHD_Result post(struct webd *webd, struct MHD_Connection *connection, const char *url,
                             const struct body *body);
 static enum MHD_Result post_login(struct webd *webd, struct MHD_Connection *connection,
                                   const json_t *json);
 static enum MHD_Result post_run(struct webd *webd, struct MHD_Connection *connection,
                                 const struct login *login, const json_t *json);
+static const char *token_of(const struct webd *webd, struct MHD_Connection *connection);
 static bool find_login(struct webd *webd, struct MHD_Connection *connection,
                        struct login *ret_login);
+static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connection);
 static redisContext *dial(struct webd *webd, struct MHD_Connection *connection,
                           const struct login *login, enum MHD_Result *ret_answered);
 
@@ -68,17 +88,39 @@ int main(int argc, char **argv)
     char id[UUID_TEXT_LEN];
     uuid_format(&args.cluster_id, id);
     snprintf(webd->cookie, sizeof webd->cookie, "sierradb-%.8s-%u", id, config.node.index);
-    struct MHD_Daemon *daemon = MHD_start_daemon(
-        MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL, 0, NULL,
-        NULL, on_request, webd, MHD_OPTION_LISTEN_SOCKET, (MHD_socket)STDIN_FILENO,
-        MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
-        MHD_OPTION_NOTIFY_COMPLETED, on_done, NULL, MHD_OPTION_END);
-    if (daemon == NULL) {
+    struct certificate_look look = {0};
+    webd->is_secure = certificate_is_configured(&config);
+    if (webd->is_secure)
+        renewal_wait(&config, &log, &look, &webd->certificate);
+    webd->sampler = sampler_new(&config, &log); /* it opens a file */
+    sandbox_enter_webd(&config, &log);
+    sampler_start(webd->sampler);
+    if (begin(webd) == NULL) {
         log_error(&log, "web.not_started", NULL);
         return EXIT_FAILURE;
     }
+    if (webd->is_secure) {
+        struct certificate renewed;
+        renewal_wait(&config, &log, &look, &renewed);
+        /* The library can't replace a certificate that it uses. Its threads still work. */
+        _exit(CHILD_EXIT_AGAIN);
+    }
     for (;;)
         pause(); /* it ends with the supervisor */
+}
+
+static struct MHD_Daemon *begin(struct webd *webd)
+{
+    unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL;
+    return MHD_start_daemon(
+        flags | (webd->is_secure ? MHD_USE_TLS : 0), 0, NULL, NULL, on_request, webd,
+        MHD_OPTION_LISTEN_SOCKET, (MHD_socket)STDIN_FILENO, MHD_OPTION_CONNECTION_LIMIT,
+        CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT, CONNECTIONS_PER_IP_MAX,
+        MHD_OPTION_CONNECTION_TIMEOUT, FIRST_REQUEST_S, MHD_OPTION_NOTIFY_COMPLETED, on_done, NULL,
+        /* Without TLS the options end here. */
+        webd->is_secure ? MHD_OPTION_HTTPS_MEM_KEY : MHD_OPTION_END, webd->certificate.key_text.ptr,
+        MHD_OPTION_HTTPS_MEM_CERT, webd->certificate.chain_text.ptr, MHD_OPTION_HTTPS_PRIORITIES,
+        "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2", MHD_OPTION_END);
 }
 
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, const char *url,
@@ -90,6 +132,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
     (void)version;
     bool is_post = strcmp(method, "POST") == 0;
     if (*state == NULL) {
+        MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, IDLE_S);
         *state = calloc(1, is_post ? sizeof *body : 1);
         return *state != NULL ? MHD_YES : MHD_NO;
     }
@@ -101,7 +144,7 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
         *data_len = 0;
         return MHD_YES;
     }
-    if (!is_admitted(webd, connection))
+    if (!passes(webd, connection, gate_admits))
         return answer_text(
             connection, MHD_HTTP_FORBIDDEN,
             span_str("This node has no password, so its console serves only browsers on the "
@@ -123,18 +166,18 @@ static void on_done(void *ctx, struct MHD_Connection *connection, void **state,
     free(*state);
 }
 
-static bool is_admitted(const struct webd *webd, struct MHD_Connection *connection)
+static bool passes(const struct webd *webd, struct MHD_Connection *connection,
+                   bool (*gate)(const struct config *, bool own_machine, const char *host))
 {
-    const union MHD_ConnectionInfo *client =
-        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-    const union MHD_ConnectionInfo *socket =
-        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD);
+    /* What is asked for is copied at once: libmicrohttpd 1.0 gives all its answers in one place. */
+    const struct sockaddr *client =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     struct sockaddr_storage from = {0};
-    bool v6 = client->client_addr->sa_family == AF_INET6;
-    memcpy(&from, client->client_addr,
-           v6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in));
-    return gate_admits(webd->config, address_is_own_machine(socket->connect_fd, &from),
-                       MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host"));
+    bool v6 = client->sa_family == AF_INET6;
+    memcpy(&from, client, v6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in));
+    return gate(webd->config, address_is_own_machine(fd, &from),
+                MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host"));
 }
 
 /* --- GET --- */
@@ -156,11 +199,53 @@ static enum MHD_Result get(struct webd *webd, struct MHD_Connection *connection,
         return answer_text(connection, MHD_HTTP_NOT_FOUND, span_str("There is no such page.\n"));
     if (!find_login(webd, connection, &login))
         return answer_error(connection, MHD_HTTP_UNAUTHORIZED, "log in first");
-    if (strcmp(url, "/api/watch") == 0)
-        return health_watch(connection, webd->config, &webd->watch);
+    if (strcmp(url, "/api/watch") == 0 || strcmp(url, "/api/figures") == 0)
+        return get_state(webd, connection, &login, strcmp(url, "/api/figures") == 0);
     if (strcmp(url, "/api/follow") == 0)
         return get_follow(webd, connection, &login);
+    if (strcmp(url, "/api/text") == 0)
+        return get_text(webd, connection, &login);
     return answer_error(connection, MHD_HTTP_NOT_FOUND, "no such request");
+}
+
+/* How the node is, or was: for users who may ECLUSTER. The others learn which right is missing. */
+static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *connection,
+                                 const struct login *login, bool of_past)
+{
+    if (webd->config->network.users_file[0] == '\0')
+        return answer_state(webd, connection, of_past);
+    char error[256];
+    bool refused, sees_node = login->sees_node;
+    redisContext *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
+    if (refused)
+        return log_out(webd, connection);
+    redisReply *reply =
+        netd != NULL && !login_is_blind(login) ? redisCommand(netd, "ECLUSTER") : NULL;
+    if (reply != NULL) { /* else it is as it was: who looks may want to know why */
+        sees_node = reply->type != REDIS_REPLY_ERROR;
+        sessions_set_sight(&webd->sessions, token_of(webd, connection), sees_node);
+        freeReplyObject(reply);
+    }
+    if (netd != NULL)
+        redisFree(netd);
+    return sees_node ? answer_state(webd, connection, of_past)
+                     : answer_json(connection, MHD_HTTP_OK,
+                                   json_pack("{s:b, s:s, s:s}", "login", 1, "user", login->user,
+                                             "missing", "+ecluster"),
+                                   NULL);
+}
+
+/* Of the past: ?period=hour, day or week. */
+static enum MHD_Result answer_state(struct webd *webd, struct MHD_Connection *connection,
+                                    bool of_past)
+{
+    if (!of_past)
+        return health_watch(connection, webd->config, &webd->watch);
+    const char *period = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "period");
+    json_t *figures = sampler_json(webd->sampler, period != NULL ? period : "");
+    return figures != NULL ? answer_json(connection, MHD_HTTP_OK, figures, NULL)
+                           : answer_error(connection, MHD_HTTP_BAD_REQUEST,
+                                          "expected a period: hour, day or week");
 }
 
 /* ?run=["ESUB", "order-17", "FROM", "0"] */
@@ -180,6 +265,28 @@ static enum MHD_Result get_follow(struct webd *webd, struct MHD_Connection *conn
             result = follow(connection, netd, command);
     }
     json_decref(command);
+    return result;
+}
+
+/* ?event=ID&of=payload, or metadata: all its bytes. */
+static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connection,
+                                const struct login *login)
+{
+    const char *id = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "event");
+    const char *of = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "of");
+    if (id == NULL || of == NULL || (strcmp(of, "payload") != 0 && strcmp(of, "metadata") != 0))
+        return answer_error(connection, MHD_HTTP_BAD_REQUEST,
+                            "expected an event, and of payload or metadata");
+    enum MHD_Result result;
+    redisContext *netd = dial(webd, connection, login, &result);
+    if (netd == NULL)
+        return result;
+    size_t len;
+    char *text = netd_event_text(netd, id, of, &len);
+    result = text != NULL ? answer_bytes(connection, MHD_HTTP_OK, "application/octet-stream", text,
+                                         len, NULL)
+                          : answer_error(connection, MHD_HTTP_NOT_FOUND, "there is no such event");
+    redisFree(netd);
     return result;
 }
 
@@ -205,8 +312,7 @@ static enum MHD_Result post(struct webd *webd, struct MHD_Connection *connection
     } else if (strcmp(url, "/api/run") == 0) {
         result = post_run(webd, connection, &login, json);
     } else if (strcmp(url, "/api/logout") == 0) {
-        sessions_end(&webd->sessions,
-                     MHD_lookup_connection_value(connection, MHD_COOKIE_KIND, webd->cookie));
+        sessions_end(&webd->sessions, token_of(webd, connection));
         result = answer_json(connection, MHD_HTTP_OK, json_object(), NULL);
     } else {
         result = answer_error(connection, MHD_HTTP_NOT_FOUND, "no such request");
@@ -220,21 +326,28 @@ static enum MHD_Result post_login(struct webd *webd, struct MHD_Connection *conn
 {
     const char *user = json_string_value(json_object_get(json, "user"));
     const char *password = json_string_value(json_object_get(json, "password"));
-    struct login login;
+    struct login login = {0};
     if (user == NULL || password == NULL || user[0] == '\0' || strlen(user) >= sizeof login.user ||
         strlen(password) >= sizeof login.password)
         return answer_error(connection, MHD_HTTP_BAD_REQUEST, "expected a user and a password");
     snprintf(login.user, sizeof login.user, "%s", user);
     snprintf(login.password, sizeof login.password, "%s", password);
-    enum MHD_Result result;
-    redisContext *netd = dial(webd, connection, &login, &result);
+    if (strcmp(user, "default") == 0 && webd->config->network.users_file[0] != '\0' &&
+        !passes(webd, connection, gate_is_near) && netd_is_open(webd->config))
+        return answer_error(connection, MHD_HTTP_FORBIDDEN,
+                            "the user default has no password: it may only come from the node's "
+                            "own machine, as http://localhost");
+    char error[256];
+    bool refused;
+    redisContext *netd = netd_open(webd->config, &login, NETD_S_MAX, error, &refused);
     if (netd == NULL)
-        return result;
+        return answer_error(connection, refused ? MHD_HTTP_FORBIDDEN : MHD_HTTP_SERVICE_UNAVAILABLE,
+                            error);
     redisFree(netd);
     char token[SESSION_TOKEN_LEN], cookie[160];
     sessions_add(&webd->sessions, &login, token);
-    snprintf(cookie, sizeof cookie, "%s=%s; Path=/; HttpOnly; SameSite=Strict", webd->cookie,
-             token);
+    snprintf(cookie, sizeof cookie, "%s=%s; Path=/; HttpOnly; SameSite=Strict%s", webd->cookie,
+             token, webd->is_secure ? "; Secure" : "");
     return answer_json(connection, MHD_HTTP_OK, json_pack("{s:s}", "user", user), cookie);
 }
 
@@ -250,6 +363,11 @@ static enum MHD_Result post_run(struct webd *webd, struct MHD_Connection *connec
     if (!valid)
         return answer_error(connection, MHD_HTTP_BAD_REQUEST,
                             "expected a command: an array of 1 to 64 texts; or up to 500 of them");
+    for (size_t i = 0; i < count; i++)
+        if (!gate_takes(webd->config, json_string_value(json_array_get(
+                                          single ? json : json_array_get(json, i), 0))))
+            return answer_error(connection, MHD_HTTP_BAD_REQUEST,
+                                "AUTH, HELLO and RESET aren't taken here: log in as another user");
     enum MHD_Result result;
     redisContext *netd = dial(webd, connection, login, &result);
     if (netd == NULL)
@@ -272,14 +390,24 @@ static enum MHD_Result post_run(struct webd *webd, struct MHD_Connection *connec
 
 /* --- Logins --- */
 
+static const char *token_of(const struct webd *webd, struct MHD_Connection *connection)
+{
+    return MHD_lookup_connection_value(connection, MHD_COOKIE_KIND, webd->cookie);
+}
+
 static bool find_login(struct webd *webd, struct MHD_Connection *connection,
                        struct login *ret_login)
 {
     *ret_login = (struct login){0};
-    return webd->config->network.password[0] == '\0' ||
-           sessions_find(&webd->sessions,
-                         MHD_lookup_connection_value(connection, MHD_COOKIE_KIND, webd->cookie),
-                         ret_login);
+    return !config_wants_login(webd->config) ||
+           sessions_find(&webd->sessions, token_of(webd, connection), ret_login);
+}
+
+/* The user has gone, or has another password now. */
+static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connection)
+{
+    sessions_end(&webd->sessions, token_of(webd, connection));
+    return answer_error(connection, MHD_HTTP_UNAUTHORIZED, "log in again");
 }
 
 /* NULL: the browser has got an answer. */
@@ -288,9 +416,9 @@ static redisContext *dial(struct webd *webd, struct MHD_Connection *connection,
 {
     char error[256];
     bool refused;
-    redisContext *netd = netd_open(webd->config, login, error, &refused);
+    redisContext *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
     if (netd == NULL)
-        *ret_answered = answer_error(
-            connection, refused ? MHD_HTTP_FORBIDDEN : MHD_HTTP_SERVICE_UNAVAILABLE, error);
+        *ret_answered = refused ? log_out(webd, connection)
+                                : answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, error);
     return netd;
 }

@@ -11,47 +11,79 @@
 
 #define ARGUMENTS_MAX 64u
 
-static bool log_in(redisContext *netd, const struct login *login, char ret_error[static 256]);
+static redisContext *connect_netd(const struct config *config, int seconds_max,
+                                  char ret_error[static 256]);
+static redisReply *greet(redisContext *netd, const struct login *login);
 static json_t *text_json(const char *text, size_t len, size_t bytes_max);
 static json_t *hex_json(const char *text, size_t len, size_t bytes_max);
 
-redisContext *netd_open(const struct config *config, const struct login *login,
+redisContext *netd_open(const struct config *config, const struct login *login, int seconds_max,
                         char ret_error[static 256], bool *ret_refused)
+{
+    *ret_refused = false;
+    redisContext *netd = connect_netd(config, seconds_max, ret_error);
+    if (netd == NULL)
+        return NULL;
+    redisReply *reply = greet(netd, login);
+    /* Who gives no login may be refused here: each command will say so. */
+    bool open = reply != NULL && (reply->type != REDIS_REPLY_ERROR || login->user[0] == '\0');
+    *ret_refused = reply != NULL && !open && strncmp(reply->str, "WRONGPASS", 9) == 0;
+    if (!open)
+        snprintf(ret_error, 256, "%s", reply != NULL ? reply->str : "netd doesn't answer");
+    freeReplyObject(reply);
+    if (open)
+        return netd;
+    redisFree(netd);
+    return NULL;
+}
+
+static redisContext *connect_netd(const struct config *config, int seconds_max,
+                                  char ret_error[static 256])
 {
     struct sockaddr_storage address;
     socklen_t len;
     char host[ADDRESS_TEXT_LEN];
-    struct timeval limit = {.tv_sec = NETD_MS_MAX / 1000};
+    struct timeval limit = {.tv_sec = seconds_max};
     ASSERT(address_parse(config->network.client_address, &address, &len));
     bool v6 = address.ss_family == AF_INET6;
     int port = ntohs(v6 ? ((struct sockaddr_in6 *)&address)->sin6_port
                         : ((struct sockaddr_in *)&address)->sin_port);
     address_print((struct sockaddr *)&address, false, host);
-    const char *to = strcmp(host, "0.0.0.0") == 0 ? "127.0.0.1"
-                     : strcmp(host, "::") == 0    ? "::1"
-                                                  : host;
-    *ret_refused = false;
-    redisContext *netd = redisConnectWithTimeout(to, port, limit);
-    if (netd == NULL || netd->err != 0 || redisSetTimeout(netd, limit) != REDIS_OK) {
-        snprintf(ret_error, 256, "netd doesn't answer on %s port %d", to, port);
-    } else if (login->user[0] == '\0' || log_in(netd, login, ret_error)) {
-        return netd;
-    } else {
-        *ret_refused = true;
+    /* All addresses of the machine, [::] with or without those of IPv4. */
+    bool any = strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
+    const char *const hosts[] = {any ? "127.0.0.1" : host, any ? "::1" : NULL};
+    for (unsigned i = 0; i < 2 && hosts[i] != NULL; i++) {
+        redisContext *netd = redisConnectWithTimeout(hosts[i], port, limit);
+        if (netd != NULL && netd->err == 0 && redisSetTimeout(netd, limit) == REDIS_OK)
+            return netd;
+        if (netd != NULL)
+            redisFree(netd);
     }
-    if (netd != NULL)
-        redisFree(netd);
+    snprintf(ret_error, 256, "netd doesn't answer on %s port %d", hosts[0], port);
     return NULL;
 }
 
-static bool log_in(redisContext *netd, const struct login *login, char ret_error[static 256])
+/* Whatever network.default_protocol is, hiredis gets the one that each of its versions reads. */
+static redisReply *greet(redisContext *netd, const struct login *login)
 {
-    redisReply *reply = redisCommand(netd, "AUTH %s %s", login->user, login->password);
-    bool done = reply != NULL && reply->type == REDIS_REPLY_STATUS;
-    if (!done)
-        snprintf(ret_error, 256, "%s", reply != NULL ? reply->str : "netd doesn't answer");
+    return login->user[0] == '\0'
+               ? redisCommand(netd, "HELLO 2")
+               : redisCommand(netd, "HELLO 2 AUTH %s %s", login->user, login->password);
+}
+
+bool netd_is_open(const struct config *config)
+{
+    char error[256];
+    bool refused;
+    redisContext *netd = netd_open(config, &(struct login){0}, NETD_S_MAX, error, &refused);
+    redisReply *reply = netd != NULL ? redisCommand(netd, "ACL WHOAMI") : NULL;
+    /* Who may not even ask this is somebody, too. */
+    bool open = reply != NULL && (reply->type != REDIS_REPLY_ERROR ||
+                                  strncmp(reply->str, "NOPERM", strlen("NOPERM")) == 0);
     freeReplyObject(reply);
-    return done;
+    if (netd != NULL)
+        redisFree(netd);
+    return open;
 }
 
 bool netd_is_command(const json_t *json)
@@ -80,6 +112,24 @@ redisReply *netd_receive(redisContext *netd)
 {
     void *reply = NULL;
     return netd->err == 0 && redisGetReply(netd, &reply) == REDIS_OK ? reply : NULL;
+}
+
+char *netd_event_text(redisContext *netd, const char *event_id, const char *field, size_t *ret_len)
+{
+    redisReply *event = redisCommand(netd, "EGET %s", event_id);
+    char *text = NULL;
+    /* Names and values in turn. The text is taken out of the reply: it may be large. */
+    for (size_t i = 0; text == NULL && event != NULL && i + 1 < event->elements; i += 2) {
+        redisReply *name = event->element[i], *value = event->element[i + 1];
+        if (name->type != REDIS_REPLY_STRING || value->type != REDIS_REPLY_STRING ||
+            strcmp(name->str, field) != 0)
+            continue;
+        text = value->str;
+        *ret_len = value->len;
+        value->str = NULL;
+    }
+    freeReplyObject(event);
+    return text;
 }
 
 json_t *netd_reply_json(const redisReply *reply, size_t bytes_max)

@@ -7,19 +7,25 @@
 #include "common/config.h"
 #include "webd/sessions.h"
 
-/* Waits for an answer. */
-#define NETD_MS_MAX 5000
+/* So long it may take to answer. */
+#define NETD_S_MAX 5
 /* Of a text in a reply, the browser gets so much. */
 #define TEXT_BYTES_MAX 16384u
 #define LIVE_BYTES_MAX 1024u
 
-/* Connects and logs in. NULL: *ret_error says why; *ret_refused: the login is wrong. */
-redisContext *netd_open(const struct config *config, const struct login *login,
+/* Connects, chooses RESP2 and logs in. NULL: *ret_error says why; *ret_refused: the login is wrong.
+ */
+redisContext *netd_open(const struct config *config, const struct login *login, int seconds_max,
                         char ret_error[static 256], bool *ret_refused);
+/* Programs on this machine need no login: the user default has no password. */
+bool netd_is_open(const struct config *config);
 /* command: one that netd_is_command. Several may be sent before their replies are received. */
 void netd_send(redisContext *netd, const json_t *command);
 /* NULL: none came in time. */
 redisReply *netd_receive(redisContext *netd);
+/* All bytes of an event's `field`, payload or metadata; the caller frees them. NULL: no such event,
+ * or no answer. */
+char *netd_event_text(redisContext *netd, const char *event_id, const char *field, size_t *ret_len);
 /* An array of up to 64 texts. */
 bool netd_is_command(const json_t *json);
 

@@ -62,6 +62,22 @@ bool sessions_find(struct sessions *sessions, const char *token, struct login *r
     return session != NULL;
 }
 
+void sessions_set_sight(struct sessions *sessions, const char *token, bool sees_node)
+{
+    pthread_mutex_lock(&sessions->lock);
+    struct session *session = find(sessions, token);
+    if (session != NULL) {
+        session->login.sees_node = sees_node;
+        session->login.blind_till_s = sees_node ? 0 : now_s() + SESSION_BLIND_S;
+    }
+    pthread_mutex_unlock(&sessions->lock);
+}
+
+bool login_is_blind(const struct login *login)
+{
+    return now_s() < login->blind_till_s;
+}
+
 void sessions_end(struct sessions *sessions, const char *token)
 {
     pthread_mutex_lock(&sessions->lock);

@@ -8,9 +8,14 @@
 #define SESSION_IDLE_S    (8 * 3600)
 #define SESSION_TOKEN_LEN 33u /* 128 random bits in hex, and a NUL */
 
+/* So long a user who may not see the node's state isn't asked about again. */
+#define SESSION_BLIND_S 60
+
 /* A login for netd; both empty: none is needed. */
 struct login {
     char user[64], password[256];
+    bool sees_node;    /* may ECLUSTER, as netd said last */
+    long blind_till_s; /* may not, until then at least */
 };
 
 struct session {
@@ -29,4 +34,8 @@ void sessions_add(struct sessions *sessions, const struct login *login,
                   char ret_token[static SESSION_TOKEN_LEN]);
 /* token: as a browser gave it, or NULL. */
 bool sessions_find(struct sessions *sessions, const char *token, struct login *ret_login);
+/* Keeps what netd has said about the user's right to ECLUSTER. */
+void sessions_set_sight(struct sessions *sessions, const char *token, bool sees_node);
+/* The user may not see the node's state, and needn't be asked about yet. */
+bool login_is_blind(const struct login *login);
 void sessions_end(struct sessions *sessions, const char *token);

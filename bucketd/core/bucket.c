@@ -19,21 +19,25 @@
 #define UNCOMMITTED_DEFAULT    (64ull << 20)
 #define LARGE_ENTRY_DEFAULT    (4ull << 20)
 #define SCRUB_PAUSE_DEFAULT    (7 * 24 * 3600 * 1000 * NS_PER_MS)
+#define INDEX_OPEN_DEFAULT     (12ull << 20)
 
 static void fill_defaults(struct bucket_config *config);
 static void init_events(struct bucket *bucket);
+static void init_groups(struct bucket *bucket);
 static void answer_read(void *ctx, uint32_t link, const struct msg *msg);
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req);
 static void unfollow(struct bucket *bucket, uint32_t link, uint64_t partition);
-static struct raft *new_raft(struct bucket *bucket);
 static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *recovery);
+static void wal_on_begin(void *ctx, uint64_t segment, const struct wal_point *before);
 static void wal_on_entry(void *ctx, const struct wal_entry *entry);
 static void wal_on_cut(void *ctx, uint64_t from_idx);
 static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct span written);
 static void wal_on_roll(void *ctx, uint64_t new_segment);
 static void on_room(void *ctx);
+static unsigned memory_used(void *ctx);
 static uint64_t group_turn(struct bucket *bucket, uint64_t now);
 static void start_flush(struct bucket *bucket, uint64_t now);
+static uint64_t look_for_room(struct bucket *bucket, uint64_t now);
 static uint64_t idle_turn(struct bucket *bucket, uint64_t now);
 
 struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
@@ -58,7 +62,8 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
         .segment_bytes = config->segment_bytes,
         .compression = config->compression,
         .replica_count = bucket->config.replica_count,
-        .had_log = config->had_log,
+        .had_log = bucket->config.had_log,
+        .listed = config->listed,
 #ifdef PLANTED_BUGS
         .planted = config->planted,
 #endif
@@ -67,14 +72,16 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
            sizeof bucket->wal_config.replicas);
     struct wal_callbacks callbacks = {
         .ctx = bucket,
+        .on_begin = wal_on_begin,
         .on_entry = wal_on_entry,
         .on_cut = wal_on_cut,
         .on_durable = wal_on_durable,
         .on_roll = wal_on_roll,
         .on_space = on_room,
+        .memory_used = memory_used,
     };
     bucket->wal = wal_new(&bucket->wal_config, env, &callbacks);
-    bucket->raft = new_raft(bucket);
+    bucket->raft = replica_new(bucket);
     segments_init(&bucket->segments,
                   &(struct segments_config){.env = env,
                                             .wal = bucket->wal,
@@ -92,6 +99,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
                                       .on_damage = repair_on_damage},
                env);
     init_events(bucket);
+    init_groups(bucket);
     return bucket;
 }
 
@@ -120,6 +128,7 @@ static void init_events(struct bucket *bucket)
                        .salt = bucket->salt,
                        .bucket = config->bucket,
                        .bucket_count = config->bucket_count,
+                       .shelf = config->shelf,
                        .count = wal_slot_count(config->bucket, config->bucket_count,
                                                config->partition_count)},
         .gate = {.env = env,
@@ -139,11 +148,34 @@ static void init_events(struct bucket *bucket)
     ASSERT(events->partitions.list != NULL);
 }
 
+static void init_groups(struct bucket *bucket)
+{
+    const struct bucket_config *config = &bucket->config;
+    struct group_requests *groups = &bucket->events.groups;
+    ledger_init(&bucket->ledger, bucket->env, bucket->wal, config->may_have_groups);
+    groups->ledger = &bucket->ledger;
+    groups->settings = (struct group_settings){.lease_ns = config->lease_ns,
+                                               .deliveries_max = config->deliveries_max,
+                                               .pending_max = config->pending_max};
+#ifdef PLANTED_BUGS
+    groups->settings.planted = config->planted;
+#endif
+    groups->decision.settings = &groups->settings;
+    groups->decision.tags.seed = bucket->hash_seed;
+    TAILQ_INIT(&groups->tasks);
+}
+
 static void fill_defaults(struct bucket_config *config)
 {
     ASSERT(config->replica_count <= REPLICAS_MAX);
     if (config->replica_count == 0)
         config->replicas[config->replica_count++] = config->node;
+    /* Only the nodes of the birth may begin a bucket. To others it exists already. */
+    bool of_birth = false;
+    for (uint32_t i = 0; i < config->replica_count; i++)
+        of_birth |= config->replicas[i] == config->node;
+    config->had_log |= config->listed && !of_birth;
+    config->had_log &= !(config->listed && PLANTED(config, PLANT_NEWCOMER_FOUNDS));
     if (config->tick_ns == 0)
         config->tick_ns = TICK_NS_DEFAULT;
     if (config->election_timeout_ns == 0)
@@ -156,13 +188,18 @@ static void fill_defaults(struct bucket_config *config)
         config->large_entry_bytes = LARGE_ENTRY_DEFAULT;
     if (config->scrub_pause_ns == 0)
         config->scrub_pause_ns = SCRUB_PAUSE_DEFAULT;
+    if (config->index_open_bytes == 0)
+        config->index_open_bytes = INDEX_OPEN_DEFAULT;
 }
 
 void bucket_free(struct bucket *bucket)
 {
     query_release(&bucket->events);
     streams_release(&bucket->events);
+    search_release(&bucket->events);
     append_release(&bucket->events);
+    groups_release(&bucket->events);
+    ledger_release(&bucket->ledger);
     commit_release(&bucket->events.partitions);
     gate_release(&bucket->events.gate);
     answers_release(&bucket->events.answers);
@@ -188,6 +225,7 @@ enum err bucket_open(struct bucket *bucket)
     err = segments_open(&bucket->segments, &recovery);
     if (err != ERR_OK)
         return err;
+    ledger_open(&bucket->ledger, recovery.damaged);
     bucket->events.counts.stored = wal_events_before(bucket->wal) + recovery.events;
     commit_open(&bucket->events.partitions, recovery.damaged);
     bucket->events.damage =
@@ -206,7 +244,8 @@ enum err bucket_open(struct bucket *bucket)
     raft_open(bucket->raft, recovery.damaged);
     if (raft_is_alone(bucket->raft))
         (void)raft_begin_alone(bucket->raft);
-    bucket->flushed_ns = bucket->env->ops->now_ns(bucket->env);
+    replica_show_level(bucket);
+    bucket->opened_ns = bucket->flushed_ns = bucket->env->ops->now_ns(bucket->env);
     return ERR_OK;
 }
 
@@ -252,13 +291,26 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
     case TAG_sequence_req:
     case TAG_follow_req:
     case TAG_streams_req:
+    case TAG_find_req:
         gate_on_request(&bucket->events.gate, link, msg);
+        break;
+    case TAG_group_req:
+        if (msg->u.group_req.op == GROUP_COUNT)
+            gate_on_request(&bucket->events.gate, link, msg);
+        else
+            groups_on_request(&bucket->events, link, &msg->u.group_req);
+        break;
+    case TAG_shown:
+        bucket->events.counts.reads += msg->u.shown.count;
         break;
     case TAG_info_req:
         bucket_answer_info(bucket, link, &msg->u.info_req);
         break;
     case TAG_peer_down:
         raft_on_peer_down(bucket->raft, &msg->u.peer_down);
+        break;
+    case TAG_wanted:
+        raft_on_wanted(bucket->raft, &msg->u.wanted);
         break;
     case TAG_unfollow_req:
         unfollow(bucket, link, msg->u.unfollow_req.partition);
@@ -273,8 +325,12 @@ static void answer_read(void *ctx, uint32_t link, const struct msg *msg)
     struct bucket *bucket = ctx;
     if (msg->tag == TAG_follow_req)
         follow(bucket, link, &msg->u.follow_req);
+    else if (msg->tag == TAG_group_req)
+        groups_answer_count(&bucket->events, link, &msg->u.group_req);
     else if (msg->tag == TAG_streams_req)
         streams_on_request(&bucket->events, link, &msg->u.streams_req);
+    else if (msg->tag == TAG_find_req)
+        search_on_request(&bucket->events, link, &msg->u.find_req);
     else
         query_on_message(&bucket->events, link, msg);
 }
@@ -302,10 +358,8 @@ static void unfollow(struct bucket *bucket, uint32_t link, uint64_t partition)
 
 void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct msg *msg)
 {
-    if (!raft_has_peer(bucket->raft, node)) {
-        log_warn(bucket->env->log, "peer.unknown", "node=%u name=%s", node, msg_name(msg->tag));
+    if (bucket->copy != COPY_KEPT || !raft_admit(bucket->raft, node, msg))
         return;
-    }
     bool repairs = msg->tag == TAG_fetch || msg->tag == TAG_chunk;
     if (!repairs)
         raft_on_message(bucket->raft, node, msg);
@@ -317,6 +371,7 @@ void bucket_on_link_lost(struct bucket *bucket, uint32_t link)
 {
     gate_link_lost(&bucket->events.gate, link);
     commit_link_lost(&bucket->events.partitions, link);
+    groups_link_lost(&bucket->events, link);
 }
 
 uint64_t bucket_turn(struct bucket *bucket)
@@ -324,20 +379,30 @@ uint64_t bucket_turn(struct bucket *bucket)
     struct env *env = bucket->env;
     uint64_t next = UINT64_MAX;
     fetch_resume(&bucket->events.fetch);
+    if (bucket->copy == COPY_RELEASED && bucket_idle(bucket))
+        replica_remove(bucket);
+    if (bucket->copy == COPY_REMOVED)
+        return next;
     if (raft_is_alone(bucket->raft))
         (void)raft_begin_alone(bucket->raft);
-    else
+    else if (bucket->copy == COPY_KEPT)
         next = group_turn(bucket, env->ops->now_ns(env));
     uint64_t sealed = wal_durable(bucket->wal).segment;
     if (sealed > 0 && !bucket->stopping)
         next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
+    if (!bucket->stopping)
+        naming_turn(&bucket->segments);
+    if (bucket->events.searches != NULL && !bucket->stopping)
+        next = min_u64(next, search_turn(&bucket->events));
     if (wal_pending(bucket->wal)) {
         uint64_t now = env->ops->now_ns(env);
         stats_on_pending(bucket, now);
         if (!wal_flushing(bucket->wal))
             start_flush(bucket, now);
     }
-    if (wal_busy(bucket->wal) || wal_pending(bucket->wal))
+    if (wal_disk_full(bucket->wal))
+        next = min_u64(next, look_for_room(bucket, env->ops->now_ns(env)));
+    if (wal_busy(bucket->wal) || wal_pending(bucket->wal) || wal_stuck(bucket->wal))
         return next;
     return min_u64(next, idle_turn(bucket, env->ops->now_ns(env)));
 }
@@ -349,21 +414,25 @@ static uint64_t group_turn(struct bucket *bucket, uint64_t now)
     answers_send(&bucket->events.answers, &bucket->events.answers.refusals);
     next = min_u64(next, gate_turn(&bucket->events.gate, now));
     next = min_u64(next, repairer_turn(bucket->repairer, now));
+    repair_find_groups(bucket, now);
+    replica_show_level(bucket);
     return raft_end_turn(bucket->raft, now, next);
 }
 
-/* When nothing is being written: looks for room on a full disk, and writes the witness, which says
- * that the last flush was complete. */
+static uint64_t look_for_room(struct bucket *bucket, uint64_t now)
+{
+    if (now >= bucket->space_retry_ns) {
+        bucket->space_retry_ns = now + SPACE_RETRY_NS;
+        wal_retry_space(bucket->wal);
+    }
+    return bucket->space_retry_ns;
+}
+
+/* When nothing is being written: writes the witness, which says that the last flush was complete.
+ */
 static uint64_t idle_turn(struct bucket *bucket, uint64_t now)
 {
     uint64_t next = UINT64_MAX;
-    if (wal_disk_full(bucket->wal)) {
-        if (now >= bucket->space_retry_ns) {
-            bucket->space_retry_ns = now + SPACE_RETRY_NS;
-            wal_retry_space(bucket->wal);
-        }
-        next = bucket->space_retry_ns;
-    }
     if (raft_is_damaged(bucket->raft) || bucket->idle)
         return next;
     /* The witness also says what is committed: the next start may not reach the other replicas. */
@@ -404,11 +473,12 @@ void bucket_transfer(struct bucket *bucket, uint32_t node)
 
 bool bucket_idle(const struct bucket *bucket)
 {
-    return !wal_busy(bucket->wal) && !wal_pending(bucket->wal) &&
-           !segments_busy(&bucket->segments) && bucket->events.queries_len == 0 &&
-           !bucket->events.lists.walk.running &&
+    bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
+    return !wal_busy(bucket->wal) && written && !segments_busy(&bucket->segments) &&
+           !ledger_busy(&bucket->ledger) &&
+           bucket->events.queries_len == 0 && !bucket->events.lists.walk.running &&
            bucket->events.waiting.len == bucket->events.waiting_at && !raft_busy(bucket->raft) &&
-           !repair_busy(bucket) && !bucket->scrub.running;
+           !repair_busy(bucket) && !bucket->scrub.running && !search_busy(&bucket->events);
 }
 
 void bucket_get_replica_state(const struct bucket *bucket, struct replica_state *ret_state)
@@ -436,9 +506,16 @@ bool bucket_chain_at(const struct bucket *bucket, uint64_t idx, uint64_t *ret_te
 
 /* --- the log's callbacks --- */
 
+static void wal_on_begin(void *ctx, uint64_t segment, const struct wal_point *before)
+{
+    struct bucket *bucket = ctx;
+    ledger_begin(&bucket->ledger, segment, before);
+}
+
 static void wal_on_entry(void *ctx, const struct wal_entry *entry)
 {
     struct bucket *bucket = ctx;
+    ledger_on_entry(&bucket->ledger, entry);
     segments_on_entry(&bucket->segments, entry);
     raft_on_recovered(bucket->raft, entry);
 }
@@ -446,16 +523,9 @@ static void wal_on_entry(void *ctx, const struct wal_entry *entry)
 static void wal_on_cut(void *ctx, uint64_t from_idx)
 {
     struct bucket *bucket = ctx;
+    ledger_on_cut(&bucket->ledger, from_idx);
     segments_on_cut(&bucket->segments, from_idx);
     raft_on_recovered_cut(bucket->raft, from_idx);
-}
-
-static void commit(struct bucket *bucket, uint64_t now, uint64_t idx, struct lsn at,
-                   struct span written)
-{
-    stats_on_commit(bucket, now, idx);
-    bucket->stats.flushed_events += commit_up_to(&bucket->events.partitions, idx, at, written);
-    answers_send(&bucket->events.answers, &bucket->events.answers.appends);
 }
 
 static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct span written)
@@ -471,7 +541,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
     if (!raft_is_alone(bucket->raft))
         raft_on_durable(bucket->raft);
     else if (last_idx > wal_commit_idx(bucket->wal))
-        commit(bucket, bucket->flushed_ns, last_idx, at, written);
+        replica_commit(bucket, bucket->flushed_ns, last_idx, at, written);
     segments_seal(&bucket->segments, at.segment);
     append_retry_waiting(&bucket->events);
 }
@@ -479,6 +549,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
 static void wal_on_roll(void *ctx, uint64_t new_segment)
 {
     struct bucket *bucket = ctx;
+    ledger_on_roll(&bucket->ledger, new_segment - 1);
     segments_roll(&bucket->segments, new_segment);
 }
 
@@ -491,107 +562,12 @@ static void on_room(void *ctx)
     append_retry_waiting(&bucket->events);
 }
 
-/* --- the callbacks of raft --- */
-
-static bool has_room(void *ctx)
-{
-    const struct bucket *bucket = ctx;
-    return bucket->segments.sealing <= SEALING_MAX;
-}
-
-static void on_appended(void *ctx, const struct wal_entry *entry)
+/* Recovery asks before there is any segment. */
+static unsigned memory_used(void *ctx)
 {
     struct bucket *bucket = ctx;
-    segments_index_entry(&bucket->segments, entry);
-    bucket->events.counts.stored += entry->head->count;
-}
-
-/* Newest first, because the index can only take back the event that it got last. */
-static void on_cut(void *ctx, uint64_t from_idx)
-{
-    struct bucket *bucket = ctx;
-    struct index *index = segments_open_index(&bucket->segments);
-    for (uint64_t idx = wal_last_idx(bucket->wal); idx >= from_idx; idx--) {
-        const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
-        for (uint32_t i = 0; i < entry->count; i++)
-            index_pop(index);
-        bucket->events.counts.stored -= entry->count;
-    }
-}
-
-static void on_committed(void *ctx, uint64_t idx)
-{
-    struct bucket *bucket = ctx;
-    commit(bucket, bucket->env->ops->now_ns(bucket->env), idx, (struct lsn){0}, (struct span){0});
-    append_retry_waiting(&bucket->events); /* a full segment may be left now */
-}
-
-static void on_resumed(void *ctx)
-{
-    struct bucket *bucket = ctx;
-    append_retry_waiting(&bucket->events);
-}
-
-/* All that waits is answered now. Clients send it again, with the same event ids, to the new
- * leader.
- */
-static void on_deposed(void *ctx)
-{
-    struct bucket *bucket = ctx;
-    answers_fail(&bucket->events.answers);
-    append_fail_waiting(&bucket->events);
-    (void)gate_turn(&bucket->events.gate,
-                    bucket->env->ops->now_ns(bucket->env)); /* strong ones fail */
-    order_forget(&bucket->events.order);
-}
-
-static bool is_read(void *ctx)
-{
-    struct bucket *bucket = ctx;
-    uint64_t told = bucket->events.counts.reads + bucket->events.partitions.published;
-    bool read = told != bucket->told_at_ack;
-    bucket->told_at_ack = told;
-    return read;
-}
-
-static bool needs_repair(void *ctx)
-{
-    const struct bucket *bucket = ctx;
-    return bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
-}
-
-static void on_dismissed(void *ctx, const char *why)
-{
-    const struct bucket *bucket = ctx;
-    aside_log(bucket->env, why);
-}
-
-static struct raft *new_raft(struct bucket *bucket)
-{
-    const struct bucket_config *config = &bucket->config;
-    struct raft_config raft_config = {
-        .wal = bucket->wal_config,
-        .boot = config->boot,
-        .age = config->age,
-        .term_min = config->term_min,
-        .tick_ns = config->tick_ns,
-        .election_timeout_ns = config->election_timeout_ns,
-        .stale_after_ns = config->stale_after_ns,
-        .large_entry_bytes = config->large_entry_bytes,
-        .balance_leaders = config->balance_leaders,
-    };
-    struct raft_callbacks callbacks = {
-        .ctx = bucket,
-        .has_room = has_room,
-        .appended = on_appended,
-        .cut = on_cut,
-        .committed = on_committed,
-        .resumed = on_resumed,
-        .deposed = on_deposed,
-        .damaged = repair_on_damage,
-        .is_read = is_read,
-        .needs_repair = needs_repair,
-        .dismissed = on_dismissed,
-    };
-    return raft_new(&raft_config, bucket->env, bucket->wal, &callbacks);
+    if (bucket->segments.count == 0)
+        return 0;
+    uint64_t bytes = index_memory(segments_open_index(&bucket->segments));
+    return (unsigned)min_u64(100 * bytes / bucket->config.index_open_bytes, 100);
 }

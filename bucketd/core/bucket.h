@@ -22,13 +22,20 @@ struct bucket_config {
     bool compression;
     uint64_t event_bytes_max; /* metadata + payload of one event */
     uint64_t transaction_bytes_max;
+    struct shelf *shelf;        /* shows netd what is read; NULL: none */
     uint64_t cache_bytes;       /* block cache of this bucket */
     uint64_t index_cache_bytes; /* what was read of index files */
+    /* A segment is full, too, when its index takes so much memory; 0: INDEX_OPEN_DEFAULT. */
+    uint64_t index_open_bytes;
+    /* Consumer groups: the keys groups.* of the configuration. */
+    uint64_t lease_ns, deliveries_max, pending_max;
+    bool may_have_groups; /* the data's format allows that the log has some */
 
     /* Replication; all of it may be 0 where this node is the only replica. */
-    uint32_t replicas[REPLICAS_MAX]; /* nodes that the settings give this bucket, this one included;
-                                        the same on all of them, in the same order */
+    uint32_t replicas[REPLICAS_MAX]; /* nodes that held this bucket at the cluster's birth; the same
+                                        on all nodes, in the same order */
     uint32_t replica_count;
+    bool listed;   /* nodes may have come or gone since: `wanted` tells where the copies belong */
     uint64_t boot; /* of this process: grows with each start */
     uint64_t age;  /* of this node: smaller is older, and leads rather */
     /* A new term is at least this: more than any that was reached before this start, so that a term
@@ -63,6 +70,7 @@ struct bucket_stats {
 
 /* Up to where the log can be copied while the bucket works. */
 struct backup_point {
+    /* by_ns is 0 where the only voter is gone: nothing tells how much this copy lacks. */
     uint64_t by_ns; /* all that was committed at this time (of env now_ns) is in the files, ... */
     uint64_t idx;   /* ... up to this entry, which is committed, too, ... */
     uint64_t chain; /* ... and has this chain */
@@ -94,6 +102,9 @@ void bucket_stop(struct bucket *bucket);
 /* Nothing in flight: no job runs, no answer is owed. */
 bool bucket_idle(const struct bucket *bucket);
 
+/* This copy isn't wanted, the others do without it, and its files are removed: the process ends. */
+bool bucket_is_released(const struct bucket *bucket);
+
 /* Somebody else has read this segment and found damage: it is looked at, and repaired. */
 void bucket_on_damage_found(struct bucket *bucket, uint64_t segment);
 
@@ -108,5 +119,8 @@ bool bucket_chain_at(const struct bucket *bucket, uint64_t idx, uint64_t *ret_te
 void bucket_transfer(struct bucket *bucket, uint32_t node);
 
 void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stats);
+/* Leading: adds group_info records of so many consumer groups at most, of those with the oldest
+ * pending events. */
+void bucket_get_groups(struct bucket *bucket, size_t count, struct buf *out);
 /* False: there is none at this moment. */
 bool bucket_get_backup_point(const struct bucket *bucket, struct backup_point *ret_point);

@@ -1,4 +1,4 @@
-/* The parts of one bucket. Only bucket.c, repairs.c and stats.c, which join them, know them all. */
+/* The parts of one bucket. Only the files beside this one, which join them, know them all. */
 #pragma once
 
 #include "bucketd/core/bucket.h"
@@ -28,11 +28,13 @@ struct bucket {
     struct wal *wal;
     struct cache *cache;
     struct segments segments;
+    struct ledger ledger;
     struct raft *raft;
     struct events events;
     struct repairer *repairer; /* NULL: alone */
     struct lender *lender;
     struct scrub scrub;
+    uint64_t opened_ns;
     uint64_t flush_started_ns, flush_took_ns; /* the last one */
     uint64_t reads_at_flush;                  /* counts.reads when it began */
     uint64_t told_at_ack;                     /* reads and live events when that was last sent */
@@ -40,11 +42,24 @@ struct bucket {
     bool idle;                                /* and the witness of it is written */
     uint64_t space_retry_ns;
     bool stopping;
+    enum { COPY_KEPT, COPY_RELEASED /* jobs come to their end */, COPY_REMOVED } copy;
     struct taken taken;
     struct bucket_stats stats;
 };
 
-/* --- bucket.c --- */
+/* --- replica.c --- */
+struct raft *replica_new(struct bucket *bucket);
+/* Entries up to this idx are committed. written: the bytes of the flush that did it, and where they
+ * are; may be empty. */
+void replica_commit(struct bucket *bucket, uint64_t now, uint64_t idx, struct lsn at,
+                    struct span written);
+
+/* What the shelf shows may be answered as long as this replica itself would answer. */
+void replica_show_level(const struct bucket *bucket);
+
+/* Removes the files of a copy that is released. No job may run. */
+void replica_remove(struct bucket *bucket);
+
 /* --- stats.c --- */
 /* At the end of each turn in which something waits to be flushed: it may have been taken since the
  * last one. */
@@ -58,5 +73,7 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
 void repair_release(struct bucket *bucket);
 /* Something in this segment isn't what it must be. */
 void repair_on_damage(void *ctx, uint64_t segment);
+/* A segment that kept the consumer groups from being known may be whole by now. */
+void repair_find_groups(struct bucket *bucket, uint64_t now);
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg);
 bool repair_busy(const struct bucket *bucket);

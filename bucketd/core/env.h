@@ -5,6 +5,7 @@
 #pragma once
 
 #include "common/err.h"
+#include "common/limits.h"
 #include "common/log.h"
 #include "proto/messages.h"
 
@@ -32,6 +33,10 @@ struct disk_ops {
     enum err (*pwrite)(struct disk *, struct file *, uint64_t offset, const void *from, size_t len);
     /* fdatasync, including what is needed to find the data again (size). */
     enum err (*sync)(struct disk *, struct file *);
+    /* Both at once: the bytes are durable afterwards. Zeros follow them up to `zeros_end`, and
+     * nobody else writes to the file before that place meanwhile. */
+    enum err (*pwrite_sync)(struct disk *, struct file *, uint64_t offset, const void *from,
+                            size_t len, uint64_t zeros_end);
     /* Blocks for [offset, offset+len) exist afterwards and read as zeros where not written before.
      */
     enum err (*allocate)(struct disk *, struct file *, uint64_t offset, uint64_t len);
@@ -77,6 +82,10 @@ struct job {
     bool brief;
     struct job *next; /* the environment's, from submit to done */
 };
+
+/* Other nodes that a replica talks to at a time: the voters, the nodes that should be voters, and a
+ * leader that is neither yet, as far as this replica knows. */
+#define ENV_PEERS_MAX (2 * REPLICAS_MAX + 1)
 
 struct env {
     const struct env_ops *ops;

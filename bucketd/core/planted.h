@@ -26,6 +26,23 @@ enum planted {
     PLANT_HALF_VISIBLE,           /* the last event of a committed transaction isn't readable */
     PLANT_REPEATED_ANEW,          /* a repeated append isn't told the versions of its first try */
     PLANT_LIST_UNCOMMITTED,       /* streams are listed before their first event is committed */
+    PLANT_FEED_UNCOMMITTED,       /* who has no vote gets entries that aren't committed */
+    PLANT_LET_GO_UNSETTLED,       /* a leader lets a copy go before it has committed an entry */
+    PLANT_CHANGE_UNSETTLED,       /* ... changes the voters before that */
+    PLANT_TWO_CHANGES,            /* ... while the last change isn't committed */
+    PLANT_SEND_UNSYNCED,          /* ... sends a CONFIG that isn't durable on its own disk */
+    PLANT_ONE_TO_TWO,             /* ... goes from one voter to two */
+    PLANT_OLD_WANTED,             /* ... goes on with the nodes that were wanted before it led */
+    PLANT_LET_GO_AT_ONCE,         /* ... lets a copy go while its removal isn't committed */
+    PLANT_NEWCOMER_FOUNDS,        /* a newcomer begins a log from its settings, and votes with it */
+    PLANT_SHOWN_UNCOMMITTED,      /* the shelf shows an event before it is committed */
+    PLANT_DEPOSED_SHOWS,          /* ... and of a deposed leader it is still believed */
+    PLANT_FILTER_SKIPS,           /* a chunk with a filter goes on one event too late */
+    PLANT_GROUP_ANSWERS_EARLY,    /* a consumer gets its answer before the entry is committed */
+    PLANT_NEWEST_KEPT,            /* a deposed leader keeps the groups that it has decided by */
+    PLANT_ACKS_FIRST,             /* acknowledgements are looked at before duplicates */
+    PLANT_GROUPS_OF_OTHER_FILE,   /* a start takes the groups from the file of another segment */
+    PLANT_GROUP_LOOKS_TOO_FAR,    /* the place behind events that are passed over is too far on */
     /* Of netd, as what it sends and is told shows them. */
     PLANT_RETRY_UNMARKED,     /* an append that is sent again isn't marked as such */
     PLANT_ORDER_LOST,         /* ... changes places with the next one */

@@ -4,10 +4,11 @@
 
 static bool may_replace(void *ctx, uint64_t segment);
 static void on_replaced(void *ctx, uint64_t segment, struct index *index);
+static uint32_t peers(void *ctx, uint32_t ret_nodes[static ENV_PEERS_MAX]);
 static bool led_by_another(void *ctx);
 static void give_way(void *ctx);
 static void beyond_repair(void *ctx, const char *why);
-static bool leads(void *ctx);
+static uint64_t sendable_idx(void *ctx, uint32_t node);
 
 void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
                  const struct wal_recovery *recovery)
@@ -23,6 +24,7 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
         .ctx = bucket,
         .may_replace = may_replace,
         .on_replaced = on_replaced,
+        .peers = peers,
         .led_by_another = led_by_another,
         .give_way = give_way,
         .beyond_repair = beyond_repair,
@@ -30,7 +32,8 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
     bucket->repairer = repairer_new(&config, bucket->env, bucket->wal, &callbacks);
     bucket->lender = lender_new(
         &bucket->salt, bucket->env, bucket->wal,
-        &(struct lender_callbacks){.ctx = bucket, .leads = leads, .on_damage = repair_on_damage});
+        &(struct lender_callbacks){
+            .ctx = bucket, .sendable_idx = sendable_idx, .on_damage = repair_on_damage});
     repairer_open(bucket->repairer, recovery);
     /* What a start found in older segments, when it had to build their indexes. */
     for (uint32_t i = 0; i + 1 < bucket->segments.count; i++) {
@@ -38,6 +41,8 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
         if (segment->damaged)
             repairer_note(bucket->repairer, segment->number);
     }
+    if (bucket->ledger.needs_repair)
+        repairer_note(bucket->repairer, bucket->ledger.damaged_segment);
 }
 
 void repair_release(struct bucket *bucket)
@@ -52,6 +57,16 @@ bool repair_busy(const struct bucket *bucket)
 {
     return bucket->repairer != NULL &&
            (repairer_busy(bucket->repairer) || lender_busy(bucket->lender));
+}
+
+/* Only a start reads them. It waits a moment: what has failed may fail again. */
+void repair_find_groups(struct bucket *bucket, uint64_t now)
+{
+    if (!bucket->ledger.needs_repair || repairer_waiting(bucket->repairer) > 0 ||
+        now - bucket->opened_ns < 2 * bucket->config.election_timeout_ns)
+        return;
+    bucket->ledger.needs_repair = false;
+    bucket->env->ops->fatal(bucket->env, ERR_OK, "the log is whole: consumer groups are read");
 }
 
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg)
@@ -88,6 +103,12 @@ static void on_replaced(void *ctx, uint64_t segment, struct index *index)
     segments_replace(&bucket->segments, segment, index);
 }
 
+static uint32_t peers(void *ctx, uint32_t ret_nodes[static ENV_PEERS_MAX])
+{
+    const struct bucket *bucket = ctx;
+    return raft_peer_nodes(bucket->raft, ret_nodes);
+}
+
 static bool led_by_another(void *ctx)
 {
     const struct bucket *bucket = ctx;
@@ -106,10 +127,10 @@ static void beyond_repair(void *ctx, const char *why)
     raft_give_up(bucket->raft, why);
 }
 
-static bool leads(void *ctx)
+static uint64_t sendable_idx(void *ctx, uint32_t node)
 {
     const struct bucket *bucket = ctx;
-    return raft_leads(bucket->raft);
+    return raft_sendable_idx(bucket->raft, node);
 }
 
 /* The number may be any: it comes from outside. */

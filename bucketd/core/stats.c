@@ -28,6 +28,11 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->scrub_damaged = bucket->scrub.counts.damaged;
 }
 
+void bucket_get_groups(struct bucket *bucket, size_t count, struct buf *out)
+{
+    figures_of_oldest(&bucket->events, count, out);
+}
+
 void stats_on_pending(struct bucket *bucket, uint64_t now)
 {
     struct taken *taken = &bucket->taken;
@@ -68,7 +73,9 @@ bool bucket_get_backup_point(const struct bucket *bucket, struct backup_point *r
     uint64_t now = bucket->env->ops->now_ns(bucket->env), term;
     ret_point->by_ns = now;
     /* A replica that is level had everything less than an election timeout ago. */
-    if (!raft_is_alone(bucket->raft)) {
+    if (raft_is_orphan(bucket->raft, now)) {
+        ret_point->by_ns = 0;
+    } else if (!raft_is_alone(bucket->raft)) {
         if (raft_freshness(bucket->raft, now) != FRESH_LEVEL)
             return false;
         ret_point->by_ns -= min_u64(now, bucket->config.election_timeout_ns);

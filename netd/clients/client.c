@@ -9,29 +9,40 @@
 #include "common/assert.h"
 #include "common/limits.h"
 #include "netd/clients/clients.h"
+#include "netd/clients/opening.h"
+#include "netd/users/user.h"
 
-#define READ_BYTES (64u << 10)
+#define READ_BYTES     (64u << 10)
+#define READ_BYTES_MIN 4096u
 /* Requests of one connection that may wait for answers. */
 #define PENDING_MAX 4096u
 #define READS_MAX   256u
 /* Of a client that hasn't logged in. */
-#define STRANGER_READ_BYTES   4096u
 #define STRANGER_INPUT_BYTES  (16u << 10)
 #define STRANGER_OUTPUT_BYTES (64u << 10)
 /* Unread output above which a subscriber's pushes wait, and below which they go on. */
 #define PUSH_BYTES_MAX    (1u << 20)
 #define PUSH_BYTES_RESUME (256u << 10)
 #define OUT_KEEP_BYTES    (64u << 10)
-#define TRIM_AFTER_MS     1000u
+/* What each client may leave unread, however much the others do. */
+#define SHARE_BYTES_MIN (64u << 10)
+#define TRIM_AFTER_MS   1000u
+/* A client that takes nothing of its answers for so long doesn't delay a stop. */
+#define UNREAD_MS 1000u
 
 static void on_poll(uv_poll_t *handle, int status, int events);
+static bool open_up(struct client *client);
 static void read_input(struct client *client);
+static ssize_t read_tls(struct client *client, void *to, size_t room);
 static void on_done(struct replies *replies, bool moved);
+static void hold(struct client *client);
+static void count_unread(struct client *client);
 static void watch(struct client *client);
 static bool may_start(const struct client *client);
 static bool may_read(const struct client *client);
 static uint64_t unsent(const struct client *client);
 static void refuse(struct client *client, const char *error, bool close_after);
+static void demand_tls(struct client *client);
 static void on_closed(uv_handle_t *handle);
 
 struct client *client_new(struct clients *clients, int fd, const char *address)
@@ -48,6 +59,7 @@ struct client *client_new(struct clients *clients, int fd, const char *address)
     client_reset_proto(client);
     client->last_command = "";
     client->input_done = true;
+    client->is_open = !certificate_is_configured(clients->config);
     /* A few answers show what is usual here. */
     client->replies.read_bytes = clients->config->append.max_event_bytes;
     snprintf(client->address, sizeof client->address, "%s", address);
@@ -68,8 +80,16 @@ struct client *client_new(struct clients *clients, int fd, const char *address)
 void client_close(struct client *client)
 {
     client->closing = true;
+    client_end_trial(client);
     strangers_remove(&client->clients->strangers, &client->stranger);
     client_mark(client, false);
+}
+
+void client_end_trial(struct client *client)
+{
+    if (client->on_trial)
+        TAILQ_REMOVE(&client->clients->trials, client, by_trial);
+    client->on_trial = false;
 }
 
 void client_mark(struct client *client, bool wake)
@@ -104,31 +124,42 @@ void client_process(struct client *client)
         }
         const struct resp_arg *args = client->held_args;
         struct clients *clients = client->clients;
-        if (!clients->start(clients->services, client, args, client->held_count))
+        if (client->wants_tls)
+            demand_tls(client);
+        else if (!clients->start(clients->services, client, args, client->held_count))
             break;
         client->held_args = NULL;
     }
+    hold(client);
     watch(client);
 }
 
-void client_write(struct client *client)
+bool client_get_output(struct client *client, struct sending *ret_sending)
 {
-    while (client->out_sent < client->replies.out.len) {
-        ssize_t sent =
-            send(client->fd, client->replies.out.ptr + client->out_sent,
-                 client->replies.out.len - client->out_sent, MSG_NOSIGNAL | MSG_DONTWAIT);
-        if (sent < 0 && errno == EINTR)
-            continue;
-        if (sent < 0 && errno != EAGAIN && errno != EWOULDBLOCK) {
-            client_close(client);
-            return;
-        }
-        client->write_blocked = sent < 0;
-        if (sent < 0)
-            break;
-        client->clients->stats.bytes_out += (uint64_t)sent;
-        client->out_sent += (size_t)sent;
-    }
+    if (client->closing || unsent(client) == 0)
+        return false;
+    *ret_sending = (struct sending){
+        .client = client,
+        .fd = client->fd,
+        .tls = client->tls,
+        .bytes = span_of(client->replies.out.ptr + client->out_sent, unsent(client))};
+    return true;
+}
+
+void client_on_sent(struct client *client, const struct sending *sending)
+{
+    client->write_blocked = sending->error == EAGAIN;
+    if (sending->error != 0 && !client->write_blocked)
+        client_close(client);
+    if (sending->sent == 0)
+        return;
+    client->clients->stats.bytes_out += sending->sent;
+    client->out_sent += sending->sent;
+    client->sent_ms = uv_now(client->clients->loop);
+}
+
+void client_go_on(struct client *client)
+{
     if (client->out_sent == client->replies.out.len) {
         client->out_sent = 0;
         buf_clear(&client->replies.out, OUT_KEEP_BYTES);
@@ -138,9 +169,11 @@ void client_write(struct client *client)
         buf_consume(&client->replies.out, client->out_sent);
         client->out_sent = 0;
     }
-    if (unsent(client) <= PUSH_BYTES_RESUME)
+    count_unread(client);
+    bool room = unsent(client) <= client_share(client, PUSH_BYTES_RESUME);
+    if (room)
         replies_resume(&client->replies);
-    if (client->push_blocked && !client->replies.open && unsent(client) <= PUSH_BYTES_RESUME) {
+    if (client->push_blocked && !client->replies.open && room) {
         client->push_blocked = false;
         for (struct subscription *s = client->subscriptions; s != NULL; s = s->next)
             subscription_resume(s);
@@ -155,6 +188,8 @@ void client_reap(struct client *client)
 {
     struct clients *clients = client->clients;
     ASSERT(client->closing);
+    hold(client);
+    count_unread(client);
     replies_abandon(&client->replies);
     client_end_subscriptions(client);
     if (client->is_stalled)
@@ -173,6 +208,7 @@ void client_reap(struct client *client)
     uv_poll_stop(&client->poll);
     uv_close((uv_handle_t *)&client->poll, on_closed);
     client_hang_up(client);
+    tls_free(client->tls);
     close(client->fd);
 }
 
@@ -181,6 +217,8 @@ void client_hang_up(struct client *client)
     /* If input is left unread, the kernel answers with a reset, and the client may lose the last
      * reply. */
     uint8_t discarded[4096];
+    if (client->tls != NULL)
+        tls_end(client->tls);
     shutdown(client->fd, SHUT_WR);
     for (unsigned i = 0; i < 64 && recv(client->fd, discarded, sizeof discarded, MSG_DONTWAIT) > 0;
          i++)
@@ -189,21 +227,46 @@ void client_hang_up(struct client *client)
 
 bool client_is_quiet(const struct client *client)
 {
-    return client->replies.first == NULL &&
-           (client->out_sent == client->replies.out.len || client->subscriptions != NULL);
+    const struct request *first = client->replies.first;
+    if (client->write_blocked && uv_now(client->clients->loop) >= client->sent_ms + UNREAD_MS)
+        return true;
+    return (first == NULL || first->asleep) &&
+           (unsent(client) == 0 || client->subscriptions != NULL);
 }
 
-size_t client_trim(struct client *client, uint64_t now_ms)
+void client_trim(struct client *client, uint64_t now_ms)
 {
     if (client->is_trimmed || client->closing || now_ms < client->last_ms + TRIM_AFTER_MS ||
         client->replies.first != NULL || client->held_args != NULL || !client->input_done ||
         unsent(client) > 0)
-        return 0;
-    size_t released = client->replies.out.cap;
+        return;
     client->is_trimmed = true;
     resp_reader_trim(client->reader);
     buf_release(&client->replies.out);
-    return released + READ_BYTES;
+}
+
+/* Commands that are whole wait for the server, not for the client: their time begins anew. */
+void client_give_up(struct client *client)
+{
+    if (client->held_args == NULL && client->input_done) {
+        struct transaction *transaction = &client->transaction;
+        resp_reader_give_up(client->reader, "TRYAGAIN nothing was stored: the rest of this command "
+                                            "didn't come, while others waited for its memory");
+        if (transaction->open) {
+            transaction_end(transaction);
+            transaction->open = transaction->refused = true;
+        }
+    }
+    hold(client);
+}
+
+/* What it has sent and what isn't carried out yet takes memory. */
+static void hold(struct client *client)
+{
+    uint64_t bytes =
+        client->closing ? 0 : resp_reader_held(client->reader) + client->transaction.bytes;
+    arrivals_hold(&client->clients->arrivals, &client->arrival, bytes,
+                  uv_now(client->clients->loop));
 }
 
 static void on_done(struct replies *replies, bool moved)
@@ -295,7 +358,25 @@ struct buf *client_push_room(struct client *client)
 
 bool client_has_room(const struct client *client)
 {
-    return unsent(client) < PUSH_BYTES_MAX;
+    return unsent(client) < client_share(client, PUSH_BYTES_MAX);
+}
+
+/* Shares shrink to nothing as all of them together come near four times the limit of one client.
+ * But the least share is always there, and so is one answer, however large it is. */
+uint64_t client_share(const struct client *client, uint64_t wanted)
+{
+    const struct clients *clients = client->clients;
+    uint64_t part = clients->config->network.output_buffer_bytes / 256; /* 1/1024 of that */
+    uint64_t left = 1024 - min_u64(1024, clients->unread / part);
+    return max_u64(wanted * left / 1024, min_u64(wanted, SHARE_BYTES_MIN));
+}
+
+static void count_unread(struct client *client)
+{
+    struct clients *clients = client->clients;
+    uint64_t unread = client->closing ? 0 : client->replies.out.len + client->replies.waiting_bytes;
+    clients->unread += unread - client->unread;
+    client->unread = unread;
 }
 
 static void on_poll(uv_poll_t *handle, int status, int events)
@@ -313,7 +394,7 @@ static void on_poll(uv_poll_t *handle, int status, int events)
         return;
     /* No input is wanted now. The poll is stopped only when input shows, so that a short wait costs
      * no system call. */
-    if (!may_read(client)) {
+    if (!may_read(client) || !arrivals_admit(&client->clients->arrivals, &client->arrival)) {
         client->events &= ~UV_READABLE;
         if (client->events != 0)
             uv_poll_start(&client->poll, client->events, on_poll);
@@ -321,15 +402,38 @@ static void on_poll(uv_poll_t *handle, int status, int events)
             uv_poll_stop(&client->poll);
         return;
     }
-    read_input(client);
+    if (client->is_open || open_up(client))
+        read_input(client);
+}
+
+/* False: there is nothing to read yet. */
+static bool open_up(struct client *client)
+{
+    enum err err = opening_go_on(client);
+    if (err == ERR_AGAIN)
+        return false;
+    if (err != ERR_OK) {
+        client_close(client);
+        return false;
+    }
+    client->is_open = true;
+    if (client->wants_tls) {
+        client->authenticated = false;
+        if (!client->stranger.counted)
+            strangers_add(&client->clients->strangers, &client->stranger);
+        client_set_limits(client);
+    }
+    return true;
 }
 
 static void read_input(struct client *client)
 {
     size_t room;
-    size_t want = client->authenticated ? READ_BYTES : STRANGER_READ_BYTES;
+    bool plenty = client->authenticated && !arrivals_are_full(&client->clients->arrivals);
+    size_t want = plenty ? READ_BYTES : client->tls != NULL ? TLS_RECORD_BYTES : READ_BYTES_MIN;
     uint8_t *to = resp_reader_room(client->reader, want, &room);
-    ssize_t len = recv(client->fd, to, room, MSG_DONTWAIT);
+    ssize_t len = client->tls == NULL ? recv(client->fd, to, room, MSG_DONTWAIT)
+                                      : read_tls(client, to, room);
     if (len < 0) {
         if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR)
             client_close(client);
@@ -356,6 +460,19 @@ static void read_input(struct client *client)
     client->stranger_bytes += client->authenticated ? 0 : (uint64_t)len;
     if (client->stranger_bytes > STRANGER_INPUT_BYTES && !client->authenticated)
         client_close(client);
+}
+
+/* What carries no data counts, too, while the client is a stranger. */
+static ssize_t read_tls(struct client *client, void *to, size_t room)
+{
+    ssize_t len = tls_read(client->tls, to, room);
+    uint64_t received = tls_received(client->tls);
+    uint64_t data = len > 0 ? (uint64_t)len : 0;
+    client->stranger_bytes += client->authenticated ? 0 : received - client->tls_received - data;
+    client->tls_received = received;
+    if (len < 0 && client->stranger_bytes > STRANGER_INPUT_BYTES && !client->authenticated)
+        errno = EPROTO;
+    return len;
 }
 
 /* Polls the socket for what is needed. Only this function begins to poll for input. */
@@ -390,22 +507,22 @@ static void watch(struct client *client)
 /* Bytes that were sent count as long as they are in the buffer: they use memory. */
 static bool may_start(const struct client *client)
 {
-    uint64_t output_max = client->authenticated
-                              ? client->clients->config->network.output_buffer_bytes
-                              : STRANGER_OUTPUT_BYTES;
+    uint64_t most = client->clients->config->network.output_buffer_bytes;
+    most = client->authenticated ? client_share(client, most) : STRANGER_OUTPUT_BYTES;
     return !client->closing && !client->no_more && !client->clients->stopping &&
            !client->stranger.waits && client->replies.pending < PENDING_MAX &&
            client->replies.in_flight[CLASS_READ] < READS_MAX &&
            client->replies.out.len + client->replies.waiting_bytes +
                    client->replies.in_flight[CLASS_READ] * client->replies.read_bytes <
-               output_max;
+               most;
 }
 
 /* Reads only when the reader is empty: this bounds its memory, and nothing is left over at the end
  * of the input. */
 static bool may_read(const struct client *client)
 {
-    return client->held_args == NULL && client->input_done && may_start(client);
+    return client->held_args == NULL && client->input_done && !client->arrival.waits &&
+           may_start(client);
 }
 
 static uint64_t unsent(const struct client *client)
@@ -426,6 +543,12 @@ static void refuse(struct client *client, const char *error, bool close_after)
     request_done(request);
 }
 
+static void demand_tls(struct client *client)
+{
+    struct request *request = request_new(&client->replies, CLASS_LOCAL, client->proto);
+    request_fail(request, err_code(ERR_DENIED), span_str("this node wants TLS (network.tls_only)"));
+}
+
 static void on_closed(uv_handle_t *handle)
 {
     struct client *client = handle->data;
@@ -433,5 +556,6 @@ static void on_closed(uv_handle_t *handle)
     session_release(&client->session);
     transaction_end(&client->transaction);
     buf_release(&client->replies.out);
+    user_release(client->account);
     free(client);
 }

@@ -1,16 +1,19 @@
 /* One connection: its socket, reader, requests in order and output. Everything a turn produced for
- * a client is written with one write at the turn's end. */
+ * a client is sent at once at the turn's end. */
 #pragma once
 
 #include <uv.h>
 
 #include "common/buf.h"
+#include "netd/clients/arrivals.h"
 #include "netd/clients/replies.h"
 #include "netd/clients/seen.h"
+#include "netd/clients/senders.h"
 #include "netd/clients/strangers.h"
 #include "netd/clients/transaction.h"
 #include "netd/resp/resp.h"
 #include "netd/subscriptions/subscription.h"
+#include "netd/tls/server.h"
 
 struct clients;
 
@@ -20,6 +23,10 @@ struct client {
     struct clients *clients;
     uv_poll_t poll;
     int fd;
+    SSL *tls;              /* NULL: plain */
+    uint64_t tls_received; /* bytes, as far as they are counted */
+    bool is_open;          /* it is known whether it speaks TLS, and hands are shaken */
+    bool wants_tls;        /* it is plain, and must not be: all that it gets is an error */
     int events;                     /* what poll watches */
     uint64_t id, since_ms, last_ms; /* loop time */
     struct resp_reader *reader;
@@ -29,8 +36,11 @@ struct client {
     const struct resp_arg *held_args;
     uint32_t held_count;
 
+    struct arrival arrival;
     struct replies replies;
     size_t out_sent;    /* of replies.out */
+    uint64_t sent_ms;   /* loop time: when the socket took something of it last */
+    uint64_t unread;    /* bytes of answers, as clients->unread has them */
     bool write_blocked; /* the socket took less than it was given */
     struct subscription *subscriptions;
     uint32_t subscription_count;
@@ -40,8 +50,12 @@ struct client {
     bool proto_chosen; /* by HELLO, or by the configuration */
     struct transaction transaction;
     bool own_machine; /* it runs on this node's machine */
+    bool on_trial;    /* all places are taken: it may stay if it is the operator */
+    TAILQ_ENTRY(client) by_trial;
     const char *user;
-    bool authenticated; /* logged in, or nothing is asked; else it is a stranger */
+    struct user *account;  /* whose rights count (accounts.h); NULL: may do everything */
+    uint64_t account_mark; /* of the password that it gave */
+    bool authenticated;    /* logged in, or nothing is asked; else it is a stranger */
     struct stranger stranger;
     uint32_t stranger_commands;
     uint64_t stranger_bytes; /* read from it */
@@ -50,7 +64,7 @@ struct client {
     bool end_of_input;
     bool closing;
     bool is_dirty, is_stalled, wake, push_blocked, is_trimmed;
-    char name[64], lib_name[64], lib_version[32], address[64];
+    char name[256], lib_name[128], lib_version[32], address[64];
     const char *last_command;
 };
 
@@ -58,20 +72,29 @@ struct client {
 struct client *client_new(struct clients *clients, int fd, const char *address);
 /* Ends it at the end of this turn; nothing more is read or written. */
 void client_close(struct client *client);
+/* It may stay, or it goes. */
+void client_end_trial(struct client *client);
 /* Something is to be written, or (wake) requests may be started again: at the end of this turn. */
 void client_mark(struct client *client, bool wake);
 /* Starts what requests the input holds and the limits allow. */
 void client_process(struct client *client);
-void client_write(struct client *client);
+/* What is to be sent now. False: nothing. */
+bool client_get_output(struct client *client, struct sending *ret_sending);
+/* The socket took so much of it, or it is broken. */
+void client_on_sent(struct client *client, const struct sending *sending);
+/* There may be room in its output again: goes on with what waits for that. */
+void client_go_on(struct client *client);
 /* Frees what client_close ended. */
 void client_reap(struct client *client);
 /* Tells the client that nothing more comes, before its socket is closed. */
 void client_hang_up(struct client *client);
-/* Gives back the buffers of a client that was silent for a while; returns how many bytes at least.
- */
-size_t client_trim(struct client *client, uint64_t now_ms);
-/* Nothing in flight, nothing to be written (a subscriber's pushes may wait: it resumes with FROM).
- */
+/* Gives back the buffers of a client that was silent for a while. */
+void client_trim(struct client *client, uint64_t now_ms);
+/* It is silent in the middle of a command or a transaction, and others wait for the memory. */
+void client_give_up(struct client *client);
+/* A stop needn't wait for it: nothing is in flight, and nothing to be written. Nor does it wait for
+ * a read that waits for an event, for a subscriber's pushes (it resumes with FROM), or for a client
+ * that doesn't read its answers. */
 bool client_is_quiet(const struct client *client);
 
 void client_set_limits(struct client *client);
@@ -83,5 +106,7 @@ void client_end_subscriptions(struct client *client);
 /* Pushes may be written: NULL where the output is full, or a reply stands in it that isn't whole
  * yet. */
 struct buf *client_push_room(struct client *client);
+/* How much of `wanted` bytes of answers it may leave unread: less, the more all clients do. */
+uint64_t client_share(const struct client *client, uint64_t wanted);
 /* A long reply may go on. If not, its request's `resume` is called when there is room again. */
 bool client_has_room(const struct client *client);

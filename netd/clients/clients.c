@@ -1,28 +1,40 @@
 /* All connections: their part of each turn. */
 #include "netd/clients/clients.h"
 
-#include <malloc.h>
+#include <stddef.h>
 
 #include "netd/clients/client.h"
 #include "netd/clients/login.h"
 
-#define TRIM_INTERVAL_MS 1000u
-/* So much given back at once is worth a walk through the heap. */
-#define TRIM_HEAP_BYTES (16u << 20)
+#define TRIM_INTERVAL_MS    1000u
+#define SENDINGS_KEEP_BYTES 65536u
 
+static void wake_arrivals(struct clients *clients);
 static void wake_stalled(struct clients *clients);
+static void send_output(struct clients *clients, struct client *dirty);
 static void trim(struct clients *clients, uint64_t now_ms);
+
+static struct client *client_of(struct arrival *arrival)
+{
+    return (struct client *)((char *)arrival - offsetof(struct client, arrival));
+}
 
 void clients_init(struct clients *clients, uint64_t hash_seed)
 {
-    clients->listen_fd = -1;
+    clients->listeners[0].fd = clients->listeners[1].fd = -1;
+    TAILQ_INIT(&clients->trials);
+    arrivals_init(&clients->arrivals);
+    tls_server_tick(&clients->tls, clients->config, clients->log, uv_now(clients->loop));
     clients_limit(clients);
     operator_key_read(clients->config->run_dir, clients->operator_key);
+    accounts_init(clients);
     strangers_init(&clients->strangers, clients->max, hash_seed, uv_now(clients->loop));
 }
 
 struct client *clients_process(struct clients *clients, bool room)
 {
+    clients->handshakes = 0;
+    wake_arrivals(clients);
     struct client *dirty = clients->dirty;
     clients->dirty = NULL;
     if (room)
@@ -35,11 +47,15 @@ struct client *clients_process(struct clients *clients, bool room)
 
 void clients_write(struct clients *clients, struct client *dirty)
 {
+    send_output(clients, dirty);
     for (struct client *client = dirty, *next; client != NULL; client = next) {
         next = client->dirty_next;
         client->is_dirty = false;
         if (!client->closing)
-            client_write(client);
+            client_go_on(client);
+        /* An answer that came without a bucket may have made it ready since it was processed. */
+        if (client->wake && !client->closing)
+            client_mark(client, true);
         if (client->closing && !client->is_dirty) {
             client_reap(client);
             clients_resume_accept(clients);
@@ -52,8 +68,13 @@ void clients_write(struct clients *clients, struct client *dirty)
 void clients_tick(struct clients *clients)
 {
     uint64_t now_ms = uv_now(clients->loop);
+    accounts_tick(clients);
     login_tick(clients);
+    tls_server_tick(&clients->tls, clients->config, clients->log, now_ms);
     clients_resume_accept(clients);
+    struct arrival *silent;
+    while ((silent = arrivals_silent(&clients->arrivals, now_ms)) != NULL)
+        client_give_up(client_of(silent));
     if (now_ms >= clients->trim_at_ms) {
         clients->trim_at_ms = now_ms + TRIM_INTERVAL_MS;
         trim(clients, now_ms);
@@ -69,6 +90,14 @@ void clients_stall(struct clients *clients, struct client *client)
     clients->stalled = client;
 }
 
+/* Their sockets are read again. */
+static void wake_arrivals(struct clients *clients)
+{
+    struct arrival *arrival;
+    while ((arrival = arrivals_next(&clients->arrivals, uv_now(clients->loop))) != NULL)
+        client_mark(client_of(arrival), false);
+}
+
 static void wake_stalled(struct clients *clients)
 {
     struct client *client = clients->stalled;
@@ -78,6 +107,22 @@ static void wake_stalled(struct clients *clients)
         client->is_stalled = false;
         client_mark(client, true);
     }
+}
+
+static void send_output(struct clients *clients, struct client *dirty)
+{
+    struct buf *bytes = &clients->sendings;
+    for (struct client *client = dirty; client != NULL; client = client->dirty_next) {
+        struct sending sending;
+        if (client_get_output(client, &sending))
+            buf_append(bytes, &sending, sizeof sending);
+    }
+    struct sending *list = (struct sending *)bytes->ptr;
+    size_t count = bytes->len / sizeof *list;
+    senders_send(clients->senders, list, count);
+    for (size_t i = 0; i < count; i++)
+        client_on_sent(list[i].client, &list[i]);
+    buf_clear(bytes, SENDINGS_KEEP_BYTES);
 }
 
 void clients_stop(struct clients *clients)
@@ -103,9 +148,6 @@ void clients_hang_up(struct clients *clients)
 /* Idle connections hold no buffers, so that ten thousand of them cost little. */
 static void trim(struct clients *clients, uint64_t now_ms)
 {
-    size_t released = 0;
     for (struct client *client = clients->first; client != NULL; client = client->next)
-        released += client_trim(client, now_ms);
-    if (released >= TRIM_HEAP_BYTES)
-        malloc_trim(0);
+        client_trim(client, now_ms);
 }

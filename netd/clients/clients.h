@@ -7,8 +7,12 @@
 #include "common/config.h"
 #include "common/log.h"
 #include "common/operator_key.h"
+#include "netd/clients/accounts.h"
+#include "netd/clients/arrivals.h"
 #include "netd/clients/replies.h"
+#include "netd/clients/senders.h"
 #include "netd/clients/strangers.h"
+#include "netd/tls/server.h"
 
 struct resp_arg;
 
@@ -16,6 +20,9 @@ struct client_stats {
     uint64_t connections, rejected, bytes_in, bytes_out;
     uint64_t surplus[SURPLUS_COUNT]; /* strangers that had to go, by enum surplus */
 };
+
+/* Of network.client_address, and of ::1. */
+#define LISTENERS_MAX 2u
 
 struct clients {
     /* Set by the caller of clients_init. */
@@ -30,17 +37,28 @@ struct clients {
     struct client *first;
     uint64_t count, next_id;
     uint64_t max; /* network.max_clients, or less where too few files may be open */
+    struct arrivals arrivals;
+    uint64_t unread; /* bytes of answers that clients haven't read yet */
     struct strangers strangers;
+    struct accounts accounts;
+    TAILQ_HEAD(, client) trials;             /* clients on trial, oldest first */
     char operator_key[OPERATOR_KEY_LEN + 1]; /* empty: there is none */
     struct client *dirty;                    /* want something done at the end of this turn */
     struct client *stalled;                  /* wait for room in a bucket's append queue */
+    struct senders *senders;                 /* NULL: the loop's thread sends alone */
+    struct buf sendings;                     /* struct sending: what this turn sends */
     struct request_pool requests;
     uint64_t trim_at_ms;
     bool stopping; /* no further request is taken */
     struct client_stats stats;
 
-    int listen_fd; /* -1: not listening */
-    uv_poll_t listen_poll;
+    struct tls_server tls;
+    unsigned handshakes; /* in this turn */
+    uint64_t handshake_warning_at_ms;
+    struct listener {
+        int fd; /* -1: not listening */
+        uv_poll_t poll;
+    } listeners[LISTENERS_MAX];
     bool accepting;
     uint64_t accept_warning_at_ms;
 };
@@ -63,8 +81,9 @@ bool clients_are_quiet(const struct clients *clients);
 void clients_hang_up(struct clients *clients);
 
 /* --- listener.c --- */
-/* Listens on network.client_address. ERR_IO: it can't; the log says why. */
-enum err clients_listen(struct clients *clients) MUST_CHECK;
+/* Accepts from the sockets that stand from this descriptor on: the supervisor holds them, too, so
+ * clients wait while netd is started again (supervisor/node/ports.h). */
+void clients_listen(struct clients *clients, int fd, unsigned count);
 void clients_stop_listening(struct clients *clients);
 /* A client went away, or time has passed: there may be room for another. */
 void clients_resume_accept(struct clients *clients);

@@ -14,7 +14,6 @@
 #include "netd/clients/clients.h"
 #include "netd/clients/login.h"
 
-#define LISTEN_BACKLOG 1024
 /* A pause in accepting is logged at most this often. */
 #define ACCEPT_WARNING_MS 10000u
 /* New connections taken at one wake-up. */
@@ -22,7 +21,7 @@
 /* Open files that clients must leave free: links to buckets and the supervisor, the loop's own
  * files, unknown connections on the nodes' port; and for each other node its connections and tries.
  */
-#define OWN_FILES      (64u + PEER_STRANGERS_MAX + OWN_PLACES)
+#define OWN_FILES      (64u + PEER_STRANGERS_MAX + OWN_PLACES + OPERATOR_PLACES)
 #define FILES_PER_NODE 4u
 
 /* The kernel asks a client that was silent for so long whether it is still there. It closes the
@@ -39,7 +38,8 @@ static void tune(int fd);
 void clients_limit(struct clients *clients)
 {
     const struct config *c = clients->config;
-    uint64_t own = OWN_FILES + c->bucket.count + FILES_PER_NODE * (c->node.count - 1);
+    uint64_t others = max_u64(c->node.count, c->listed) - 1;
+    uint64_t own = OWN_FILES + c->bucket.count + FILES_PER_NODE * others;
     struct rlimit files;
     clients->max = c->network.max_clients;
     if (getrlimit(RLIMIT_NOFILE, &files) != 0 || files.rlim_cur >= clients->max + own)
@@ -51,59 +51,49 @@ void clients_limit(struct clients *clients)
              clients->max, c->network.max_clients, files.rlim_cur, c->network.max_clients + own);
 }
 
-enum err clients_listen(struct clients *clients)
+void clients_listen(struct clients *clients, int fd, unsigned count)
 {
-    struct sockaddr_storage address;
-    socklen_t len;
-    const char *text = clients->config->network.client_address;
-    ASSERT(address_parse(text, &address, &len)); /* as config.c did */
-    int fd = socket(address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    int on = 1;
-    if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
-        bind(fd, (struct sockaddr *)&address, len) != 0 || listen(fd, LISTEN_BACKLOG) != 0) {
-        log_error(clients->log, "listen.failed", "address=\"%s\" error=\"%s\"", text,
-                  strerror(errno));
-        if (fd >= 0)
-            close(fd);
-        return ERR_IO;
+    for (unsigned i = 0; i < min_u64(count, LISTENERS_MAX); i++) {
+        struct listener *listener = &clients->listeners[i];
+        listener->fd = fd + (int)i;
+        int error = uv_poll_init(clients->loop, &listener->poll, listener->fd);
+        ASSERT(error == 0);
+        listener->poll.data = clients;
     }
-    clients->listen_fd = fd;
-    int error = uv_poll_init(clients->loop, &clients->listen_poll, fd);
-    ASSERT(error == 0);
-    clients->listen_poll.data = clients;
-    clients->accepting = true;
-    uv_poll_start(&clients->listen_poll, UV_READABLE, on_connection);
-    log_debug(clients->log, "listen.started", "address=\"%s\"", text);
-    return ERR_OK;
+    clients_resume_accept(clients);
 }
 
 void clients_stop_listening(struct clients *clients)
 {
-    if (clients->listen_fd < 0)
-        return;
-    uv_poll_stop(&clients->listen_poll);
-    uv_close((uv_handle_t *)&clients->listen_poll, NULL);
-    close(clients->listen_fd);
-    clients->listen_fd = -1;
+    for (unsigned i = 0; i < LISTENERS_MAX; i++) {
+        struct listener *listener = &clients->listeners[i];
+        if (listener->fd < 0)
+            continue;
+        uv_poll_stop(&listener->poll);
+        uv_close((uv_handle_t *)&listener->poll, NULL);
+        close(listener->fd);
+        listener->fd = -1;
+    }
 }
 
 void clients_resume_accept(struct clients *clients)
 {
-    if (clients->listen_fd < 0 || clients->accepting)
-        return;
+    for (unsigned i = 0; !clients->accepting && i < LISTENERS_MAX; i++)
+        if (clients->listeners[i].fd >= 0)
+            uv_poll_start(&clients->listeners[i].poll, UV_READABLE, on_connection);
     clients->accepting = true;
-    uv_poll_start(&clients->listen_poll, UV_READABLE, on_connection);
 }
 
 static void on_connection(uv_poll_t *handle, int status, int events)
 {
     struct clients *clients = handle->data;
+    const struct listener *listener = &clients->listeners[handle == &clients->listeners[1].poll];
     (void)events;
     for (unsigned i = 0; status == 0 && i < ACCEPTS_MAX; i++) {
         struct sockaddr_storage address;
         socklen_t len = sizeof address;
-        int fd = accept4(clients->listen_fd, (struct sockaddr *)&address, &len,
-                         SOCK_NONBLOCK | SOCK_CLOEXEC);
+        int fd =
+            accept4(listener->fd, (struct sockaddr *)&address, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
             accept_one(clients, fd, &address);
             continue;
@@ -122,7 +112,9 @@ static void on_connection(uv_poll_t *handle, int status, int events)
 static void pause_accept(struct clients *clients, int error)
 {
     clients->accepting = false;
-    uv_poll_stop(&clients->listen_poll);
+    for (unsigned i = 0; i < LISTENERS_MAX; i++)
+        if (clients->listeners[i].fd >= 0)
+            uv_poll_stop(&clients->listeners[i].poll);
     if (uv_now(clients->loop) < clients->accept_warning_at_ms)
         return;
     clients->accept_warning_at_ms = uv_now(clients->loop) + ACCEPT_WARNING_MS;
@@ -134,7 +126,8 @@ static void accept_one(struct clients *clients, int fd, const struct sockaddr_st
 {
     char text[ADDRESS_TEXT_LEN];
     bool own_machine = address_is_own_machine(fd, address);
-    if (clients->count >= clients->max + (own_machine ? OWN_PLACES : 0)) {
+    bool full = clients->count >= clients->max + (own_machine ? OWN_PLACES : 0);
+    if (full && !(own_machine && login_make_trial(clients))) {
         static const char refusal[] = "-ERR max number of clients reached\r\n";
         clients->stats.rejected++;
         ssize_t sent = send(fd, refusal, sizeof refusal - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -144,7 +137,7 @@ static void accept_one(struct clients *clients, int fd, const struct sockaddr_st
     }
     address_print((const struct sockaddr *)address, true, text);
     tune(fd);
-    login_init(client_new(clients, fd, text), address, own_machine);
+    login_init(client_new(clients, fd, text), address, own_machine, full);
     login_make_room(clients);
 }
 

@@ -67,7 +67,7 @@ struct request *request_new(struct replies *replies, enum command_class class, i
     request->command = NULL;
     request->subscription = NULL;
     request->given_id = request->given_key = request->whole = request->blocks = false;
-    request->event_count = request->deadline_ms = 0;
+    request->event_count = request->deadline_ms = request->format = 0;
     request->lookup.form = (struct event_form){.proto = (uint8_t)proto};
     request->lookup.new_only = false;
     if (replies->last != NULL)
@@ -86,7 +86,7 @@ static void request_free(struct request *request)
 {
     struct request_pool *pool = request->pool;
     ASSERT(request->call.list == NULL && !request->appending && request->lookups == NULL &&
-           request->wait == NULL && request->exec == NULL);
+           !request->asleep && request->exec == NULL && request->group == NULL);
     buf_clear(&request->out, KEEP_BYTES);
     buf_clear(&request->bytes, KEEP_BYTES);
     buf_clear(&request->lookup.body, KEEP_BYTES);

@@ -11,6 +11,8 @@
 struct client;
 struct command;
 struct exec;
+struct filter;
+struct group_work;
 struct replies;
 struct services;
 struct subscription;
@@ -20,22 +22,24 @@ struct wait;
  * sent within each bucket. A barrier waits until nothing is in flight. */
 enum command_class { CLASS_LOCAL, CLASS_APPEND, CLASS_READ, CLASS_BARRIER };
 
-/* One question to a bucket. */
+/* One question to a bucket. Begins with what is set or looked at in each request. */
 struct lookup {
+    /* Ranges of events: */
+    struct event_form form;
+    bool new_only;             /* none of those that are there now */
+    bool more;                 /* there are further ones in the range */
+    struct buf body;           /* the events, written as the command answers them */
+    uint64_t seen;             /* the watermark of the last answer */
+    uint64_t position;         /* of the event that was found */
+    uint64_t remaining, found; /* still wanted; answered so far */
+    size_t key_at;             /* in request->bytes: the key as the client wrote it */
+
     struct request *request;
     struct call call;
     uint32_t bucket;
     uint32_t partition; /* LOOKUP_BUCKET: it is about the bucket as a whole */
+    struct msg answer;  /* without its lists and texts */
     uint8_t stream[STREAM_ID_LEN_MAX];
-    struct msg answer; /* without its lists and texts */
-    /* Ranges of events: */
-    struct event_form form;
-    bool new_only;             /* none of those that are there now */
-    uint64_t seen;             /* the watermark of the last answer */
-    uint64_t position;         /* of the event that was found */
-    uint64_t remaining, found; /* still wanted; answered so far */
-    bool more;                 /* there are further ones in the range */
-    struct buf body;           /* the events, written as the command answers them */
 };
 #define LOOKUP_BUCKET UINT32_MAX
 
@@ -63,9 +67,10 @@ struct request {
 
     /* Appends: prepared by the command, sent by append.c. */
     struct call call;
-    bool appending; /* `call` is on its way: it goes on if the client leaves */
-    bool given_id;  /* a client chose an event's id, or a token for it */
-    bool given_key; /* ... or a partition key */
+    bool appending;  /* `call` is on its way: it goes on if the client leaves */
+    bool given_id;   /* a client chose an event's id, or a token for it */
+    bool given_key;  /* ... or a partition key */
+    uint32_t format; /* that its events need: common/data_format.h; 0: none does */
     uint64_t event_count;
     struct uuid partition_key;
     uint32_t partition;
@@ -74,27 +79,37 @@ struct request {
     void (*append_done)(struct request *request, const struct msg *reply);
     struct exec *exec;
 
-    /* Reads: most have one lookup, others an array of them. */
-    struct lookup lookup, *lookups;
+    /* Reads: most have one lookup (below), others an array of them. */
+    struct lookup *lookups;
     uint32_t lookup_count, lookups_sent, lookups_left;
     uint32_t lookup_cap;  /* for how many there is memory */
     uint64_t deadline_ms; /* of each; 0: network.request_timeout_ms after it is sent */
     void (*lookup_done)(struct call *call, const struct msg *reply);
     void (*answered)(struct request *request); /* all lookups are */
     bool whole;                                /* a range is answered whole, however long */
-    uint64_t found_bytes;                      /* of several ranges, so far */
-    void (*head)(struct request *request, struct buf *out, uint64_t count, bool more);
+    struct filter *filter;                     /* of a range, the only one; NULL: all events */
+    uint64_t found_bytes;                      /* of all ranges, so far */
+    uint32_t at;                               /* the range that is written now */
+    void (*begin)(struct request *request, struct buf *out, uint32_t found);
+    void (*head)(struct request *request, struct buf *out, const struct lookup *lookup,
+                 uint64_t count);
 
     /* BLOCK: what it waits for, once there was nothing. */
     bool blocks;         /* range_read counts it in replies->blocked */
     uint64_t expires_ms; /* loop time; 0: it waits as long as it takes */
     struct wait *wait;
+    bool asleep; /* it is in services->blocked */
     struct request *blocked_prev, *blocked_next;
     void (*again)(struct request *request);
     void (*expired)(struct request *request);
 
     uint64_t number; /* a detail of the command */
     struct subscription *subscription;
+    struct group_work *group;
+
+    /* Last, because it is large: appends use what is before it, and thousands are under way at a
+     * time. */
+    struct lookup lookup;
 };
 
 /* Errors that were answered, by their first word. */

@@ -60,6 +60,14 @@ void strangers_admit(struct strangers *strangers, struct stranger *stranger)
     slot->count--;
 }
 
+void strangers_renew(struct strangers *strangers, struct stranger *stranger)
+{
+    if (!stranger->counted)
+        return;
+    strangers_admit(strangers, stranger);
+    strangers_add(strangers, stranger);
+}
+
 void strangers_remove(struct strangers *strangers, struct stranger *stranger)
 {
     strangers_admit(strangers, stranger);

@@ -61,6 +61,8 @@ void stranger_init(const struct strangers *strangers, struct stranger *stranger,
                    struct span machine);
 /* It is to log in, from now on. */
 void strangers_add(struct strangers *strangers, struct stranger *stranger);
+/* It waits for us, not we for it: its time begins anew. */
+void strangers_renew(struct strangers *strangers, struct stranger *stranger);
 /* It has logged in. */
 void strangers_admit(struct strangers *strangers, struct stranger *stranger);
 /* It has gone. */

@@ -8,23 +8,13 @@
 void transaction_add(struct transaction *transaction, const struct command *command,
                      const struct resp_arg *args, uint32_t count)
 {
-    size_t bytes = sizeof(struct queued) + count * sizeof *args;
-    for (uint32_t i = 0; i < count; i++)
-        bytes += args[i].value.len;
+    size_t bytes = sizeof(struct queued) + resp_args_size(args, count);
     struct queued *queued = malloc(bytes);
     ASSERT(queued != NULL);
     queued->next = NULL;
     queued->command = command;
     queued->count = count;
-    uint8_t *to = (uint8_t *)(queued->args + count);
-    for (uint32_t i = 0; i < count; i++) {
-        size_t len = args[i].value.len;
-        queued->args[i] = args[i];
-        queued->args[i].value.ptr = to;
-        if (len > 0)
-            memcpy(to, args[i].value.ptr, len);
-        to += len;
-    }
+    resp_args_copy(queued->args, args, count);
     if (transaction->last != NULL)
         transaction->last->next = queued;
     else
@@ -43,14 +33,18 @@ void transaction_watch(struct transaction *transaction, const struct uuid *key, 
             realloc(transaction->watched, transaction->watched_cap * sizeof *transaction->watched);
         ASSERT(transaction->watched != NULL);
     }
-    struct watched *watched = &transaction->watched[transaction->watched_count++];
-    *watched = (struct watched){.key = *key, .length = length, .name_len = (uint8_t)name.len};
-    memcpy(watched->name, name.ptr, name.len);
+    transaction->watched[transaction->watched_count++] =
+        (struct watched){.key = *key,
+                         .length = length,
+                         .name_at = (uint32_t)transaction->names.len,
+                         .name_len = (uint32_t)name.len};
+    buf_append_span(&transaction->names, name);
 }
 
 void transaction_unwatch(struct transaction *transaction)
 {
     free(transaction->watched);
+    buf_release(&transaction->names);
     transaction->watched = NULL;
     transaction->watched_count = transaction->watched_cap = 0;
 }

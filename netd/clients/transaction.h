@@ -2,7 +2,7 @@
  * that WATCH has remembered. Pure. */
 #pragma once
 
-#include "common/limits.h"
+#include "common/buf.h"
 #include "common/uuid.h"
 #include "netd/resp/resp.h"
 
@@ -18,9 +18,9 @@ struct queued {
 /* A stream as WATCH met it. */
 struct watched {
     struct uuid key;
-    uint64_t length; /* its events; 0: there was no such stream */
-    uint8_t name_len;
-    uint8_t name[STREAM_ID_LEN_MAX];
+    uint64_t length;  /* its events; 0: there was no such stream */
+    uint32_t name_at; /* in the transaction's names */
+    uint32_t name_len;
 };
 
 struct transaction {
@@ -31,7 +31,14 @@ struct transaction {
     uint64_t bytes; /* memory that the commands hold */
     struct watched *watched;
     uint32_t watched_count, watched_cap;
+    struct buf names; /* of watched streams */
 };
+
+static inline struct span watched_name(const struct transaction *transaction,
+                                       const struct watched *watched)
+{
+    return span_of(transaction->names.ptr + watched->name_at, watched->name_len);
+}
 
 void transaction_add(struct transaction *transaction, const struct command *command,
                      const struct resp_arg *args, uint32_t count);

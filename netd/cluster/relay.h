@@ -13,7 +13,7 @@ struct cluster;
 
 struct cluster_config {
     uv_loop_t *loop;
-    const struct config *config;
+    struct config *config; /* `listed` and the secret are kept up to date in it */
     const struct log *log;
     struct links *links;
     struct router *router;
@@ -21,6 +21,12 @@ struct cluster_config {
     uint64_t boot;   /* of this netd */
     uint64_t age_ms; /* when this node started, ms since the epoch */
     bool has_data;   /* a log had begun here before */
+    uint64_t format; /* of the data directory: common/data_format.h */
+    uint64_t directory; /* its number, if this node has joined; else 0 */
+    struct span nodes;  /* node_entry records of its list; empty: it has none */
+    void *ctx;
+    /* Where messages for the supervisor are packed. */
+    struct buf *(*supervisor_outbox)(void *ctx);
 };
 
 /* ERR_IO: it can't listen for other nodes; the log says why. */
@@ -32,12 +38,18 @@ void cluster_on_local_message(struct cluster *cluster, uint32_t bucket, const st
 bool cluster_send(struct cluster *cluster, uint32_t node, uint32_t bucket, struct span bytes);
 
 /* --- From the supervisor --- */
-void cluster_on_bucket_state(struct cluster *cluster, uint32_t bucket, enum bucket_state state);
+void cluster_on_bucket_state(struct cluster *cluster, uint32_t bucket, enum bucket_state state,
+                             bool held);
+/* The data directory has this format now. */
+void cluster_on_format(struct cluster *cluster, uint64_t format);
+/* nodes, cluster_open or change_req. After cluster_open a single node has peers. */
+void cluster_on_growth(struct cluster *cluster, const struct msg *msg);
 /* The process with this boot has ended: the other replicas hear of it at once. */
 void cluster_on_bucket_ended(struct cluster *cluster, uint32_t bucket, uint64_t boot);
 
-/* commands: handled since the start. Called every 100 ms or more often. */
-void cluster_tick(struct cluster *cluster, uint64_t commands);
+/* commands: handled since the start. users: a hash of their file. Called every 100 ms or more
+ * often. */
+void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users);
 /* The end of a turn. */
 void cluster_flush(struct cluster *cluster);
 /* This node is about to leave: the others are told. */
@@ -45,6 +57,8 @@ void cluster_stop(struct cluster *cluster);
 /* Nothing waits to leave. */
 bool cluster_flushed(const struct cluster *cluster);
 
+/* The connections to other nodes; NULL: a single node. */
+struct peers *cluster_peers(const struct cluster *cluster);
 /* view: to be released by the caller; texts in it are valid until the next turn. */
 void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view);
 /* The same for the supervisor. Valid until the next call. */

@@ -6,17 +6,22 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/placement.h"
 
 /* So many problems are told one by one. */
 #define PROBLEMS_MAX 50u
 /* Others' figures are a second or two old: a busy bucket commits less than that in the time. */
 #define LAG_MAX  100000u
 #define NAME_LEN 300u /* a host's name, its port, parentheses */
+/* Of one bucket: those that come and those that go. */
+#define HOLDERS_MAX (2 * REPLICAS_MAX)
+/* The second of two copies counts as whole from here on: more comes all the time. */
+#define WHOLE_PERCENT 95u
 
 static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket);
 static void find_leader(struct cluster_view *view, struct view_bucket *bucket);
+static void find_moves(struct cluster_view *view, const struct view_bucket *bucket);
 static void find_node_problems(struct cluster_view *view);
+static void find_user_problems(struct cluster_view *view);
 static void find_bucket_problems(struct cluster_view *view, uint32_t index);
 static bool is_empty(const struct rec_report_replica *r);
 static void explain_faults(const struct cluster_view *view, const struct view_bucket *bucket,
@@ -28,25 +33,56 @@ static void add_problem(struct cluster_view *view, enum view_state state, enum v
                         const char *format, ...) __attribute__((format(printf, 4, 5)));
 static void pack_problem(struct cluster_view *view, const char *text);
 
-void view_init(struct cluster_view *view, uint32_t node_count, uint32_t bucket_count,
-               uint32_t factor)
+static void begin(struct cluster_view *view, uint32_t node_count, uint32_t bucket_count,
+                  uint32_t replicas_max)
 {
     *view = (struct cluster_view){.node_count = node_count, .bucket_count = bucket_count};
     view->nodes = calloc(node_count, sizeof *view->nodes);
     view->buckets = calloc(bucket_count, sizeof *view->buckets);
-    view->replicas = calloc((size_t)bucket_count * factor, sizeof *view->replicas);
+    view->replicas = calloc((size_t)bucket_count * replicas_max, sizeof *view->replicas);
     ASSERT(view->nodes != NULL && view->buckets != NULL && view->replicas != NULL);
     for (uint32_t i = 0; i < node_count; i++)
         view->nodes[i].node = i;
+}
+
+void view_init(struct cluster_view *view, uint32_t node_count, uint32_t bucket_count,
+               uint32_t factor)
+{
+    begin(view, node_count, bucket_count, factor);
     for (uint32_t i = 0; i < bucket_count; i++) {
-        uint32_t nodes[REPLICAS_MAX];
-        struct view_bucket *bucket = &view->buckets[i];
-        *bucket = (struct view_bucket){.first = view->replica_count, .leader = VIEW_NONE};
-        bucket->count = placement_replicas(i, node_count, factor, nodes);
-        for (uint32_t k = 0; k < bucket->count; k++)
-            view->replicas[view->replica_count++] =
-                (struct rec_report_replica){.bucket = i, .node = nodes[k]};
+        struct placement born;
+        born.count = placement_replicas(i, node_count, factor, born.nodes);
+        view_add_bucket(view, i, &born);
     }
+}
+
+void view_init_listed(struct cluster_view *view, const struct roster *roster, uint32_t bucket_count)
+{
+    begin(view, roster->count, bucket_count, (uint32_t)min_u64(roster->count, HOLDERS_MAX));
+    view->roster = roster;
+    for (uint32_t i = 0; i < roster->count; i++)
+        view->nodes[i].removed = roster->entries[i].removed;
+}
+
+void view_add_bucket(struct cluster_view *view, uint32_t bucket, const struct placement *wanted)
+{
+    view->buckets[bucket] = (struct view_bucket){
+        .first = view->replica_count, .wanted = wanted->count, .leader = VIEW_NONE};
+    view->copies = wanted->count;
+    for (uint32_t i = 0; i < wanted->count; i++)
+        view_add_holder(view, bucket, wanted->nodes[i]);
+}
+
+void view_add_holder(struct cluster_view *view, uint32_t bucket, uint32_t node)
+{
+    struct view_bucket *to = &view->buckets[bucket];
+    ASSERT(to->first + to->count == view->replica_count);
+    if (node >= view->node_count || to->count == HOLDERS_MAX ||
+        view_replica(view, bucket, node) != NULL)
+        return;
+    enum copy_change change = to->count++ < to->wanted ? COPY_STAYS : COPY_GOES;
+    view->replicas[view->replica_count++] =
+        (struct rec_report_replica){.bucket = bucket, .node = node, .change = change};
 }
 
 void view_release(struct cluster_view *view)
@@ -85,6 +121,8 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->ready = heard->ready;
     r->damaged = heard->damaged;
     r->full = heard->full;
+    r->bytes = heard->bytes;
+    r->voteless = view->roster != NULL && heard->voteless != 0;
 }
 
 void view_finish(struct cluster_view *view)
@@ -93,7 +131,10 @@ void view_finish(struct cluster_view *view)
         view->nodes_alive += view->nodes[i].alive;
     for (uint32_t i = 0; i < view->bucket_count; i++)
         finish_bucket(view, &view->buckets[i]);
+    for (uint32_t i = 0; i < view->node_count; i++)
+        view->nodes_shown += view_shows(view, i);
     find_node_problems(view);
+    find_user_problems(view);
     for (uint32_t i = 0; i < view->bucket_count; i++)
         find_bucket_problems(view, i);
     if (view->problem_count > PROBLEMS_MAX) {
@@ -101,6 +142,14 @@ void view_finish(struct cluster_view *view)
         snprintf(text, sizeof text, "and %u problems more", view->problem_count - PROBLEMS_MAX);
         pack_problem(view, text);
     }
+}
+
+bool view_shows(const struct cluster_view *view, uint32_t node)
+{
+    const struct rec_report_node *its = &view->nodes[node];
+    if (view->roster != NULL && roster_find(view->roster, node) == NULL)
+        return false;
+    return its->removed == 0 || its->alive || its->replicas > 0;
 }
 
 static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
@@ -111,6 +160,8 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
         view->nodes[r->node].replicas++;
     }
     find_leader(view, bucket);
+    if (view->roster != NULL)
+        find_moves(view, bucket);
     if (bucket->leader == VIEW_NONE)
         return;
     struct rec_report_replica *leader = &view->replicas[bucket->leader];
@@ -121,6 +172,32 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
         struct rec_report_replica *r = &view->replicas[i];
         if (r->known && r->commit_idx < leader->commit_idx)
             r->lag = leader->commit_idx - r->commit_idx;
+    }
+}
+
+/* A node that was never heard may well hold what it should. One that was, has told. */
+static void find_moves(struct cluster_view *view, const struct view_bucket *bucket)
+{
+    struct rec_report_replica *replicas = &view->replicas[bucket->first];
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < bucket->count; i++) {
+        replicas[i].voteless |= !replicas[i].known && view->nodes[replicas[i].node].boot != 0;
+        if (replicas[i].voteless == 0)
+            bytes = max_u64(bytes, replicas[i].bytes);
+    }
+    for (uint32_t i = 0; i < bucket->wanted; i++) {
+        struct rec_report_replica *r = &replicas[i];
+        if (r->voteless == 0)
+            continue;
+        uint64_t done = min_u64(r->bytes, bytes);
+        r->percent = min_u64(done * 100 / max_u64(bytes, 1), 99);
+        bool whole = r->percent >= WHOLE_PERCENT || (r->alive && r->ready);
+        r->change = bucket->wanted == 2 && whole ? COPY_SPARE : COPY_COMES;
+        if (r->change == COPY_SPARE)
+            continue;
+        view->moving.copies++;
+        view->moving.bytes += bytes;
+        view->moving.bytes_done += done;
     }
 }
 
@@ -151,6 +228,7 @@ void view_print_reasons(const struct cluster_view *view, struct buf *out)
         [REASON_NODE_AWAY] = "node_away",           [REASON_NO_LEADER] = "no_leader",
         [REASON_REPLICA_BEHIND] = "replica_behind", [REASON_PROCESS_DOWN] = "process_down",
         [REASON_LOG_DAMAGED] = "log_damaged",       [REASON_DISK_FULL] = "disk_full",
+        [REASON_USERS_DIFFER] = "users_differ",
     };
     for (unsigned i = 0; i < VIEW_REASONS; i++)
         buf_printf(out, "problem_%s %u\n", names[i], view->reasons[i]);
@@ -174,8 +252,10 @@ static void find_node_problems(struct cluster_view *view)
     for (uint32_t i = 0; i < view->node_count; i++) {
         const struct rec_report_node *node = &view->nodes[i];
         char name[NAME_LEN];
+        if (!view_shows(view, i))
+            continue;
         print_name(node, name);
-        if (!node->alive && node->refusal.len > 0)
+        if (node->refusal.len > 0 && (!node->alive || view->roster != NULL))
             add_problem(view, VIEW_DEGRADED, REASON_NODE_AWAY, "%.*s", (int)node->refusal.len,
                         (const char *)node->refusal.ptr);
         else if (!node->alive && node->boot == 0)
@@ -193,6 +273,35 @@ static void find_node_problems(struct cluster_view *view)
     }
 }
 
+/* The next node from here on that is there and tells of its users. */
+static uint32_t next_with_users(const struct cluster_view *view, uint32_t i)
+{
+    while (i < view->node_count && !(view->nodes[i].alive && view->nodes[i].users != 0))
+        i++;
+    return i;
+}
+
+/* Names those that have other users than most: of a majority, one node is left when each two that
+ * differ have cancelled each other. */
+static void find_user_problems(struct cluster_view *view)
+{
+    uint32_t usual = 0, left = 0;
+    for (uint32_t i = 0; (i = next_with_users(view, i)) < view->node_count; i++) {
+        if (left == 0)
+            usual = i;
+        left = view->nodes[i].users == view->nodes[usual].users ? left + 1 : left - 1;
+    }
+    for (uint32_t i = 0; (i = next_with_users(view, i)) < view->node_count; i++) {
+        char name[NAME_LEN];
+        print_name(&view->nodes[i], name);
+        if (view->nodes[i].users != view->nodes[usual].users)
+            add_problem(view, VIEW_DEGRADED, REASON_USERS_DIFFER,
+                        "node %u%s has other users than node %u: bring the same "
+                        "network.users_file to all nodes",
+                        i, name, usual);
+    }
+}
+
 static void find_bucket_problems(struct cluster_view *view, uint32_t index)
 {
     const struct view_bucket *bucket = &view->buckets[index];
@@ -202,10 +311,18 @@ static void find_bucket_problems(struct cluster_view *view, uint32_t index)
         begun |= replicas[i].last_idx >= LOG_BEGUN_IDX;
         empty |= is_empty(&replicas[i]);
     }
-    bool first = empty && !begun; /* as far as is known here there never was a leader */
-    uint32_t can_vote = 0, needed = first ? bucket->count : bucket->count / 2 + 1;
-    for (uint32_t i = 0; i < bucket->count; i++)
-        can_vote += replicas[i].alive && (first || !is_empty(&replicas[i]));
+    /* As far as is known here there never was a leader. */
+    bool first = empty && !begun && view->roster == NULL;
+    uint32_t can_vote = 0, voters = 0;
+    for (uint32_t i = 0; i < bucket->count; i++) {
+        const struct rec_report_replica *r = &replicas[i];
+        voters += r->voteless == 0;
+        can_vote += r->voteless == 0 && r->alive && (first || !is_empty(r));
+    }
+    uint32_t needed = first ? voters : voters / 2 + 1;
+    /* What is heard of voters that change may be of different times. */
+    if (view->roster != NULL && bucket->leader != VIEW_NONE && voters != bucket->wanted)
+        needed = 0;
     struct buf why = {0};
     if (can_vote < needed || bucket->leader == VIEW_NONE)
         explain_faults(view, bucket, first, &why);
@@ -249,6 +366,8 @@ static void explain_faults(const struct cluster_view *view, const struct view_bu
         const char *fault = NULL;
         if (!node->alive)
             fault = node->refusal.len > 0 ? "refused" : "away";
+        else if (r->voteless != 0)
+            fault = "no vote";
         else if (!r->alive)
             fault = r->known ? view_process_name(r->state) : "not heard of yet";
         else if (!first && is_empty(r))
@@ -283,7 +402,9 @@ static const char *advice(const struct cluster_view *view, const struct view_buc
 /* Of a node that is away nothing more is said. */
 static void find_replica_problems(struct cluster_view *view, const struct rec_report_replica *r)
 {
-    if (!view->nodes[r->node].alive)
+    /* A copy that comes or goes may be starting, ending or behind. */
+    bool in_motion = r->voteless != 0 || r->change == COPY_GOES;
+    if (!view->nodes[r->node].alive || (in_motion && r->state != BUCKET_DOWN && !r->damaged))
         return;
     if (!r->alive)
         add_problem(view, VIEW_DEGRADED, REASON_PROCESS_DOWN,

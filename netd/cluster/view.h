@@ -4,7 +4,7 @@
 #pragma once
 
 #include "common/buf.h"
-#include "common/limits.h"
+#include "common/placement.h"
 #include "proto/messages.h"
 #include "proto/names.h"
 
@@ -19,24 +19,30 @@ enum view_reason {
     REASON_REPLICA_BEHIND,
     REASON_PROCESS_DOWN,
     REASON_LOG_DAMAGED,
-    REASON_DISK_FULL
+    REASON_DISK_FULL,
+    REASON_USERS_DIFFER
 };
-#define VIEW_REASONS 6u
+#define VIEW_REASONS 7u
 
 struct view_bucket {
     uint32_t first, count; /* of view.replicas, in the order of placement */
+    uint32_t wanted;       /* so many of them, from the first on, should stay */
     uint32_t leader;       /* index in view.replicas; VIEW_NONE: none known that lives */
     uint64_t term;         /* the highest that was heard of */
 };
 
 struct cluster_view {
-    uint32_t node_count, bucket_count, replica_count;
+    const struct roster *roster; /* NULL: the cluster is as it was born */
+    uint32_t node_count;         /* the highest index + 1 */
+    uint32_t bucket_count, replica_count;
+    uint32_t copies;               /* that each bucket should have */
     struct rec_report_node *nodes; /* by index */
     struct view_bucket *buckets;
     struct rec_report_replica *replicas;
     /* By view_finish: */
     enum view_state state;
-    uint32_t nodes_alive, buckets_led;
+    uint32_t nodes_shown, nodes_alive, buckets_led;
+    struct rec_report_moving moving; /* without left_ms */
     struct buf problems; /* report_problem records */
     uint32_t problem_count;
     uint32_t reasons[VIEW_REASONS]; /* how many problems have each */
@@ -45,6 +51,12 @@ struct cluster_view {
 /* All replicas in their places, nothing known of them. */
 void view_init(struct cluster_view *view, uint32_t node_count, uint32_t bucket_count,
                uint32_t factor);
+/* The same with a list, which is borrowed. Then, for each bucket in turn, view_add_bucket, and
+ * view_add_holder for each node that has a copy. */
+void view_init_listed(struct cluster_view *view, const struct roster *roster,
+                      uint32_t bucket_count);
+void view_add_bucket(struct cluster_view *view, uint32_t bucket, const struct placement *wanted);
+void view_add_holder(struct cluster_view *view, uint32_t bucket, uint32_t node);
 void view_release(struct cluster_view *view);
 /* NULL: that node holds no replica of that bucket. */
 struct rec_report_replica *view_replica(struct cluster_view *view, uint64_t bucket, uint64_t node);
@@ -53,5 +65,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
 /* Works out the rest. Of nodes are filled in: all but replicas and leads. Of replicas: nothing but
  * by view_hear. */
 void view_finish(struct cluster_view *view);
+/* After view_finish. False: no node has this index, or it was removed and has left. */
+bool view_shows(const struct cluster_view *view, uint32_t node);
 /* Lines for stats_reply: "problem_node_away 0" ... */
 void view_print_reasons(const struct cluster_view *view, struct buf *out);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "common/limits.h"
 #include "netd/resp/entry.h"
 #include "netd/resp/events.h"
@@ -98,6 +99,8 @@ static enum handled add_event(struct request *request, const struct append_args 
             .payload = event->payload,
         });
     request->event_count++;
+    if (event->stream.len > STREAM_SHORT_LEN_MAX)
+        request->format = DATA_FORMAT_LONG_NAMES;
     request->given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
     request->given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
     uint64_t bytes_max = services->config->append.max_transaction_bytes;
@@ -180,10 +183,25 @@ enum handled append_check(struct request *request)
         return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
     if (request->given_id && request->event_count > 1 && !ids_differ(request, &services->error))
         return HANDLED_FAILED;
-    return HANDLED_LATER;
+    return request->format == 0 ? HANDLED_LATER : append_check_format(request, request->format);
 }
 
-void append_send(struct request *request, struct span guards,
+enum handled append_check_format(struct request *request, uint32_t format)
+{
+    struct services *services = request->services;
+    switch (formats_ask(&services->formats, format, services_now_ms(services), &services->error)) {
+    case FORMAT_READY:
+        return HANDLED_LATER;
+    case FORMAT_WAIT:
+        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
+    case FORMAT_REFUSED:
+        break;
+    }
+    request_error(request, "TRYAGAIN", buf_span(&services->error));
+    return HANDLED_DONE;
+}
+
+void append_send(struct request *request, struct span guards, struct span acks,
                  void (*done)(struct request *request, const struct msg *reply))
 {
     struct services *services = request->services;
@@ -204,6 +222,7 @@ void append_send(struct request *request, struct span guards,
         .count = request->event_count,
         .events = buf_span(&request->bytes),
         .guards = guards,
+        .acks = acks,
     };
     router_submit(services->router, request->partition % services->config->bucket.count,
                   &request->call);
@@ -225,7 +244,7 @@ static void on_append(struct call *call, const struct msg *reply)
         request_done(request);
         return;
     }
-    if (stored && services->config->node.count > 1)
+    if (stored && config_has_others(services->config))
         session_saw(&request->replies->client->session, request->partition,
                     reply->u.append_reply.first_sequence + request->event_count);
     request->append_done(request, reply);
@@ -324,6 +343,8 @@ void append_error(struct request *request, const struct command *command, const 
         char id[UUID_TEXT_LEN];
         uuid_format(&event.event_id, id);
         buf_printf(error, "outcome unknown, retry with EVENT_ID %.*s", UUID_TEXT_LEN, id);
+    } else if (err == ERR_CROSSSLOT) {
+        buf_printf(error, "%s", APPEND_ACKS_ELSEWHERE);
     } else {
         request_error_reply(request, reply);
         return;

@@ -3,12 +3,20 @@
 
 #include "netd/commands/command.h"
 
+#define APPEND_ACKS_ELSEWHERE                                                                      \
+    "Keys in request don't hash to the same slot. Nothing was stored: XACK beside appends is for " \
+    "events of their partition key, as order-17 is that of invoice-{order-17}. To write "          \
+    "elsewhere, send XADD with IDMP first, then XACK"
+
 /* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);
-/* guards: packed records, valid until the answer. done: gets the answer, unless the client has
- * left; NULL: the command's own reply is written. */
-void append_send(struct request *request, struct span guards,
+/* The same for anything that stores what needs this format (common/data_format.h). HANDLED_DONE:
+ * it is refused. */
+enum handled append_check_format(struct request *request, uint32_t format);
+/* guards, acks: packed records, valid until the answer. done: gets the answer, unless the client
+ * has left; NULL: the command's own reply is written. */
+void append_send(struct request *request, struct span guards, struct span acks,
                  void (*done)(struct request *request, const struct msg *reply));
 /* Writes the error that says why the request's events weren't stored. command: the one that the
  * refused event belongs to. */

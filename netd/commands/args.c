@@ -1,5 +1,5 @@
-/* The grammar of the commands' arguments: scalars, appends and scans. Subscriptions:
- * args_subscribe.c. */
+/* The grammar of the commands' arguments: scalars, ranges and appends. What else scans and
+ * subscriptions take: args_scan.c, args_subscribe.c. */
 #include "netd/commands/args.h"
 
 #include "common/limits.h"
@@ -7,44 +7,17 @@
 
 /* Of a quoted text. */
 #define QUOTED_LEN_MAX 100u
+/* Of the year 5138. */
+#define SECONDS_END 100000000000u
 
 static bool append_option(struct args *args, struct append_args *event, enum append_option option);
 static bool once(struct args *args, unsigned given, unsigned option, const char *what);
 static bool expected_version(struct args *args, struct append_args *event);
 static bool timestamp(struct args *args, struct append_args *event);
+static bool is_time(struct args *args, const struct append_args *event);
 static bool bytes(struct args *args, const char *what, struct span *ret_bytes);
 static bool event_head(struct args *args, struct append_args *event);
 static unsigned option_at(const struct args *args);
-
-bool text_is_utf8(struct span text)
-{
-    if (text.len == 0)
-        return true; /* there may be no bytes to point at */
-    const uint8_t *p = text.ptr, *end = text.ptr + text.len;
-    while (p < end) {
-        if (end - p >= 8 && (load_u64(p) & 0x8080808080808080ull) == 0) {
-            p += 8;
-            continue;
-        }
-        uint8_t c = *p++;
-        if (c < 0x80)
-            continue;
-        unsigned more = c >= 0xf0 ? 3 : c >= 0xe0 ? 2 : 1;
-        if (c < 0xc2 || c > 0xf4 || (size_t)(end - p) < more)
-            return false;
-        /* The second byte's bounds exclude overlong forms, surrogates and what lies above U+10FFFF.
-         */
-        uint8_t low = c == 0xe0 ? 0xa0 : c == 0xf0 ? 0x90 : 0x80;
-        uint8_t high = c == 0xed ? 0x9f : c == 0xf4 ? 0x8f : 0xbf;
-        if (*p < low || *p > high)
-            return false;
-        for (unsigned i = 1; i < more; i++)
-            if ((p[i] & 0xc0) != 0x80)
-                return false;
-        p += more;
-    }
-    return true;
-}
 
 bool text_parse_u64(struct span text, uint64_t *ret_value)
 {
@@ -60,6 +33,15 @@ bool text_parse_u64(struct span text, uint64_t *ret_value)
     }
     *ret_value = value;
     return true;
+}
+
+/* Clocks give seconds, too. As milliseconds, those of 1973 to 5138 lie between the 2nd of January
+ * 1970 and 1973. */
+const char *text_wrong_unit(uint64_t timestamp_ms)
+{
+    if (timestamp_ms >= 100000000 && timestamp_ms < SECONDS_END)
+        return "seconds";
+    return timestamp_ms > UINT64_MAX / 1000000 ? "nanoseconds" : NULL;
 }
 
 bool text_is(struct span text, const char *keyword)
@@ -134,6 +116,17 @@ bool args_text(struct args *args, const char *what, struct span *ret_text)
     return true;
 }
 
+bool args_event_name(struct args *args, struct span *ret_name)
+{
+    if (!args_text(args, "event name", ret_name))
+        return false;
+    if (ret_name->len <= EVENT_NAME_LEN_MAX)
+        return true;
+    buf_printf(args->error, "event name must be at most %u bytes in length, but got %zu",
+               EVENT_NAME_LEN_MAX, ret_name->len);
+    return false;
+}
+
 bool args_stream(struct args *args, struct uuid *ret_key, struct span *ret_name)
 {
     struct span text;
@@ -192,6 +185,18 @@ bool args_partition(struct args *args, uint32_t partition_count, uint32_t *ret_p
     return true;
 }
 
+/* Milliseconds of 2001 to 2096: no stream or partition has so many events. */
+bool args_position_is_sound(struct args *args, uint64_t position)
+{
+    if (position < 1000000000000 || position >= 4000000000000)
+        return true;
+    buf_printf(args->error,
+               "%lu is a time: events are numbered here (0-1 is the first one, 1-1 the next), and "
+               "have their time in the field timestamp",
+               position);
+    return false;
+}
+
 bool args_range(struct args *args, const char *noun, struct range_args *ret_range)
 {
     static const char what[] = "range value (-, +, or number)";
@@ -208,6 +213,8 @@ bool args_range(struct args *args, const char *noun, struct range_args *ret_rang
         buf_printf(args->error, "start %s cannot be '+' when the end is '+'", noun);
         return false;
     }
+    if (!args_position_is_sound(args, range.from) || !args_position_is_sound(args, range.to))
+        return false;
     range.reverse = start_is_last || end_is_first;
     if (start_is_last)
         range.from = UINT64_MAX;
@@ -230,7 +237,7 @@ bool args_append(struct args *args, struct append_args *ret_event)
         if (!append_option(args, ret_event, option))
             return false;
     }
-    return true;
+    return is_time(args, ret_event);
 }
 
 bool args_multi_event(struct args *args, struct append_args *ret_event)
@@ -247,75 +254,16 @@ bool args_multi_event(struct args *args, struct append_args *ret_event)
         if (!append_option(args, ret_event, option))
             return false;
     }
-    return true;
-}
-
-bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan)
-{
-    bool count_given = false;
-    scan->count = 100;
-    while (args->left > 0) {
-        if (args_take_word(args, "COUNT")) {
-            if (!once(args, count_given, 1, "count") || !args_u64(args, "number", &scan->count))
-                return false;
-            count_given = true;
-        } else if (by_stream && args_take_word(args, "PARTITION_KEY")) {
-            if (!once(args, scan->key_given, 1, "partition key") ||
-                !args_uuid(args, "partition key", &scan->key))
-                return false;
-            scan->key_given = true;
-        } else if (args_take_word(args, "BLOCK")) {
-            if (!once(args, scan->block, 1, "block") ||
-                !args_u64(args, "BLOCK in milliseconds", &scan->block_ms))
-                return false;
-            scan->block = true;
-        } else if (args_take_word(args, "FIELDS")) {
-            if (!once(args, scan->form.count, UINT32_MAX, "fields") ||
-                !args_fields(args, &scan->form))
-                return false;
-        } else {
-            return args_unexpected(args, by_stream
-                                             ? "PARTITION_KEY, COUNT, BLOCK, FIELDS or end of input"
-                                             : "COUNT, BLOCK, FIELDS or end of input");
-        }
-    }
-    return true;
-}
-
-bool args_fields(struct args *args, struct event_form *form)
-{
-    uint64_t count;
-    if (!args_u64(args, "number of fields", &count))
-        return false;
-    if (count < 1 || count > EVENT_FIELD_COUNT) {
-        buf_printf(args->error, "FIELDS %lu: expected 1 to %u fields", count, EVENT_FIELD_COUNT);
-        return false;
-    }
-    form->kind = FORM_FIELDS;
-    form->count = (uint8_t)count;
-    for (uint64_t i = 0; i < count; i++) {
-        enum event_field field;
-        if (args->left == 0 || !event_field_find(args->at->value, &field))
-            return args_unexpected(args, "a field of events, such as event_name or payload");
-        form->fields[i] = (uint8_t)field;
-        args->at++;
-        args->left--;
-    }
-    return true;
+    return is_time(args, ret_event);
 }
 
 static bool event_head(struct args *args, struct append_args *event)
 {
     size_t text_len = args->left > 0 ? args->at->value.len : 0;
-    if (!args_stream(args, &event->partition_key, &event->stream) ||
-        !args_text(args, "event name", &event->name))
+    if (!args_stream(args, &event->partition_key, &event->stream))
         return false;
     event->key_in_name = event->stream.len != text_len;
-    if (event->name.len <= EVENT_NAME_LEN_MAX)
-        return true;
-    buf_printf(args->error, "event name must be at most %u bytes in length, but got %zu",
-               EVENT_NAME_LEN_MAX, event->name.len);
-    return false;
+    return args_event_name(args, &event->name);
 }
 
 /* The option whose keyword stands next, 0 where there is none. */
@@ -400,11 +348,18 @@ static bool expected_version(struct args *args, struct append_args *event)
 
 static bool timestamp(struct args *args, struct append_args *event)
 {
-    if (!args_u64(args, "TIMESTAMP in milliseconds", &event->timestamp_ms))
-        return false;
-    if (event->timestamp_ms <= UINT64_MAX / 1000000)
+    return args_u64(args, "TIMESTAMP in milliseconds", &event->timestamp_ms);
+}
+
+/* 0.1.0 stored seconds as they came. Copies of such events, which have their ids, are no mistake.
+ */
+static bool is_time(struct args *args, const struct append_args *event)
+{
+    const char *unit = text_wrong_unit(event->timestamp_ms);
+    bool copied = (event->given & OPTION_EVENT_ID) != 0 && event->timestamp_ms < SECONDS_END;
+    if (unit == NULL || copied)
         return true;
-    buf_printf(args->error, "invalid timestamp format: expected milliseconds, got nanoseconds");
+    buf_printf(args->error, "invalid timestamp format: expected milliseconds, got %s", unit);
     return false;
 }
 

@@ -4,9 +4,11 @@
  * args->error; the text names what was expected. Results hold views into the arguments. */
 #pragma once
 
+#include "common/utf8.h"
 #include "netd/resp/events.h"
 #include "netd/resp/resp.h"
 #include "netd/subscriptions/start.h"
+#include "proto/key.h"
 #include "proto/messages.h"
 
 struct args {
@@ -53,22 +55,7 @@ struct scan_args {
     bool block;        /* wait for an event where there is none ... */
     uint64_t block_ms; /* ... so long; 0: as long as it takes */
     struct event_form form;
-};
-
-/* What a key of Redis's commands names. */
-enum key_kind {
-    KEY_STREAM,
-    KEY_PARTITION, /* $partition-7: all its events, by sequence */
-    KEY_OF_GROUPS, /* $all, $ce-order, $et-OrderPaid: read by groups only */
-    KEY_NONE,      /* any other name with $ */
-};
-
-struct key {
-    enum key_kind kind;
-    struct span text; /* as the client wrote it */
-    uint32_t partition;
-    struct uuid partition_key; /* of a stream */
-    struct span name;
+    struct buf filter; /* filter_word records; the caller releases it, after an error, too */
 };
 
 /* From the first to the last event wanted, both included. */
@@ -82,9 +69,24 @@ struct xadd_args {
     bool must_exist; /* NOMKSTREAM */
 };
 
-bool text_is_utf8(struct span text);
+struct xread_args {
+    int64_t count;    /* 0 or less: all */
+    int64_t block_ms; /* 0: as long as it takes */
+    bool block;
+    /* XREADGROUP: */
+    struct args names; /* of the group and the consumer */
+    bool no_ack;
+};
+
+/* An id as Redis has them: of two numbers. */
+struct entry_id {
+    uint64_t number, sub;
+};
+
 /* Decimal digits, optionally after one '+'. */
 bool text_parse_u64(struct span text, uint64_t *ret_value);
+/* NULL, or what the number seems to be in place of milliseconds since 1970. */
+const char *text_wrong_unit(uint64_t timestamp_ms);
 /* Upper-case ASCII `keyword` against text of any case. */
 bool text_is(struct span text, const char *keyword);
 
@@ -101,12 +103,15 @@ bool args_end(struct args *args);
 bool args_u64(struct args *args, const char *what, uint64_t *ret_value);
 /* A string of valid UTF-8. */
 bool args_text(struct args *args, const char *what, struct span *ret_text);
+bool args_event_name(struct args *args, struct span *ret_name);
 /* A stream's name, without the partition key that may stand before it. */
 bool args_stream(struct args *args, struct uuid *ret_key, struct span *ret_name);
 /* what: "event id" etc., for the error's text. */
 bool args_uuid(struct args *args, const char *what, struct uuid *ret_uuid);
 /* An id or a key's UUID; partition.count bounds it. */
 bool args_partition(struct args *args, uint32_t partition_count, uint32_t *ret_partition);
+/* A version or a sequence. False where the number can only be a time, as Redis has them in ids. */
+bool args_position_is_sound(struct args *args, uint64_t position);
 /* noun: "version" or "sequence", for the error texts. */
 bool args_range(struct args *args, const char *noun, struct range_args *ret_range);
 
@@ -116,10 +121,13 @@ bool args_append(struct args *args, struct append_args *ret_event);
 bool args_token(struct args *args, const char *what, size_t len_min, struct span *ret_token);
 /* The next event of an EMAPPEND, up to where another one starts. */
 bool args_multi_event(struct args *args, struct append_args *ret_event);
-/* COUNT, BLOCK, FIELDS and, with by_stream, PARTITION_KEY. */
+/* COUNT, BLOCK, FIELDS; with by_stream PARTITION_KEY, else MATCH and EVENT. */
 bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan);
 /* FIELDS n field ...: the keyword was taken. */
 bool args_fields(struct args *args, struct event_form *form);
+/* MATCH pattern, EVENT n name ...: the keyword was taken. They add filter_word records. */
+bool args_match(struct args *args, struct buf *filter);
+bool args_event_names(struct args *args, struct buf *filter);
 /* ESUB's and EPSUB's arguments. The result is released with subscribe_args_release, after an error
  * too. */
 bool args_esub(struct args *args, struct subscribe_args *ret_subscribe);
@@ -130,12 +138,25 @@ void subscribe_args_release(struct subscribe_args *subscribe);
 bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key);
 /* A key whose events can be read without a group. */
 bool args_readable_key(struct args *args, uint32_t partition_count, struct key *ret_key);
+/* Writes which keys with $ there are; false. */
+bool args_no_virtual_key(struct args *args, uint32_t partition_count);
+/* Writes the text; false. */
+bool args_fail(struct args *args, const char *text);
+/* N or N-M. */
+bool args_entry_id(struct args *args, struct entry_id *ret_id);
+/* The next argument is one. Never an error. */
+bool args_is_entry_id(const struct args *args);
+/* One end of a range: -, +, an id, or an id that is left out: (5-1. */
+bool args_range_end(struct args *args, bool last, struct entry_id *ret_id);
 /* An integer as Redis takes it. what: the error's text, NULL: the usual one. */
 bool args_integer(struct args *args, const char *what, int64_t *ret_value);
 /* XRANGE's start and end, or (reverse) XREVRANGE's end and start. */
 bool args_entry_range(struct args *args, bool reverse, struct entry_range *ret_range);
 /* XREAD's id: the first event behind it; *ret_range->empty: there can be none. */
 bool args_entries_after(struct args *args, struct entry_range *ret_range);
+/* XREAD's arguments up to the keys: as many ids stand behind them. */
+bool args_xread(struct args *args, struct xread_args *ret_xread);
+bool args_xreadgroup(struct args *args, struct xread_args *ret_xread);
 /* XADD's arguments. A plain entry's payload is built in `entry`. */
 bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
                struct xadd_args *ret_xadd);

@@ -4,17 +4,12 @@
 #include "netd/commands/args.h"
 #include "netd/resp/entry.h"
 
-/* An id as Redis has them: of two numbers. Our events have the second number 1. */
-struct entry_id {
-    uint64_t number, sub;
-};
-
-static void name_virtual_key(struct span text, uint32_t partition_count, struct key *key);
-static bool range_end(struct args *args, bool last, struct entry_id *ret_id);
+static bool take_id(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id);
 static bool parse_id(struct span text, uint64_t sub, struct entry_id *ret_id);
 static bool parse_number(struct span text, uint64_t *ret_value);
-static bool fail(struct args *args, const char *text);
+static bool xread_options(struct args *args, bool of_group, struct xread_args *xread);
 static bool xadd_options(struct args *args, struct xadd_args *xadd);
+static bool xadd_trim(struct args *args);
 static bool xadd_id(struct args *args, struct xadd_args *xadd);
 static bool xadd_event(struct args *args, struct append_args *event);
 static bool xadd_field(struct args *args, struct append_args *event);
@@ -27,7 +22,7 @@ bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key)
     struct span text = args->left > 0 ? args->at->value : (struct span){0};
     *ret_key = (struct key){.kind = KEY_STREAM, .text = text};
     if (text.len > 0 && text.ptr[0] == '$' && args->at->type == RESP_STRING) {
-        name_virtual_key(text, partition_count, ret_key);
+        *ret_key = key_parse(text, partition_count);
         args->at++;
         args->left--;
         return true;
@@ -36,25 +31,6 @@ bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key)
         return false;
     ret_key->partition = uuid_hash(&ret_key->partition_key) % partition_count;
     return true;
-}
-
-static void name_virtual_key(struct span text, uint32_t partition_count, struct key *key)
-{
-    static const char partition[] = "$partition-", category[] = "$ce-", type[] = "$et-";
-    uint64_t number;
-    size_t len = sizeof partition - 1;
-    key->kind = KEY_NONE;
-    if (text.len > len && memcmp(text.ptr, partition, len) == 0) {
-        if (parse_number(span_of(text.ptr + len, text.len - len), &number) &&
-            number < partition_count) {
-            key->kind = KEY_PARTITION;
-            key->partition = (uint32_t)number;
-        }
-    } else if (span_equal(text, span_str("$all")) ||
-               (text.len > 4 &&
-                (memcmp(text.ptr, category, 4) == 0 || memcmp(text.ptr, type, 4) == 0))) {
-        key->kind = KEY_OF_GROUPS;
-    }
 }
 
 bool args_readable_key(struct args *args, uint32_t partition_count, struct key *ret_key)
@@ -67,11 +43,17 @@ bool args_readable_key(struct args *args, uint32_t partition_count, struct key *
                    "$partition-N",
                    (int)ret_key->text.len, (const char *)ret_key->text.ptr);
     else if (ret_key->kind == KEY_NONE)
-        buf_printf(args->error,
-                   "no such virtual stream: expected $all, $partition-N (up to %u), "
-                   "$ce-CATEGORY or $et-EVENT",
-                   partition_count - 1);
-    return ret_key->kind == KEY_STREAM || ret_key->kind == KEY_PARTITION;
+        return args_no_virtual_key(args, partition_count);
+    return ret_key->kind != KEY_OF_GROUPS;
+}
+
+bool args_no_virtual_key(struct args *args, uint32_t partition_count)
+{
+    buf_printf(args->error,
+               "no such virtual stream: expected $all, $partition-N (up to %u), "
+               "$ce-CATEGORY or $et-EVENT",
+               partition_count - 1);
+    return false;
 }
 
 bool args_integer(struct args *args, const char *what, int64_t *ret_value)
@@ -82,7 +64,7 @@ bool args_integer(struct args *args, const char *what, int64_t *ret_value)
     if (negative)
         text = span_of(text.ptr + 1, text.len - 1);
     if (!parse_number(text, &value) || value > INT64_MAX)
-        return fail(args, what != NULL ? what : "value is not an integer or out of range");
+        return args_fail(args, what != NULL ? what : "value is not an integer or out of range");
     *ret_value = negative ? -(int64_t)value : (int64_t)value;
     args->at++;
     args->left--;
@@ -94,8 +76,8 @@ bool args_integer(struct args *args, const char *what, int64_t *ret_value)
 bool args_entry_range(struct args *args, bool reverse, struct entry_range *ret_range)
 {
     struct entry_id from, to;
-    if (!range_end(args, reverse, reverse ? &to : &from) ||
-        !range_end(args, !reverse, reverse ? &from : &to))
+    if (!args_range_end(args, reverse, reverse ? &to : &from) ||
+        !args_range_end(args, !reverse, reverse ? &from : &to))
         return false;
     /* An event's id ends in 1. */
     bool none = (from.sub > 1 && from.number == UINT64_MAX) || (to.sub < 1 && to.number == 0);
@@ -105,11 +87,10 @@ bool args_entry_range(struct args *args, bool reverse, struct entry_range *ret_r
     return true;
 }
 
-/* One end of a range: -, +, an id, or an id that is left out: (5-1. */
-static bool range_end(struct args *args, bool last, struct entry_id *ret_id)
+bool args_range_end(struct args *args, bool last, struct entry_id *ret_id)
 {
     if (args->left == 0)
-        return fail(args, bad_id);
+        return args_fail(args, bad_id);
     struct span text = args->at->value;
     bool left_out = text.len > 0 && text.ptr[0] == '(';
     if (left_out)
@@ -118,16 +99,16 @@ static bool range_end(struct args *args, bool last, struct entry_id *ret_id)
         *ret_id = (struct entry_id){0};
     else if (!left_out && span_equal(text, span_str("+")))
         *ret_id = (struct entry_id){.number = UINT64_MAX, .sub = UINT64_MAX};
-    else if (!parse_id(text, last ? UINT64_MAX : 0, ret_id))
-        return fail(args, bad_id);
+    else if (!take_id(args, text, last ? UINT64_MAX : 0, ret_id))
+        return false;
     args->at++;
     args->left--;
     if (!left_out)
         return true;
     if (last && ret_id->number == 0 && ret_id->sub == 0)
-        return fail(args, "invalid end ID for the interval");
+        return args_fail(args, "invalid end ID for the interval");
     if (!last && ret_id->number == UINT64_MAX && ret_id->sub == UINT64_MAX)
-        return fail(args, "invalid start ID for the interval");
+        return args_fail(args, "invalid start ID for the interval");
     if (last)
         ret_id->number -= ret_id->sub-- == 0;
     else
@@ -135,17 +116,40 @@ static bool range_end(struct args *args, bool last, struct entry_id *ret_id)
     return true;
 }
 
+bool args_entry_id(struct args *args, struct entry_id *ret_id)
+{
+    if (args->left == 0)
+        return args_fail(args, bad_id);
+    if (!take_id(args, args->at->value, 0, ret_id))
+        return false;
+    args->at++;
+    args->left--;
+    return true;
+}
+
+bool args_is_entry_id(const struct args *args)
+{
+    struct entry_id id;
+    return args->left > 0 && parse_id(args->at->value, 0, &id);
+}
+
 bool args_entries_after(struct args *args, struct entry_range *ret_range)
 {
     struct entry_id id;
-    if (args->left == 0 || !parse_id(args->at->value, 0, &id))
-        return fail(args, bad_id);
-    args->at++;
-    args->left--;
+    if (!args_entry_id(args, &id))
+        return false;
     bool behind = id.sub >= 1;
     *ret_range = (struct entry_range){
         .empty = behind && id.number == UINT64_MAX, .from = id.number + behind, .to = UINT64_MAX};
     return true;
+}
+
+/* Clients that had a Redis bring ids that are times: they would find nothing. */
+static bool take_id(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id)
+{
+    if (!parse_id(text, sub, ret_id))
+        return args_fail(args, bad_id);
+    return args_position_is_sound(args, ret_id->number);
 }
 
 /* N or N-M. sub: where M is missing. */
@@ -163,7 +167,7 @@ static bool parse_number(struct span text, uint64_t *ret_value)
     return text.len > 0 && text.ptr[0] != '+' && text_parse_u64(text, ret_value);
 }
 
-static bool fail(struct args *args, const char *text)
+bool args_fail(struct args *args, const char *text)
 {
     buf_printf(args->error, "%s", text);
     return false;
@@ -208,6 +212,57 @@ bool args_wrong_number(struct args *args, const char *command)
     return false;
 }
 
+/* --- XREAD --- */
+
+bool args_xread(struct args *args, struct xread_args *ret_xread)
+{
+    return xread_options(args, false, ret_xread);
+}
+
+bool args_xreadgroup(struct args *args, struct xread_args *ret_xread)
+{
+    return xread_options(args, true, ret_xread) &&
+           (ret_xread->names.left > 0 || args_fail(args, "Missing GROUP option for XREADGROUP"));
+}
+
+static bool xread_options(struct args *args, bool of_group, struct xread_args *xread)
+{
+    *xread = (struct xread_args){0};
+    while (!args_take_word(args, "STREAMS")) {
+        if (args->left > 1 && args_take_word(args, "COUNT")) {
+            if (!args_integer(args, NULL, &xread->count))
+                return false;
+        } else if (args->left > 1 && args_take_word(args, "BLOCK")) {
+            if (!args_integer(args, "timeout is not an integer or out of range",
+                              &xread->block_ms))
+                return false;
+            if (xread->block_ms < 0)
+                return args_fail(args, "timeout is negative");
+            xread->block = true;
+        } else if (of_group && args->left > 2 && args_take_word(args, "GROUP")) {
+            xread->names = (struct args){.at = args->at, .left = 2, .error = args->error};
+            args->at += 2;
+            args->left -= 2;
+        } else if (of_group && args_take_word(args, "NOACK")) {
+            xread->no_ack = true;
+        } else if (!of_group && (args_take_word(args, "GROUP") || args_take_word(args, "NOACK"))) {
+            buf_printf(args->error,
+                       "The %.*s option is only supported by XREADGROUP. You called "
+                       "XREAD instead.",
+                       5, (const char *)args->at[-1].value.ptr);
+            return false;
+        } else {
+            return args_fail(args, "syntax error");
+        }
+    }
+    if (args->left == 0)
+        return args_fail(args, "syntax error");
+    return args->left % 2 == 0 ||
+           args_fail(args,
+                     "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be "
+                     "specified.");
+}
+
 /* --- XADD --- */
 
 bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
@@ -220,7 +275,7 @@ bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
     if (!args_key(args, partition_count, &key))
         return false;
     if (key.kind != KEY_STREAM)
-        return fail(args, "names that begin with $ are the server's: events are appended to "
+        return args_fail(args, "names that begin with $ are the server's: events are appended to "
                           "streams");
     event->stream = key.name;
     event->partition_key = key.partition_key;
@@ -244,7 +299,7 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd)
 {
     static const char *const unsupported[] = {"MAXLEN", "MINID", "KEEPREF",
                                               "DELREF", "ACKED", "IDMPAUTO"};
-    for (;;) {
+    for (bool limited = false;;) {
         if (args_take_word(args, "NOMKSTREAM")) {
             xadd->must_exist = true;
         } else if (args->left > 2 && args_take_word(args, "IDMP")) {
@@ -252,16 +307,47 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd)
                 !args_token(args, "IDMP's token", 1, &xadd->event.token))
                 return false;
             xadd->event.given |= OPTION_TOKEN;
+        } else if (args->left > 2 && span_equal(args->at[1].value, span_str("~")) &&
+                   (text_is(args->at->value, "MAXLEN") || text_is(args->at->value, "MINID"))) {
+            if (limited)
+                return args_fail(args, "syntax error, MAXLEN and MINID options at the same time "
+                                       "are not compatible");
+            if (!xadd_trim(args))
+                return false;
+            limited = true;
         } else {
             break;
         }
     }
     for (unsigned i = 0; i < sizeof unsupported / sizeof unsupported[0]; i++)
         if (args_take_word(args, unsupported[i])) {
-            buf_printf(args->error, "%s isn't supported: events are never deleted", unsupported[i]);
+            buf_printf(args->error, "%s isn't supported: events are never deleted%s",
+                       unsupported[i], i < 2 ? ". With ~ it is accepted, and removes nothing" : "");
             return false;
         }
     return true;
+}
+
+/* MAXLEN ~ n or MINID ~ id, which many frameworks send. `~` allows that more events stay: here all
+ * do. */
+static bool xadd_trim(struct args *args)
+{
+    struct entry_id id;
+    int64_t number = 0;
+    bool by_id = text_is(args->at->value, "MINID");
+    args->at += 2;
+    args->left -= 2;
+    if (by_id && !parse_id(args->at->value, 0, &id))
+        return args_fail(args, bad_id);
+    args->at += by_id;
+    args->left -= by_id;
+    if (!by_id && !args_integer(args, NULL, &number))
+        return false;
+    if (number < 0)
+        return args_fail(args, "The MAXLEN argument must be >= 0.");
+    if (args->left > 1 && args_take_word(args, "LIMIT") && !args_integer(args, NULL, &number))
+        return false;
+    return number >= 0 || args_fail(args, "The LIMIT argument must be >= 0.");
 }
 
 /* "*", or the id that the event must get: 5-1, 5 or 5-*. */
@@ -277,10 +363,10 @@ static bool xadd_id(struct args *args, struct xadd_args *xadd)
     if (text.len > 2 && memcmp(text.ptr + text.len - 2, "-*", 2) == 0)
         text.len -= 2;
     struct entry_id id;
-    if (!parse_id(text, 1, &id))
-        return fail(args, bad_id);
+    if (!take_id(args, text, 1, &id))
+        return false;
     if (id.number == 0 && id.sub == 0)
-        return fail(args, "The ID specified in XADD must be greater than 0-0");
+        return args_fail(args, "The ID specified in XADD must be greater than 0-0");
     if (id.sub != 1) {
         buf_printf(args->error, "IDs end in -1 here: the event of version %lu is %lu-1", id.number,
                    id.number);
@@ -334,7 +420,7 @@ static bool xadd_field(struct args *args, struct append_args *event)
     if (values[i] != NULL)
         *values[i] = value;
     else if (!parse_number(value, &event->timestamp_ms) ||
-             event->timestamp_ms > UINT64_MAX / 1000000) {
+             text_wrong_unit(event->timestamp_ms) != NULL) {
         buf_printf(args->error, "timestamp must be a number of milliseconds, but got ");
         text_quote(args->error, value);
         return false;

@@ -6,16 +6,18 @@
 #include "common/stream_name.h"
 #include "netd/commands/args.h"
 
-/* FROM and WINDOW, which both commands share. */
+/* The options, which both commands share. */
 struct tail_args {
     bool from_given, window_given;
     uint64_t window;
     struct start_args start; /* of all that no MAP entry names */
     struct event_form form;
+    struct buf *filter;         /* of the subscription */
     const struct resp_arg *map; /* the MAP's entries */
     uint32_t map_count;
 };
 
+static bool is_option(struct span word);
 static bool parse_tail(struct args *args, struct tail_args *tail, const char *map_what);
 static bool parse_from(struct args *args, struct tail_args *tail, const char *map_what);
 static bool parse_map(struct args *args, struct tail_args *tail, const char *map_what);
@@ -43,8 +45,7 @@ bool args_esub(struct args *args, struct subscribe_args *ret_subscribe)
     /* Only the first argument may be a stream named FROM. From here on FROM is the keyword. */
     while (args->left > 0) {
         struct span word = args->at->value;
-        if (args->at->type == RESP_STRING &&
-            (text_is(word, "FROM") || text_is(word, "WINDOW") || text_is(word, "FIELDS")))
+        if (args->at->type == RESP_STRING && (text_is(word, "FROM") || is_option(word)))
             break;
         if (args_take_word(args, "PARTITION_KEY")) {
             if (last->key_given) {
@@ -60,7 +61,7 @@ bool args_esub(struct args *args, struct subscribe_args *ret_subscribe)
             return false;
         }
     }
-    struct tail_args tail;
+    struct tail_args tail = {.filter = &ret_subscribe->filter};
     if (!parse_tail(args, &tail, "stream=version"))
         return false;
     ret_subscribe->window = tail.window;
@@ -78,7 +79,7 @@ bool args_epsub(struct args *args, uint32_t partition_count, struct subscribe_ar
     int32_t *edges = calloc(partition_count + 1, sizeof *edges);
     struct start_args *starts = calloc(partition_count, sizeof *starts);
     ASSERT(edges != NULL && starts != NULL);
-    struct tail_args tail;
+    struct tail_args tail = {.filter = &ret_subscribe->filter};
     bool ok = parse_selector(args, partition_count, edges) &&
               parse_tail(args, &tail, "partition id=sequence");
     for (uint32_t p = 0; ok && p < partition_count; p++)
@@ -115,6 +116,7 @@ void subscribe_args_release(struct subscribe_args *subscribe)
 {
     free(subscribe->streams);
     free(subscribe->partitions);
+    buf_release(&subscribe->filter);
     *subscribe = (struct subscribe_args){0};
 }
 
@@ -198,10 +200,17 @@ static void apply_map(struct subscribe_args *subscribe, const struct tail_args *
     free(starts);
 }
 
-/* [FROM ...] [WINDOW n] [FIELDS n ...] in any order, up to the end. */
+/* An option that may stand where a stream or a MAP's entry could. */
+static bool is_option(struct span word)
+{
+    return text_is(word, "WINDOW") || text_is(word, "FIELDS") || text_is(word, "MATCH") ||
+           text_is(word, "EVENT");
+}
+
+/* The options in any order, up to the end. */
 static bool parse_tail(struct args *args, struct tail_args *tail, const char *map_what)
 {
-    *tail = (struct tail_args){.start.latest = true};
+    tail->start.latest = true;
     while (args->left > 0) {
         if (!tail->from_given && args_take_word(args, "FROM")) {
             tail->from_given = true;
@@ -218,8 +227,15 @@ static bool parse_tail(struct args *args, struct tail_args *tail, const char *ma
         } else if (tail->form.count == 0 && args_take_word(args, "FIELDS")) {
             if (!args_fields(args, &tail->form))
                 return false;
+        } else if (args_take_word(args, "MATCH")) {
+            if (!args_match(args, tail->filter))
+                return false;
+        } else if (args_take_word(args, "EVENT")) {
+            if (!args_event_names(args, tail->filter))
+                return false;
         } else {
-            return args_unexpected(args, "FROM, WINDOW, FIELDS, each once, or end of input");
+            return args_unexpected(args,
+                                   "FROM, WINDOW, FIELDS, EVENT, each once, MATCH or end of input");
         }
     }
     return true;
@@ -232,7 +248,8 @@ static bool parse_from(struct args *args, struct tail_args *tail, const char *ma
     if (args_take_word(args, "MAP"))
         return parse_map(args, tail, map_what);
     tail->start.latest = false;
-    return args_u64(args, "LATEST, number or MAP", &tail->start.position);
+    return args_u64(args, "LATEST, number or MAP", &tail->start.position) &&
+           args_position_is_sound(args, tail->start.position);
 }
 
 static bool parse_map(struct args *args, struct tail_args *tail, const char *map_what)
@@ -241,18 +258,20 @@ static bool parse_map(struct args *args, struct tail_args *tail, const char *map
     uint64_t position;
     tail->map = args->at;
     while (args->left > 0 && map_entry(args->at, &name, &position)) {
+        if (!args_position_is_sound(args, position))
+            return false;
         tail->map_count++;
         args->at++;
         args->left--;
     }
     if (args_take_word(args, "DEFAULT")) {
         tail->start.latest = false;
-        return args_u64(args, "DEFAULT number", &tail->start.position);
+        return args_u64(args, "DEFAULT number", &tail->start.position) &&
+               args_position_is_sound(args, tail->start.position);
     }
     if (tail->map_count == 0)
         return args_unexpected(args, map_what);
-    if (args->left > 0 && !(args->at->type == RESP_STRING && (text_is(args->at->value, "WINDOW") ||
-                                                              text_is(args->at->value, "FIELDS"))))
+    if (args->left > 0 && !(args->at->type == RESP_STRING && is_option(args->at->value)))
         return args_unexpected(args, map_what);
     return true;
 }

@@ -6,7 +6,7 @@
 #include "common/assert.h"
 #include "netd/subscriptions/wait.h"
 
-static void begin(struct request *request);
+static void begin(struct request *request, void (*expired)(struct request *request));
 static struct wait_source source_of(const struct lookup *lookup);
 static void woken(void *ctx);
 
@@ -14,9 +14,8 @@ void block_wait(struct request *request, void (*again)(struct request *request),
                 void (*expired)(struct request *request))
 {
     request->again = again;
-    request->expired = expired;
     if (request->wait == NULL)
-        begin(request);
+        begin(request, expired);
     else
         for (uint32_t i = 0; i < request->lookup_count; i++)
             wait_saw(request->wait, i, request->lookups[i].seen);
@@ -24,9 +23,8 @@ void block_wait(struct request *request, void (*again)(struct request *request),
         woken(request);
 }
 
-static void begin(struct request *request)
+static void begin(struct request *request, void (*expired)(struct request *request))
 {
-    struct blocked *blocked = &request->services->blocked;
     struct wait_source *sources = calloc(request->lookup_count, sizeof *sources);
     ASSERT(sources != NULL);
     for (uint32_t i = 0; i < request->lookup_count; i++)
@@ -34,6 +32,14 @@ static void begin(struct request *request)
     request->wait =
         wait_new(request->services->hubs, sources, request->lookup_count, woken, request);
     free(sources);
+    block_enter(request, expired);
+}
+
+void block_enter(struct request *request, void (*expired)(struct request *request))
+{
+    struct blocked *blocked = &request->services->blocked;
+    request->expired = expired;
+    request->asleep = true;
     request->blocked_prev = NULL;
     request->blocked_next = blocked->first;
     if (blocked->first != NULL)
@@ -48,7 +54,8 @@ static void begin(struct request *request)
 static struct wait_source source_of(const struct lookup *lookup)
 {
     const struct msg *msg = &lookup->call.msg;
-    struct wait_source source = {.partition = lookup->partition, .seen = lookup->seen};
+    struct wait_source source = {
+        .partition = lookup->partition, .seen = lookup->seen, .filter = lookup->request->filter};
     if (msg->tag == TAG_scan_stream_req) {
         source.stream = msg->u.scan_stream_req.stream;
         source.key = msg->u.scan_stream_req.partition_key;
@@ -60,7 +67,7 @@ static struct wait_source source_of(const struct lookup *lookup)
 static void woken(void *ctx)
 {
     struct request *request = ctx;
-    if (request->services->config->node.count > 1)
+    if (config_has_others(request->services->config))
         for (uint32_t i = 0; i < request->lookup_count; i++)
             session_saw(&request->replies->client->session, request->lookups[i].partition,
                         wait_need(request->wait, i));
@@ -70,10 +77,12 @@ static void woken(void *ctx)
 void block_end(struct request *request)
 {
     struct blocked *blocked = &request->services->blocked;
-    if (request->wait == NULL)
+    if (!request->asleep)
         return;
-    wait_free(request->wait);
+    if (request->wait != NULL)
+        wait_free(request->wait);
     request->wait = NULL;
+    request->asleep = false;
     if (request->blocked_prev != NULL)
         request->blocked_prev->blocked_next = request->blocked_next;
     else
@@ -83,22 +92,34 @@ void block_end(struct request *request)
     blocked->count--;
 }
 
+void block_expire(struct request *request)
+{
+    for (uint32_t i = 0; request->lookups != NULL && i < request->lookup_count; i++)
+        router_cancel(request->services->router, &request->lookups[i].call);
+    request->expired(request);
+}
+
 void block_tick(struct services *services, uint64_t now_ms)
 {
     struct blocked *blocked = &services->blocked;
     if (blocked->due_ms == 0 || now_ms < blocked->due_ms)
         return;
     blocked->due_ms = 0;
-    for (struct request *request = blocked->first, *next; request != NULL; request = next) {
-        next = request->blocked_next;
+    struct buf over = {0};
+    for (struct request *request = blocked->first; request != NULL;
+         request = request->blocked_next) {
         if (request->expires_ms == 0)
             continue;
-        if (now_ms >= request->expires_ms) {
-            for (uint32_t i = 0; i < request->lookup_count; i++)
-                router_cancel(services->router, &request->lookups[i].call);
-            request->expired(request);
-        } else if (blocked->due_ms == 0 || request->expires_ms < blocked->due_ms) {
+        if (now_ms >= request->expires_ms)
+            BUF_PUSH(struct request *, &over, request);
+        else if (blocked->due_ms == 0 || request->expires_ms < blocked->due_ms)
             blocked->due_ms = request->expires_ms;
-        }
     }
+    /* A consumer that leaves its line may wake another one. */
+    for (size_t i = 0; i < BUF_COUNT(struct request *, &over); i++) {
+        struct request *request = BUF_ITEMS(struct request *, &over)[i];
+        if (request->asleep)
+            block_expire(request);
+    }
+    buf_release(&over);
 }

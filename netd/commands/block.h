@@ -9,12 +9,16 @@
  * be called from within. */
 void block_wait(struct request *request, void (*again)(struct request *request),
                 void (*expired)(struct request *request));
+/* The same for a request that is woken by something else, which calls block_end first. */
+void block_enter(struct request *request, void (*expired)(struct request *request));
 /* request->expires_ms for BLOCK ms. The loop's time is that of the turn's begin, so a part of the
  * first millisecond has passed. */
 static inline uint64_t block_until(const struct services *services, uint64_t ms)
 {
     return ms == 0 ? 0 : services_now_ms(services) + min_u64(ms, INT64_MAX) + 1;
 }
+/* The time is over for one that waits. */
+void block_expire(struct request *request);
 /* It doesn't wait any more, if it did. */
 void block_end(struct request *request);
 /* Every 100 ms or more often. */

@@ -73,12 +73,12 @@ static void write_summary(const struct services *services, struct buf *out, int 
     const struct config *config = services->config;
     resp_map(out, proto, 11);
     put_text(out, "state", view_state_name(view->state));
-    put_text(out, "mode", config->node.count > 1 ? "cluster" : "standalone");
+    put_text(out, "mode", config_has_others(config) ? "cluster" : "standalone");
     put_text(out, "cluster", config->cluster.name);
     put_number(out, "node", config->node.index);
-    put_number(out, "nodes", view->node_count);
+    put_number(out, "nodes", view->nodes_shown);
     put_number(out, "nodes_alive", view->nodes_alive);
-    put_number(out, "replication_factor", config->replication.factor);
+    put_number(out, "replication_factor", view->copies);
     put_number(out, "buckets", view->bucket_count);
     put_number(out, "buckets_led", view->buckets_led);
     put_number(out, "partitions", config->partition.count);
@@ -96,9 +96,11 @@ static void write_summary(const struct services *services, struct buf *out, int 
 
 static void write_nodes(struct buf *out, int proto, const struct cluster_view *view)
 {
-    resp_array(out, view->node_count);
-    for (uint32_t i = 0; i < view->node_count; i++)
-        write_node(out, proto, &view->nodes[i]);
+    resp_array(out, view->nodes_shown);
+    for (uint32_t i = 0; i < view->node_count; i++) {
+        if (view_shows(view, i))
+            write_node(out, proto, &view->nodes[i]);
+    }
 }
 
 static void write_node(struct buf *out, int proto, const struct rec_report_node *node)

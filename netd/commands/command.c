@@ -7,9 +7,6 @@
 /* Commands of a client that hasn't logged in; then it is closed. */
 #define STRANGER_COMMANDS_MAX 100u
 
-/* Of an unknown command's name, and of its arguments. */
-#define SHOWN_BYTES_MAX 128u
-
 static bool is_permitted(const struct client *client, const struct command *command);
 static bool is_from_browser(const struct command *command, struct span name);
 static int command_proto(const struct client *client, const struct command *command);
@@ -18,10 +15,11 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
 static enum handled queue(struct request *request, const struct resp_arg *arguments,
                           uint32_t count);
 static bool is_refused(struct request *request, const struct resp_arg *arguments, uint32_t count);
-static void print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count);
 
 static command_handler *const handlers[] = {
-#define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax) handler,
+#define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax, categories,       \
+                right, keys)                                                                       \
+    handler,
 #include "netd/commands/commands.def"
 };
 
@@ -60,6 +58,8 @@ bool command_start(struct services *services, struct client *client,
         request_fail(request, "ERR", buf_span(&services->error));
         return true;
     }
+    if (client->account != NULL && rights_refuse(request, arguments, count))
+        return true;
     return run(request, arguments, count, queued);
 }
 
@@ -108,7 +108,7 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
         queued ? queue(request, arguments, count) : command_handle(command, request, &args);
     if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
         (handled = append_check(request)) == HANDLED_LATER)
-        append_send(request, (struct span){0}, NULL);
+        append_send(request, (struct span){0}, (struct span){0}, NULL);
     switch (handled) {
     case HANDLED_DONE:
         request_done(request);
@@ -195,7 +195,7 @@ static bool is_refused(struct request *request, const struct resp_arg *arguments
     char name[32];
     struct transaction *transaction = &request->replies->client->transaction;
     if (command == NULL)
-        print_unknown(error, arguments, count);
+        command_print_unknown(error, arguments, count);
     else if ((command->flags & COMMAND_EVENTS) == 0 &&
              (command->arity < 0 ? count < (uint32_t)-command->arity
                                  : count != (uint32_t)command->arity))
@@ -205,19 +205,4 @@ static bool is_refused(struct request *request, const struct resp_arg *arguments
         return false;
     transaction->refused = transaction->open;
     return true;
-}
-
-static void print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count)
-{
-    struct span name = arguments[0].value;
-    buf_printf(error, "unknown command '");
-    buf_append(error, name.ptr, min_u64(name.len, SHOWN_BYTES_MAX));
-    buf_printf(error, "', with args beginning with: ");
-    for (uint64_t i = 1, shown = 0; i < count && shown < SHOWN_BYTES_MAX; i++) {
-        uint64_t len = min_u64(arguments[i].value.len, SHOWN_BYTES_MAX - shown);
-        buf_append(error, "'", 1);
-        buf_append(error, arguments[i].value.ptr, len);
-        buf_append(error, "' ", 2);
-        shown += len + 3;
-    }
 }

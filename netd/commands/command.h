@@ -31,6 +31,7 @@ enum command_flags {
     COMMAND_EVENTS = 32,    /* the event store's own */
     COMMAND_AT_ONCE = 64,   /* not queued between MULTI and EXEC */
     COMMAND_NO_MULTI = 128, /* refused there */
+    COMMAND_ACKS = 256,     /* there it is a part of the appends, if there are any */
 };
 
 struct command {
@@ -40,15 +41,38 @@ struct command {
     unsigned flags;
     int key;
     const char *group, *summary, *syntax;
+    unsigned right; /* to its streams: enum key_right bits; 0: any */
 };
 
 /* --- table.c --- */
 extern const struct command commands[];
 extern const unsigned command_count;
+/* The same commands in the same order, and their subcommands, as users have rights to them. */
+extern const struct acts command_acts;
 
 /* NULL where there is none. */
 const struct command *command_find(struct span name);
 const char *command_lower_name(const struct command *command, char text[static 32]);
+
+/* --- rights.c --- */
+enum permission {
+    PERMITTED,
+    NO_COMMAND, /* *denied: "client|list" */
+    NO_KEY,     /* *denied: the key */
+    NOT_PARSED, /* *denied: the parser's error */
+};
+/* What this user may do with the command and its arguments, its name included. */
+enum permission rights_ask(const struct user *user, const struct command *command,
+                           const struct resp_arg *arguments, uint32_t count,
+                           uint32_t partition_count, struct buf *denied);
+/* Answers a command that the client's user has no right to. False: there is one. */
+bool rights_refuse(struct request *request, const struct resp_arg *arguments, uint32_t count);
+/* For commands whose answers name streams that weren't in the question. rights: as user_may_key. */
+bool rights_show(const struct request *request, struct span stream, unsigned rights);
+
+/* --- unknown.c --- */
+/* Why there is no such command. */
+void command_print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count);
 
 /* --- command.c --- */
 /* clients.start: finds the command, checks permission and order, calls the handler. False: it has
@@ -78,7 +102,8 @@ static inline enum handled command_refuse(struct request *request, const char *c
     return HANDLED_DONE;
 }
 
-#define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax)                   \
+#define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax, categories,       \
+                right, keys)                                                                       \
     command_handler handler;
 #include "netd/commands/commands.def"
 

@@ -1,8 +1,9 @@
 /* What clients say about their connection: HELLO, AUTH, CLIENT, PING, ECHO, QUIT, RESET, SELECT. */
 #include <stdlib.h>
 
-#include "netd/commands/command.h"
 #include "netd/clients/login.h"
+#include "netd/commands/block.h"
+#include "netd/commands/lookup.h"
 
 static bool take_message(struct args *args, struct span *ret_message);
 static bool set_name(char *to, size_t size, struct span value);
@@ -14,6 +15,7 @@ static enum handled client_list(struct request *request, struct args *args);
 static enum handled client_info(struct client *client, struct request *request, struct args *args);
 static void print_client(const struct client *client, struct buf *out);
 static enum handled client_on_off(struct request *request, struct args *args);
+static enum handled client_unblock(struct request *request, struct args *args);
 
 enum handled cmd_ping(struct request *request, struct args *args)
 {
@@ -76,18 +78,20 @@ enum handled cmd_auth(struct request *request, struct args *args)
 {
     struct client *client = request->replies->client;
     struct span user = span_str("default"), password;
-    if (args->left == 2 && !args_text(args, "user", &user))
+    bool user_given = args->left == 2;
+    if (user_given && !args_text(args, "user", &user))
         return HANDLED_FAILED;
     if (!args_text(args, "password", &password) || !args_end(args))
         return HANDLED_FAILED;
-    const char *name = login_user(client, user, password);
-    if (name == NULL && login_is_needless(client))
+    if (!user_given && login_is_needless(client))
         return command_refuse(
-            request, "ERR",
-            "AUTH called without a password configured (network.password): no login is needed");
-    if (name == NULL)
-        return login_refuse(client, request), HANDLED_LATER;
-    login_done(client, name);
+            request, "ERR", /* in Redis's words: clients go on where they find them */
+            "AUTH <password> called without any password configured for the default user. Are you "
+            "sure your configuration is correct? (network.password: no login is needed)");
+    struct identity identity;
+    if (!login_check(client, user, password, &identity))
+        return login_refuse(client, request, user), HANDLED_LATER;
+    login_done(client, &identity);
     resp_simple_str(request_out(request), "OK");
     return HANDLED_DONE;
 }
@@ -97,7 +101,7 @@ enum handled cmd_hello(struct request *request, struct args *args)
     struct client *client = request->replies->client;
     uint64_t proto = (uint64_t)client->proto;
     bool authenticated = client->authenticated;
-    const char *known_as = client->user;
+    struct identity identity = {client->user, client->account, client->account_mark}, given;
     struct span name = {0};
     if (args->left > 0) {
         if (!args_u64(args, "number", &proto))
@@ -111,9 +115,10 @@ enum handled cmd_hello(struct request *request, struct args *args)
         if (args_take_word(args, "AUTH")) {
             if (!args_text(args, "user", &user) || !args_text(args, "password", &password))
                 return HANDLED_FAILED;
-            known_as = login_user(client, user, password);
-            if (known_as == NULL && !login_is_needless(client))
-                return login_refuse(client, request), HANDLED_LATER;
+            if (login_check(client, user, password, &given))
+                identity = given;
+            else if (client->clients->accounts.in_file || !login_is_needless(client))
+                return login_refuse(client, request, user), HANDLED_LATER;
             authenticated = true;
         } else if (args_take_word(args, "SETNAME")) {
             if (!args_text(args, "name", &name))
@@ -122,7 +127,7 @@ enum handled cmd_hello(struct request *request, struct args *args)
             return args_unexpected(args, "AUTH, SETNAME or end of input"), HANDLED_FAILED;
         }
     }
-    if (!authenticated && login_is_denied(client))
+    if (!authenticated && (client->on_trial || login_is_denied(client)))
         return login_demand(client, request), HANDLED_LATER;
     if (!authenticated)
         return command_refuse(
@@ -135,7 +140,7 @@ enum handled cmd_hello(struct request *request, struct args *args)
     if (name.ptr != NULL && !set_name(client->name, sizeof client->name, name))
         return command_refuse(
             request, "ERR", "Client names cannot contain spaces, newlines or special characters.");
-    login_done(client, known_as != NULL ? known_as : client->user);
+    login_done(client, &identity);
     client->proto_chosen = true;
     client_set_proto(client, (int)proto);
     hello_reply(client, request);
@@ -154,6 +159,8 @@ enum handled cmd_client(struct request *request, struct args *args)
         return client_list(request, args);
     if (args_take_word(args, "INFO"))
         return client_info(client, request, args);
+    if (args_take_word(args, "UNBLOCK"))
+        return client_unblock(request, args);
     if (args_take_word(args, "NO-EVICT") || args_take_word(args, "NO-TOUCH"))
         return client_on_off(request, args);
     if (args_take_word(args, "REPLY"))
@@ -181,9 +188,9 @@ enum handled cmd_client(struct request *request, struct args *args)
             return HANDLED_FAILED;
         resp_number(out, (int64_t)client->id);
     } else {
-        return args_unexpected(
-                   args,
-                   "ID, INFO, LIST, GETNAME, SETNAME, SETINFO, KILL, NO-EVICT, NO-TOUCH or REPLY"),
+        return args_unexpected(args, "ID, INFO, LIST, GETNAME, SETNAME, SETINFO, KILL, UNBLOCK, "
+                                     "NO-EVICT, NO-TOUCH or "
+                                     "REPLY"),
                HANDLED_FAILED;
     }
     return HANDLED_DONE;
@@ -385,12 +392,12 @@ static void print_client(const struct client *client, struct buf *out)
     buf_printf(out,
                "id=%lu addr=%s fd=%d name=%s age=%lu idle=%lu flags=N db=0 sub=%u psub=0 multi=-1 "
                "pending=%u omem=%zu "
-               "cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d\n",
+               "cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d tls=%d\n",
                client->id, client->address, client->fd, client->name,
                (now - client->since_ms) / 1000, (now - client->last_ms) / 1000,
                client->subscription_count, client->replies.pending,
                client->replies.out.len - client->out_sent, client->last_command, client->user,
-               client->lib_name, client->lib_version, client->proto);
+               client->lib_name, client->lib_version, client->proto, client->tls != NULL);
 }
 
 static enum handled client_on_off(struct request *request, struct args *args)
@@ -400,5 +407,32 @@ static enum handled client_on_off(struct request *request, struct args *args)
     if (!args_end(args))
         return HANDLED_FAILED;
     resp_simple_str(request_out(request), "OK");
+    return HANDLED_DONE;
+}
+
+/* Ends the wait of a client's read, as its time would, or with an error. */
+static enum handled client_unblock(struct request *request, struct args *args)
+{
+    uint64_t id;
+    if (!args_u64(args, "a client's id", &id))
+        return HANDLED_FAILED;
+    bool error = args_take_word(args, "ERROR");
+    if (!error && args->left > 0 && !args_take_word(args, "TIMEOUT"))
+        return args_unexpected(args, "TIMEOUT or ERROR"), HANDLED_FAILED;
+    if (!args_end(args))
+        return HANDLED_FAILED;
+    const struct client *client = request->services->clients->first;
+    while (client != NULL && client->id != id)
+        client = client->next;
+    struct request *waits = client != NULL ? client->replies.first : NULL;
+    while (waits != NULL && !waits->asleep)
+        waits = waits->next;
+    resp_number(request_out(request), waits != NULL);
+    if (waits != NULL && error) {
+        waits->cancel(waits);
+        request_fail(waits, "UNBLOCKED", span_str("client unblocked via CLIENT UNBLOCK"));
+    } else if (waits != NULL) {
+        block_expire(waits);
+    }
     return HANDLED_DONE;
 }

@@ -2,7 +2,7 @@
 #include <unistd.h>
 
 #include "common/limits.h"
-#include "netd/commands/lookup.h"
+#include "netd/commands/group_work.h"
 
 /* A bucket that doesn't answer in this time is reported as silent: INFO is asked when things are
  * slow. */
@@ -21,6 +21,7 @@ enum section {
     SECTION_KEYSPACE = 256,
     SECTION_ALL = 511,
     SECTION_CACHE = 512, /* alone: the caches as a map */
+    SECTION_GROUPS = 1024, /* only where it is named: it asks leaders, and may be long */
 };
 
 static const struct {
@@ -33,11 +34,13 @@ static const struct {
     {"CLUSTER", SECTION_CLUSTER},   {"BUCKETS", SECTION_BUCKETS},
     {"KEYSPACE", SECTION_KEYSPACE}, {"CACHE", SECTION_CACHE},
     {"DEFAULT", SECTION_ALL},       {"ALL", SECTION_ALL},
-    {"EVERYTHING", SECTION_ALL},
+    {"EVERYTHING", SECTION_ALL},    {"GROUPS", SECTION_GROUPS},
 };
 
 static enum handled ask_buckets(struct request *request, uint64_t timeout_ms,
                                 void (*answered)(struct request *request));
+static enum handled find_sections(struct request *request);
+static void on_groups(struct request *request);
 static void on_info(struct request *request);
 static void render_dbsize(struct request *request);
 static void render_cache(struct request *request);
@@ -60,6 +63,22 @@ enum handled cmd_info(struct request *request, struct args *args)
             if (text_is(name, sections[i].name))
                 request->number |= sections[i].bits;
     }
+    if ((request->number & SECTION_GROUPS) == 0 || !group_may_exist(request->services))
+        return find_sections(request);
+    request->deadline_ms = services_now_ms(request->services) + INFO_TIMEOUT_MS;
+    group_info_section(request, on_groups);
+    return HANDLED_LATER;
+}
+
+static void on_groups(struct request *request)
+{
+    if (find_sections(request) == HANDLED_DONE)
+        request_done(request);
+}
+
+/* All but that of groups. */
+static enum handled find_sections(struct request *request)
+{
     if ((request->number & (SECTION_BUCKETS | SECTION_KEYSPACE | SECTION_CACHE)) == 0) {
         render_text(request);
         return HANDLED_DONE;
@@ -155,6 +174,11 @@ static void render_text(struct request *request)
         print_cluster(services, &text);
     if ((request->number & SECTION_BUCKETS) != 0)
         print_buckets(request, &text);
+    if ((request->number & SECTION_GROUPS) != 0) {
+        buf_printf(&text, "# Groups\r\n");
+        buf_append_span(&text, buf_span(&request->bytes));
+        buf_printf(&text, "\r\n");
+    }
     if ((request->number & SECTION_KEYSPACE) != 0) {
         uint64_t streams = sum(request).streams;
         buf_printf(&text, "# Keyspace\r\n");
@@ -214,7 +238,7 @@ static void print_statistics(const struct services *services, struct buf *out)
 /* cluster_enabled:1 would make Redis's clients take us for a Redis Cluster, with its slots. */
 static void print_cluster(const struct services *services, struct buf *out)
 {
-    if (services->config->node.count == 1) {
+    if (!config_has_others(services->config)) {
         buf_printf(out, "# Cluster\r\ncluster_enabled:0\r\n\r\n");
         return;
     }
@@ -225,7 +249,7 @@ static void print_cluster(const struct services *services, struct buf *out)
                "cluster_node:%u\r\ncluster_known_nodes:%u\r\ncluster_nodes_alive:%u\r\n"
                "cluster_buckets_led:%u\r\ncluster_problems:%u\r\n\r\n",
                services->config->cluster.name, view_state_name(view.state),
-               services->config->node.index, view.node_count, view.nodes_alive, view.buckets_led,
+               services->config->node.index, view.nodes_shown, view.nodes_alive, view.buckets_led,
                view.problem_count);
     view_release(&view);
 }

@@ -213,7 +213,11 @@ static void on_page(struct call *call, const struct msg *reply)
     struct span list = reply->u.streams_reply.streams;
     struct rec_stream_name stream;
     struct buf name = {0};
+    uint64_t names = 0;
     while (rec_next_stream_name(&list, &stream) == ERR_OK) {
+        names++;
+        if (!rights_show(request, stream.stream, 0))
+            continue;
         name.len = 0;
         stream_name_print(&name, &stream.partition_key, stream.stream);
         resp_bulk(&lookup->body, buf_span(&name));
@@ -224,7 +228,7 @@ static void on_page(struct call *call, const struct msg *reply)
     asked->from = reply->u.streams_reply.next;
     bool ended = asked->from == 0;
     lookup->bucket += ended;
-    lookup->remaining -= min_u64(lookup->remaining, ended ? lookup->found : STREAMS_PAGE);
+    lookup->remaining -= min_u64(lookup->remaining, ended ? names : STREAMS_PAGE);
     if (lookup->bucket == request->services->config->bucket.count)
         write_page(request, 0);
     else if (lookup->remaining > 0)
@@ -262,7 +266,8 @@ static enum handled scan_one(struct request *request, struct span name)
                         .error = &request->services->error};
     struct key key;
     if (!args_key(&args, request->services->config->partition.count, &key) ||
-        key.kind != KEY_STREAM) { /* no stream has such a name */
+        key.kind != KEY_STREAM || /* no stream has such a name */
+        !rights_show(request, key.name, 0)) {
         write_page(request, 0);
         return HANDLED_LATER;
     }

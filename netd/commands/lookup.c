@@ -5,6 +5,7 @@
 
 #include "common/assert.h"
 #include "netd/commands/block.h"
+#include "proto/filter.h"
 
 /* Of one request that are on their way at a time. */
 #define IN_FLIGHT_MAX 32u
@@ -64,17 +65,28 @@ void lookup_last(struct lookup *lookup, const struct key *key)
                                                   .stream = span_of(lookup->stream, key->name.len)};
 }
 
+/* Its client has all answers before this one, and its request those of the lookups before it. */
+static bool is_next(struct call *call)
+{
+    const struct lookup *lookup = lookup_of_call(call);
+    const struct request *request = lookup->request;
+    uint64_t before = (uint64_t)(lookup - request->lookups);
+    return request->replies->first == request &&
+           (before == 0 || before + request->lookups_left == request->lookup_count);
+}
+
 void lookup_send(struct lookup *lookup, void (*done)(struct call *, const struct msg *))
 {
     struct request *request = lookup->request;
     struct services *services = request->services;
     const struct config *config = services->config;
-    if (config->node.count > 1 && lookup->partition != LOOKUP_BUCKET)
+    if (config_has_others(config) && lookup->partition != LOOKUP_BUCKET)
         set_need(&lookup->call.msg,
                  session_need(&request->replies->client->session, lookup->partition));
     if (lookup->partition != LOOKUP_BUCKET)
         lookup->bucket = lookup->partition % config->bucket.count;
     lookup->call.done = done;
+    lookup->call.is_next = is_next;
     lookup->call.deadline_ms = request->deadline_ms != 0
                                    ? request->deadline_ms
                                    : services_now_ms(services) + config->network.request_timeout_ms;
@@ -176,7 +188,7 @@ static void keep_answer(struct call *call, const struct msg *reply)
 void lookup_saw(const struct lookup *lookup, uint64_t watermark)
 {
     const struct request *request = lookup->request;
-    if (request->services->config->node.count > 1)
+    if (config_has_others(request->services->config))
         session_saw(&request->replies->client->session, lookup->partition, watermark);
 }
 
@@ -215,4 +227,6 @@ void lookups_end(struct request *request)
             request->replies->waiting_bytes -= request->lookup_cap * sizeof *request->lookups;
     }
     request->lookups = NULL;
+    filter_free(request->filter);
+    request->filter = NULL;
 }

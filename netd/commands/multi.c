@@ -2,11 +2,13 @@
  *
  * Commands between MULTI and EXEC are checked and kept. EXEC carries them out one after another,
  * but for the appends: all of them are sent as one entry of the log when the first one's turn has
- * come. The bucket stores them only if no watched stream has changed. */
+ * come. The bucket stores them only if no watched stream has changed, and if the events
+ * that XACK names are pending. */
 #include <stdlib.h>
 
 #include "common/assert.h"
 #include "netd/commands/append.h"
+#include "netd/commands/group_acks.h"
 #include "netd/commands/lookup.h"
 
 /* Of one connection. */
@@ -21,6 +23,7 @@ struct exec {
     struct part *parts;  /* of the appends, one for each append command, in order */
     uint32_t part_count, next_part;
     struct buf guards;
+    struct group_acks acks;
     bool stepping; /* a command that ends within its own start must not start the next one */
     bool stored;
     uint64_t first_sequence;
@@ -40,6 +43,7 @@ struct part {
 static enum handled prepare(struct exec *exec, struct args *args);
 static enum handled prepare_append(struct exec *exec, const struct queued *queued,
                                    struct buf *error);
+static enum handled prepare_acks(struct exec *exec, struct buf *error);
 static bool share_a_key(struct exec *exec, struct buf *error);
 static void begin(struct exec *exec);
 static void on_watched(struct request *request);
@@ -48,6 +52,7 @@ static const struct command *refused_command(const struct exec *exec, const stru
 static void step(struct exec *exec);
 static void on_done(struct replies *replies, bool moved);
 static void answer_append(struct exec *exec);
+static void answer_ack(struct exec *exec, const struct command *command);
 static void refuse_read(struct exec *exec, const struct command *command);
 static void finish(struct exec *exec);
 static void end(struct request *request);
@@ -79,16 +84,22 @@ enum handled cmd_discard(struct request *request, struct args *args)
 
 /* --- WATCH --- */
 
+static bool may_watch(const struct transaction *transaction, uint32_t count, struct buf *error)
+{
+    if (transaction->watched_count + count <= WATCHED_MAX)
+        return true;
+    buf_printf(error, "a connection may watch %u streams", WATCHED_MAX);
+    return false;
+}
+
 enum handled cmd_watch(struct request *request, struct args *args)
 {
     const struct transaction *transaction = &request->replies->client->transaction;
     uint32_t count = args->left;
     if (transaction->open)
         return command_refuse(request, "ERR", "WATCH inside MULTI is not allowed");
-    if (transaction->watched_count + count > WATCHED_MAX) {
-        buf_printf(args->error, "a connection may watch %u streams", WATCHED_MAX);
+    if (!may_watch(transaction, count, args->error))
         return HANDLED_TOO_BIG;
-    }
     struct lookup *lookups = lookups_new(request, count);
     for (uint32_t i = 0; i < count; i++) {
         struct key key;
@@ -109,7 +120,13 @@ enum handled cmd_watch(struct request *request, struct args *args)
 static void on_lengths(struct request *request)
 {
     struct transaction *transaction = &request->replies->client->transaction;
-    if (lookups_succeeded(request, TAG_number_reply)) {
+    struct buf *error = &request->services->error;
+    error->len = 0;
+    if (!lookups_succeeded(request, TAG_number_reply)) {
+        ; /* the error is written */
+    } else if (!may_watch(transaction, request->lookup_count, error)) {
+        request_error(request, "MAXSIZE", buf_span(error)); /* others were on their way, too */
+    } else {
         for (uint32_t i = 0; i < request->lookup_count; i++) {
             const struct lookup *lookup = &request->lookups[i];
             const struct msg_version_req *asked = &lookup->call.msg.u.version_req;
@@ -188,7 +205,8 @@ static enum handled prepare(struct exec *exec, struct args *args)
         request_error(request, "CROSSSLOT", buf_span(args->error));
         return HANDLED_DONE;
     }
-    return append_check(request);
+    enum handled handled = append_check(request);
+    return handled == HANDLED_LATER ? prepare_acks(exec, args->error) : handled;
 }
 
 static enum handled prepare_append(struct exec *exec, const struct queued *queued,
@@ -208,6 +226,19 @@ static enum handled prepare_append(struct exec *exec, const struct queued *queue
     return handled;
 }
 
+static enum handled prepare_acks(struct exec *exec, struct buf *error)
+{
+    for (const struct queued *queued = exec->next; queued != NULL; queued = queued->next) {
+        if ((queued->command->flags & COMMAND_ACKS) == 0)
+            continue;
+        struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
+        enum handled handled = group_acks_add(&exec->acks, exec->request->services, &args);
+        if (handled != HANDLED_LATER)
+            return handled;
+    }
+    return group_acks_pack(&exec->acks, exec->request) ? HANDLED_LATER : HANDLED_DONE;
+}
+
 /* Events that are appended and streams that are watched must have one partition key: it isn't
  * enough that their keys happen to share a partition. */
 static bool share_a_key(struct exec *exec, struct buf *error)
@@ -221,7 +252,7 @@ static bool share_a_key(struct exec *exec, struct buf *error)
         const struct watched *watched = &transaction->watched[i];
         same &= uuid_equal(key, &watched->key);
         rec_pack_guard(&exec->guards,
-                       &(struct rec_guard){.stream = span_of(watched->name, watched->name_len),
+                       &(struct rec_guard){.stream = watched_name(transaction, watched),
                                            .length = watched->length});
     }
     if (!same)
@@ -245,7 +276,7 @@ static void begin(struct exec *exec)
         const struct watched *watched = &transaction->watched[i];
         struct key key = {.kind = KEY_STREAM,
                           .partition_key = watched->key,
-                          .name = span_of(watched->name, watched->name_len)};
+                          .name = watched_name(transaction, watched)};
         key.partition = uuid_hash(&watched->key) % request->services->config->partition.count;
         lookup_last(&lookups[i], &key);
     }
@@ -320,6 +351,14 @@ static void answer_append(struct exec *exec)
     request_done(own);
 }
 
+static void answer_ack(struct exec *exec, const struct command *command)
+{
+    struct request *own =
+        command_request(exec->request->services, &exec->replies, command, CLASS_LOCAL);
+    resp_number(request_out(own), (int64_t)group_acks_next_reply(&exec->acks));
+    request_done(own);
+}
+
 /* --- one command after another --- */
 
 static void step(struct exec *exec)
@@ -328,11 +367,14 @@ static void step(struct exec *exec)
     while (exec->next != NULL && exec->replies.first == NULL) {
         const struct queued *queued = exec->next;
         bool appends = queued->command->class == CLASS_APPEND;
-        if (appends && !exec->stored)
+        bool acks = (queued->command->flags & COMMAND_ACKS) != 0 && exec->part_count > 0;
+        if ((appends || acks) && !exec->stored)
             break;
         exec->next = queued->next;
         if (appends)
             answer_append(exec);
+        else if (acks)
+            answer_ack(exec, queued->command);
         else if (exec->replies.out.len > exec->replies.bytes_max)
             refuse_read(exec, queued->command);
         else
@@ -345,7 +387,8 @@ static void step(struct exec *exec)
     if (exec->next == NULL)
         finish(exec);
     else
-        append_send(exec->request, buf_span(&exec->guards), on_appended);
+        append_send(exec->request, buf_span(&exec->guards), buf_span(&exec->acks.packed),
+                    on_appended);
 }
 
 /* All replies leave together, so they are held until then. */
@@ -396,6 +439,7 @@ static void release(struct exec *exec)
     transaction_end(&exec->transaction);
     buf_release(&exec->replies.out);
     buf_release(&exec->guards);
+    group_acks_release(&exec->acks);
     buf_release(&exec->appended);
     free(exec->parts);
     free(exec);

@@ -2,15 +2,21 @@
 #include "netd/commands/range.h"
 
 #include "netd/commands/block.h"
+#include "proto/filter.h"
 
 /* A reply that is sent whole leaves in parts if it is longer than this. */
 #define LONG_REPLY_BYTES (1u << 20)
+/* With a filter: who doesn't wait for events gets an answer after this time, whatever was found. */
+#define FILTER_MS_MAX 1000u
 
 static void start(struct request *request);
 static void on_chunk(struct call *call, const struct msg *reply);
+static bool refuse_unfiltered(struct request *request, struct span events);
+static bool is_late(const struct request *request);
 static void ask_last(struct lookup *lookup);
 static void begin_behind(struct lookup *lookup, const struct msg *reply);
 static bool is_single(const struct request *request);
+static bool is_open(const struct request *request);
 static void on_failure(struct lookup *lookup, const struct msg *reply);
 static void fail(struct request *request, const struct msg *reply);
 static bool answer_at_once(struct lookup *lookup, const struct msg_events_reply *chunk,
@@ -21,28 +27,46 @@ static void ask(struct lookup *lookup);
 static bool may_ask(const struct request *request);
 static void ask_again(struct request *request);
 static uint64_t bytes_max(const struct request *request);
-static void on_full(struct lookup *lookup);
 static void finish(struct lookup *lookup);
+static void on_all(struct request *request);
+static bool is_over(const struct request *request);
+static bool is_cut(const struct lookup *lookup);
 static void answer(struct request *request);
-static void ask_length(struct lookup *lookup);
+static void ask_lengths(struct request *request);
 static void on_length(struct call *call, const struct msg *reply);
 static void open_reply(struct request *request);
+static void write_next(struct request *request);
 static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk);
 static void hang_up(struct request *request);
 
-void range_read(struct request *request, range_head *head,
-                void (*answered)(struct request *request))
+void range_read(struct request *request, range_begin *begin, range_head *head)
 {
+    request->begin = begin;
     request->head = head;
-    request->answered = answered;
+    request->at = 0;
     request->blocks &= request->replies->bytes_max == 0; /* nothing waits within a transaction */
     request->replies->blocked += request->blocks;
+    if (request->filter != NULL && !request->blocks)
+        request->expires_ms = services_now_ms(request->services) + FILTER_MS_MAX;
     start(request);
 }
 
-void range_wait(struct request *request, void (*expired)(struct request *request))
+/* What both kinds of ranges have. */
+struct scan {
+    uint64_t *from, *to, *count, *bytes, *watermark, *omit;
+    bool reverse;
+};
+
+static struct scan scan_of(struct msg *msg)
 {
-    block_wait(request, start, expired);
+    struct msg_scan_stream_req *stream = &msg->u.scan_stream_req;
+    struct msg_scan_partition_req *partition = &msg->u.scan_partition_req;
+    if (msg->tag == TAG_scan_stream_req)
+        return (struct scan){&stream->from,      &stream->to,   &stream->count, &stream->bytes,
+                             &stream->watermark, &stream->omit, stream->reverse};
+    return (struct scan){&partition->from,  &partition->to,        &partition->count,
+                         &partition->bytes, &partition->watermark, &partition->omit,
+                         partition->reverse};
 }
 
 /* Again, where it has waited for an event: then from the same place on, up to what is there now. */
@@ -50,17 +74,12 @@ static void start(struct request *request)
 {
     for (uint32_t i = 0; i < request->lookup_count; i++) {
         struct lookup *lookup = &request->lookups[i];
-        struct msg *msg = &lookup->call.msg;
-        uint64_t bytes = min_u64(SCAN_CHUNK_BYTES, bytes_max(request));
-        if (msg->tag == TAG_scan_stream_req) {
-            msg->u.scan_stream_req.watermark = UINT64_MAX;
-            msg->u.scan_stream_req.bytes = bytes;
-            msg->u.scan_stream_req.omit = reply_omits(&lookup->form);
-        } else {
-            msg->u.scan_partition_req.watermark = UINT64_MAX;
-            msg->u.scan_partition_req.bytes = bytes;
-            msg->u.scan_partition_req.omit = reply_omits(&lookup->form);
-        }
+        struct scan scan = scan_of(&lookup->call.msg);
+        *scan.watermark = UINT64_MAX;
+        *scan.bytes = min_u64(SCAN_CHUNK_BYTES, bytes_max(request));
+        *scan.omit = reply_omits(&lookup->form);
+        if (request->filter != NULL)
+            *scan.omit &= ~(uint64_t)PART_STREAM; /* refuse_unfiltered looks at it */
         lookup->found = 0;
         lookup->more = false;
         lookup->body.len = 0;
@@ -68,7 +87,7 @@ static void start(struct request *request)
             ask_last(lookup);
     }
     request->found_bytes = 0;
-    lookups_send(request, on_chunk, request->answered);
+    lookups_send(request, on_chunk, on_all);
 }
 
 static void on_chunk(struct call *call, const struct msg *reply)
@@ -86,15 +105,20 @@ static void on_chunk(struct call *call, const struct msg *reply)
     const struct msg_events_reply *chunk = &reply->u.events_reply;
     lookup_saw(lookup, chunk->watermark);
     lookup->seen = chunk->watermark;
-    if (is_single(request) && request->replies->open) {
+    if (is_open(request)) {
         add_part(lookup, chunk);
         return;
     }
+    if (request->filter != NULL && refuse_unfiltered(request, chunk->events))
+        return;
     uint64_t count = min_u64(chunk->count, lookup->remaining);
-    bool last = !chunk->more || count == lookup->remaining;
+    if (count > 0)
+        block_end(request); /* its time can't run out any more */
+    bool last = !chunk->more || (count == lookup->remaining && chunk->count > 0) ||
+                (request->filter != NULL && is_late(request));
     lookup->more = chunk->more || chunk->count > count; /* COUNT 0 asks whether there is any */
     request->services->stats.events_read += count;
-    if (is_single(request) && lookup->found == 0 && last && count > 0) {
+    if (is_single(request) && lookup->found == 0 && last && count > 0 && request->filter == NULL) {
         if (!answer_at_once(lookup, chunk, count))
             fail(request, reply);
         return;
@@ -106,7 +130,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
         ask_ahead(lookup);
     enum err err;
     uint64_t written = reply_events(&lookup->body, &lookup->form, chunk->events, count, &err);
-    if (err != ERR_OK || written != count || (count == 0 && !last)) {
+    if (err != ERR_OK || written != count || (count == 0 && !last && request->filter == NULL)) {
         fail(request, reply);
         return;
     }
@@ -115,10 +139,31 @@ static void on_chunk(struct call *call, const struct msg *reply)
         finish(lookup);
     } else if (lookup->body.len >= bytes_max(request)) {
         router_cancel(request->services->router, &lookup->call);
-        on_full(lookup);
+        finish(lookup);
     } else if (!ahead) {
         ask(lookup);
     }
+}
+
+/* A node of an older version may have joined the cluster since the command began. */
+static bool refuse_unfiltered(struct request *request, struct span events)
+{
+    struct rec_stored_event event;
+    bool filtered = true;
+    while (filtered && rec_next_stored_event(&events, &event) == ERR_OK)
+        filtered = filter_passes(request->filter, event.stream, event.name);
+    if (filtered)
+        return false;
+    lookups_cancel(request);
+    request_fail(request, "TRYAGAIN",
+                 span_str("a node of an older version has answered, which "
+                          "knows no MATCH and EVENT: upgrade all nodes"));
+    return true;
+}
+
+static bool is_late(const struct request *request)
+{
+    return request->expires_ms != 0 && services_now_ms(request->services) >= request->expires_ms;
 }
 
 /* Asks for the last position of what the range is of; the range itself is kept in `answer`. */
@@ -143,11 +188,8 @@ static void begin_behind(struct lookup *lookup, const struct msg *reply)
         return;
     }
     const struct msg_number_reply *last = &reply->u.number_reply;
-    struct msg *msg = &lookup->call.msg;
-    *msg = lookup->answer;
-    *(msg->tag == TAG_scan_stream_req ? &msg->u.scan_stream_req.from
-                                      : &msg->u.scan_partition_req.from) =
-        last->present ? last->value + 1 : 0;
+    lookup->call.msg = lookup->answer;
+    *scan_of(&lookup->call.msg).from = last->present ? last->value + 1 : 0;
     lookup_saw(lookup, last->watermark);
     lookup->seen = last->watermark;
     lookup->new_only = false;
@@ -159,13 +201,19 @@ static bool is_single(const struct request *request)
     return request->lookup_count == 1;
 }
 
+/* It leaves in parts, and the first one has left. */
+static bool is_open(const struct request *request)
+{
+    return request->replies->open && request->replies->first == request;
+}
+
 /* Events before a damaged place are answered. A range that begins at the damage gets the error, and
  * so does one that is answered whole. */
 static void on_failure(struct lookup *lookup, const struct msg *reply)
 {
     struct request *request = lookup->request;
     bool damaged = reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_READ;
-    if (is_single(request) && request->replies->open) {
+    if (is_open(request)) {
         hang_up(request);
     } else if (damaged && lookup->found > 0 && !request->whole) {
         lookup->more = true;
@@ -190,7 +238,9 @@ static bool answer_at_once(struct lookup *lookup, const struct msg_events_reply 
     struct buf *out = request_out(request);
     size_t start_len = out->len;
     enum err err;
-    request->head(request, out, count, lookup->more);
+    if (request->begin != NULL)
+        request->begin(request, out, 1);
+    request->head(request, out, lookup, count);
     if (reply_events(out, &lookup->form, chunk->events, count, &err) != count || err != ERR_OK) {
         out->len = start_len;
         return false;
@@ -202,17 +252,12 @@ static bool answer_at_once(struct lookup *lookup, const struct msg_events_reply 
 /* `count` events of the chunk are taken. */
 static void go_on(struct lookup *lookup, const struct msg_events_reply *chunk, uint64_t count)
 {
+    struct scan scan = scan_of(&lookup->call.msg);
     lookup->remaining -= count;
-    struct msg *msg = &lookup->call.msg;
-    if (msg->tag == TAG_scan_stream_req) {
-        msg->u.scan_stream_req.from = chunk->next;
-        msg->u.scan_stream_req.watermark = chunk->watermark;
-        msg->u.scan_stream_req.count = lookup->remaining;
-    } else {
-        msg->u.scan_partition_req.from = chunk->next;
-        msg->u.scan_partition_req.watermark = chunk->watermark;
-        msg->u.scan_partition_req.count = lookup->remaining;
-    }
+    if (chunk->count == count) /* COUNT 0 takes no event */
+        *scan.from = chunk->next;
+    *scan.watermark = chunk->watermark;
+    *scan.count = max_u64(lookup->remaining, 1);
 }
 
 static void ask(struct lookup *lookup)
@@ -238,24 +283,47 @@ static void ask_ahead(struct lookup *lookup)
 
 static void ask_again(struct request *request)
 {
-    lookup_send(&request->lookup, on_chunk);
+    lookup_send(&request->lookups[request->at], on_chunk);
 }
 
+/* What may be held of one range. */
 static uint64_t bytes_max(const struct request *request)
 {
-    if (!request->whole)
-        return request->services->config->network.reply_bytes / request->lookup_count;
-    return request->replies->bytes_max != 0 ? request->replies->bytes_max : LONG_REPLY_BYTES;
+    if (request->replies->bytes_max != 0 && request->whole)
+        return request->replies->bytes_max / request->lookup_count;
+    bool long_reply = is_single(request) && request->whole;
+    uint64_t most = long_reply ? LONG_REPLY_BYTES : request->services->config->network.reply_bytes;
+    return client_share(request->replies->client, most) / request->lookup_count;
 }
 
-static void on_full(struct lookup *lookup)
+/* Nothing more is wanted of this range, or it has what may be held. Where all have that, the others
+ * aren't read now. */
+static void finish(struct lookup *lookup)
 {
     struct request *request = lookup->request;
-    if (!request->whole) {
-        lookup->more = true;
-        finish(lookup);
+    request->found_bytes += lookup->body.len;
+    if (request->found_bytes >= request->lookup_count * bytes_max(request)) {
+        for (uint32_t i = request->lookups_sent; i < request->lookup_count; i++)
+            request->lookups[i].more = true;
+        lookups_stop(request);
+    }
+    lookup_finish(lookup);
+}
+
+/* All ranges are read, as far as they may be held. */
+static void on_all(struct request *request)
+{
+    bool cut = false, found = false;
+    for (uint32_t i = 0; i < request->lookup_count; i++) {
+        cut |= is_cut(&request->lookups[i]);
+        found |= request->lookups[i].found > 0 || request->lookups[i].more;
+    }
+    if (!found && request->blocks && !is_over(request)) {
+        block_wait(request, start, answer);
+    } else if (!cut || !request->whole) {
+        answer(request);
     } else if (request->replies->bytes_max == 0) {
-        ask_length(lookup);
+        ask_lengths(request);
     } else {
         lookups_cancel(request);
         request_fail(request, "MAXSIZE",
@@ -264,90 +332,106 @@ static void on_full(struct lookup *lookup)
     }
 }
 
-/* Nothing more is wanted of this range. */
-static void finish(struct lookup *lookup)
+/* All events of the range are there, and a filter has let none through: waiting is no use. */
+static bool is_over(const struct request *request)
 {
-    struct request *request = lookup->request;
-    request->found_bytes += lookup->body.len;
-    if (!is_single(request)) {
-        if (request->found_bytes >= request->services->config->network.reply_bytes)
-            lookups_stop(request);
-        lookup_finish(lookup);
-    } else if (lookup->found == 0 && !lookup->more && request->blocks) {
-        block_wait(request, start, answer);
-    } else {
-        answer(request);
-    }
+    const struct msg_scan_partition_req *scan = &request->lookup.call.msg.u.scan_partition_req;
+    return request->filter != NULL && scan->from > scan->to;
+}
+
+/* There are further events that the command wants. */
+static bool is_cut(const struct lookup *lookup)
+{
+    return lookup->more && lookup->remaining > 0;
 }
 
 static void answer(struct request *request)
 {
     struct buf *out = request_out(request);
-    request->head(request, out, request->lookup.found, request->lookup.more);
-    buf_append_span(out, buf_span(&request->lookup.body));
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < request->lookup_count; i++)
+        found += request->lookups[i].found > 0;
+    if (request->begin != NULL)
+        request->begin(request, out, found);
+    for (uint32_t i = 0; i < request->lookup_count; i++) {
+        const struct lookup *lookup = &request->lookups[i];
+        if (lookup->found == 0 && request->begin != NULL)
+            continue;
+        request->head(request, out, lookup, lookup->found);
+        buf_append_span(out, buf_span(&lookup->body));
+    }
     lookups_done(request);
 }
 
 /* --- long replies --- */
 
-/* The reply begins with the number of its events. Versions and sequences have no holes, so it is
- * known before they are read: of a stream that is read forwards, from its last version. */
-static void ask_length(struct lookup *lookup)
+/* A reply says how many events follow. Versions and sequences have no holes, so it is known before
+ * they are read: from the last one. */
+static void ask_lengths(struct request *request)
 {
-    struct msg *msg = &lookup->call.msg;
-    uint64_t from, to, left;
-    if (msg->tag == TAG_scan_partition_req) {
-        const struct msg_scan_partition_req *scan = &msg->u.scan_partition_req;
-        from = scan->reverse ? scan->to : scan->from;
-        to = scan->reverse ? scan->from : min_u64(scan->to, scan->watermark - 1);
-    } else {
-        const struct msg_scan_stream_req *scan = &msg->u.scan_stream_req;
-        if (!scan->reverse) {
-            ask_last(lookup);
-            lookup_send(lookup, on_length);
-            return;
-        }
-        from = scan->to;
-        to = scan->from;
-    }
-    left = to - from + 1;
-    lookup->remaining = left == 0 ? lookup->remaining : min_u64(lookup->remaining, left);
-    open_reply(lookup->request);
+    for (uint32_t i = 0; i < request->lookup_count; i++)
+        if (!request->lookups[i].new_only) /* else it asks for that already */
+            ask_last(&request->lookups[i]);
+    lookups_send(request, on_length, open_reply);
 }
 
-/* The version is of this answer's watermark: the rest is read up to there. */
+/* The last position is of this answer's watermark: the rest is read up to there. */
 static void on_length(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);
-    struct msg_scan_stream_req *scan = &lookup->answer.u.scan_stream_req;
-    if (reply->tag != TAG_number_reply || !reply->u.number_reply.present ||
-        reply->u.number_reply.value < scan->from) {
+    if (reply->tag != TAG_number_reply) {
         fail(lookup->request, reply);
         return;
     }
-    uint64_t last = min_u64(scan->to, reply->u.number_reply.value);
-    lookup_saw(lookup, reply->u.number_reply.watermark);
-    lookup->remaining = min_u64(lookup->remaining, last - scan->from + 1);
-    scan->watermark = reply->u.number_reply.watermark;
-    scan->count = lookup->remaining;
+    const struct msg_number_reply *last = &reply->u.number_reply;
     call->msg = lookup->answer;
-    open_reply(lookup->request);
+    struct scan scan = scan_of(&call->msg);
+    uint64_t low = scan.reverse ? *scan.to : *scan.from;
+    uint64_t high = min_u64(scan.reverse ? *scan.from : *scan.to, last->value);
+    uint64_t left = last->present && low <= high ? high - low + 1 : 0;
+    if (lookup->new_only || !is_cut(lookup))
+        left = 0;
+    lookup->remaining = min_u64(lookup->remaining, left);
+    lookup_saw(lookup, last->watermark);
+    *scan.watermark = last->watermark;
+    *scan.count = lookup->remaining;
+    lookup_finish(lookup);
 }
 
 static void open_reply(struct request *request)
 {
-    struct lookup *lookup = &request->lookup;
     if (request->replies->first != request) {
         request->resume = open_reply;
         return;
     }
-    struct buf *out = request_out(request);
-    request->head(request, out, lookup->found + lookup->remaining, false);
-    buf_append_span(out, buf_span(&lookup->body));
-    buf_clear(&lookup->body, 0);
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < request->lookup_count; i++)
+        found += request->lookups[i].found + request->lookups[i].remaining > 0;
+    if (request->begin != NULL)
+        request->begin(request, request_out(request), found);
     request->replies->open = true;
+    write_next(request);
+}
+
+/* What is held of the next ranges, up to one that has to be read on. */
+static void write_next(struct request *request)
+{
+    struct buf *out = &request->replies->out;
     client_mark(request->replies->client, false);
-    ask_again(request);
+    for (; request->at < request->lookup_count; request->at++) {
+        struct lookup *lookup = &request->lookups[request->at];
+        uint64_t count = lookup->found + lookup->remaining;
+        if (count == 0)
+            continue;
+        request->head(request, out, lookup, count);
+        buf_append_span(out, buf_span(&lookup->body));
+        buf_clear(&lookup->body, 0);
+        if (lookup->remaining > 0) {
+            ask_again(request);
+            return;
+        }
+    }
+    lookups_done(request);
 }
 
 static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk)
@@ -367,10 +451,12 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
     }
     request->services->stats.events_read += count;
     client_mark(client, false);
-    if (lookup->remaining == 0)
-        lookups_done(request);
-    else if (!ahead)
+    if (lookup->remaining == 0) {
+        request->at++;
+        write_next(request);
+    } else if (!ahead) {
         request->resume = ask_again;
+    }
 }
 
 /* An error can't stand in the middle of a reply. */

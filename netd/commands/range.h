@@ -3,16 +3,19 @@
 
 #include "netd/commands/lookup.h"
 
-/* Writes what stands before `count` events. more: the range has further ones, which aren't
- * answered. */
-typedef void range_head(struct request *request, struct buf *out, uint64_t count, bool more);
+/* Writes what stands before the reply's ranges: `found` of them have events. */
+typedef void range_begin(struct request *request, struct buf *out, uint32_t found);
+/* Writes what stands before `count` events of one range. lookup->more: it has further ones, which
+ * aren't answered. */
+typedef void range_head(struct request *request, struct buf *out, const struct lookup *lookup,
+                        uint64_t count);
 
-/* Reads the request's lookups, which are ranges, each `remaining` events at most.
+/* Reads the request's lookups, which are ranges, each `remaining` events at most, and answers them.
+ * With `begin`, ranges without events are left out; without it there is one range.
  *
- * One range: `head` and the events are the reply. It ends at network.reply_bytes; or, where
- * request->whole is set, it leaves in parts, however long it is.
- * Several: `answered` makes the reply of their bodies, which have network.reply_bytes together. */
-void range_read(struct request *request, range_head *head,
-                void (*answered)(struct request *request));
-/* None of several ranges has an event: waits for one, and reads again. */
-void range_wait(struct request *request, void (*expired)(struct request *request));
+ * Where request->whole is set, all events are answered: the reply leaves in parts if it is long.
+ * Else it ends at network.reply_bytes.
+ *
+ * With request->filter the range is one of a partition. Then the answer may end after a second
+ * without all that it could have; its lookup's range begins where the next one is to go on. */
+void range_read(struct request *request, range_begin *begin, range_head *head);

@@ -1,12 +1,20 @@
 /* EGET, ESCAN, EPSCAN, ESVER, EPSEQ. */
+#include "common/assert.h"
+#include "common/data_format.h"
 #include "common/limits.h"
 #include "netd/commands/block.h"
 #include "netd/commands/range.h"
 #include "netd/resp/events.h"
+#include "netd/subscriptions/wait.h"
+#include "proto/filter.h"
 
 static void on_event(struct call *call, const struct msg *reply);
+static bool may_see(const struct request *request, const struct msg_events_reply *reply);
+static bool set_filter(struct request *request, struct span list);
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key);
-static void write_head(struct request *request, struct buf *out, uint64_t count, bool more);
+static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
+                       uint64_t count);
+static void write_position(struct request *request, struct buf *out, const struct lookup *lookup);
 static enum handled ask_last(struct request *request, const struct key *key);
 static void on_last(struct request *request);
 
@@ -33,7 +41,7 @@ static void on_event(struct call *call, const struct msg *reply)
     enum err err = ERR_OK;
     if (reply->tag == TAG_events_reply)
         lookup_saw(lookup, reply->u.events_reply.watermark);
-    if (reply->tag == TAG_events_reply && reply->u.events_reply.count == 0) {
+    if (reply->tag == TAG_events_reply && !may_see(request, &reply->u.events_reply)) {
         resp_null(out, request->proto);
     } else if (reply->tag != TAG_events_reply ||
                reply_events(out, &lookup->form, reply->u.events_reply.events, 1, &err) != 1) {
@@ -43,6 +51,17 @@ static void on_event(struct call *call, const struct msg *reply)
         request->services->stats.events_read++;
     }
     lookups_done(request);
+}
+
+/* There is an event, and the user may read its stream. */
+static bool may_see(const struct request *request, const struct msg_events_reply *reply)
+{
+    struct span list = reply->events;
+    struct rec_stored_event event;
+    if (reply->count == 0 || request->replies->client->account == NULL)
+        return reply->count > 0;
+    return rec_next_stored_event(&list, &event) != ERR_OK ||
+           rights_show(request, event.stream, KEY_READ);
 }
 
 enum handled cmd_escan(struct request *request, struct args *args)
@@ -61,31 +80,78 @@ enum handled cmd_epscan(struct request *request, struct args *args)
 {
     struct key key = {.kind = KEY_PARTITION};
     struct scan_args options = {.form = request->lookup.form};
-    if (!args_partition(args, request->services->config->partition.count, &key.partition) ||
-        !args_range(args, "sequence", &options.range) || !args_scan_options(args, false, &options))
-        return HANDLED_FAILED;
-    return scan(request, &options, &key);
+    enum handled handled = HANDLED_FAILED;
+    if (args_partition(args, request->services->config->partition.count, &key.partition) &&
+        args_range(args, "sequence", &options.range) && args_scan_options(args, false, &options))
+        handled = options.filter.len == 0 || set_filter(request, buf_span(&options.filter))
+                      ? scan(request, &options, &key)
+                      : HANDLED_DONE;
+    buf_release(&options.filter);
+    return handled;
+}
+
+/* False: there is a node that would answer all events. */
+static bool set_filter(struct request *request, struct span list)
+{
+    struct services *services = request->services;
+    if (!formats_are_known(&services->formats, DATA_FORMAT_FILTERS, &services->error)) {
+        request_error(request, "TRYAGAIN", buf_span(&services->error));
+        return false;
+    }
+    enum err err = filter_new(list, &request->filter);
+    ASSERT(err == ERR_OK); /* the parser knows the same limits */
+    return true;
 }
 
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key)
 {
     const struct range_args *range = &scan->range;
+    struct lookup *lookup = lookups_new(request, 1);
+    lookup_events(lookup, key, range->from, range->to, range->reverse, scan->count);
+    if (request->filter != NULL)
+        lookup->call.msg.u.scan_partition_req.filter = request->filter->packed;
     if (!range->reverse && range->from > range->to) {
-        reply_scan_head(request_out(request), request->proto, false, 0);
+        lookup->more = false;
+        write_head(request, request_out(request), lookup, 0);
+        lookups_end(request);
         return HANDLED_DONE;
     }
     request->lookup.form = scan->form;
     request->blocks = scan->block && !range->reverse;
     request->expires_ms = block_until(request->services, scan->block_ms);
-    lookup_events(lookups_new(request, 1), key, range->from, range->to, range->reverse,
-                  scan->count);
-    range_read(request, write_head, NULL);
+    range_read(request, NULL, write_head);
     return HANDLED_LATER;
 }
 
-static void write_head(struct request *request, struct buf *out, uint64_t count, bool more)
+static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
+                       uint64_t count)
 {
-    reply_scan_head(out, request->proto, more, count);
+    if (request->filter == NULL) {
+        reply_scan_head(out, request->proto, lookup->more, count);
+        return;
+    }
+    resp_map(out, request->proto, 3);
+    resp_text(out, request->proto, span_str("has_more"));
+    resp_boolean(out, request->proto, lookup->more);
+    resp_text(out, request->proto, span_str("next"));
+    write_position(request, out, lookup);
+    resp_text(out, request->proto, span_str("events"));
+    resp_array(out, count);
+}
+
+/* Where the next scan is to go on: behind the last event that was looked at. Backwards there is no
+ * such place at the end. */
+static void write_position(struct request *request, struct buf *out, const struct lookup *lookup)
+{
+    const struct msg_scan_partition_req *scan = &lookup->call.msg.u.scan_partition_req;
+    uint64_t next = scan->from;
+    if (scan->reverse && !lookup->more) {
+        resp_null(out, request->proto);
+        return;
+    }
+    if (request->wait != NULL && scan->to >= next) /* new events were passed over meanwhile */
+        next = max_u64(next, min_u64(wait_seen(request->wait, 0), scan->to));
+    resp_number(out, (int64_t)next);
 }
 
 enum handled cmd_esver(struct request *request, struct args *args)

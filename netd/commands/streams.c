@@ -1,23 +1,23 @@
 /* XRANGE, XREVRANGE, XREAD, XLEN, XINFO: events as Redis's streams. */
 #include "netd/commands/block.h"
+#include "netd/commands/group_work.h"
 #include "netd/commands/range.h"
 #include "netd/resp/entry.h"
 
 static enum handled read_range(struct request *request, struct args *args, bool reverse);
-static void write_array(struct request *request, struct buf *out, uint64_t count, bool more);
+static void write_array(struct request *request, struct buf *out, const struct lookup *lookup,
+                        uint64_t count);
 static void on_length(struct request *request);
 static bool take_sources(struct request *request, struct args *args, uint64_t count);
-static void write_single(struct request *request, struct buf *out, uint64_t count, bool more);
-static void on_several(struct request *request);
-static void answer_nothing(struct request *request);
-static void write_map(const struct request *request, struct buf *out, uint64_t keys);
-static void write_key(const struct request *request, struct buf *out, struct span keys,
+static void write_keys(struct request *request, struct buf *out, uint32_t found);
+static void write_key(struct request *request, struct buf *out, const struct lookup *lookup,
                       uint64_t count);
+static void count_groups(struct request *request, struct lookup *lookup, const struct key *key);
 static void keep_entry(struct call *call, const struct msg *reply);
 static void on_info(struct request *request);
-static void write_info(const struct request *request, struct buf *out, const struct lookup *first,
-                       const struct lookup *last);
-static void write_number(struct buf *out, const char *name, uint64_t value);
+static void write_info(const struct request *request, struct buf *out, uint64_t groups);
+static void write_entry(const struct request *request, struct buf *out, const char *name,
+                        const struct lookup *lookup);
 
 static uint32_t partitions(const struct request *request)
 {
@@ -65,14 +65,15 @@ static enum handled read_range(struct request *request, struct args *args, bool 
     request->whole = true;
     lookup_events(lookups_new(request, 1), &key, reverse ? range.to : range.from,
                   reverse ? range.from : range.to, reverse, (uint64_t)count);
-    range_read(request, write_array, NULL);
+    range_read(request, NULL, write_array);
     return HANDLED_LATER;
 }
 
 /* With COUNT 0 Redis answers null where it would have found something. */
-static void write_array(struct request *request, struct buf *out, uint64_t count, bool more)
+static void write_array(struct request *request, struct buf *out, const struct lookup *lookup,
+                        uint64_t count)
 {
-    if (count == 0 && more)
+    if (count == 0 && lookup->more)
         resp_null_array(out, request->proto);
     else
         resp_array(out, count);
@@ -101,43 +102,19 @@ static void on_length(struct request *request)
 
 enum handled cmd_xread(struct request *request, struct args *args)
 {
-    int64_t count = 0, block = 0;
-    bool blocks = false;
-    while (!args_take_word(args, "STREAMS")) {
-        if (args->left > 1 && args_take_word(args, "COUNT")) {
-            if (!args_integer(args, NULL, &count))
-                return HANDLED_FAILED;
-        } else if (args->left > 1 && args_take_word(args, "BLOCK")) {
-            if (!args_integer(args, "timeout is not an integer or out of range", &block))
-                return HANDLED_FAILED;
-            if (block < 0)
-                return command_refuse(request, "ERR", "timeout is negative");
-            blocks = true;
-        } else if (args_take_word(args, "GROUP") || args_take_word(args, "NOACK")) {
-            buf_printf(args->error,
-                       "The %.*s option is only supported by XREADGROUP. You called "
-                       "XREAD instead.",
-                       5, (const char *)args->at[-1].value.ptr);
-            return HANDLED_FAILED;
-        } else {
-            return command_refuse(request, "ERR", "syntax error");
-        }
-    }
-    if (args->left == 0)
-        return command_refuse(request, "ERR", "syntax error");
-    if (args->left % 2 != 0)
-        return command_refuse(request, "ERR",
-                              "Unbalanced XREAD list of streams: for each stream key an ID or '$' "
-                              "must be specified.");
+    struct xread_args xread;
+    if (!args_xread(args, &xread))
+        return HANDLED_FAILED;
     if (!lookups_fit(args->left / 2, args->error))
         return HANDLED_TOO_BIG;
-    request->expires_ms = block_until(request->services, (uint64_t)block);
-    if (!take_sources(request, args, count <= 0 ? INT64_MAX : (uint64_t)count)) {
+    request->expires_ms = block_until(request->services, (uint64_t)xread.block_ms);
+    if (!take_sources(request, args, xread.count <= 0 ? INT64_MAX : (uint64_t)xread.count)) {
         lookups_cancel(request);
         return HANDLED_FAILED;
     }
-    request->blocks = blocks;
-    range_read(request, write_single, on_several);
+    request->blocks = xread.block;
+    request->whole = true;
+    range_read(request, write_keys, write_key);
     return HANDLED_LATER;
 }
 
@@ -166,74 +143,31 @@ static bool take_sources(struct request *request, struct args *args, uint64_t co
                       last || range.empty ? 0 : range.to, last, last ? 1 : count);
         lookups[i].form.kind = (uint8_t)form_of(&key);
         uint32_t len = (uint32_t)key.text.len;
+        lookups[i].key_at = request->bytes.len;
         buf_append(&request->bytes, &len, sizeof len);
         buf_append_span(&request->bytes, key.text);
     }
     return true;
 }
 
-static void write_single(struct request *request, struct buf *out, uint64_t count, bool more)
-{
-    (void)more;
-    if (count == 0) {
-        resp_null_array(out, request->proto);
-        return;
-    }
-    write_map(request, out, 1);
-    write_key(request, out, buf_span(&request->bytes), count);
-}
-
-/* All ranges of several keys are read. */
-static void on_several(struct request *request)
-{
-    uint32_t found = 0;
-    for (uint32_t i = 0; i < request->lookup_count; i++)
-        found += request->lookups[i].found > 0;
-    if (found == 0 && request->blocks) {
-        range_wait(request, answer_nothing);
-        return;
-    }
-    if (found == 0) {
-        answer_nothing(request);
-        return;
-    }
-    struct buf *out = request_out(request);
-    struct span keys = buf_span(&request->bytes);
-    write_map(request, out, found);
-    for (uint32_t i = 0; i < request->lookup_count; i++) {
-        const struct lookup *lookup = &request->lookups[i];
-        if (lookup->found > 0) {
-            write_key(request, out, keys, lookup->found);
-            buf_append_span(out, buf_span(&lookup->body));
-        }
-        uint32_t len = load_u32(keys.ptr) + 4;
-        keys = span_of(keys.ptr + len, keys.len - len);
-    }
-    lookups_done(request);
-}
-
-static void answer_nothing(struct request *request)
-{
-    resp_null_array(request_out(request), request->proto);
-    lookups_done(request);
-}
-
 /* RESP2 has pairs in an array, where it has all other maps flat. */
-static void write_map(const struct request *request, struct buf *out, uint64_t keys)
+static void write_keys(struct request *request, struct buf *out, uint32_t found)
 {
-    if (request->proto == 3)
-        resp_map(out, 3, keys);
+    if (found == 0)
+        resp_null_array(out, request->proto);
+    else if (request->proto == 3)
+        resp_map(out, 3, found);
     else
-        resp_array(out, keys);
+        resp_array(out, found);
 }
 
-/* keys: begins with this one. */
-static void write_key(const struct request *request, struct buf *out, struct span keys,
+static void write_key(struct request *request, struct buf *out, const struct lookup *lookup,
                       uint64_t count)
 {
+    const uint8_t *key = request->bytes.ptr + lookup->key_at;
     if (request->proto != 3)
         resp_array(out, 2);
-    resp_bulk(out, span_of(keys.ptr + 4, load_u32(keys.ptr)));
+    resp_bulk(out, span_of(key + 4, load_u32(key)));
     resp_array(out, count);
 }
 
@@ -254,11 +188,18 @@ enum handled cmd_xinfo(struct request *request, struct args *args)
         return HANDLED_FAILED;
     if (what == INFO_HELP)
         return command_help(request);
+    /* Before the first group any replica can answer, also one of an older version. */
+    bool has_groups = group_may_exist(request->services);
+    bool of_all = key_parse(args->at->value, partitions(request)).kind == KEY_OF_GROUPS;
+    if (what == INFO_GROUPS && (has_groups || of_all))
+        return group_info_groups(request, args);
+    if (what == INFO_CONSUMERS && (has_groups || of_all))
+        return group_info_consumers(request, args);
     if (!args_readable_key(args, partitions(request), &key))
         return HANDLED_FAILED;
     if (what == INFO_STREAM && args->left > 0) {
         bool full = args_take_word(args, "FULL");
-        buf_printf(args->error, full ? "syntax error"
+        buf_printf(args->error, full ? "XINFO STREAM has no FULL: XRANGE returns all events"
                                      : "unknown subcommand or wrong number of arguments for "
                                        "'STREAM'. Try XINFO HELP.");
         return HANDLED_FAILED;
@@ -268,19 +209,36 @@ enum handled cmd_xinfo(struct request *request, struct args *args)
         buf_printf(&request->bytes, "No such consumer group '%.*s' for key name '%.*s'",
                    (int)args->at->value.len, (const char *)args->at->value.ptr, (int)key.text.len,
                    (const char *)key.text.ptr);
-    struct lookup *lookups = lookups_new(request, 2);
+    struct lookup *lookups = lookups_new(request, has_groups ? 3 : 2);
     lookup_events(&lookups[0], &key, 0, UINT64_MAX, false, 1);
     lookup_events(&lookups[1], &key, UINT64_MAX, 0, true, 1);
     for (unsigned i = 0; i < 2; i++)
         lookups[i].form.kind = (uint8_t)form_of(&key);
+    if (has_groups)
+        count_groups(request, &lookups[2], &key);
     request->number = (uint64_t)what;
     lookups_send(request, keep_entry, on_info);
     return HANDLED_LATER;
 }
 
+static void count_groups(struct request *request, struct lookup *lookup, const struct key *key)
+{
+    key_print(key, &request->bytes);
+    lookup->partition = LOOKUP_BUCKET;
+    lookup->bucket = key->partition % request->services->config->bucket.count;
+    lookup->call.msg = (struct msg){
+        .tag = TAG_group_req, .u.group_req = {.op = GROUP_COUNT, .key = buf_span(&request->bytes)}};
+}
+
 static void keep_entry(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);
+    if (reply->tag == TAG_group_reply) {
+        lookup->answer.tag = TAG_events_reply; /* it has succeeded, as the others */
+        lookup->found = reply->u.group_reply.count;
+        lookup_finish(lookup);
+        return;
+    }
     struct rec_stored_event event;
     struct span list =
         reply->tag == TAG_events_reply ? reply->u.events_reply.events : (struct span){0};
@@ -297,13 +255,14 @@ static void keep_entry(struct call *call, const struct msg *reply)
 static void on_info(struct request *request)
 {
     const struct lookup *first = &request->lookups[0], *last = &request->lookups[1];
+    uint64_t groups = request->lookup_count > 2 ? request->lookups[2].found : 0;
     struct buf *out = request_out(request);
     if (!lookups_succeeded(request, TAG_events_reply))
         ; /* the error is written */
-    else if (first->found == 0 || last->found == 0)
+    else if ((first->found == 0 || last->found == 0) && groups == 0)
         request_error(request, "ERR", span_str("no such key"));
     else if (request->number == INFO_STREAM)
-        write_info(request, out, first, last);
+        write_info(request, out, groups);
     else if (request->number == INFO_GROUPS)
         resp_array(out, 0); /* there are no groups yet */
     else
@@ -312,30 +271,36 @@ static void on_info(struct request *request)
 }
 
 /* Redis 7.0's ten fields, no more: some clients fail on others. */
-static void write_info(const struct request *request, struct buf *out, const struct lookup *first,
-                       const struct lookup *last)
+static void write_info(const struct request *request, struct buf *out, uint64_t groups)
 {
-    const uint64_t length = last->position + 1;
+    const struct lookup *first = &request->lookups[0], *last = &request->lookups[1];
+    const uint64_t length = last->found > 0 ? last->position + 1 : 0;
     resp_map(out, request->proto, 10);
-    write_number(out, "length", length);
-    write_number(out, "radix-tree-keys", 0);
-    write_number(out, "radix-tree-nodes", 0);
+    resp_named_number(out, "length", length);
+    resp_named_number(out, "radix-tree-keys", 0);
+    resp_named_number(out, "radix-tree-nodes", 0);
     resp_bulk_str(out, "last-generated-id");
-    reply_entry_id(out, last->position);
+    if (length > 0)
+        reply_entry_id(out, last->position);
+    else
+        resp_bulk_str(out, "0-0");
     resp_bulk_str(out, "max-deleted-entry-id");
     resp_bulk_str(out, "0-0");
-    write_number(out, "entries-added", length);
+    resp_named_number(out, "entries-added", length);
     resp_bulk_str(out, "recorded-first-entry-id");
-    reply_entry_id(out, 0);
-    write_number(out, "groups", 0);
-    resp_bulk_str(out, "first-entry");
-    buf_append_span(out, buf_span(&first->body));
-    resp_bulk_str(out, "last-entry");
-    buf_append_span(out, buf_span(&last->body));
+    resp_bulk_str(out, length > 0 ? "0-1" : "0-0");
+    resp_named_number(out, "groups", groups);
+    write_entry(request, out, "first-entry", first);
+    write_entry(request, out, "last-entry", last);
 }
 
-static void write_number(struct buf *out, const char *name, uint64_t value)
+/* A stream that has only groups has none. */
+static void write_entry(const struct request *request, struct buf *out, const char *name,
+                        const struct lookup *lookup)
 {
     resp_bulk_str(out, name);
-    resp_number(out, (int64_t)value);
+    if (lookup->found > 0)
+        buf_append_span(out, buf_span(&lookup->body));
+    else
+        resp_null(out, request->proto);
 }

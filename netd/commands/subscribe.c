@@ -1,4 +1,5 @@
 /* ESUB, EPSUB, EACK, EUNSUB. */
+#include "common/data_format.h"
 #include "netd/commands/command.h"
 
 /* Of one connection: each subscription costs some hundred bytes, and as much again for each stream
@@ -85,6 +86,11 @@ static enum handled subscribe(struct client *client, struct request *request, st
     struct services *services = request->services;
     if (!has_room(client, parsed->count, args->error))
         return HANDLED_TOO_BIG;
+    if (parsed->filter.len > 0 &&
+        !formats_are_known(&services->formats, DATA_FORMAT_FILTERS, &services->error)) {
+        request_error(request, "TRYAGAIN", buf_span(&services->error));
+        return HANDLED_DONE;
+    }
     struct uuid id = uuid_random(services_random(services, 16));
     struct subscription *subscription = subscription_new(
         services->hubs, client, &id, request->proto, parsed,

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/limits.h"
 #include "netd/discovery/schedule.h"
 #include "netd/discovery/socket.h"
 #include "netd/discovery/table.h"
@@ -73,6 +74,7 @@ static bool join(struct mdns *mdns, struct link *link);
 static void say(struct mdns *mdns, const char *problem, int error);
 static void on_readable(uv_poll_t *poll, int status, int events);
 static void take_packet(struct mdns *mdns, const struct mdns_received *received);
+static void answer(struct mdns *mdns, struct link *link, const struct mdns_received *received);
 static void speak(struct mdns *mdns, struct link *link, unsigned family, uint64_t now_ms);
 static void send_announcement(struct mdns *mdns, struct link *link, unsigned family, bool goodbye);
 static void send_query(struct mdns *mdns, struct link *link, unsigned family);
@@ -113,9 +115,10 @@ struct mdns *mdns_new(uv_loop_t *loop, const struct config *config, const struct
     ASSERT(len == sizeof mdns->random);
     mdns_make_label(&mdns->self, mdns->random);
     mdns->random |= 1;
-    mdns->table = mdns_table_new(config->node.count);
-    mdns->alive = calloc(config->node.count, sizeof *mdns->alive);
+    mdns->table = mdns_table_new(NODE_COUNT_MAX);
+    mdns->alive = calloc(NODE_COUNT_MAX, sizeof *mdns->alive);
     ASSERT(mdns->alive != NULL);
+    mdns_add_node(mdns, config->node.index);
     mdns->alive[config->node.index] = true;
     for (unsigned family = 0; family < FAMILIES; family++)
         mdns->channels[family] = (struct channel){.mdns = mdns, .v6 = family == V6, .fd = -1};
@@ -195,6 +198,14 @@ static bool is_missing(const struct mdns *mdns)
         if (!mdns->alive[node])
             return true;
     return false;
+}
+
+/* Nobody asks for the indexes between. */
+void mdns_add_node(struct mdns *mdns, uint32_t node)
+{
+    while (mdns->self.node_count <= node)
+        mdns->alive[mdns->self.node_count++] = true;
+    mdns->alive[node] = false;
 }
 
 void mdns_set_alive(struct mdns *mdns, uint32_t node, bool alive)
@@ -443,10 +454,12 @@ static void take_packet(struct mdns *mdns, const struct mdns_received *received)
             link = &mdns->links[i];
     if (link == NULL)
         return;
-    switch (mdns_read(received->packet, &mdns->self, &heard)) {
+    enum mdns_reading reading = mdns_read(received->packet, &mdns->self, &heard);
+    if (reading != MDNS_ASKS && !received->may_announce)
+        return;
+    switch (reading) {
     case MDNS_ASKS:
-        mdns_schedule_asked(&link->schedules[received->sender.v6 ? V6 : V4], now_ms,
-                            next_random(mdns));
+        answer(mdns, link, received);
         break;
     case MDNS_ANNOUNCES:
         mdns->announcements++;
@@ -467,6 +480,22 @@ static void take_packet(struct mdns *mdns, const struct mdns_received *received)
 }
 
 /* --- Packets out --- */
+
+/* Who asks from port 5353 hears the group. A program that asks as ordinary DNS does hears only what
+ * is sent to itself. */
+static void answer(struct mdns *mdns, struct link *link, const struct mdns_received *received)
+{
+    unsigned family = received->sender.v6 ? V6 : V4;
+    if (received->port == MDNS_PORT) {
+        mdns_schedule_asked(&link->schedules[family], uv_now(mdns->loop), next_random(mdns));
+        return;
+    }
+    mdns->packet.len = 0;
+    if (mdns_write_answer(&mdns->packet, &mdns->self, link->interface.addresses,
+                          link->interface.address_count, received->packet))
+        mdns->sent += mdns_send_to(mdns->channels[family].fd, &link->interface, &received->sender,
+                                   received->port, buf_span(&mdns->packet));
+}
 
 static void speak(struct mdns *mdns, struct link *link, unsigned family, uint64_t now_ms)
 {

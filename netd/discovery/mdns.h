@@ -37,3 +37,5 @@ void mdns_prove(struct mdns *mdns, uint32_t node, const struct sockaddr *address
 
 /* "name value" lines for stats_reply. */
 void mdns_print_stats(const struct mdns *mdns, struct buf *out);
+/* A node has come since the cluster's birth. It counts as not alive. */
+void mdns_add_node(struct mdns *mdns, uint32_t node);

@@ -19,6 +19,9 @@
 #define CLUSTER_LEN_MAX   100u
 #define FORMAT_VERSION    "1"
 #define LABEL_CLUSTER_LEN 8u /* hex digits of the cluster's id in a subtype */
+/* Of an answer by ordinary DNS, and the longest question that stands in one. */
+#define ANSWER_TTL_S       10u
+#define QUESTION_BYTES_MAX 400u
 
 enum { TYPE_A = 1, TYPE_PTR = 12, TYPE_TXT = 16, TYPE_AAAA = 28, TYPE_SRV = 33, TYPE_ANY = 255 };
 
@@ -430,9 +433,13 @@ static void put_be16(struct buf *out, unsigned value)
     buf_append(out, bytes, sizeof bytes);
 }
 
-static void put_head(struct buf *out, unsigned flags, unsigned questions, unsigned answers)
+/* What our records are sent for. */
+enum purpose { ANNOUNCE, GOODBYE, ANSWER };
+
+static void put_head(struct buf *out, unsigned id, unsigned flags, unsigned questions,
+                     unsigned answers)
 {
-    put_be16(out, 0);
+    put_be16(out, id);
     put_be16(out, flags);
     put_be16(out, questions);
     put_be16(out, answers);
@@ -450,7 +457,7 @@ void mdns_write_query(struct buf *out, const struct mdns_self *self, const uint3
                       unsigned count)
 {
     ASSERT(count <= MDNS_WANTED_MAX);
-    put_head(out, 0, count > 0 ? count : 1, 0);
+    put_head(out, 0, 0, count > 0 ? count : 1, 0);
     if (count == 0)
         put_question(out, service_name());
     for (unsigned i = 0; i < count; i++)
@@ -459,13 +466,15 @@ void mdns_write_query(struct buf *out, const struct mdns_self *self, const uint3
 }
 
 static void put_record(struct buf *out, struct name name, unsigned type, unsigned class,
-                       bool goodbye, struct span data)
+                       enum purpose purpose, struct span data)
 {
+    static const unsigned ttl_s[] = {
+        [ANNOUNCE] = MDNS_TTL_S, [GOODBYE] = 0, [ANSWER] = ANSWER_TTL_S};
     buf_append(out, name.bytes, name.len);
     put_be16(out, type);
-    put_be16(out, class);
+    put_be16(out, purpose == ANSWER ? class & CLASS_MASK : class);
     put_be16(out, 0);
-    put_be16(out, goodbye ? 0 : MDNS_TTL_S);
+    put_be16(out, ttl_s[purpose]);
     put_be16(out, (unsigned)data.len);
     buf_append_span(out, data);
 }
@@ -487,7 +496,7 @@ static struct span cut_name(struct span name)
     return span_of(name.ptr, len);
 }
 
-static void put_texts(struct buf *out, const struct mdns_self *self, bool goodbye)
+static void put_texts(struct buf *out, const struct mdns_self *self, enum purpose purpose)
 {
     char id[33], node[12];
     struct buf text = {0};
@@ -497,32 +506,61 @@ static void put_texts(struct buf *out, const struct mdns_self *self, bool goodby
     put_text(&text, "cluster", cut_name(self->cluster_name));
     put_text(&text, "id", span_str(id));
     put_text(&text, "node", span_str(node));
-    put_record(out, instance_name(self), TYPE_TXT, CLASS_IN | CLASS_UNIQUE, goodbye,
+    put_record(out, instance_name(self), TYPE_TXT, CLASS_IN | CLASS_UNIQUE, purpose,
                buf_span(&text));
     buf_release(&text);
+}
+
+/* Of one packet: MDNS_ADDRESSES_MAX addresses at most. */
+static unsigned count_records(enum purpose purpose, unsigned addresses)
+{
+    return (purpose == GOODBYE ? 4 : 5) + addresses;
+}
+
+static void put_records(struct buf *out, const struct mdns_self *self,
+                        const struct mdns_address *addresses, unsigned count, enum purpose purpose)
+{
+    struct name instance = instance_name(self), host = host_name(self), service = service_name();
+    struct buf srv = {0};
+    if (purpose != GOODBYE) /* others may go on offering the service */
+        put_record(out, types_name(), TYPE_PTR, CLASS_IN, purpose,
+                   span_of(service.bytes, service.len));
+    put_record(out, service, TYPE_PTR, CLASS_IN, purpose, span_of(instance.bytes, instance.len));
+    put_record(out, subtype_name(self, self->node), TYPE_PTR, CLASS_IN, purpose,
+               span_of(instance.bytes, instance.len));
+    buf_append_zeros(&srv, 4); /* priority, weight */
+    put_be16(&srv, self->port);
+    buf_append(&srv, host.bytes, host.len);
+    put_record(out, instance, TYPE_SRV, CLASS_IN | CLASS_UNIQUE, purpose, buf_span(&srv));
+    buf_release(&srv);
+    put_texts(out, self, purpose);
+    for (unsigned i = 0; i < count; i++)
+        put_record(out, host, addresses[i].v6 ? TYPE_AAAA : TYPE_A, CLASS_IN | CLASS_UNIQUE,
+                   purpose, span_of(addresses[i].ip, addresses[i].v6 ? 16 : 4));
+    ASSERT(out->len <= MDNS_PACKET_BYTES_MAX);
 }
 
 void mdns_write_announcement(struct buf *out, const struct mdns_self *self,
                              const struct mdns_address *addresses, unsigned count, bool goodbye)
 {
-    struct name instance = instance_name(self), host = host_name(self), service = service_name();
-    struct buf srv = {0};
+    enum purpose purpose = goodbye ? GOODBYE : ANNOUNCE;
     count = (unsigned)min_u64(count, MDNS_ADDRESSES_MAX);
-    put_head(out, FLAGS_ANSWER, 0, (goodbye ? 4 : 5) + count);
-    if (!goodbye) /* others may go on offering the service */
-        put_record(out, types_name(), TYPE_PTR, CLASS_IN, false,
-                   span_of(service.bytes, service.len));
-    put_record(out, service, TYPE_PTR, CLASS_IN, goodbye, span_of(instance.bytes, instance.len));
-    put_record(out, subtype_name(self, self->node), TYPE_PTR, CLASS_IN, goodbye,
-               span_of(instance.bytes, instance.len));
-    buf_append_zeros(&srv, 4); /* priority, weight */
-    put_be16(&srv, self->port);
-    buf_append(&srv, host.bytes, host.len);
-    put_record(out, instance, TYPE_SRV, CLASS_IN | CLASS_UNIQUE, goodbye, buf_span(&srv));
-    buf_release(&srv);
-    put_texts(out, self, goodbye);
-    for (unsigned i = 0; i < count; i++)
-        put_record(out, host, addresses[i].v6 ? TYPE_AAAA : TYPE_A, CLASS_IN | CLASS_UNIQUE,
-                   goodbye, span_of(addresses[i].ip, addresses[i].v6 ? 16 : 4));
-    ASSERT(out->len <= MDNS_PACKET_BYTES_MAX);
+    put_head(out, 0, FLAGS_ANSWER, 0, count_records(purpose, count));
+    put_records(out, self, addresses, count, purpose);
+}
+
+/* The question stands at the same place as in its own packet, so pointers within it hold. */
+bool mdns_write_answer(struct buf *out, const struct mdns_self *self,
+                       const struct mdns_address *addresses, unsigned count, struct span question)
+{
+    struct reader head, walk;
+    if (!read_head(question, &head) || !first_record(&head, &walk) ||
+        walk.at > HEAD_BYTES + QUESTION_BYTES_MAX)
+        return false;
+    count = (unsigned)min_u64(count, MDNS_ADDRESSES_MAX);
+    put_head(out, load_be16(question.ptr), FLAGS_ANSWER, head.questions,
+             count_records(ANSWER, count));
+    buf_append(out, question.ptr + HEAD_BYTES, walk.at - HEAD_BYTES);
+    put_records(out, self, addresses, count, ANSWER);
+    return true;
 }

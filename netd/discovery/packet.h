@@ -63,6 +63,10 @@ void mdns_write_query(struct buf *out, const struct mdns_self *self, const uint3
                       unsigned count);
 void mdns_write_announcement(struct buf *out, const struct mdns_self *self,
                              const struct mdns_address *addresses, unsigned count, bool goodbye);
+/* The same as an answer to who asks as ordinary DNS does, from another port than 5353 (RFC 6762,
+ * 6.7): it names the question, and is good for some seconds. False: the question is too long. */
+bool mdns_write_answer(struct buf *out, const struct mdns_self *self,
+                       const struct mdns_address *addresses, unsigned count, struct span question);
 
 /* *ret_announcement is set where it is MDNS_ANNOUNCES. Link-local addresses have scope 0 yet. */
 enum mdns_reading mdns_read(struct span packet, const struct mdns_self *self,

@@ -232,20 +232,18 @@ static const struct mdns_address *source_of(const struct mdns_interface *interfa
     return NULL;
 }
 
-bool mdns_send(int fd, bool v6, const struct mdns_interface *interface, struct span packet)
+static bool send_packet(int fd, const struct mdns_interface *interface,
+                        const struct mdns_address *to, uint16_t port, struct span packet, int flags)
 {
+    const bool v6 = to->v6;
     union {
         char bytes[CONTROL_BYTES];
         struct cmsghdr align;
     } control = {0};
-    struct sockaddr_storage group;
-    struct mdns_address to = {.v6 = v6};
-    uint32_t group_v4 = htonl(GROUP_V4);
-    memcpy(to.ip, v6 ? (const void *)&group_v6 : &group_v4, v6 ? 16 : 4);
-    to.scope = v6 ? interface->index : 0;
-    mdns_to_sockaddr(&to, MDNS_PORT, &group);
+    struct sockaddr_storage address;
+    mdns_to_sockaddr(to, port, &address);
     struct iovec part = {.iov_base = (void *)(uintptr_t)packet.ptr, .iov_len = packet.len};
-    struct msghdr message = {.msg_name = &group,
+    struct msghdr message = {.msg_name = &address,
                              .msg_namelen =
                                  v6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in),
                              .msg_iov = &part,
@@ -270,16 +268,29 @@ bool mdns_send(int fd, bool v6, const struct mdns_interface *interface, struct s
     }
     ssize_t sent;
     do
-        sent = sendmsg(fd, &message, MSG_NOSIGNAL);
+        sent = sendmsg(fd, &message, MSG_NOSIGNAL | flags);
     while (sent < 0 && errno == EINTR);
     return sent == (ssize_t)packet.len;
 }
 
-/* What the kernel says of a packet: the interface, whether it was sent to the group, its hops. */
-static bool read_control(struct msghdr *message, unsigned *ret_interface)
+bool mdns_send(int fd, bool v6, const struct mdns_interface *interface, struct span packet)
+{
+    struct mdns_address group = {.v6 = v6, .scope = v6 ? interface->index : 0};
+    uint32_t group_v4 = htonl(GROUP_V4);
+    memcpy(group.ip, v6 ? (const void *)&group_v6 : &group_v4, v6 ? 16 : 4);
+    return send_packet(fd, interface, &group, MDNS_PORT, packet, 0);
+}
+
+bool mdns_send_to(int fd, const struct mdns_interface *interface, const struct mdns_address *to,
+                  uint16_t port, struct span packet)
+{
+    return send_packet(fd, interface, to, port, packet, MSG_DONTROUTE);
+}
+
+/* What the kernel says of a packet: whether it was sent to the group, the interface, its hops. */
+static bool read_control(struct msghdr *message, unsigned *ret_interface, int *ret_hops)
 {
     bool group = false;
-    int hops = 0;
     for (struct cmsghdr *at = CMSG_FIRSTHDR(message); at != NULL; at = CMSG_NXTHDR(message, at)) {
         if (at->cmsg_level == IPPROTO_IP && at->cmsg_type == IP_PKTINFO) {
             struct in_pktinfo info;
@@ -293,10 +304,10 @@ static bool read_control(struct msghdr *message, unsigned *ret_interface)
             group = IN6_ARE_ADDR_EQUAL(&info.ipi6_addr, &group_v6);
         } else if ((at->cmsg_level == IPPROTO_IP && at->cmsg_type == IP_TTL) ||
                    (at->cmsg_level == IPPROTO_IPV6 && at->cmsg_type == IPV6_HOPLIMIT)) {
-            memcpy(&hops, CMSG_DATA(at), sizeof hops);
+            memcpy(ret_hops, CMSG_DATA(at), sizeof *ret_hops);
         }
     }
-    return group && hops == HOPS;
+    return group;
 }
 
 bool mdns_receive(int fd, bool v6, uint8_t room[static MDNS_PACKET_BYTES_MAX],
@@ -320,12 +331,14 @@ bool mdns_receive(int fd, bool v6, uint8_t room[static MDNS_PACKET_BYTES_MAX],
     while (len < 0 && errno == EINTR);
     if (len < 0)
         return false;
-    uint16_t port = 0;
+    int hops = 0;
     struct mdns_received received = {.packet = span_of(room, (size_t)len)};
-    received.wanted = (message.msg_flags & MSG_TRUNC) == 0 &&
-                      read_control(&message, &received.interface) &&
-                      mdns_from_sockaddr((struct sockaddr *)&sender, &received.sender, &port) &&
-                      port == MDNS_PORT && received.sender.v6 == v6;
+    received.wanted =
+        (message.msg_flags & MSG_TRUNC) == 0 &&
+        read_control(&message, &received.interface, &hops) &&
+        mdns_from_sockaddr((struct sockaddr *)&sender, &received.sender, &received.port) &&
+        received.sender.v6 == v6;
+    received.may_announce = received.port == MDNS_PORT && hops == HOPS;
     *ret_received = received;
     return true;
 }

@@ -2,8 +2,7 @@
  *
  * One socket for each family, bound to port 5353 together with whoever else on this machine speaks
  * multicast DNS (avahi-daemon, systemd-resolved, other nodes), a member of the group on each
- * interface in use. What doesn't come from port 5353, was not sent to the group, or has crossed a
- * router (RFC 6762, 11) isn't given on. */
+ * interface in use. What was not sent to the group isn't given on. */
 #pragma once
 
 #include <net/if.h>
@@ -43,12 +42,17 @@ bool mdns_join(int fd, bool v6, const struct mdns_interface *interface);
 bool mdns_leave(int fd, bool v6, const struct mdns_interface *interface);
 /* To the group by that interface, from the first address of the family there. */
 bool mdns_send(int fd, bool v6, const struct mdns_interface *interface, struct span packet);
+/* To that address alone, if it is in the interface's own network. */
+bool mdns_send_to(int fd, const struct mdns_interface *interface, const struct mdns_address *to,
+                  uint16_t port, struct span packet);
 
 struct mdns_received {
     struct mdns_address sender;
+    uint16_t port; /* the sender's */
     unsigned interface;
     struct span packet; /* in the caller's room */
-    bool wanted;        /* false: by the rules above it isn't to be looked at */
+    bool wanted;        /* whole, and sent to the group */
+    bool may_announce;  /* it comes from port 5353 and has crossed no router (RFC 6762, 11) */
 };
 /* False: nothing is there. */
 bool mdns_receive(int fd, bool v6, uint8_t room[static MDNS_PACKET_BYTES_MAX],

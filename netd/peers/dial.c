@@ -35,25 +35,59 @@ static void take_addresses(struct dial *dial, const struct addrinfo *list);
 static void warn_of_name(struct dial *dial, const char *error);
 static void connect_next(struct dial *dial);
 static void on_connect(uv_connect_t *request, int status);
-static void allocate_vouch(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf);
-static void on_vouch(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
+static void connected(struct dial *dial);
+static void vouched(struct dial *dial);
+static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf);
+static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
+static void on_vouch(struct dial *dial, ssize_t len);
+static void on_sealed(struct dial *dial, ssize_t len);
+static void prove(struct dial *dial, struct span bytes);
+static void try_again(struct dial *dial);
 static void on_written(uv_write_t *request, int status);
 static void hang_up(struct dial *dial);
 static void on_closed(uv_handle_t *handle);
 static bool is_away(const struct dial *dial);
 static void enter(struct dial *dial, enum dial_state state);
 
-void dial_init(struct dial *dial, struct peer_wire *wire, uint32_t node,
-               const struct config_peer *peer)
+void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *name)
 {
-    *dial =
-        (struct dial){.wire = wire, .node = node, .peer = peer, .connected_ms = uv_now(wire->loop)};
-    dial->resolve.data = dial->tcp.data = dial->connect.data = dial->write.data = dial;
+    struct dial *dial = &wire->dials[node];
+    if (dial->wire == NULL) {
+        *dial = (struct dial){.wire = wire, .node = node, .connected_ms = uv_now(wire->loop)};
+        dial->resolve.data = dial->tcp.data = dial->connect.data = dial->write.data = dial;
+    }
+    dial->peer = name;
+    dial->named_count = 0;
+    dial->heard.ss_family = 0;
+    dial->pause_ms = 0;
+    wire->node_count = (uint32_t)max_u64(wire->node_count, node + 1);
+    /* All nodes may come at once. */
+    wire->unproven_max = (unsigned)max_u64(wire->unproven_max, 2 * wire->node_count);
+}
+
+void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *address)
+{
+    struct sockaddr_storage heard;
+    socklen_t len;
+    if (address_parse(address, &heard, &len))
+        wire->dials[node].heard = heard;
+}
+
+bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node)
+{
+    const struct dial *dial = &wire->dials[node];
+    return dial->state == DIAL_CONNECTED && dial->address_next > dial->heard_from &&
+           dial->address_next <= dial->hints_from;
+}
+
+void peer_wire_redial(struct peer_wire *wire, uint32_t node)
+{
+    wire->dials[node].unwanted = wire->dials[node].state == DIAL_CONNECTED;
 }
 
 void dial_tick(struct dial *dial, uint64_t now_ms)
 {
-    if (dial->node == dial->wire->own_node)
+    if (dial->wire == NULL)
         return;
     switch (dial->state) {
     case DIAL_IDLE:
@@ -67,6 +101,7 @@ void dial_tick(struct dial *dial, uint64_t now_ms)
             begin_round(dial);
         return;
     case DIAL_CONNECTING:
+    case DIAL_PROVING:
         if (now_ms - dial->since_ms >= DIAL_MS) {
             dial->pause_ms = is_away(dial) ? AWAY_PAUSE_MS : 0; /* it has waited long enough */
             hang_up(dial);
@@ -77,6 +112,9 @@ void dial_tick(struct dial *dial, uint64_t now_ms)
             begin_round(dial);
         return;
     case DIAL_CONNECTED:
+        if (dial->unwanted || (dial->tls == NULL && dial->wire->tls_only))
+            hang_up(dial);
+        return;
     case DIAL_CLOSING:
         return;
     }
@@ -122,9 +160,12 @@ static void begin_round(struct dial *dial)
 {
     const struct peer_wire_callbacks *callbacks = &dial->wire->callbacks;
     memcpy(dial->addresses, dial->named, dial->named_count * sizeof *dial->named);
-    dial->hints_from = dial->address_count = dial->named_count;
+    dial->heard_from = dial->address_count = dial->named_count;
+    if (dial->heard.ss_family != 0)
+        dial->addresses[dial->address_count++] = dial->heard;
+    dial->hints_from = dial->address_count;
     dial->address_next = 0;
-    dial->late = false;
+    dial->late = dial->plain = false;
     if (callbacks->hints != NULL)
         dial->address_count += callbacks->hints(callbacks->ctx, dial->node,
                                                 dial->addresses + dial->hints_from, PEER_HINTS_MAX);
@@ -255,7 +296,7 @@ static void on_connect(uv_connect_t *request, int status)
     struct peer_wire *wire = dial->wire;
     if (status == 0) {
         wire_tune(wire, &dial->tcp);
-        status = uv_read_start((uv_stream_t *)&dial->tcp, allocate_vouch, on_vouch);
+        status = uv_read_start((uv_stream_t *)&dial->tcp, allocate, on_read);
     }
     if (status != 0) {
         log_debug(wire->log, "peer.unreachable", "node=%u address=\"%s\" error=\"%s\"", dial->node,
@@ -267,37 +308,144 @@ static void on_connect(uv_connect_t *request, int status)
             wire->callbacks.on_refused(wire->callbacks.ctx, dial->node);
         return;
     }
+    if (dial->plain) {
+        connected(dial);
+        return;
+    }
+    enter(dial, DIAL_PROVING);
+    dial->tls = peer_tls_dial(wire->keys, dial->node, dial->secret);
+    prove(dial, (struct span){0});
+}
+
+static void connected(struct dial *dial)
+{
+    struct peer_wire *wire = dial->wire;
     enter(dial, DIAL_CONNECTED);
     dial->connected_ms = dial->since_ms;
     dial->late = false;
     wire->callbacks.on_connected(wire->callbacks.ctx, dial->node);
 }
 
-static void allocate_vouch(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf)
+/* The node itself has answered on the connection. */
+static void vouched(struct dial *dial)
+{
+    dial->vouched = true;
+    if (dial->patient_until_ms == 0)
+        dial->patient_until_ms = uv_now(dial->wire->loop) + PATIENCE_MS;
+}
+
+static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf)
 {
     (void)suggested;
     struct dial *dial = handle->data;
+    if (dial->tls != NULL) {
+        *ret_buf = uv_buf_init((char *)dial->wire->sealed, sizeof dial->wire->sealed);
+        return;
+    }
     ASSERT(dial->vouch_len < sizeof dial->vouch);
     *ret_buf = uv_buf_init((char *)dial->vouch + dial->vouch_len,
                            (unsigned)(sizeof dial->vouch - dial->vouch_len));
 }
 
-/* Nothing comes this way but one answer, and the connection's end. */
-static void on_vouch(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
+static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
 {
     (void)buf;
     struct dial *dial = stream->data;
+    if (dial->tls != NULL)
+        on_sealed(dial, len);
+    else
+        on_vouch(dial, len);
+}
+
+/* Nothing comes this way but one answer, and the connection's end. */
+static void on_vouch(struct dial *dial, ssize_t len)
+{
     struct peer_wire *wire = dial->wire;
     if (len > 0)
         dial->vouch_len += (size_t)len;
     if (len < 0 || dial->vouch_len > PEER_VOUCH_BYTES) {
         hang_up(dial);
     } else if (len > 0 && dial->vouch_len == PEER_VOUCH_BYTES && !wire->closing) {
-        dial->vouched = wire->callbacks.on_vouch(wire->callbacks.ctx, dial->node, dial->vouch);
-        if (dial->vouched && dial->patient_until_ms == 0)
-            dial->patient_until_ms = uv_now(wire->loop) + PATIENCE_MS;
+        if (wire->callbacks.on_vouch(wire->callbacks.ctx, dial->node, dial->vouch))
+            vouched(dial);
     }
 }
+
+/* --- TLS --- */
+
+static void on_sealed(struct dial *dial, ssize_t len)
+{
+    bool proving = dial->state == DIAL_PROVING;
+    if (len > 0) {
+        dial->answered = true;
+        prove(dial, span_of(dial->wire->sealed, (size_t)len));
+    } else if (len < 0) {
+        /* A program that knows no TLS takes its first bytes for a length that can't be right. */
+        bool old = proving && !dial->answered && (len == UV_EOF || len == UV_ECONNRESET);
+        if (proving)
+            pause_longer(dial);
+        hang_up(dial);
+        if (old && !dial->wire->tls_only) {
+            try_again(dial);
+            dial->plain = true;
+        }
+    }
+}
+
+/* Takes what came back: the other half of the handshake. After that nothing comes but its end. */
+static void prove(struct dial *dial, struct span bytes)
+{
+    struct peer_wire *wire = dial->wire;
+    struct buf said = {0}, out = {0};
+    enum peer_refusal refusal = peer_tls_take(dial->tls, bytes, &said, &out);
+    uv_buf_t answer = uv_buf_init((char *)out.ptr, (unsigned)out.len);
+    bool proving = dial->state == DIAL_PROVING;
+    /* The first bytes on this way fit the socket. */
+    bool sent = out.len == 0 ||
+                (proving && uv_try_write((uv_stream_t *)&dial->tcp, &answer, 1) == (int)out.len);
+    bool good = refusal == PEER_OK && sent && said.len == 0;
+    buf_release(&said);
+    buf_release(&out);
+    if (good && proving && peer_tls_open(dial->tls)) {
+        vouched(dial);
+        connected(dial);
+    } else if (!good) {
+        bool other = proving && dial->secret + 1 < peer_tls_secrets(wire->keys);
+        if (proving && !other)
+            wire->callbacks.on_denied(wire->callbacks.ctx, dial->address, dial->node, refusal);
+        if (proving)
+            pause_longer(dial);
+        hang_up(dial);
+        dial->secret = other ? dial->secret + 1 : 0;
+        if (other)
+            try_again(dial);
+    }
+}
+
+/* The same address, at once; after hang_up. */
+static void try_again(struct dial *dial)
+{
+    dial->address_next--;
+    dial->pause_ms = 0;
+}
+
+void peer_wire_tls_only(struct peer_wire *wire)
+{
+    wire->tls_only = true;
+}
+
+bool peer_wire_is_tls(const struct peer_wire *wire, uint32_t node)
+{
+    return wire->dials[node].tls != NULL;
+}
+
+void peer_wire_demand_tls(struct peer_wire *wire, uint32_t node)
+{
+    struct dial *dial = &wire->dials[node];
+    dial->unwanted = dial->state == DIAL_CONNECTED && dial->tls == NULL;
+}
+
+/* --- The right address --- */
 
 const struct sockaddr *peer_wire_judge(struct peer_wire *wire, uint32_t node, bool alive)
 {
@@ -327,13 +475,15 @@ bool peer_wire_by_hint(const struct peer_wire *wire, uint32_t node)
 /* The connection goes, and with it what was on its way; the next try comes after the pause. */
 static void hang_up(struct dial *dial)
 {
-    if (dial->state != DIAL_CONNECTING && dial->state != DIAL_CONNECTED)
+    if (dial->state != DIAL_CONNECTING && dial->state != DIAL_PROVING &&
+        dial->state != DIAL_CONNECTED)
         return;
     struct peer_wire *wire = dial->wire;
     bool was_connected = dial->state == DIAL_CONNECTED;
     /* If another machine answers at this address, the next address is tried. But a node may also
-     * close a connection because it can't prove yet who we are. */
-    bool again = !dial->proven && dial->vouched && uv_now(wire->loop) < dial->patient_until_ms;
+     * close a plain connection because it can't prove yet who we are. */
+    bool again = dial->tls == NULL && !dial->proven && dial->vouched &&
+                 uv_now(wire->loop) < dial->patient_until_ms;
     if (again)
         dial->address_next--;
     else
@@ -348,7 +498,7 @@ static void hang_up(struct dial *dial)
         pause_longer(dial);
     if (was_connected)
         dial->connected_ms = uv_now(wire->loop);
-    dial->proven = dial->vouched = false;
+    dial->proven = dial->vouched = dial->answered = dial->plain = dial->unwanted = false;
     dial->vouch_len = 0;
     enter(dial, DIAL_CLOSING);
     dial->address[0] = '\0';
@@ -361,7 +511,10 @@ static void on_closed(uv_handle_t *handle)
 {
     struct dial *dial = handle->data;
     dial->writing = false;
+    peer_tls_free(dial->tls);
+    dial->tls = NULL;
     buf_release(&dial->out);
+    buf_release(&dial->sealed);
     enter(dial, DIAL_IDLE);
     wire_handle_closed(dial->wire);
 }
@@ -394,7 +547,13 @@ void peer_wire_send(struct peer_wire *wire, uint32_t node, size_t len, bool late
     ASSERT(peer_wire_ready(wire, node) && LENGTH_BYTES + len <= dial->out.cap);
     store_u32(dial->out.ptr, (uint32_t)len);
     dial->out.len = LENGTH_BYTES + len;
-    uv_buf_t rest = uv_buf_init((char *)dial->out.ptr, (unsigned)dial->out.len);
+    const struct buf *out = &dial->out;
+    if (dial->tls != NULL) {
+        dial->sealed.len = 0;
+        peer_tls_give(dial->tls, buf_span(&dial->out), &dial->sealed);
+        out = &dial->sealed;
+    }
+    uv_buf_t rest = uv_buf_init((char *)out->ptr, (unsigned)out->len);
     if (!later) {
         int written = uv_try_write((uv_stream_t *)&dial->tcp, &rest, 1);
         if (written > 0) {

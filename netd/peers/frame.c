@@ -41,6 +41,8 @@ static const char *const refusal_names[PEER_REFUSAL_COUNT] = {
     [PEER_REFUSED_LZ4] = "lz4",
     [PEER_REFUSED_BODY] = "body",
     [PEER_REFUSED_SETTINGS] = "settings",
+    [PEER_REFUSED_TLS] = "tls",
+    [PEER_REFUSED_PLAIN] = "cleartext",
 };
 
 const char *peer_refusal_name(enum peer_refusal refusal)
@@ -122,7 +124,8 @@ size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struc
     struct peer_head own = *head;
     own.version = PEER_FRAME_VERSION;
     own.raw_bytes = (uint32_t)body.len;
-    own.flags &= (uint16_t)~PEER_LZ4;
+    own.flags &= (uint16_t) ~(PEER_LZ4 | PEER_TLS);
+    own.flags |= key == NULL ? PEER_TLS : 0;
     uint8_t *at = to + PEER_HEAD_BYTES;
     int packed = 0;
     if (body.len >= COMPRESS_BYTES_MIN)
@@ -136,6 +139,8 @@ size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struc
         at += body.len;
     }
     write_head(&own, to);
+    if (key == NULL)
+        return (size_t)(at - to);
     peer_key_mac(key, span_of(to, (size_t)(at - to)), at);
     return (size_t)(at - to) + PEER_MAC_BYTES;
 }
@@ -160,9 +165,12 @@ static void write_head(const struct peer_head *head, uint8_t *to)
 
 enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
 {
-    if (frame.len < PEER_HEAD_BYTES + 1 + PEER_MAC_BYTES || frame.len > PEER_FRAME_BYTES_MAX)
+    if (frame.len <= PEER_HEAD_BYTES || frame.len > PEER_FRAME_BYTES_MAX)
         return PEER_REFUSED_LENGTH;
     const uint8_t *at = frame.ptr;
+    size_t mac_len = (load_u16(at + 6) & PEER_TLS) != 0 ? 0 : PEER_MAC_BYTES;
+    if (frame.len <= PEER_HEAD_BYTES + mac_len)
+        return PEER_REFUSED_LENGTH;
     if (load_u32(at) != MAGIC)
         return PEER_REFUSED_MAGIC;
     struct peer_head head = {
@@ -179,9 +187,9 @@ enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
     memcpy(head.cluster_id.bytes, at + 8, sizeof head.cluster_id.bytes);
     if (head.version != PEER_FRAME_VERSION)
         return PEER_REFUSED_VERSION;
-    size_t body_len = frame.len - PEER_HEAD_BYTES - PEER_MAC_BYTES;
+    size_t body_len = frame.len - PEER_HEAD_BYTES - mac_len;
     bool hello = (head.flags & PEER_HELLO) != 0, lz4 = (head.flags & PEER_LZ4) != 0;
-    bool fits = (head.flags & ~(PEER_HELLO | PEER_LZ4)) == 0 && load_u32(at + 68) == 0 &&
+    bool fits = (head.flags & ~(PEER_HELLO | PEER_LZ4 | PEER_TLS)) == 0 && load_u32(at + 68) == 0 &&
                 head.raw_bytes <= PEER_BODY_BYTES_MAX &&
                 (lz4 ? head.raw_bytes > body_len : head.raw_bytes == body_len) &&
                 hello == (head.session == 0) &&
@@ -195,12 +203,17 @@ enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
 enum peer_refusal peer_frame_open(struct span frame, const struct peer_head *head,
                                   struct peer_key *key, struct buf *scratch, struct span *ret_body)
 {
-    ASSERT(frame.len >= PEER_HEAD_BYTES + PEER_MAC_BYTES);
-    size_t sealed = frame.len - PEER_MAC_BYTES;
-    uint8_t expected[PEER_MAC_BYTES];
-    peer_key_mac(key, span_of(frame.ptr, sealed), expected);
-    if (CRYPTO_memcmp(expected, frame.ptr + sealed, PEER_MAC_BYTES) != 0)
+    size_t sealed = frame.len;
+    if ((key == NULL) != ((head->flags & PEER_TLS) != 0))
         return PEER_REFUSED_MAC;
+    if (key != NULL) {
+        uint8_t expected[PEER_MAC_BYTES];
+        ASSERT(frame.len >= PEER_HEAD_BYTES + PEER_MAC_BYTES);
+        sealed -= PEER_MAC_BYTES;
+        peer_key_mac(key, span_of(frame.ptr, sealed), expected);
+        if (CRYPTO_memcmp(expected, frame.ptr + sealed, PEER_MAC_BYTES) != 0)
+            return PEER_REFUSED_MAC;
+    }
     struct span body = span_of(frame.ptr + PEER_HEAD_BYTES, sealed - PEER_HEAD_BYTES);
     if ((head->flags & PEER_LZ4) != 0) {
         ASSERT(head->raw_bytes <= PEER_BODY_BYTES_MAX);

@@ -6,6 +6,8 @@
  *   8 16  cluster id              40  8  to boot      68  4  0
  *   72    body, perhaps one lz4 block; the last 32 bytes are the HMAC-SHA256 of all before them
  *
+ * Between nodes that know TLS (netd/peers/tls.h) frames travel in it, and have no MAC of their own.
+ *
  * Little-endian. Nothing of a body is looked at, and no memory is taken for it, before its MAC is
  * proved right. Pure: keys are the only state, and the caller's. */
 #pragma once
@@ -24,6 +26,7 @@
 enum peer_flags {
     PEER_HELLO = 1, /* sealed with the cluster's key, not a session's */
     PEER_LZ4 = 2,
+    PEER_TLS = 4, /* no MAC: only believed of a TLS connection */
 };
 
 /* Why a frame isn't believed. */
@@ -40,11 +43,14 @@ enum peer_refusal {
     PEER_REFUSED_REPLAY,    /* seen before */
     PEER_REFUSED_SESSION,   /* of a session that is over, or not begun here */
     PEER_REFUSED_GAP,       /* frames before it are missing */
-    PEER_REFUSED_MAC,       /* another cluster.secret, or forged, or damaged on the way */
+    PEER_REFUSED_MAC,       /* another cluster.secret, or forged, or damaged on the way; in TLS it
+                               may also be another cluster.name */
     PEER_REFUSED_SIZE,      /* the head's sizes and flags don't fit one another */
     PEER_REFUSED_LZ4,       /* doesn't unpack to what the head says */
     PEER_REFUSED_BODY,      /* messages that can't be read, or don't belong there */
     PEER_REFUSED_SETTINGS,  /* of the same cluster, but set up for another one (settings.h) */
+    PEER_REFUSED_TLS,       /* a TLS handshake of something that isn't a node */
+    PEER_REFUSED_PLAIN,     /* its program knows TLS, but this came without: somebody cuts TLS */
     PEER_REFUSAL_COUNT
 };
 /* "length", "magic", ...: static strings. */
@@ -68,8 +74,9 @@ void peer_key_mac(struct peer_key *key, struct span bytes, uint8_t ret_mac[stati
 uint64_t peer_key_number(struct span secret, const char *label, struct span context);
 
 /* Writes a frame of `body` (PEER_BODY_BYTES_MAX at most) to `to`, which has room for
- * peer_frame_bytes_max(body.len), and returns its length. Version, raw_bytes and PEER_LZ4 are set
- * here: a body above 4 KiB is compressed where that saves an eighth. */
+ * peer_frame_bytes_max(body.len), and returns its length. `key` NULL: for a TLS connection.
+ * Version, raw_bytes and PEER_LZ4 are set here: a body above 4 KiB is compressed where that saves
+ * an eighth. */
 size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struct span body,
                        uint8_t *to);
 static inline size_t peer_frame_bytes_max(size_t body_len)
@@ -80,6 +87,7 @@ static inline size_t peer_frame_bytes_max(size_t body_len)
 /* Reads the head; believes nothing. Refusals: LENGTH, MAGIC, VERSION, SIZE. */
 enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head);
 /* Proves the MAC and gives the body: a view of the frame, or of *scratch, which is overwritten.
+ * `key` NULL: the frame came by TLS.
  * `head` is what peer_frame_head gave. Refusals: MAC, LZ4. */
 enum peer_refusal peer_frame_open(struct span frame, const struct peer_head *head,
                                   struct peer_key *key, struct buf *scratch, struct span *ret_body);

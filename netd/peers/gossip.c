@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "common/placement.h"
 #include "netd/peers/internal.h"
 
@@ -25,6 +26,8 @@ void peers_set_heartbeats(struct peers *peers)
     const struct config *c = peers->config;
     uint64_t interval = c->heartbeat.interval_ms;
     uint64_t others = max_u64(min_u64(2 * interval, c->heartbeat.timeout_ms / 3), interval);
+    if (peers->roster->count > 0)
+        others = interval; /* any two nodes may get a bucket in common */
     for (uint32_t i = 0; i < peers->node_count; i++)
         peers->nodes[i].heartbeat_ms = others;
     for (uint32_t bucket = 0; bucket < c->bucket.count; bucket++) {
@@ -50,6 +53,11 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
         peers->nodes[node].gossip_due = peers->nodes[node].alive;
 }
 
+void peers_set_users(struct peers *peers, uint64_t users)
+{
+    peers->users = users;
+}
+
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 {
     uint64_t now = now_us();
@@ -62,6 +70,11 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .health = peers->health,
                                       .load = peers->load,
                                       .buckets = buf_span(&peers->buckets),
+                                      .format = peers->own.settings.format,
+                                      .sends = peers->sends,
+                                      /* Passwords could be guessed by it. */
+                                      .users = to->session.tls ? peers->users : 0,
+                                      .list = peers->roster_hash,
                                   });
     return buf_span(&peers->body);
 }
@@ -103,52 +116,75 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->age_ms = gossip->age;
     node->health = gossip->health;
     node->load = gossip->load;
+    node->users = gossip->users;
+    node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
+    peers_take_format(node, gossip->format, gossip->sends);
     measure_rtt(node, gossip);
     return ERR_OK;
 }
 
-/* --- What is refused --- */
-
-void peers_has_data(struct peers *peers)
+void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket)
 {
-    peers->own.settings.has_data = true;
+    struct peer_node *of = &peers->nodes[node];
+    for (unsigned i = 0; i < of->bucket_count; i++) {
+        if (of->buckets[i].bucket == bucket)
+            of->buckets[i] = of->buckets[--of->bucket_count];
+    }
 }
 
-void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hello)
+/* --- Data formats --- */
+
+void peers_take_format(struct peer_node *node, uint64_t format, uint64_t sends)
 {
     struct peers *peers = node->peers;
-    const struct peer_settings *own = &peers->own.settings;
-    struct peer_settings theirs = peer_settings_of(hello);
-    uint64_t now_ms = uv_now(peers->loop);
-    struct buf text = {0};
-    peer_settings_explain(own, &theirs, node->node, &text);
-    bool logged = span_equal(buf_span(&text), buf_span(&node->refusal)) &&
-                  now_ms - node->refusal_logged_ms < PEER_WARNING_MS;
-    buf_release(&node->refusal);
-    node->refusal = text;
-    node->refuses_us = peer_settings_own_wrong(own, &theirs);
-    node->refused_ms = now_ms;
-    if (logged)
-        return;
-    node->refusal_logged_ms = now_ms;
-    log_event(peers->log, node->refuses_us ? LOG_ERROR : LOG_WARN, "peer.other_settings",
-              "node=%u explanation=\"%.*s\"", node->node, (int)node->refusal.len,
-              (char *)node->refusal.ptr);
+    node->format = max_u64(format, DATA_FORMAT_FIRST);
+    node->sends = sends;
+    peers->format_heard = max_u64(peers->format_heard, format);
+    /* Others learn it from this node before they get anything that came from that one. */
+    peers_send_format(peers, sends);
 }
 
-/* It says hello several times a second as long as it runs with those settings. */
-static bool is_refused(const struct peer_node *node)
+void peers_send_format(struct peers *peers, uint64_t format)
 {
-    const struct peers *peers = node->peers;
-    return node->refusal.len > 0 &&
-           uv_now(peers->loop) - node->refused_ms <= peers->config->heartbeat.timeout_ms;
+    if (format <= peers->sends)
+        return;
+    peers->sends = format;
+    for (uint32_t i = 0; i < peers->node_count; i++)
+        peers->nodes[i].gossip_due = peers->nodes[i].alive;
+}
+
+uint64_t peers_format_heard(const struct peers *peers)
+{
+    return peers->format_heard;
 }
 
 /* --- What is known --- */
 
+uint32_t peers_count(const struct peers *peers)
+{
+    return peers->node_count;
+}
+
+uint64_t peers_boot(const struct peers *peers, uint32_t node)
+{
+    ASSERT(node < NODE_COUNT_MAX);
+    return peers->nodes[node].alive ? peers->nodes[node].boot : 0;
+}
+
+bool peers_flushed(const struct peers *peers)
+{
+    for (uint32_t i = 0; i < peers->node_count; i++) {
+        const struct peer_node *node = &peers->nodes[i];
+        if (node->alive &&
+            (peer_outbox_bytes(&node->outbox) > 0 || !peer_wire_ready(peers->wire, i)))
+            return false;
+    }
+    return true;
+}
+
 bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *ret_info)
 {
-    if (node >= peers->node_count || node == peers->own.node)
+    if (node >= peers->node_count || peers->nodes[node].peers == NULL)
         return false;
     const struct peer_node *at = &peers->nodes[node];
     const char *address = peer_wire_address(peers->wire, node);
@@ -158,15 +194,20 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .address = span_str(address),
         .found = span_str(address[0] != '\0' ? found : ""),
         .version = span_of(at->version, at->version_len),
-        .refusal = is_refused(at) ? buf_span(&at->refusal) : span_of("", 0),
-        .refuses_us = is_refused(at) && at->refuses_us,
+        .refusal = peers_is_refused(at) ? buf_span(&at->refusal) : span_of("", 0),
+        .refuses_us = peers_is_refused(at) && at->refuses_us,
         .alive = at->alive,
+        .plain = at->alive && !at->session.tls,
         .boot = at->last_boot,
         .age_ms = at->age_ms,
         .changed_ms = at->changed_ms,
         .heard_ms = at->heard_ms,
         .rtt_us = at->rtt_us,
         .queued_bytes = peer_outbox_bytes(&at->outbox),
+        .knows = at->knows,
+        .format = at->format,
+        .users = at->users,
+        .directory = at->directory,
         .stats = at->stats,
         .health = at->health,
         .load = at->load,
@@ -215,12 +256,12 @@ void peers_print_stats(const struct peers *peers, struct buf *out)
         buf_printf(out, "peer_refused_%s %lu\n", peer_refusal_name((enum peer_refusal)i),
                    totals.refused[i]);
     struct peer_info info;
-    for (uint32_t i = 0; i < peers->config->node.count; i++) {
-        if (peers_get_node(peers, i, &info))
+    for (uint32_t i = 0; i < peers->node_count; i++) {
+        if (peers_get_node(peers, i, &info) && (info.alive || !peers->nodes[i].removed))
             buf_printf(out,
-                       "peer_%u_up %d\npeer_%u_rtt_us %lu\npeer_%u_bytes_in %lu\n"
-                       "peer_%u_bytes_out %lu\n",
-                       i, info.alive, i, info.rtt_us, i, info.stats.bytes_in, i,
+                       "peer_%u_up %d\npeer_%u_plain %d\npeer_%u_rtt_us %lu\n"
+                       "peer_%u_bytes_in %lu\npeer_%u_bytes_out %lu\n",
+                       i, info.alive, i, info.plain, i, info.rtt_us, i, info.stats.bytes_in, i,
                        info.stats.bytes_out);
     }
     if (peers->mdns != NULL)

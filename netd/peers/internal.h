@@ -1,4 +1,5 @@
-/* What peers.c (sessions and frames) and gossip.c (what nodes tell of themselves) share. */
+/* What peers.c (sessions and frames), gossip.c (what nodes tell of themselves), listing.c (which
+ * nodes there are) and refusals.c (who isn't let in) share. */
 #pragma once
 
 #include "netd/discovery/mdns.h"
@@ -9,12 +10,16 @@
 #include "netd/peers/peers.h"
 
 #define PEER_VERSION_LEN_MAX 48u
+/* Nodes that aren't there for so long are mentioned, all of them in one line so often. */
+#define PEER_ABSENT_MS 60000u
 
 /* Another node. */
 struct peer_node {
-    struct peers *peers;
+    struct peers *peers; /* NULL: no node has this index */
     uint32_t node;
     struct buf name;
+    struct config_peers named; /* the same, parsed: one entry or none */
+    bool removed;              /* nobody misses it */
     struct peer_session session;
     struct peer_outbox outbox;
     size_t patient_bytes; /* of the outbox, from its front: they wait for company */
@@ -24,7 +29,8 @@ struct peer_node {
     bool alive;                 /* as the callbacks were told; boot is that session's */
     uint64_t boot;
     bool gone; /* said so since its last session */
-    bool hello_due, gossip_due;
+    bool hello_due, gossip_due, list_due;
+    struct buf holds;      /* packed messages that wait */
     uint64_t heartbeat_ms; /* between two gossips to it */
     unsigned answers_left; /* hellos that its hellos may ask for until the next tick */
     /* Loop times in ms. */
@@ -38,9 +44,12 @@ struct peer_node {
 
     /* What it told. */
     uint64_t last_boot, age_ms;
+    uint64_t listed, directory; /* as in its hello */
     char version[PEER_VERSION_LEN_MAX];
     size_t version_len;
     uint64_t health, load;
+    uint64_t knows, format, sends; /* common/data_format.h */
+    uint64_t users;
     struct rec_gossip_bucket *buckets;
     unsigned bucket_count;
     uint64_t rtt_us;
@@ -57,7 +66,9 @@ struct peers {
     struct peer_wire *wire;
     struct mdns *mdns;       /* NULL: network.mdns is off */
     struct peer_node *nodes; /* by index; the own one unused */
-    uint32_t node_count;
+    uint32_t node_count;     /* the highest index + 1 */
+    const struct roster *roster;
+    uint64_t roster_hash;
     struct buf scratch; /* the frame being read, unpacked */
     struct buf body;    /* the gossip being sent */
     struct peer_warnings warnings;
@@ -67,14 +78,53 @@ struct peers {
     /* What this node tells. */
     enum node_health health;
     uint64_t load;
+    uint64_t sends; /* the newest format of what leaves */
+    uint64_t users;
     struct buf buckets;
+    uint64_t format_heard;
 };
 
+/* --- listing.c --- */
+/* 16 random bytes. */
+struct uuid peers_new_nonce(void);
+/* Makes a place for each node of the list, or else of the configuration, and dials it. */
+void peers_take_nodes(struct peers *peers);
+/* A machine says this of itself, but the list gives its index to another one. */
+bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t listed,
+                        uint64_t directory);
+/* Looks at a frame before its session does. A hello by TLS may come from a node that this one
+ * doesn't know yet, from a new address, or from a machine that has lost its index. */
+enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
+                               const struct peer_head *head, struct span frame);
+/* A session has begun: tells on_moved if the list's address is of no use. */
+void peers_check_address(struct peer_node *node);
+/* The frame of a node that joins. False: close. */
+bool peers_on_join(struct peers *peers, struct peer_source *source, struct span frame);
+/* The list or the holds that are due, in peers->body; empty: none is. */
+struct span peers_take_notes(struct peer_node *node);
+
+/* --- gossip.c, refusals.c --- */
 /* How often each node gets gossip. */
 void peers_set_heartbeats(struct peers *peers);
 /* Packs this node's gossip for that one into peers->body. */
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to);
 /* Its hello was refused for its settings: keeps and logs why. */
 void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hello);
+/* Another machine at this IP says that it is this node. */
+void peers_take_rival(struct peer_node *node, const char *ip);
+/* That is still so. */
+bool peers_is_refused(const struct peer_node *node);
+/* Somebody at `address` wasn't believed; node: who it said it was, or NULL. Logged now and then.
+ * ordinary: frames that arrive after a session's end, for example. */
+void peers_count_refusal(struct peers *peers, const char *address, const struct peer_node *node,
+                         enum peer_refusal refusal, bool ordinary);
+/* As peer_wire_callbacks has it. */
+void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal);
+/* Without a session for so long that it is mentioned, and gets hellos less often. */
+bool peers_is_absent(const struct peer_node *node, uint64_t now_ms);
+/* All such nodes in one line. */
+void peers_mention_absent(struct peers *peers, uint64_t now_ms);
+/* What it said of its data: the directory's format, and the newest of what it sends. */
+void peers_take_format(struct peer_node *node, uint64_t format, uint64_t sends);
 /* ERR_CORRUPT: records that can't be read, or of no such bucket. */
 enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *gossip) MUST_CHECK;

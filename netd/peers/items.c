@@ -150,6 +150,8 @@ struct span peer_outbox_take(struct peer_outbox *outbox, uint64_t *ret_items)
 /* Whole messages, until they have so many bytes; returns how many items are done with them. */
 static uint64_t move(struct peer_outbox *outbox, struct peer_queue *queue, size_t bytes)
 {
+    if (queue_bytes(queue) == 0)
+        return 0;
     struct span waiting = span_of(queue->packed.ptr + queue->taken, queue_bytes(queue));
     struct span rest = waiting;
     uint64_t done = 0;

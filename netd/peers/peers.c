@@ -1,11 +1,11 @@
 /* Sessions with the other nodes: their beginnings and ends, frames in and out. */
 #include "netd/peers/peers.h"
 
-#include <errno.h>
 #include <stdlib.h>
-#include <sys/random.h>
 
 #include "common/assert.h"
+#include "common/config_keys.h"
+#include "common/data_format.h"
 #include "netd/peers/internal.h"
 
 /* Without a session, hellos go out so often. */
@@ -19,9 +19,7 @@
 /* Where nobody listens so long after a session's end, nobody is about to: a netd that is started
  * again listens after some 10 ms. */
 #define GONE_MS 250u
-/* Nodes that aren't there for so long are mentioned, all of them in one line so often, and get
- * hellos less often. */
-#define ABSENT_MS       60000u
+/* And to nodes that are absent (internal.h). */
 #define ABSENT_HELLO_MS 1000u
 
 static bool on_frame(void *ctx, struct peer_source *source, struct span frame);
@@ -46,28 +44,13 @@ static void push(struct peer_node *node);
 static void judge_connection(struct peer_node *node);
 static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_VOUCH_BYTES]);
 static void tick_node(struct peer_node *node, uint64_t now_ms);
-static bool is_absent(const struct peer_node *node, uint64_t now_ms);
-static void mention_absent(struct peers *peers, uint64_t now_ms);
 static void free_nodes(struct peers *peers);
-
-static struct uuid new_nonce(void)
-{
-    struct uuid nonce;
-    ssize_t len;
-    do
-        len = getrandom(nonce.bytes, sizeof nonce.bytes, 0);
-    while (len < 0 && errno == EINTR);
-    ASSERT(len == sizeof nonce.bytes);
-    return nonce;
-}
 
 enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
                    const struct peers_callbacks *callbacks, struct peers **ret_peers)
 {
     const struct config *c = config->config;
-    bool named = c->network.peers.count > 0;
-    ASSERT(c->node.count > 1 &&
-           (named ? c->network.peers.count == c->node.count : c->network.mdns));
+    static const struct roster none;
     struct peers *peers = calloc(1, sizeof *peers);
     ASSERT(peers != NULL);
     *peers = (struct peers){
@@ -81,27 +64,20 @@ enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
                 .boot = config->boot,
                 .age_ms = config->age_ms,
                 .version = span_str(SIERRADB_VERSION),
-                .settings = peer_settings_own(c, config->has_data)},
-        .node_count = c->node.count,
+                .settings = peer_settings_own(c, config->has_data, config->format),
+                .directory = config->directory},
+        .sends = config->format,
+        .roster = config->roster != NULL ? config->roster : &none,
         .ticked_ms = uv_now(loop),
     };
     peers->hello_key = peer_hello_key_new(&peers->own);
-    peers->nodes = calloc(peers->node_count, sizeof *peers->nodes);
+    peers->nodes = calloc(NODE_COUNT_MAX, sizeof *peers->nodes); /* untouched pages cost nothing */
     ASSERT(peers->nodes != NULL);
-    for (uint32_t i = 0; i < peers->node_count; i++) {
-        struct peer_node *node = &peers->nodes[i];
-        node->peers = peers;
-        node->node = i;
-        node->changed_ms = peers->ticked_ms;
-        if (named)
-            config_print_peer(&c->network.peers.list[i], &node->name);
-        peer_session_init(&node->session, &peers->own, peers->hello_key, i, new_nonce());
-    }
-    peers_set_heartbeats(peers);
     enum err err = peer_wire_new(loop, c, config->log,
                                  &(struct peer_wire_callbacks){
                                      .ctx = peers,
                                      .on_frame = on_frame,
+                                     .on_denied = peers_on_denied,
                                      .on_source_lost = on_source_lost,
                                      .on_connected = on_connected,
                                      .on_disconnected = on_disconnected,
@@ -115,10 +91,24 @@ enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
         free_nodes(peers);
         return err;
     }
+    if (config->format >= DATA_FORMAT_TLS)
+        peer_wire_tls_only(peers->wire);
     if (c->network.mdns)
         peers->mdns = mdns_new(loop, c, config->log, &config->cluster_id);
+    peers_take_nodes(peers);
     *ret_peers = peers;
     return ERR_OK;
+}
+
+void peers_on_roster(struct peers *peers)
+{
+    for (uint32_t i = 0; i < peers->node_count; i++) {
+        struct peer_node *node = &peers->nodes[i];
+        if (node->alive && peers_is_displaced(peers, i, node->listed, node->directory))
+            end_session(node, "another machine has its index now");
+        node->list_due = node->alive;
+    }
+    peers_take_nodes(peers);
 }
 
 void peers_close(struct peers *peers)
@@ -140,6 +130,8 @@ static void free_nodes(struct peers *peers)
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
         buf_release(&node->name);
+        config_release_peers(&node->named);
+        buf_release(&node->holds);
         buf_release(&node->refusal);
         peer_session_release(&node->session);
         peer_outbox_release(&node->outbox);
@@ -159,7 +151,7 @@ static void free_nodes(struct peers *peers)
 bool peers_send(struct peers *peers, uint32_t node, uint32_t bucket, enum relay_kind kind,
                 uint64_t boot, struct span bytes)
 {
-    ASSERT(node < peers->node_count && node != peers->own.node);
+    ASSERT(node < NODE_COUNT_MAX && node != peers->own.node);
     struct peer_node *to = &peers->nodes[node];
     bool patient = kind == RELAY_TICK && peer_outbox_bytes(&to->outbox) == to->patient_bytes;
     if (to->alive && (boot == 0 || boot == to->boot) &&
@@ -182,27 +174,23 @@ void peers_flush(struct peers *peers)
 {
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
-        if (node->hello_due || node->gossip_due ||
+        if (node->hello_due || node->gossip_due || node->list_due || node->holds.len > 0 ||
             peer_outbox_bytes(&node->outbox) > node->patient_bytes)
             push(node);
     }
 }
 
-bool peers_flushed(const struct peers *peers)
+void peers_set_format(struct peers *peers, uint64_t format)
 {
+    peers->own.settings.format = format;
+    if (format >= DATA_FORMAT_TLS)
+        peer_wire_tls_only(peers->wire);
     for (uint32_t i = 0; i < peers->node_count; i++) {
-        const struct peer_node *node = &peers->nodes[i];
-        if (node->alive &&
-            (peer_outbox_bytes(&node->outbox) > 0 || !peer_wire_ready(peers->wire, i)))
-            return false;
+        struct peer_node *node = &peers->nodes[i];
+        if (node->alive && node->knows < format)
+            end_session(node, "its program doesn't know this node's data");
+        node->gossip_due = node->alive;
     }
-    return true;
-}
-
-uint64_t peers_boot(const struct peers *peers, uint32_t node)
-{
-    ASSERT(node < peers->node_count);
-    return peers->nodes[node].alive ? peers->nodes[node].boot : 0;
 }
 
 void peers_tick(struct peers *peers)
@@ -214,14 +202,14 @@ void peers_tick(struct peers *peers)
     peer_wire_tick(peers->wire);
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
-        if (i == peers->own.node)
+        if (node->peers == NULL)
             continue;
         if (gap_ms > STALL_MS && node->heard_ms != 0)
             node->heard_ms = min_u64(node->heard_ms + gap_ms, now_ms);
         tick_node(node, now_ms);
     }
-    if (now_ms - peers->absent_ms >= ABSENT_MS)
-        mention_absent(peers, now_ms);
+    if (now_ms - peers->absent_ms >= PEER_ABSENT_MS)
+        peers_mention_absent(peers, now_ms);
     peers_flush(peers);
 }
 
@@ -237,37 +225,9 @@ static void tick_node(struct peer_node *node, uint64_t now_ms)
             node->gossip_due = true;
         return;
     }
-    uint64_t pause_ms = is_absent(node, now_ms) ? ABSENT_HELLO_MS : HELLO_MS;
+    uint64_t pause_ms = peers_is_absent(node, now_ms) ? ABSENT_HELLO_MS : HELLO_MS;
     if (node->connected && now_ms - node->hello_ms >= pause_ms)
         node->hello_due = true;
-}
-
-static bool is_absent(const struct peer_node *node, uint64_t now_ms)
-{
-    return node->node != node->peers->own.node && !node->alive &&
-           now_ms - node->changed_ms >= ABSENT_MS;
-}
-
-/* "peer.absent count=3 nodes=4,7-8": a line, however many they are. */
-static void mention_absent(struct peers *peers, uint64_t now_ms)
-{
-    struct buf nodes = {0};
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < peers->node_count; i++) {
-        uint32_t first = i;
-        while (i < peers->node_count && is_absent(&peers->nodes[i], now_ms))
-            i++;
-        if (i == first)
-            continue;
-        buf_printf(&nodes, i - first > 1 ? "%s%u-%u" : "%s%u", count > 0 ? "," : "", first, i - 1);
-        count += i - first;
-    }
-    if (count > 0) {
-        peers->absent_ms = now_ms;
-        log_warn(peers->log, "peer.absent", "count=%u nodes=%.*s", count, (int)nodes.len,
-                 (char *)nodes.ptr);
-    }
-    buf_release(&nodes);
 }
 
 /* With multicast DNS anybody may have named the address. */
@@ -288,7 +248,7 @@ static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_V
 /* --- Frames out --- */
 
 /* As much as the socket takes: a hello that is due before all else (it opens the session), then
- * gossip, then items. */
+ * gossip and the list, then items. */
 static void push(struct peer_node *node)
 {
     struct peers *peers = node->peers;
@@ -297,10 +257,11 @@ static void push(struct peer_node *node)
         struct span body = {0};
         size_t len;
         uint64_t items = 0;
+        bool tls = peer_wire_is_tls(wire, node->node);
         if (node->hello_due) {
             node->hello_due = false;
             node->hello_ms = uv_now(peers->loop);
-            len = peer_session_seal_hello(&node->session,
+            len = peer_session_seal_hello(&node->session, tls,
                                           peer_wire_room(wire, node->node, PEER_HELLO_BYTES_MAX));
         } else if (!node->alive) {
             return;
@@ -309,6 +270,8 @@ static void push(struct peer_node *node)
                 node->gossip_due = false;
                 node->gossip_ms = uv_now(peers->loop);
                 body = peers_make_gossip(peers, node);
+            } else if (node->list_due || node->holds.len > 0) {
+                body = peers_take_notes(node);
             } else {
                 body = peer_outbox_take(&node->outbox, &items);
                 node->stats.items_out += items;
@@ -317,6 +280,7 @@ static void push(struct peer_node *node)
             if (body.len == 0)
                 return;
             uint8_t *room = peer_wire_room(wire, node->node, peer_frame_bytes_max(body.len));
+            ASSERT(node->session.tls == tls);
             len = peer_session_seal(&node->session, body, room);
         }
         node->stats.frames_out++;
@@ -336,9 +300,12 @@ static void on_ready(void *ctx, uint32_t node)
 static void on_connected(void *ctx, uint32_t node)
 {
     struct peers *peers = ctx;
-    peers->nodes[node].connected = true;
-    peers->nodes[node].hello_due = true;
-    push(&peers->nodes[node]);
+    struct peer_node *to = &peers->nodes[node];
+    to->connected = true;
+    if (to->session.open && to->session.tls != peer_wire_is_tls(peers->wire, node))
+        end_session(to, "it closes encrypted connections");
+    to->hello_due = true;
+    push(to);
 }
 
 static unsigned give_hints(void *ctx, uint32_t node, struct sockaddr_storage *to, unsigned max)
@@ -389,11 +356,19 @@ static bool on_frame(void *ctx, struct peer_source *source, struct span frame)
     struct peer_head head;
     struct span body;
     enum peer_refusal refusal = PEER_REFUSED_LENGTH;
+    if (peer_source_joins(source))
+        return peers_on_join(peers, source, frame);
     if (frame.len > 0)
-        refusal = peer_session_sender(&peers->own, peers->node_count, frame, &head);
+        refusal = peer_session_sender(&peers->own, NODE_COUNT_MAX, frame, &head);
+    uint32_t proven = peer_source_node(source);
+    if (refusal == PEER_OK && proven != PEER_NOBODY && proven != head.from_node)
+        refusal = PEER_REFUSED_FROM_NODE;
+    if (refusal == PEER_OK)
+        refusal = peers_screen(peers, source, &head, frame);
     if (refusal == PEER_OK) {
         node = &peers->nodes[head.from_node];
-        refusal = peer_session_open(&node->session, &head, frame, &peers->scratch, &body);
+        refusal = peer_session_open(&node->session, &head, proven != PEER_NOBODY, frame,
+                                    &peers->scratch, &body);
     }
     if (refusal == PEER_OK) {
         node->stats.frames_in++;
@@ -409,8 +384,17 @@ static enum peer_refusal on_hello(struct peer_node *node, struct peer_source *so
 {
     struct peer_hello_result result;
     struct msg_peer_hello hello;
+    struct peer_wire *wire = node->peers->wire;
+    bool tls = peer_source_node(source) != PEER_NOBODY;
+    /* A session goes both ways by TLS, or both ways without. */
+    if (node->connected && tls != peer_wire_is_tls(wire, node->node)) {
+        if (!tls)
+            return PEER_REFUSED_PLAIN;
+        peer_wire_demand_tls(wire, node->node);
+        return PEER_OK;
+    }
     enum peer_refusal refusal =
-        peer_session_on_hello(&node->session, head, body, new_nonce(), &result, &hello);
+        peer_session_on_hello(&node->session, head, tls, body, peers_new_nonce(), &result, &hello);
     if (refusal == PEER_REFUSED_SETTINGS)
         peers_take_refusal(node, &hello);
     if (refusal != PEER_OK)
@@ -434,7 +418,7 @@ static enum peer_refusal on_hello(struct peer_node *node, struct peer_source *so
         node->answers_left--;
         node->hello_due = true;
         if (!node->connected)
-            peer_wire_hurry(node->peers->wire, node->node);
+            peer_wire_hurry(wire, node->node);
     }
     push(node);
     return PEER_OK;
@@ -446,7 +430,7 @@ static enum peer_refusal on_messages(struct peer_node *node, struct peer_source 
     believe(node, source);
     struct msg msg;
     enum peer_refusal refusal = PEER_OK;
-    while (body.len > 0 && refusal == PEER_OK) {
+    while (body.len > 0 && refusal == PEER_OK && node->alive) {
         enum err err = msg_unpack(&body, &msg);
         if (err == ERR_NOTFOUND)
             continue; /* of a newer version */
@@ -459,6 +443,9 @@ static enum peer_refusal on_messages(struct peer_node *node, struct peer_source 
                 refusal = PEER_REFUSED_BODY;
             else if (node->peers->callbacks.on_gossip != NULL)
                 node->peers->callbacks.on_gossip(node->peers->callbacks.ctx, node->node);
+        } else if ((msg.tag == TAG_nodes || msg.tag == TAG_hold) &&
+                   node->peers->callbacks.on_growth != NULL) {
+            node->peers->callbacks.on_growth(node->peers->callbacks.ctx, &msg);
         } else {
             refusal = PEER_REFUSED_BODY;
         }
@@ -471,6 +458,10 @@ static enum peer_refusal on_item(struct peer_node *node, const struct msg_item *
     const struct peers *peers = node->peers;
     bool whole;
     struct span bytes;
+    if (node->sends > peers->own.settings.format) {
+        end_session(node, "this node's directory must note first that it gets newer data");
+        return PEER_REFUSED_SESSION;
+    }
     if (item->bucket >= peers->config->bucket.count ||
         peer_inbox_put(&node->inbox, item, &whole, &bytes) != ERR_OK)
         return PEER_REFUSED_BODY;
@@ -491,17 +482,13 @@ static bool refuse(struct peers *peers, struct peer_source *source, struct peer_
      * attack. */
     bool ordinary = refusal == PEER_REFUSED_TO_BOOT || refusal == PEER_REFUSED_REPLAY ||
                     refusal == PEER_REFUSED_SESSION || refusal == PEER_REFUSED_GAP;
-    peers->refused[refusal]++;
     if (node != NULL)
         node->stats.refused++;
-    if (refusal == PEER_REFUSED_SETTINGS)
+    if (refusal == PEER_REFUSED_SETTINGS) {
+        peers->refused[refusal]++;
         return true; /* both sides go on to tell each other; the log has it */
-    uint64_t quiet;
-    if (peer_warnings_due(&peers->warnings, peer_source_address(source), refusal,
-                          max_u64(uv_now(peers->loop), 1), &quiet))
-        log_event(peers->log, ordinary ? LOG_INFO : LOG_WARN, "peer.refused",
-                  "source=%s reason=%s said_node=%d quiet=%lu", peer_source_address(source),
-                  peer_refusal_name(refusal), node != NULL ? (int)node->node : -1, quiet);
+    }
+    peers_count_refusal(peers, peer_source_address(source), node, refusal, ordinary);
     if (node != NULL && (refusal == PEER_REFUSED_GAP || refusal == PEER_REFUSED_BODY ||
                          refusal == PEER_REFUSED_LZ4))
         /* It had the right MAC. */
@@ -532,13 +519,25 @@ static void begin_session(struct peer_node *node, const struct msg_peer_hello *h
     if (peers->mdns != NULL)
         mdns_set_alive(peers->mdns, node->node, true);
     node->age_ms = hello->age;
+    node->listed = hello->listed;
+    node->directory = hello->directory;
+    struct peer_settings theirs = peer_settings_of(hello);
+    node->knows = theirs.knows;
+    peers_take_format(node, theirs.format, 0);
     node->version_len = min_u64(hello->version.len, sizeof node->version);
     if (node->version_len > 0)
         memcpy(node->version, hello->version.ptr, node->version_len);
     log_info(peers->log, "peer.up", "node=%u name=\"%.*s\" boot=%lu version=\"%.*s\"", node->node,
              (int)node->name.len, (char *)node->name.ptr, node->boot, (int)node->version_len,
              node->version);
+    if (!node->session.tls)
+        log_warn(peers->log, "peer.not_encrypted",
+                 "node=%u name=\"%.*s\" explanation=\"it runs %.*s, which knows no encryption "
+                 "between nodes: upgrade it\"",
+                 node->node, (int)node->name.len, (char *)node->name.ptr, (int)node->version_len,
+                 node->version);
     peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, true);
+    peers_check_address(node);
 }
 
 /* Ends the session, where there is one, and asks for the next. */
@@ -546,7 +545,7 @@ static void end_session(struct peer_node *node, const char *why)
 {
     if (!node->session.open)
         return;
-    peer_session_end(&node->session, new_nonce());
+    peer_session_end(&node->session, peers_new_nonce());
     session_over(node, why);
     node->hello_due = node->connected;
 }
@@ -558,7 +557,8 @@ static void session_over(struct peer_node *node, const char *why)
     ASSERT(node->alive);
     node->alive = false;
     node->changed_ms = uv_now(peers->loop);
-    node->gossip_due = false;
+    node->gossip_due = node->list_due = false;
+    node->holds.len = 0;
     node->rtt_us = node->stamp_us = 0;
     if (peers->mdns != NULL)
         mdns_set_alive(peers->mdns, node->node, false);

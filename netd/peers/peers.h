@@ -1,13 +1,13 @@
 /* The other nodes: one listener for all of them, one connection to each, sessions, items, gossip.
  *
- * Two nodes first prove to each other, by HMAC-SHA256 keyed with cluster.secret over nonces of both
- * sides, that they belong to one cluster and live now (netd/peers/session.h). That opens a session:
- * from then on the node is alive, and items sent to it arrive whole and once, in the order sent
- * where they share a queue (netd/peers/items.h), or the session ends at both sides. It ends when a
- * connection between the two is lost, when a frame is missing, when the node comes back with
- * another boot, and when it is unheard for
- * heartbeat.timeout_ms. What was on its way then may or may not have arrived: whoever waits for
- * answers asks again.
+ * Two nodes first prove to each other, by TLS with a key made from cluster.secret (with programs
+ * that know none, by HMAC-SHA256), and by nonces of both sides, that they belong to one cluster and
+ * live now (netd/peers/session.h). That opens a session: from then on the node is alive, and items
+ * sent to it arrive whole and once, in the order sent where they share a queue
+ * (netd/peers/items.h), or the session ends at both sides. It ends when a connection between the
+ * two is lost, when a frame is missing, when the node comes back with another boot, and when it is
+ * unheard for heartbeat.timeout_ms. What was on its way then may or may not have arrived: whoever
+ * waits for answers asks again.
  *
  * All items given to peers_send in one turn leave as one frame for each node (several where they
  * are many). Ticks (RELAY_TICK) wait for others to go with, or for peers_hurry: with many buckets
@@ -20,7 +20,7 @@
 
 #include <uv.h>
 
-#include "common/config.h"
+#include "common/roster.h"
 #include "proto/messages.h"
 
 struct peers;
@@ -38,6 +38,13 @@ struct peers_callbacks {
     void (*on_gone)(void *ctx, uint32_t node);
     /* News in peers_get_node(node). May be NULL. */
     void (*on_gossip)(void *ctx, uint32_t node);
+    /* These three may be NULL where the cluster never changes. Another node's `nodes` or `hold`. */
+    void (*on_growth)(void *ctx, const struct msg *msg);
+    /* A node at this IP wants to join: packs the join_reply. */
+    void (*on_join)(void *ctx, const struct msg_join_req *request, const char *ip,
+                    struct buf *answer);
+    /* The list has no address of this node, or an IP at which it isn't any more. */
+    void (*on_moved)(void *ctx, uint32_t node, const char *address);
 };
 
 struct peers_config {
@@ -49,6 +56,10 @@ struct peers_config {
     uint64_t boot;          /* of this netd: grows with each start */
     uint64_t age_ms;        /* when this node started, ms since the epoch: smaller is older */
     bool has_data;          /* as peers_has_data */
+    uint64_t format;        /* of the data directory: common/data_format.h */
+    uint64_t directory;     /* its number, if this node has joined; else 0 */
+    /* The list of nodes, borrowed. NULL or empty: they are those of the configuration. */
+    const struct roster *roster;
 };
 
 struct peer_stats {
@@ -68,12 +79,16 @@ struct peer_info {
     struct span refusal; /* why there can't be a session, and what to do; empty: none is known */
     bool refuses_us;     /* then it is this node that must change */
     bool alive;
+    bool plain;          /* alive, and reached without encryption: its program knows none */
     uint64_t boot;       /* 0: never heard */
     uint64_t age_ms;     /* when it started; 0: never heard */
     uint64_t changed_ms; /* loop time at which alive became what it is */
     uint64_t heard_ms;   /* loop time of the last frame believed; 0: never heard */
     uint64_t rtt_us;     /* 0: not measured yet */
     uint64_t queued_bytes;
+    uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
+    uint64_t users;         /* as in gossip */
+    uint64_t directory;     /* of its last session */
     struct peer_stats stats;
     /* Its last gossip; kept when it dies. */
     uint64_t health, load;
@@ -83,14 +98,14 @@ struct peer_info {
 
 struct peers_totals {
     uint64_t alive;       /* nodes with a session, this one not counted */
-    uint64_t refused[17]; /* frames by reason: enum peer_refusal (netd/peers/frame.h) */
+    uint64_t refused[19]; /* frames by reason: enum peer_refusal (netd/peers/frame.h) */
     uint64_t strangers;   /* connections closed because they weren't a node's */
     uint64_t connections; /* accepted ones that are open */
     struct peer_stats stats;
 };
 
 /* Listens on network.cluster_address and begins to dial. ERR_IO: it can't listen; the log says why.
- * config->node.count must be above 1. */
+ */
 enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
                    const struct peers_callbacks *callbacks, struct peers **ret_peers) MUST_CHECK;
 /* No callback follows. Sockets and memory go as the loop runs on; at the end of a process that
@@ -116,16 +131,38 @@ void peers_tick(struct peers *peers);
  * flush, instead of with the next heartbeat. */
 void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t load,
                       struct span buckets, bool now);
+/* The list has changed: new nodes are dialled, and all get it. Sessions with machines that have
+ * lost their index end, with on_node. */
+void peers_on_roster(struct peers *peers);
+/* The data directory has got this number. Before the list that says so. */
+void peers_set_directory(struct peers *peers, uint64_t directory);
+/* Asks that node to run the bucket. It may be dropped. */
+void peers_send_hold(struct peers *peers, uint32_t node, uint32_t bucket);
+/* That node is away, and the copy that its last gossip named doesn't count any more. */
+void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket);
+/* The hash of this node's users, told with the next gossip. */
+void peers_set_users(struct peers *peers, uint64_t users);
 
 /* A log has begun on this node: where another node's settings differ, it is that one's that are
  * wrong (netd/peers/settings.h). */
 void peers_has_data(struct peers *peers);
 
+/* The data directory has this format now (common/data_format.h). Nodes that don't know it lose
+ * their sessions. */
+void peers_set_format(struct peers *peers, uint64_t format);
+/* Something of this format may be in what leaves from now on. A node whose directory doesn't have
+ * it yet ends the session, and raises its own. */
+void peers_send_format(struct peers *peers, uint64_t format);
+/* The highest of the other nodes' directories. */
+uint64_t peers_format_heard(const struct peers *peers);
+
+/* The highest index of a node + 1; this one counts, too. */
+uint32_t peers_count(const struct peers *peers);
 /* The session's boot; 0: none, the node isn't alive. */
 uint64_t peers_boot(const struct peers *peers, uint32_t node);
 /* Nothing given to peers_send waits any more: for a clean stop. */
 bool peers_flushed(const struct peers *peers);
-/* False for this node itself, and above node.count. */
+/* False for this node itself, and for an index that no node has. */
 bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *ret_info);
 void peers_get_totals(const struct peers *peers, struct peers_totals *ret_totals);
 /* "name value" lines for stats_reply: peers_alive 2 ... */

@@ -4,12 +4,14 @@
 #include <openssl/crypto.h>
 
 #include "common/assert.h"
+#include "common/data_format.h"
 
 #define VERSION_LEN_MAX 48u
 
 static enum peer_refusal check_number(const struct peer_session *session,
                                       const struct peer_head *head);
-static void open_session(struct peer_session *session, uint64_t boot, struct uuid peer_nonce);
+static void open_session(struct peer_session *session, uint64_t boot, struct uuid peer_nonce,
+                         bool tls);
 static void forget_keys(struct peer_session *session);
 static struct peer_head head_of(struct peer_session *session);
 
@@ -50,7 +52,7 @@ size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t
     return peer_frame_seal(&head, session->key_out, body, to);
 }
 
-size_t peer_session_seal_hello(struct peer_session *session,
+size_t peer_session_seal_hello(struct peer_session *session, bool tls,
                                uint8_t to[static PEER_HELLO_BYTES_MAX])
 {
     struct peer_head head = head_of(session);
@@ -67,12 +69,17 @@ size_t peer_session_seal_hello(struct peer_session *session,
         .partition_count = settings->partition_count,
         .replication_factor = settings->replication_factor,
         .has_data = settings->has_data,
+        .knows = settings->knows,
+        .format = settings->format,
+        .listed = session->own->listed,
+        .directory = session->own->directory,
+        .port = session->own->port,
     };
     hello.version.len = min_u64(hello.version.len, VERSION_LEN_MAX);
     struct buf body = {0};
     msg_pack_peer_hello(&body, &hello);
     ASSERT(peer_frame_bytes_max(body.len) <= PEER_HELLO_BYTES_MAX);
-    size_t len = peer_frame_seal(&head, session->hello_key, buf_span(&body), to);
+    size_t len = peer_frame_seal(&head, tls ? NULL : session->hello_key, buf_span(&body), to);
     buf_release(&body);
     return len;
 }
@@ -108,19 +115,21 @@ enum peer_refusal peer_session_sender(const struct peer_identity *own, uint32_t 
 }
 
 enum peer_refusal peer_session_open(struct peer_session *session, const struct peer_head *head,
-                                    struct span frame, struct buf *scratch, struct span *ret_body)
+                                    bool tls, struct span frame, struct buf *scratch,
+                                    struct span *ret_body)
 {
     ASSERT(head->from_node == session->peer);
     if (head->from_boot == session->boot && head->number <= session->number)
         return PEER_REFUSED_REPLAY;
     if ((head->flags & PEER_HELLO) != 0)
-        return peer_frame_open(frame, head, session->hello_key, scratch, ret_body);
+        return peer_frame_open(frame, head, tls ? NULL : session->hello_key, scratch, ret_body);
 
     if (head->to_boot != session->own->boot)
         return PEER_REFUSED_TO_BOOT;
     if (head->from_boot < session->boot)
         return PEER_REFUSED_OLD_BOOT;
-    if (!session->open || head->session != session->id_in || head->from_boot != session->boot)
+    if (!session->open || head->session != session->id_in || head->from_boot != session->boot ||
+        session->tls != tls)
         return PEER_REFUSED_SESSION;
     enum peer_refusal refusal = peer_frame_open(frame, head, session->key_in, scratch, ret_body);
     if (refusal == PEER_OK)
@@ -138,7 +147,7 @@ static enum peer_refusal check_number(const struct peer_session *session,
 }
 
 enum peer_refusal peer_session_on_hello(struct peer_session *session, const struct peer_head *head,
-                                        struct span body, struct uuid nonce,
+                                        bool tls, struct span body, struct uuid nonce,
                                         struct peer_hello_result *ret_result,
                                         struct msg_peer_hello *ret_hello)
 {
@@ -147,12 +156,19 @@ enum peer_refusal peer_session_on_hello(struct peer_session *session, const stru
     if (msg_unpack(&rest, &msg) != ERR_OK || msg.tag != TAG_peer_hello || rest.len > 0)
         return PEER_REFUSED_BODY;
     const struct msg_peer_hello *hello = &msg.u.peer_hello;
+    if (!tls && min_u64(hello->knows, session->own->settings.knows) >= DATA_FORMAT_TLS)
+        return PEER_REFUSED_PLAIN;
     bool ours = uuid_equal(&hello->echo, &session->nonce);
     if (head->from_boot < session->boot && (session->open || !ours))
         return PEER_REFUSED_OLD_BOOT;
 
     struct peer_hello_result result = {0};
     struct peer_settings theirs = peer_settings_of(hello);
+    if (peer_settings_deaf(&session->own->settings, &theirs)) {
+        session->heard_nonce = (struct uuid){{0}}; /* with an echo it would open a session */
+        *ret_hello = *hello;
+        return PEER_REFUSED_SETTINGS;
+    }
     bool same_boot = session->open && head->from_boot == session->boot;
     if (same_boot && uuid_equal(&hello->nonce, &session->peer_nonce)) {
         enum peer_refusal refusal = check_number(session, head);
@@ -167,7 +183,7 @@ enum peer_refusal peer_session_on_hello(struct peer_session *session, const stru
     } else if (ours) {
         result.ended = session->open;
         session->number = head->number;
-        open_session(session, head->from_boot, hello->nonce);
+        open_session(session, head->from_boot, hello->nonce, tls);
         result.opened = result.answer = true;
     } else {
         /* From another boot it may be a recording: it must echo our nonce first. */
@@ -231,19 +247,22 @@ static void context_of(const struct peer_session *session, bool out, struct buf 
     buf_append(to, towards->bytes, sizeof towards->bytes);
 }
 
-static void open_session(struct peer_session *session, uint64_t boot, struct uuid peer_nonce)
+static void open_session(struct peer_session *session, uint64_t boot, struct uuid peer_nonce,
+                         bool tls)
 {
     forget_keys(session);
     session->open = true;
     session->boot = boot;
     session->peer_nonce = peer_nonce;
+    session->tls = tls;
     for (int out = 0; out < 2; out++) {
         struct buf context = {0};
         context_of(session, out == 1, &context);
-        struct span secret = session->own->secret;
+        /* In TLS two nodes may have different first secrets: netd/peers/tls.h. */
+        struct span secret = tls ? span_str("") : session->own->secret;
         uint64_t id = peer_key_number(secret, "sierradb peer session id", buf_span(&context));
         struct peer_key *key =
-            peer_key_new(secret, "sierradb peer session key", buf_span(&context));
+            tls ? NULL : peer_key_new(secret, "sierradb peer session key", buf_span(&context));
         *(out == 1 ? &session->id_out : &session->id_in) = id;
         *(out == 1 ? &session->key_out : &session->key_in) = key;
         buf_release(&context);

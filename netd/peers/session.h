@@ -25,6 +25,11 @@
  * and it echoes our nonce, which is younger than the last session: a node whose clock and disk were
  * both lost is taken in again.
  *
+ * Nodes that know TLS (DATA_FORMAT_TLS) say all of this by TLS connections (netd/peers/tls.h),
+ * which prove what MACs prove otherwise. `tls` says by which kind of connection a frame goes or
+ * came. If a hello that came without TLS says that its program knows TLS, there is no session: so
+ * nobody on the way can bring two such nodes to talk in the clear.
+ *
  * Pure: random bytes come in, frames go out. */
 #pragma once
 
@@ -41,6 +46,7 @@ struct peer_identity {
     uint64_t age_ms;
     struct span version;
     struct peer_settings settings;
+    uint64_t listed, directory, port; /* as in peer_hello */
 };
 
 struct peer_session {
@@ -53,8 +59,9 @@ struct peer_session {
     uint64_t boot, number;      /* of the last frame believed */
     bool open;
     struct uuid peer_nonce; /* from here on: of the open session; its boot is `boot` */
+    bool tls;
     uint64_t id_out, id_in;
-    struct peer_key *key_out, *key_in;
+    struct peer_key *key_out, *key_in; /* NULL with TLS */
 };
 
 /* The key of hellos, for all sessions of a node. */
@@ -70,7 +77,7 @@ void peer_session_end(struct peer_session *session, struct uuid nonce);
  * peer_frame_seal. */
 size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t *to);
 /* A hello: always possible. */
-size_t peer_session_seal_hello(struct peer_session *session,
+size_t peer_session_seal_hello(struct peer_session *session, bool tls,
                                uint8_t to[static PEER_HELLO_BYTES_MAX]);
 
 /* Who says that it sent this frame, before anything is believed: its index, for the session that
@@ -82,7 +89,8 @@ enum peer_refusal peer_session_sender(const struct peer_identity *own, uint32_t 
  * it goes to peer_session_on_hello next. PEER_REFUSED_GAP: true as far as it goes, the caller ends
  * the session. */
 enum peer_refusal peer_session_open(struct peer_session *session, const struct peer_head *head,
-                                    struct span frame, struct buf *scratch, struct span *ret_body);
+                                    bool tls, struct span frame, struct buf *scratch,
+                                    struct span *ret_body);
 
 /* What a node answers to a hello on the connection that it came by: whoever made the connection
  * knows then that it leads to the right place, or to somebody who passes on what is said, before
@@ -101,9 +109,9 @@ struct peer_hello_result {
     bool answer; /* a hello is due, before anything else: so it is where a session opened */
 };
 /* The body of a hello that peer_session_open believed. `nonce`: 16 random bytes, used where a
- * session ended. Refusals: BODY; OLD_BOOT and GAP as above; SETTINGS: the sender lives and belongs
- * to the cluster, but its settings differ from ours (*ret_hello says them). */
+ * session ended. Refusals: BODY; PLAIN; OLD_BOOT and GAP as above; SETTINGS: the sender lives and
+ * belongs to the cluster, but its settings differ from ours (*ret_hello says them). */
 enum peer_refusal peer_session_on_hello(struct peer_session *session, const struct peer_head *head,
-                                        struct span body, struct uuid nonce,
+                                        bool tls, struct span body, struct uuid nonce,
                                         struct peer_hello_result *ret_result,
                                         struct msg_peer_hello *ret_hello);

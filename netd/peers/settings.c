@@ -1,13 +1,20 @@
 /* Numbers that all nodes of a cluster share. */
 #include "netd/peers/settings.h"
 
-struct peer_settings peer_settings_own(const struct config *config, bool has_data)
+#include "common/data_format.h"
+
+static bool explain_format(const struct peer_settings *own, const struct peer_settings *theirs,
+                           uint32_t node, struct span version, struct buf *to);
+
+struct peer_settings peer_settings_own(const struct config *config, bool has_data, uint64_t format)
 {
     return (struct peer_settings){.node_count = config->node.count,
                                   .bucket_count = config->bucket.count,
                                   .partition_count = config->partition.count,
                                   .replication_factor = config->replication.factor,
-                                  .has_data = has_data};
+                                  .has_data = has_data,
+                                  .knows = DATA_FORMAT,
+                                  .format = format};
 }
 
 struct peer_settings peer_settings_of(const struct msg_peer_hello *hello)
@@ -16,24 +23,36 @@ struct peer_settings peer_settings_of(const struct msg_peer_hello *hello)
                                   .bucket_count = hello->bucket_count,
                                   .partition_count = hello->partition_count,
                                   .replication_factor = hello->replication_factor,
-                                  .has_data = hello->has_data};
+                                  .has_data = hello->has_data,
+                                  .knows = max_u64(hello->knows, DATA_FORMAT_FIRST),
+                                  .format = max_u64(hello->format, DATA_FORMAT_FIRST)};
 }
 
 bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b)
 {
     return a->node_count == b->node_count && a->bucket_count == b->bucket_count &&
            a->partition_count == b->partition_count &&
-           a->replication_factor == b->replication_factor;
+           a->replication_factor == b->replication_factor && a->knows >= b->format &&
+           b->knows >= a->format;
+}
+
+bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs)
+{
+    return theirs->knows == DATA_FORMAT_FIRST && own->format > DATA_FORMAT_FIRST;
 }
 
 bool peer_settings_own_wrong(const struct peer_settings *own, const struct peer_settings *theirs)
 {
+    if (own->knows < theirs->format || theirs->knows < own->format)
+        return own->knows < theirs->format;
     return theirs->has_data && !own->has_data && !peer_settings_agree(own, theirs);
 }
 
 void peer_settings_explain(const struct peer_settings *own, const struct peer_settings *theirs,
-                           uint32_t node, struct buf *to)
+                           uint32_t node, struct span version, struct buf *to)
 {
+    if (explain_format(own, theirs, node, version, to))
+        return;
     bool own_wrong = peer_settings_own_wrong(own, theirs);
     bool their_wrong = peer_settings_own_wrong(theirs, own);
     const struct {
@@ -64,4 +83,24 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
                    own_wrong ? "this one" : "that one");
     else
         buf_printf(to, "; all nodes of a cluster need the same");
+}
+
+/* False: both programs know each other's data. */
+static bool explain_format(const struct peer_settings *own, const struct peer_settings *theirs,
+                           uint32_t node, struct span version, struct buf *to)
+{
+    if (own->knows < theirs->format)
+        buf_printf(to,
+                   "node %u refuses this node, which runs " SIERRADB_VERSION
+                   ": the cluster's data has format %lu; upgrade this node to %.*s",
+                   node, theirs->format, (int)version.len, (const char *)version.ptr);
+    else if (theirs->knows < own->format)
+        buf_printf(to,
+                   "this node refuses node %u, which runs %.*s: the cluster's data has format %lu; "
+                   "upgrade that node to %s or newer",
+                   node, (int)version.len, (const char *)version.ptr, own->format,
+                   data_format_version((unsigned)own->format));
+    else
+        return false;
+    return true;
 }

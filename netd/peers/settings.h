@@ -9,13 +9,18 @@
 struct peer_settings {
     uint64_t node_count, bucket_count, partition_count, replication_factor;
     bool has_data; /* a log has begun on this node: its numbers are the cluster's */
+    /* common/data_format.h: the newest that its program knows, and the one of its data directory.
+     * Who doesn't know the other's format has no session with it. */
+    uint64_t knows, format;
 };
 
-struct peer_settings peer_settings_own(const struct config *config, bool has_data);
+struct peer_settings peer_settings_own(const struct config *config, bool has_data, uint64_t format);
 struct peer_settings peer_settings_of(const struct msg_peer_hello *hello);
 bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b);
+/* Its program is too old for this node's data, and too old to be told so. */
+bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs);
 /* This node has none of the cluster's data, and that one has: it is this one that is wrong. */
 bool peer_settings_own_wrong(const struct peer_settings *own, const struct peer_settings *theirs);
 /* For people: who is refused, each number that differs with both values, and what to do. */
 void peer_settings_explain(const struct peer_settings *own, const struct peer_settings *theirs,
-                           uint32_t node, struct buf *to);
+                           uint32_t node, struct span version, struct buf *to);

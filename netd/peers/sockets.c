@@ -16,6 +16,7 @@ void wire_handle_closed(struct peer_wire *wire)
         return;
     for (uint32_t node = 0; node < wire->node_count; node++)
         buf_release(&wire->dials[node].out);
+    peer_tls_keys_free(wire->keys);
     free(wire->dials);
     free(wire);
 }

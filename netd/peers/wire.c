@@ -13,6 +13,13 @@
 /* At most so many are accepted in 1 ms: during a flood the loop must have time for other work. */
 #define ACCEPTS_MAX  32u
 #define LENGTH_BYTES 4u
+/* The same for handshakes of strangers: a recorded hello costs 0.2 ms, because its proof is right.
+ */
+#define PROVING_MAX 4u
+/* A TLS connection begins with these two, around the version's first byte. In a plain one the third
+ * byte is 0: of a hello's length. */
+#define TLS_HANDSHAKE 0x16
+#define LOOK_BYTES    3u
 /* Room for each read of a peer's, and what of it stays when nothing is there. */
 #define READ_BYTES      (64u << 10)
 #define READ_KEEP_BYTES (256u << 10)
@@ -26,7 +33,11 @@ struct peer_source {
     uv_tcp_t tcp;
     uint64_t since_ms; /* of its standing */
     bool closing, vouched;
-    struct buf in;
+    bool looked;          /* at the first bytes */
+    struct peer_tls *tls; /* NULL: plain */
+    struct buf in;        /* frames */
+    struct buf answer;    /* to a node that joins, as TLS sends it */
+    uv_write_t write;
     char address[ADDRESS_TEXT_LEN];
 };
 
@@ -38,6 +49,8 @@ static void rise(struct peer_source *source, enum standing standing);
 static void make_place(struct peer_wire *wire);
 static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf);
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
+static bool look(struct peer_source *source);
+static bool take_sealed(struct peer_source *source, struct span bytes);
 static bool take_frames(struct peer_source *source);
 static void close_source(struct peer_source *source);
 static void source_closed(uv_handle_t *handle);
@@ -46,29 +59,25 @@ static void listener_closed(uv_handle_t *handle);
 enum err peer_wire_new(uv_loop_t *loop, const struct config *config, const struct log *log,
                        const struct peer_wire_callbacks *callbacks, struct peer_wire **ret_wire)
 {
-    const struct config_peers *peers = &config->network.peers;
-    uint32_t count = config->node.count;
     struct peer_wire *wire = calloc(1, sizeof *wire);
-    ASSERT(wire != NULL && (peers->count == count || (peers->count == 0 && callbacks->hints)));
+    ASSERT(wire != NULL);
     *wire = (struct peer_wire){
         .loop = loop,
-        .own_node = config->node.index,
-        .node_count = count,
         .log = log,
         .callbacks = *callbacks,
+        .keys = peer_tls_keys_new(
+            span_str(config->cluster.secret), span_str(config->cluster.old_secret),
+            span_str(config->cluster.name), config->node.index, PEER_KEY_BYTES_MAX),
         .user_timeout_ms =
             (unsigned)min_u64(config->heartbeat.timeout_ms,
                               max_u64(USER_TIMEOUT_MS_MIN, 2 * config->heartbeat.interval_ms)),
     };
     for (unsigned i = 0; i <= SOURCE_BELIEVED; i++)
         TAILQ_INIT(&wire->sources[i].list);
-    /* All nodes may come at once. */
-    wire->unproven_max = (unsigned)max_u64(PEER_STRANGERS_MAX, 2 * count);
+    wire->unproven_max = PEER_STRANGERS_MAX;
     ASSERT(getrandom(&wire->hash_seed, sizeof wire->hash_seed, 0) == sizeof wire->hash_seed);
-    wire->dials = calloc(count, sizeof *wire->dials);
+    wire->dials = calloc(NODE_COUNT_MAX, sizeof *wire->dials); /* untouched pages cost nothing */
     ASSERT(wire->dials != NULL);
-    for (uint32_t node = 0; node < count; node++)
-        dial_init(&wire->dials[node], wire, node, peers->count > 0 ? &peers->list[node] : NULL);
     int error = uv_tcp_init(loop, &wire->listener);
     ASSERT(error == 0);
     uv_timer_init(loop, &wire->accept_timer);
@@ -238,11 +247,34 @@ void peer_source_believe(struct peer_source *source)
 void peer_source_vouch(struct peer_source *source, const uint8_t vouch[static PEER_VOUCH_BYTES])
 {
     uv_buf_t buf = uv_buf_init((char *)(uintptr_t)vouch, PEER_VOUCH_BYTES);
-    if (source->vouched || source->closing)
+    if (source->vouched || source->closing || source->tls != NULL)
         return;
     source->vouched = true;
     /* The first bytes on this way fit the socket, or else it has an error that reading meets. */
     (void)uv_try_write((uv_stream_t *)&source->tcp, &buf, 1);
+}
+
+uint32_t peer_source_node(const struct peer_source *source)
+{
+    return source->tls != NULL ? peer_tls_node(source->tls) : PEER_NOBODY;
+}
+
+bool peer_source_joins(const struct peer_source *source)
+{
+    return source->tls != NULL && peer_tls_joins(source->tls);
+}
+
+bool peer_source_answer(struct peer_source *source, struct span bytes)
+{
+    if (source->answer.len > 0)
+        return false;
+    struct buf plain = {0};
+    store_u32(buf_extend(&plain, LENGTH_BYTES), (uint32_t)bytes.len);
+    buf_append_span(&plain, bytes);
+    peer_tls_give(source->tls, buf_span(&plain), &source->answer);
+    buf_release(&plain);
+    uv_buf_t sealed = uv_buf_init((char *)source->answer.ptr, (unsigned)source->answer.len);
+    return uv_write(&source->write, (uv_stream_t *)&source->tcp, &sealed, 1, NULL) == 0;
 }
 
 const char *peer_source_address(const struct peer_source *source)
@@ -256,6 +288,18 @@ static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf)
 {
     (void)suggested;
     struct peer_source *source = handle->data;
+    struct peer_wire *wire = source->wire;
+    if (source->tls != NULL) {
+        *ret_buf = uv_buf_init((char *)wire->sealed, sizeof wire->sealed);
+        return;
+    }
+    if (wire->proving_ms != uv_now(wire->loop))
+        wire->proving = 0;
+    wire->proving_ms = uv_now(wire->loop);
+    if (!source->looked && source->standing == SOURCE_STRANGER && wire->proving >= PROVING_MAX) {
+        *ret_buf = uv_buf_init(NULL, 0); /* the next turn tells of it again */
+        return;
+    }
     size_t room = LENGTH_BYTES + PEER_HELLO_BYTES_MAX -
                   min_u64(source->in.len, LENGTH_BYTES + PEER_HELLO_BYTES_MAX);
     if (source->standing == SOURCE_BELIEVED)
@@ -267,14 +311,52 @@ static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf)
 
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
 {
-    (void)buf;
     struct peer_source *source = stream->data;
-    if (len == 0)
+    if (len == 0 || len == UV_ENOBUFS)
         return;
-    if (len > 0)
+    bool go_on = len > 0;
+    if (go_on && source->tls != NULL) {
+        go_on = take_sealed(source, span_of((uint8_t *)buf->base, (size_t)len));
+    } else if (go_on) {
         source->in.len += (size_t)len;
-    if (len < 0 || !take_frames(source))
+        go_on = source->looked || look(source);
+    }
+    if (!go_on || !take_frames(source))
         close_source(source);
+}
+
+static bool look(struct peer_source *source)
+{
+    const uint8_t *first = source->in.ptr;
+    if (source->in.len < LOOK_BYTES)
+        return true;
+    source->looked = true;
+    if (first[0] != TLS_HANDSHAKE || first[2] == 0)
+        return true;
+    source->wire->proving += source->standing == SOURCE_STRANGER;
+    source->tls = peer_tls_listen(source->wire->keys);
+    struct buf hello = source->in;
+    source->in = (struct buf){0};
+    bool go_on = take_sealed(source, buf_span(&hello));
+    buf_release(&hello);
+    return go_on;
+}
+
+static bool take_sealed(struct peer_source *source, struct span bytes)
+{
+    const struct peer_wire_callbacks *callbacks = &source->wire->callbacks;
+    struct buf out = {0};
+    enum peer_refusal refusal = peer_tls_take(source->tls, bytes, &source->in, &out);
+    uv_buf_t answer = uv_buf_init((char *)out.ptr, (unsigned)out.len);
+    /* The first bytes on this way fit the socket. */
+    bool sent =
+        out.len == 0 || uv_try_write((uv_stream_t *)&source->tcp, &answer, 1) == (int)answer.len;
+    buf_release(&out);
+    if (refusal != PEER_OK)
+        callbacks->on_denied(callbacks->ctx, source->address, PEER_NOBODY, refusal);
+    else if (peer_tls_open(source->tls))
+        peer_source_greet(source);
+    return refusal == PEER_OK && sent;
 }
 
 /* All whole frames that are there; what is left of the next one moves to the front. */
@@ -287,7 +369,7 @@ static bool take_frames(struct peer_source *source)
         size_t len = load_u32(source->in.ptr + at);
         size_t max =
             source->standing == SOURCE_BELIEVED ? PEER_FRAME_BYTES_MAX : PEER_HELLO_BYTES_MAX;
-        if (len > max || len < PEER_HEAD_BYTES + PEER_MAC_BYTES)
+        if (len > max || len <= PEER_HEAD_BYTES)
             go_on = callbacks->on_frame(callbacks->ctx, source, (struct span){0}) && false;
         else if (source->in.len - at - LENGTH_BYTES < len)
             break;
@@ -326,6 +408,8 @@ static void source_closed(uv_handle_t *handle)
     struct peer_source *source = handle->data;
     struct peer_wire *wire = source->wire;
     buf_release(&source->in);
+    buf_release(&source->answer);
+    peer_tls_free(source->tls);
     free(source);
     wire_handle_closed(wire);
 }

@@ -1,4 +1,5 @@
-/* Connections between nodes: plain TCP in the loop, a frame with its length (u32) before it.
+/* Connections between nodes: TLS (netd/peers/tls.h) in the loop, a frame with its length (u32)
+ * before it.
  *
  * Each node sends on connections that it made, and receives on those that were made to it: one each
  * way between two nodes. It dials every other node for ever: names are resolved anew for each try,
@@ -13,6 +14,10 @@
  * a flood of connections keeps no node out, and memory grows with what arrived, never with what was
  * announced.
  *
+ * Programs before DATA_FORMAT_TLS know no TLS. They take its first bytes for a length that is too
+ * large, and close. So if a node closes a connection without having sent a byte, the next try at
+ * the same address is plain. Who listens sees by the first bytes what comes.
+ *
  * Why not nng under these, too: its TCP listener takes no new peer, ever again, after one client
  * that connects, shuts down its writing side and resets (1.5.2: the handshake's write fails with
  * EPIPE, which the accepting loop takes for its own socket's end). Any stranger could cut a node
@@ -25,6 +30,8 @@
 #include "common/config.h"
 #include "netd/peers/session.h"
 
+#define PEER_NOBODY UINT32_MAX
+
 struct peer_wire;
 /* A connection that was made to us. */
 struct peer_source;
@@ -35,6 +42,9 @@ struct peer_wire_callbacks {
     void *ctx;
     /* A frame, valid during the call; empty where its length can't be right. False: close. */
     bool (*on_frame)(void *ctx, struct peer_source *source, struct span frame);
+    /* A connection isn't a node's, or not that node's. `node`: whom we dialled; PEER_NOBODY: it was
+     * made to us. It closes. */
+    void (*on_denied)(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal);
     /* The connection has ended, by us or the other side; the pointer is invalid from here on. */
     void (*on_source_lost)(void *ctx, struct peer_source *source);
     void (*on_connected)(void *ctx, uint32_t node);
@@ -55,11 +65,19 @@ struct peer_wire_stats {
     uint64_t strangers;   /* closed before one of their frames was believed */
 };
 
-/* Listens on network.cluster_address; dials all nodes but node.index, by network.peers and hints.
- */
+/* Listens on network.cluster_address. */
 enum err peer_wire_new(uv_loop_t *loop, const struct config *config, const struct log *log,
                        const struct peer_wire_callbacks *callbacks,
                        struct peer_wire **ret_wire) MUST_CHECK;
+/* Dials this node from now on: by its name, which is borrowed and may be NULL, and by hints. Called
+ * again, the name replaces the one before. */
+void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *name);
+/* The node has proved itself from this address: it is tried when those of its name fail. */
+void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *address);
+/* The connection to the node is at that address. */
+bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node);
+/* The connection may lead to a machine that isn't the node any more: it ends with the next tick. */
+void peer_wire_redial(struct peer_wire *wire, uint32_t node);
 /* No callback follows; frees itself as the loop runs on. */
 void peer_wire_close(struct peer_wire *wire);
 /* Every 100 ms or so. */
@@ -72,6 +90,12 @@ bool peer_wire_ready(const struct peer_wire *wire, uint32_t node);
  * it. */
 uint8_t *peer_wire_room(struct peer_wire *wire, uint32_t node, size_t len);
 void peer_wire_send(struct peer_wire *wire, uint32_t node, size_t len, bool later);
+/* All nodes know TLS: none is dialled without it any more. */
+void peer_wire_tls_only(struct peer_wire *wire);
+/* False also where there is no connection to the node. */
+bool peer_wire_is_tls(const struct peer_wire *wire, uint32_t node);
+/* The node speaks TLS: with the next tick a plain connection to it ends, and TLS is tried. */
+void peer_wire_demand_tls(struct peer_wire *wire, uint32_t node);
 /* The node seems to be there: dials it now, if a pause is all that it waits for. */
 void peer_wire_hurry(struct peer_wire *wire, uint32_t node);
 /* Every tick: looks whether the connection to the node leads to it. Where there are hints, one that
@@ -87,8 +111,14 @@ const char *peer_wire_address(const struct peer_wire *wire, uint32_t node);
 void peer_source_greet(struct peer_source *source);
 /* It is a peer's: it may stay, and send large frames. */
 void peer_source_believe(struct peer_source *source);
-/* Sends it back on this connection, the first time. */
+/* Sends it back on this connection, the first time. Not by TLS, whose handshake says as much. */
 void peer_source_vouch(struct peer_source *source, const uint8_t vouch[static PEER_VOUCH_BYTES]);
+/* The node that has proved by TLS to be at its other end. PEER_NOBODY: it is plain. */
+uint32_t peer_source_node(const struct peer_source *source);
+/* It comes from a node that wants to join (netd/peers/join.h). */
+bool peer_source_joins(const struct peer_source *source);
+/* Sends the bytes back to such a node, behind their length. False: it has had its answer. */
+bool peer_source_answer(struct peer_source *source, struct span bytes);
 /* "ip", without its port, for the log. */
 const char *peer_source_address(const struct peer_source *source);
 void peer_wire_get_stats(const struct peer_wire *wire, struct peer_wire_stats *ret_stats);

@@ -6,12 +6,20 @@
 
 #include "common/address.h"
 #include "netd/peers/frame.h"
+#include "netd/peers/tls.h"
 #include "netd/peers/wire.h"
 
 #define PEER_ADDRESSES_MAX 8u  /* of one name */
 #define PEER_HINTS_MAX     17u /* and so many more that somebody else knows */
 
-enum dial_state { DIAL_IDLE, DIAL_RESOLVING, DIAL_CONNECTING, DIAL_CONNECTED, DIAL_CLOSING };
+enum dial_state {
+    DIAL_IDLE,
+    DIAL_RESOLVING,
+    DIAL_CONNECTING,
+    DIAL_PROVING, /* connected; the TLS handshake is under way */
+    DIAL_CONNECTED,
+    DIAL_CLOSING
+};
 
 /* The connection to one node. */
 struct dial {
@@ -27,9 +35,10 @@ struct dial {
     bool late;             /* ... and now it is here, for the next round */
     struct sockaddr_storage named[PEER_ADDRESSES_MAX]; /* what the name meant when last known */
     unsigned named_count;
-    /* One round of tries: the name's addresses, then hints. */
-    struct sockaddr_storage addresses[PEER_ADDRESSES_MAX + PEER_HINTS_MAX];
-    unsigned hints_from, address_count, address_next;
+    struct sockaddr_storage heard; /* where its hellos came from; family 0: nowhere */
+    /* One round of tries: the name's addresses, then that one, then hints. */
+    struct sockaddr_storage addresses[PEER_ADDRESSES_MAX + 1 + PEER_HINTS_MAX];
+    unsigned heard_from, hints_from, address_count, address_next;
     bool proven;               /* the connection is right; else the round goes on after it */
     bool vouched;              /* the node has answered on it */
     uint64_t patient_until_ms; /* for a session by the address that was vouched for; 0: it wasn't */
@@ -42,6 +51,12 @@ struct dial {
     size_t vouch_len;
     struct buf out; /* length and frame on their way */
     bool writing;
+    struct peer_tls *tls; /* NULL: this connection is plain */
+    struct buf sealed;    /* `out` as TLS sends it */
+    bool answered;        /* something came back on this connection */
+    bool plain;           /* the next one: the node has closed a TLS connection without a byte */
+    bool unwanted;        /* it ends: it is plain in vain, or leads to another machine */
+    unsigned secret;      /* which one the node takes, as far as is known */
 };
 
 /* What is known of a connection that was made to us. */
@@ -64,9 +79,11 @@ struct sources {
 
 struct peer_wire {
     uv_loop_t *loop;
-    uint32_t own_node, node_count;
+    uint32_t node_count; /* the highest that is dialled + 1 */
     const struct log *log;
     struct peer_wire_callbacks callbacks;
+    struct peer_tls_keys *keys;
+    bool tls_only; /* all nodes know TLS: none is dialled without */
     uv_tcp_t listener;
     struct sources sources[SOURCE_BELIEVED + 1];
     unsigned unproven_max;                  /* of those below SOURCE_BELIEVED */
@@ -74,20 +91,21 @@ struct peer_wire {
     uint64_t hash_seed;
     uint64_t accepting_ms; /* loop time at which so many were accepted: */
     unsigned accepted;
+    uint64_t proving_ms; /* and so many strangers' handshakes began then: */
+    unsigned proving;
     uv_timer_t accept_timer;    /* goes on where they were too many */
     uint64_t warnings_since_ms; /* of names, in the minute at hand */
     unsigned warnings, warnings_quiet;
     unsigned resolving; /* names being looked up, each in a thread of libuv's pool */
-    struct dial *dials; /* by node; the own one unused */
+    struct dial *dials; /* by node; unused ones are zero */
     unsigned user_timeout_ms;
     bool closing;
     unsigned open_handles; /* the memory goes with the last of them */
     struct peer_wire_stats stats;
+    uint8_t sealed[64 << 10]; /* what a TLS connection has just read */
 };
 
 /* --- dial.c --- */
-void dial_init(struct dial *dial, struct peer_wire *wire, uint32_t node,
-               const struct config_peer *peer);
 void dial_tick(struct dial *dial, uint64_t now_ms);
 void dial_close(struct dial *dial);
 

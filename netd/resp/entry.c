@@ -26,12 +26,16 @@ void reply_entry_id(struct buf *out, uint64_t number)
     out->len += (size_t)(put_id(start, number) - start);
 }
 
-void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_event *event)
+static inline uint8_t *reserve_entry(struct buf *out, const struct rec_stored_event *event)
 {
-    size_t room =
-        ENTRY_FIXED_BYTES_MAX + event->name.len + event->metadata.len + event->payload.len;
-    uint8_t *start = buf_reserve(out, room);
-    uint8_t *p = put_id(PUT_TEXT(start, "*2\r\n"), in_partition ? event->sequence : event->version);
+    return buf_reserve(out, ENTRY_FIXED_BYTES_MAX + event->name.len + event->metadata.len +
+                                event->payload.len);
+}
+
+/* The list of an entry's fields. */
+static inline __attribute__((always_inline)) uint8_t *
+put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
+{
     if (span_equal(event->name, span_of(ENTRY_NAME, sizeof ENTRY_NAME - 1))) {
         p = put_plain(p, in_partition, event->payload);
     } else {
@@ -44,9 +48,29 @@ void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_eve
         p = PUT_TEXT(p + UUID_TEXT_LEN, "\r\n$9\r\ntimestamp\r\n");
         p = put_digits_bulk(p, event->timestamp_ms);
     }
-    if (in_partition)
-        p = put_stream(p, event);
-    out->len += (size_t)(p - start);
+    return in_partition ? put_stream(p, event) : p;
+}
+
+void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_event *event)
+{
+    uint8_t *start = reserve_entry(out, event);
+    uint8_t *p = put_id(PUT_TEXT(start, "*2\r\n"), in_partition ? event->sequence : event->version);
+    out->len += (size_t)(put_fields(p, in_partition, event) - start);
+}
+
+void reply_entry_id_among_all(struct buf *out, uint64_t partition, uint64_t sequence)
+{
+    uint8_t id[2 * REPLY_NUMBER_LEN_MAX + 1], *p = put_digits(id, partition);
+    *p++ = '-';
+    resp_bulk(out, span_of(id, (size_t)(put_digits(p, sequence + 1) - id)));
+}
+
+void reply_entry_among_all(struct buf *out, const struct rec_stored_event *event)
+{
+    resp_array(out, 2);
+    reply_entry_id_among_all(out, event->partition, event->sequence);
+    uint8_t *start = reserve_entry(out, event);
+    out->len += (size_t)(put_fields(start, true, event) - start);
 }
 
 /* <number>-1 as a bulk string. */

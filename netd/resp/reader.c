@@ -19,12 +19,12 @@
 #include "common/assert.h"
 #include "common/limits.h"
 #include "netd/resp/inline.h"
+#include "netd/resp/input.h"
 #include "netd/resp/types.h"
 
-/* Capacity kept when a large request is through. */
-#define INPUT_KEEP_BYTES (64u << 10)
-#define ARGUMENTS_KEEP   1024u
-#define ARGUMENTS_FIRST  16u
+/* Kept when a large request is through. */
+#define ARGUMENTS_KEEP  1024u
+#define ARGUMENTS_FIRST 16u
 /* What an argument costs beside its bytes. */
 #define ARGUMENT_OVERHEAD   (sizeof(struct resp_arg) + sizeof(size_t))
 #define VERBATIM_PREFIX_LEN 4u /* "txt:" */
@@ -33,10 +33,9 @@ enum state { START, ELEMENTS, BODY, DONE, FAILED };
 
 struct resp_reader {
     struct resp_limits limits;
-    struct buf in;
-    size_t start;   /* of the current request in `in`; the other positions are relative to it */
-    size_t at;      /* parsed up to here */
-    size_t scanned; /* no line end before here */
+    struct input in; /* begins with the current request; the positions are relative to that */
+    size_t at;       /* parsed up to here */
+    size_t scanned;  /* no line end before here */
     enum state state;
     bool request; /* within a request's array: level 1 holds arguments */
     bool refused; /* within a frame that is no request */
@@ -52,7 +51,6 @@ struct resp_reader {
     char error[160];
 };
 
-static void shrink_input(struct resp_reader *reader, size_t want);
 static void shrink_args(struct resp_reader *reader, uint32_t keep);
 static void begin_request(struct resp_reader *reader);
 static enum err advance(struct resp_reader *reader);
@@ -79,12 +77,12 @@ static enum err fail(struct resp_reader *reader, const char *format, ...)
 
 static inline uint8_t *base_of(const struct resp_reader *reader)
 {
-    return reader->in.ptr + reader->start;
+    return input_at(&reader->in);
 }
 
 static inline size_t available(const struct resp_reader *reader)
 {
-    return reader->in.len - reader->start;
+    return input_left(&reader->in);
 }
 
 struct resp_reader *resp_reader_new(const struct resp_limits *limits)
@@ -99,7 +97,7 @@ void resp_reader_free(struct resp_reader *reader)
 {
     if (reader == NULL)
         return;
-    buf_release(&reader->in);
+    buf_release(&reader->in.bytes);
     free(reader->args);
     free(reader->offsets);
     free(reader);
@@ -110,30 +108,17 @@ void resp_reader_set_limits(struct resp_reader *reader, const struct resp_limits
     reader->limits = *limits;
 }
 
-/* Bytes are moved to the front only where at least as many were consumed since: moving costs no
- * more than reading did. */
 uint8_t *resp_reader_room(struct resp_reader *reader, size_t want, size_t *ret_len)
 {
-    struct buf *in = &reader->in;
     if (reader->state == DONE)
         begin_request(reader);
-    if (reader->start == in->len)
-        in->len = reader->start = 0;
-    if (in->cap > INPUT_KEEP_BYTES)
-        shrink_input(reader, want);
-    if (in->cap - in->len < want && reader->start >= available(reader)) {
-        buf_consume(in, reader->start);
-        reader->start = 0;
-    }
-    uint8_t *room = buf_reserve(in, want);
-    *ret_len = in->cap - in->len;
-    return room;
+    return input_room(&reader->in, want, ret_len);
 }
 
 void resp_reader_fed(struct resp_reader *reader, size_t len)
 {
-    ASSERT(len <= reader->in.cap - reader->in.len);
-    reader->in.len += len;
+    ASSERT(len <= reader->in.bytes.cap - reader->in.bytes.len);
+    reader->in.bytes.len += len;
 }
 
 enum err resp_reader_next(struct resp_reader *reader, const struct resp_arg **ret_args,
@@ -162,30 +147,39 @@ size_t resp_reader_buffered(const struct resp_reader *reader)
     return available(reader) - (reader->state == DONE ? reader->at : 0);
 }
 
+size_t resp_reader_held(const struct resp_reader *reader)
+{
+    uint32_t args = reader->args_cap > ARGUMENTS_KEEP ? reader->args_cap : 0;
+    return available(reader) + args * ARGUMENT_OVERHEAD;
+}
+
+bool resp_reader_give_up(struct resp_reader *reader, const char *error)
+{
+    if (reader->skipping || (reader->state != ELEMENTS && reader->state != BODY))
+        return false;
+    snprintf(reader->error, sizeof reader->error, "%s", error);
+    reader->skipping = true;
+    reader->scanned = reader->args_count = 0;
+    shrink_args(reader, 0);
+    size_t here =
+        reader->state == BODY ? min_u64(available(reader) - reader->at, reader->body_len) : 0;
+    drop(reader, here);
+    reader->body_len -= here;
+    input_shrink(&reader->in, 0);
+    return true;
+}
+
 void resp_reader_trim(struct resp_reader *reader)
 {
     if (reader->state == DONE)
         begin_request(reader);
-    if (available(reader) > 0)
+    if (available(reader) > 0) {
+        input_shrink(&reader->in, 0);
         return;
-    buf_release(&reader->in);
-    reader->start = 0;
+    }
+    buf_release(&reader->in.bytes);
+    reader->in.start = 0;
     shrink_args(reader, 0);
-}
-
-/* A large request is through: what little is left moves to a smaller block. */
-static void shrink_input(struct resp_reader *reader, size_t want)
-{
-    size_t live = available(reader);
-    if (live + want > reader->in.cap / 4)
-        return;
-    struct buf smaller = {0};
-    buf_reserve(&smaller, live + want > INPUT_KEEP_BYTES ? live + want : INPUT_KEEP_BYTES);
-    if (live > 0)
-        buf_append(&smaller, base_of(reader), live);
-    buf_release(&reader->in);
-    reader->in = smaller;
-    reader->start = 0;
 }
 
 /* For the next request: what arguments a large one had is given back. */
@@ -205,13 +199,15 @@ static void shrink_args(struct resp_reader *reader, uint32_t keep)
 static void begin_request(struct resp_reader *reader)
 {
     ASSERT(reader->at <= available(reader));
-    reader->start += reader->at;
+    reader->in.start += reader->at;
     reader->at = reader->scanned = 0;
     reader->state = START;
     reader->request = reader->refused = reader->skipping = false;
     reader->depth = 0;
     reader->args_count = 0;
     shrink_args(reader, ARGUMENTS_KEEP);
+    /* Room for what is read next stays: else each batch of a pipeline would need a new buffer. */
+    input_shrink(&reader->in, INPUT_KEEP_BYTES);
 }
 
 static enum err advance(struct resp_reader *reader)
@@ -537,7 +533,7 @@ static enum err check_size(struct resp_reader *reader, size_t after, uint64_t bo
 /* Forgets what was read of the request, and `more` bytes behind that. */
 static void drop(struct resp_reader *reader, size_t more)
 {
-    reader->start += reader->at + more;
+    reader->in.start += reader->at + more;
     reader->at = 0;
 }
 

@@ -25,6 +25,29 @@ struct resp_arg {
                          error texts */
 };
 
+/* What a copy of arguments takes: they themselves, and their bytes behind them. */
+static inline size_t resp_args_size(const struct resp_arg *args, uint32_t count)
+{
+    size_t size = count * sizeof *args;
+    for (uint32_t i = 0; i < count; i++)
+        size += args[i].value.len;
+    return size;
+}
+
+static inline void resp_args_copy(struct resp_arg *copy, const struct resp_arg *args,
+                                  uint32_t count)
+{
+    uint8_t *to = (uint8_t *)(copy + count);
+    for (uint32_t i = 0; i < count; i++) {
+        size_t len = args[i].value.len;
+        copy[i] = args[i];
+        copy[i].value.ptr = to;
+        if (len > 0)
+            memcpy(to, args[i].value.ptr, len);
+        to += len;
+    }
+}
+
 struct resp_limits {
     uint64_t bulk_bytes_max; /* one argument */
     uint32_t arguments_max;
@@ -56,7 +79,12 @@ enum err resp_reader_next(struct resp_reader *reader, const struct resp_arg **re
                           uint32_t *ret_count, const char **ret_error) MUST_CHECK;
 /* Bytes that are buffered and not yet consumed. */
 size_t resp_reader_buffered(const struct resp_reader *reader);
-/* Gives all memory back where nothing is buffered: for a connection that has gone quiet.
+/* Memory that requests hold: bytes, and what their arguments cost where they are many. */
+size_t resp_reader_held(const struct resp_reader *reader);
+/* The rest of the request that is being read is skipped, and then it is refused with this error
+ * ("CODE text"): its memory goes back now. False: there is no such request. */
+bool resp_reader_give_up(struct resp_reader *reader, const char *error);
+/* Gives back the memory that what is buffered can do without: for a connection that has gone quiet.
  * Invalidates args. */
 void resp_reader_trim(struct resp_reader *reader);
 
@@ -74,6 +102,8 @@ void resp_bulk_str(struct buf *out, const char *text);
  * strings in RESP2. */
 void resp_text(struct buf *out, int proto, struct span text);
 void resp_number(struct buf *out, int64_t value);
+/* A key of a map, and its value. */
+void resp_named_number(struct buf *out, const char *name, uint64_t value);
 void resp_null(struct buf *out, int proto);
 /* Where the reply would have been an array. */
 void resp_null_array(struct buf *out, int proto);

@@ -91,6 +91,12 @@ void resp_number(struct buf *out, int64_t value)
     append_header(out, '-', 0 - (uint64_t)value);
 }
 
+void resp_named_number(struct buf *out, const char *name, uint64_t value)
+{
+    resp_bulk_str(out, name);
+    resp_number(out, (int64_t)value);
+}
+
 void resp_null(struct buf *out, int proto)
 {
     if (proto >= 3)

@@ -12,6 +12,9 @@ struct call {
     /* The answer, or a fail_reply made here (ERR_TIMEOUT, ERR_DOWN). Views are valid during the
      * call. The call may be submitted again, or its memory given up, from within. */
     void (*done)(struct call *call, const struct msg *reply);
+    /* NULL: a shelf may answer it. Else whether one may do so now: what it shows must not be older
+     * than an earlier answer that a bucket still owes to the same client. */
+    bool (*is_next)(struct call *call);
     uint64_t deadline_ms; /* loop time; 0: waits as long as it takes */
     uint32_t bucket;
     uint32_t slot;

@@ -1,10 +1,13 @@
 /* What the router's files share. router.c (all buckets) uses route.c (the calls of one bucket),
- * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). */
+ * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
+ * when a frame waits. */
 #pragma once
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "netd/routing/gather.h"
 #include "netd/routing/router.h"
+#include "proto/groups.h"
 
 /* What an answer's req_id leads to. A slot outlives its call where the call was cancelled in
  * flight. */
@@ -19,10 +22,12 @@ struct slot {
 
 enum slot_kind { SLOT_APPEND, SLOT_READ, SLOT_SCAN };
 
+#define TARGET_VACANT UINT32_MAX
+
 /* One replica of a bucket. */
 struct target {
     struct route *route;
-    uint32_t node;
+    uint32_t node; /* TARGET_VACANT: none; then it isn't up */
     bool local;
     bool up;
     struct buf out; /* another node's: this turn's messages */
@@ -34,8 +39,8 @@ struct target {
 struct route {
     struct router *router;
     uint32_t bucket;
-    struct target targets[REPLICAS_MAX];
-    uint32_t target_count;
+    struct target targets[ROUTER_NODES_MAX];
+    uint32_t target_count;        /* places below it may be vacant */
     struct target *local;         /* NULL: this node holds no replica */
     struct target *follow;        /* whom its partitions are followed at; NULL: nobody is up */
     uint64_t leader, leader_term; /* node + 1; 0: not known */
@@ -49,6 +54,9 @@ struct route {
     uint32_t frame_pending; /* answers the frame still owes, cancelled calls included */
     uint64_t epoch, number; /* of the next append */
     struct call_list reads, reading;
+    struct shelf shelf; /* of the local process: proto/shelf.h */
+    bool has_shelf;
+    uint64_t shown;         /* reads answered from it that the process hasn't heard of yet */
     uint32_t slots_used[3]; /* by slot_kind */
     uint64_t queued_bytes, queued_appends;
     struct slot *slots;
@@ -62,6 +70,7 @@ struct router {
     uint64_t started_ms; /* the first turn */
     uint64_t expire_all_at_ms;
     uint64_t origin; /* 0: one node, no order is kept beyond the links' */
+    uint64_t own_origin; /* what it is from the moment that there are others */
     struct router_callbacks callbacks;
     uint32_t route_count;
     uint32_t first_route; /* whose turn it is to send first */
@@ -69,10 +78,14 @@ struct router {
      * frames would be smaller, and each costs about as much as 20 appends. */
     uint32_t working_max;
     bool room_made;
+    bool gathers; /* all appends go to one bucket: its frames wait for those who come at once */
+    struct gather gather;
     /* By bucket: there may be something to send. Most turns concern few buckets. */
     bool *marks;
     bool marked; /* any of them */
     struct router_stats stats;
+    struct call_list fresh; /* reads that a shelf may answer, since the last flush */
+    struct buf events;      /* from a shelf, on their way to who asked */
     struct route routes[];
 };
 
@@ -91,6 +104,19 @@ static inline bool route_has_room(const struct route *route)
 static inline bool call_is_append(const struct call *call)
 {
     return call->msg.tag == TAG_append_req;
+}
+
+/* It waits among the reads, since it has no order to keep and must hold up no append. */
+static inline bool call_needs_leader(const struct call *call)
+{
+    return call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT;
+}
+
+/* It may store something. */
+static inline bool call_writes(const struct call *call)
+{
+    return call_is_append(call) ||
+           (call->msg.tag == TAG_group_req && group_op_writes(call->msg.u.group_req.op));
 }
 
 #define SLOT_NONE UINT32_MAX
@@ -117,6 +143,12 @@ uint8_t target_bit(const struct target *target);
 /* Waiting calls into outboxes: one frame of appends; all reads that their credit allows. */
 void route_send_frame(struct route *route, struct target *target);
 void route_send_reads(struct route *route);
+
+/* --- shelves.c --- */
+/* The local process's shelf may answer it. */
+bool route_may_show(const struct route *route, const struct call *call);
+/* Tells the local process how many reads it was spared. */
+void route_tell_shown(struct route *route);
 void route_on_message(struct target *target, const struct msg *msg);
 /* This target won't answer any more: its calls wait again, in order, before newer ones. */
 void route_take_back(struct route *route, struct target *target);

@@ -52,7 +52,8 @@ void links_dial(struct links *links, uint32_t bucket, uint64_t link, uint64_t pe
     const struct config *c = links->config;
     ASSERT(bucket < c->bucket.count);
     struct local_link *local = &links->locals[bucket];
-    if (!placement_holds(bucket, c->node.count, c->replication.factor, c->node.index)) {
+    if (c->listed == 0 &&
+        !placement_holds(bucket, c->node.count, c->replication.factor, c->node.index)) {
         log_error(links->log, "link.failed", "bucket=%u error=\"no replica is placed here\"",
                   bucket);
         return;

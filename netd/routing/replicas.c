@@ -50,6 +50,8 @@ struct target *route_append_target(struct route *route, uint64_t now_ms)
 
 struct target *route_read_target(struct route *route, const struct call *call, uint64_t now_ms)
 {
+    if (call_needs_leader(call))
+        return route_append_target(route, now_ms);
     if (call->msg.tag == TAG_follow_req)
         return route->follow != NULL && now_ms >= route->follow->follows_rest_until_ms
                    ? route->follow

@@ -30,6 +30,7 @@ static bool is_refused_read(struct target *target, struct call *call,
 static void requeue_refused(struct route *route, struct call *call);
 static void end_frame(struct route *route);
 static void prepend(struct call_list *to, struct call_list *from);
+static void fail_leaderless(struct route *route, struct call *call);
 static void send_call(struct target *target, struct call *call, enum slot_kind kind);
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
 static void fail(struct route *route, struct call *call, enum err err, const char *text);
@@ -48,8 +49,10 @@ void route_on_message(struct target *target, const struct msg *msg)
     case TAG_events_reply:
     case TAG_number_reply:
     case TAG_follow_reply:
+    case TAG_group_reply:
     case TAG_info_reply:
     case TAG_streams_reply:
+    case TAG_find_reply:
         /* Every answer begins with its req_id. */
         on_reply(target, msg->u.fail_reply.req_id, msg);
         break;
@@ -88,14 +91,18 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     bool refused = call != NULL && is_refusal(target, call, msg);
     if (call != NULL)
         call->in_flight = false;
-    if (append && msg->tag == TAG_append_reply)
+    if (msg->tag == TAG_append_reply ||
+        (msg->tag == TAG_group_reply && call != NULL && call_needs_leader(call)))
         route->leader = target->node + 1;
     if (refused)
         requeue_refused(route, call);
     else if (call != NULL)
         call_list_remove(call);
-    if (append && route->frame_pending == 0)
+    if (append && route->frame_pending == 0) {
+        if (route->router->gathers && route->frame.first == NULL)
+            gather_expect(&route->router->gather, route->queued_appends);
         end_frame(route);
+    }
     if (call != NULL && !refused)
         answer(call, msg);
 }
@@ -107,7 +114,7 @@ static void answer(struct call *call, const struct msg *msg)
     struct msg unknown = {
         .tag = TAG_fail_reply,
         .u.fail_reply = {.error = ERR_TIMEOUT, .text = span_str("outcome unknown")}};
-    bool unsure = call_is_append(call) && call->maybe && msg->tag == TAG_fail_reply &&
+    bool unsure = call_writes(call) && call->maybe && msg->tag == TAG_fail_reply &&
                   err_class((enum err)msg->u.fail_reply.error) == ERR_CLASS_RETRY;
     call->done(call, unsure ? &unknown : msg);
 }
@@ -129,8 +136,9 @@ static bool is_refusal(struct target *target, struct call *call, const struct ms
     const struct route *route = target->route;
     if (msg->tag != TAG_fail_reply)
         return false;
-    bool refused = call_is_append(call) ? is_refused_append(target, call, &msg->u.fail_reply)
-                                        : is_refused_read(target, call, &msg->u.fail_reply);
+    bool refused = call_is_append(call) || call_needs_leader(call)
+                       ? is_refused_append(target, call, &msg->u.fail_reply)
+                       : is_refused_read(target, call, &msg->u.fail_reply);
     return refused &&
            (call->deadline_ms == 0 || route->router->now_ms + REFUSED_PAUSE_MS < call->deadline_ms);
 }
@@ -225,6 +233,7 @@ void route_take_back(struct route *route, struct target *target)
         if (route->slots[call->slot].target != target)
             continue;
         call->in_flight = false;
+        call->maybe = true;
         call_list_remove(call);
         call_list_add(&reading, call);
     }
@@ -306,6 +315,7 @@ void route_send_frame(struct route *route, struct target *target)
     uint64_t room = router->config->network.bucket_inflight_bytes, bytes = 0;
     bool was_full = !route_has_room(route);
     router->stats.frames++;
+    router->stats.frame_ms = router->now_ms;
     route->frame_target = target;
     route->frame_sent_ms = route->frame_moved_ms = router->now_ms;
     while (route->appends.first != NULL &&
@@ -340,6 +350,11 @@ void route_send_reads(struct route *route)
         next = call->next;
         enum slot_kind kind = read_kind(call);
         struct target *target = route_read_target(route, call, route->router->now_ms);
+        if (target == NULL && call_needs_leader(call) &&
+            route_has_no_quorum(route, route->router->now_ms)) {
+            fail_leaderless(route, call);
+            continue;
+        }
         if (target == NULL && route->target_count > 1)
             continue; /* others may have somebody to ask */
         if (target == NULL || route->slots_used[kind] >=
@@ -349,6 +364,16 @@ void route_send_reads(struct route *route)
         send_call(target, call, kind);
         call_list_add(&route->reading, call);
     }
+}
+
+/* Also where it may have been carried out: a consumer's command has other buckets to ask. */
+static void fail_leaderless(struct route *route, struct call *call)
+{
+    char text[64];
+    bool unknown = call->maybe && call_writes(call);
+    snprintf(text, sizeof text, "%sno quorum for bucket %u", unknown ? "outcome unknown: " : "",
+             route->bucket);
+    fail(route, call, unknown ? ERR_TIMEOUT : ERR_NO_QUORUM, text);
 }
 
 static void send_call(struct target *target, struct call *call, enum slot_kind kind)
@@ -400,7 +425,7 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
             return;
         if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
             continue;
-        bool unknown = call->sent && call_is_append(call);
+        bool unknown = call->sent && call_writes(call);
         fail(route, call, unknown ? ERR_TIMEOUT : ERR_DOWN,
              unknown ? "outcome unknown" : "partition unavailable");
     }
@@ -416,7 +441,10 @@ static void fail(struct route *route, struct call *call, enum err err, const cha
 
 static enum slot_kind read_kind(const struct call *call)
 {
-    return call->msg.tag == TAG_scan_partition_req || call->msg.tag == TAG_scan_stream_req
+    const struct msg *msg = &call->msg;
+    bool gives = msg->tag == TAG_group_req &&
+                 (msg->u.group_req.op == GROUP_READ || msg->u.group_req.op == GROUP_CLAIM);
+    return gives || msg->tag == TAG_scan_partition_req || msg->tag == TAG_scan_stream_req
                ? SLOT_SCAN
                : SLOT_READ;
 }

@@ -14,8 +14,11 @@
 #define EXPIRE_ALL_INTERVAL_MS 250u
 
 static void init_route(struct router *router, struct route *route, uint32_t bucket);
+static void drop_target(struct target *target);
+static void add_target(struct route *route, const struct router_node *node);
 static void target_up(struct target *target);
 static void target_lost(struct target *target);
+static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
 static uint32_t frames_at_work(const struct router *router);
 
@@ -30,10 +33,12 @@ struct router *router_new(const struct config *config, const struct log *log, ui
     router->callbacks = *callbacks;
     router->route_count = config->bucket.count;
     router->working_max = processors;
+    router->gathers = router->route_count == 1;
     /* Unique: no other node has the same number, and this node had another one at each earlier
      * start. */
+    router->own_origin = own_boot * 1024 + config->node.index;
     if (config->node.count > 1)
-        router->origin = own_boot * 1024 + config->node.index;
+        router->origin = router->own_origin;
     router->marks = calloc(config->bucket.count, sizeof *router->marks);
     ASSERT(router->marks != NULL);
     for (uint32_t i = 0; i < router->route_count; i++)
@@ -48,6 +53,7 @@ void router_free(struct router *router)
             buf_release(&router->routes[i].targets[k].out);
         free(router->routes[i].slots);
     }
+    buf_release(&router->events);
     free(router->marks);
     free(router);
 }
@@ -66,6 +72,52 @@ static void init_route(struct router *router, struct route *route, uint32_t buck
         if (target->local)
             route->local = target;
     }
+}
+
+void router_set_nodes(struct router *router, uint32_t bucket, const struct router_nodes *nodes)
+{
+    struct route *route = &router->routes[bucket];
+    router->origin = router->own_origin;
+    for (uint32_t i = 0; i < route->target_count; i++) {
+        bool stays = route->targets[i].node == TARGET_VACANT;
+        for (uint32_t k = 0; k < nodes->count; k++)
+            stays |= nodes->list[k].node == route->targets[i].node;
+        if (!stays)
+            drop_target(&route->targets[i]);
+    }
+    for (uint32_t k = 0; k < nodes->count; k++) {
+        if (route_find_target(route, nodes->list[k].node) == NULL)
+            add_target(route, &nodes->list[k]);
+    }
+    while (route->target_count > 0 && route->targets[route->target_count - 1].node == TARGET_VACANT)
+        route->target_count--;
+}
+
+/* Its place stays, because calls and slots point to the others. */
+static void drop_target(struct target *target)
+{
+    struct route *route = target->route;
+    target_lost(target);
+    if (target->local)
+        route->local = NULL;
+    buf_release(&target->out);
+    *target = (struct target){.route = route, .node = TARGET_VACANT};
+}
+
+static void add_target(struct route *route, const struct router_node *node)
+{
+    struct target *target = route_find_target(route, TARGET_VACANT);
+    if (target == NULL)
+        target = &route->targets[route->target_count++];
+    ASSERT(route->target_count <= ROUTER_NODES_MAX);
+    *target = (struct target){.route = route,
+                              .node = node->node,
+                              .local = node->node == route->router->config->node.index};
+    route_mark(route);
+    if (target->local)
+        route->local = target;
+    else if (node->alive)
+        target_up(target);
 }
 
 void router_bucket_state(struct router *router, uint32_t bucket, enum bucket_state state)
@@ -126,7 +178,7 @@ void router_local_state(struct router *router, uint32_t bucket, bool up)
     if (up) {
         route->down = false;
         target_up(route->local);
-    } else {
+    } else if (route->local != NULL) {
         target_lost(route->local);
     }
 }
@@ -173,7 +225,7 @@ void router_submit(struct router *router, uint32_t bucket, struct call *call)
         route->queued_appends++;
         call_list_add(&route->appends, call);
     } else {
-        call_list_add(&route->reads, call);
+        call_list_add(route_may_show(route, call) ? &router->fresh : &route->reads, call);
     }
 }
 
@@ -214,7 +266,12 @@ bool router_bucket_is_down(const struct router *router, uint32_t bucket)
     return route->down && !route_is_up(route);
 }
 
-void router_flush(struct router *router, uint64_t now_ms)
+bool router_is_gathering(const struct router *router)
+{
+    return router->gather.waits;
+}
+
+void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
 {
     router->now_ms = now_ms;
     if (router->started_ms == 0)
@@ -222,28 +279,39 @@ void router_flush(struct router *router, uint64_t now_ms)
     if (!router->marked)
         return;
     router->marked = false;
+    for (struct call *call; (call = router->fresh.first) != NULL;) {
+        call_list_remove(call);
+        call_list_add(&router->routes[call->bucket].reads, call);
+    }
     uint32_t working = frames_at_work(router), first = router->first_route;
     for (uint32_t i = 0; i < router->route_count; i++) {
         struct route *route = &router->routes[(first + i) % router->route_count];
-        struct target *target = NULL;
         if (!router->marks[route->bucket])
             continue;
         router->marks[route->bucket] = false;
-        if (route->frame_pending == 0 && route->appends.first != NULL &&
-            working < router->working_max)
-            target = route_append_target(route, now_ms);
-        if (target != NULL) {
-            route_send_frame(route, target);
-            working++;
-            router->first_route = route->bucket + 1;
-        } else if (route->appends.first != NULL && route->frame_pending == 0 &&
-                   route_has_no_quorum(route, now_ms)) {
-            route_fail_without_quorum(route);
-        }
+        bool waits = router->gathers && route->frame_pending == 0 &&
+                     gather_waits(&router->gather, route->queued_appends, now_ns);
+        if (!waits && route->frame_pending == 0 && route->appends.first != NULL)
+            working += flush_appends(route, working < router->working_max);
         flush_route(route);
         if (route->appends.first != NULL || route->reads.first != NULL)
             route_mark(route);
     }
+}
+
+/* Returns the number of frames that left. */
+static uint32_t flush_appends(struct route *route, bool may_work)
+{
+    struct router *router = route->router;
+    struct target *target = may_work ? route_append_target(route, router->now_ms) : NULL;
+    if (target != NULL) {
+        route_send_frame(route, target);
+        router->gather.sent = route->frame_pending;
+        router->first_route = route->bucket + 1;
+    } else if (route_has_no_quorum(route, router->now_ms)) {
+        route_fail_without_quorum(route);
+    }
+    return target != NULL;
 }
 
 void router_hurry(struct router *router, uint32_t bucket)
@@ -284,6 +352,8 @@ void router_tick(struct router *router, uint64_t now_ms)
         struct route *route = &router->routes[i];
         if (route_is_up(route))
             route->up_ms = now_ms;
+        if (route->shown > 0)
+            route_tell_shown(route);
         if (route->target_count > 1) {
             route_take_back_silent(route, now_ms);
             route_follow_best(route);

@@ -7,18 +7,32 @@
  *
  * Appends: one frame in flight for each bucket; what comes meanwhile gathers and leaves as the next
  * frame when all of the last one's appends have been answered, so that a group commit covers as
- * much as the load gives. Reads have a credit of their own and leave at the end of each turn. When
- * a link is lost what was in flight goes back to the front of its queue; appends are then sent with
- * APPEND_RETRY, in order, before anything newer. The same happens where a target doesn't answer for
- * long, or says that it doesn't lead (any more). Numbers without holes in an epoch keep what is
- * late or was lost on the way from changing the order (bucketd/core/events/order.c). */
+ * much as the load gives. If there is only one bucket, the frame then waits a moment for those who
+ * were just answered (gather.h). Reads have a credit of their own and leave at the end of each
+ * turn. When a link is lost what was in flight goes back to the front of its queue; appends are
+ * then sent with APPEND_RETRY, in order, before anything newer. The same happens where a target
+ * doesn't answer for long, or says that it doesn't lead (any more). Numbers without holes in an
+ * epoch keep what is late or was lost on the way from changing the order
+ * (bucketd/core/events/order.c). */
 #pragma once
 
 #include "common/config.h"
 #include "netd/routing/call.h"
 #include "common/log.h"
+#include "proto/shelf.h"
+
+/* Replicas of one bucket that can be asked: all voters, and one that comes or goes. */
+#define ROUTER_NODES_MAX 8u
 
 struct router;
+
+struct router_nodes {
+    uint32_t count;
+    struct router_node {
+        uint32_t node;
+        bool alive; /* as router_node_state would say it; of this node it means nothing */
+    } list[ROUTER_NODES_MAX];
+};
 
 struct router_callbacks {
     void *ctx;
@@ -30,20 +44,26 @@ struct router_callbacks {
     struct buf *(*outbox)(void *ctx, uint32_t bucket);
     void (*flush)(void *ctx, uint32_t bucket);
     /* Packed messages for a bucket's process on another node. False: they can't leave now, and are
-     * dropped. Not called where node.count is 1. */
+     * dropped. Not called on a single node. */
     bool (*send)(void *ctx, uint32_t node, uint32_t bucket, struct span bytes);
     void (*on_tail)(void *ctx, const struct msg_tail *tail);
 };
 
 struct router_stats {
+    uint64_t shown; /* reads that needed no bucket */
     uint64_t frames, frame_appends, resent, retried;
     uint64_t queued_appends, queued_bytes;
+    uint64_t frame_ms; /* loop time at which the last frame was sent; 0: none was */
 };
 
 /* processors: of this machine. */
 struct router *router_new(const struct config *config, const struct log *log, uint64_t own_boot,
                           uint32_t processors, const struct router_callbacks *callbacks);
 void router_free(struct router *router);
+
+/* These nodes hold the bucket now, in place of those of the cluster's birth. This node must be
+ * among them while its process is up. Calls that others haven't answered are sent again. */
+void router_set_nodes(struct router *router, uint32_t bucket, const struct router_nodes *nodes);
 
 /* The local process of a bucket is there, or was and is lost; its answers. */
 void router_local_state(struct router *router, uint32_t bucket, bool up);
@@ -73,8 +93,19 @@ bool router_take_room_made(struct router *router);
 bool router_bucket_is_up(const struct router *router, uint32_t bucket);
 bool router_bucket_is_down(const struct router *router, uint32_t bucket);
 
-/* End of a turn: queues into outboxes, outboxes out. */
-void router_flush(struct router *router, uint64_t now_ms);
+/* Where the bucket's local process shows what is read. Used while router_local_state says that the
+ * process is up. */
+void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf *shelf);
+/* A read that was submitted since the last flush and is answered there, with its answer, which is
+ * valid until the next call; the caller hands it to call->done. NULL: there is no further one. The
+ * others leave with the flush. now_ns: the monotonic clock at this moment. */
+struct call *router_take_shown(struct router *router, uint64_t now_ns, struct msg *ret_reply);
+/* End of a turn: queues into outboxes, outboxes out. now_ns: the monotonic clock; it may have
+ * another zero than now_ms. */
+void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns);
+/* Appends wait for others that will come at once, for 0.1 ms at most: flush again without sleeping.
+ * Never with several buckets. */
+bool router_is_gathering(const struct router *router);
 /* Ends calls whose deadline has passed. */
 void router_tick(struct router *router, uint64_t now_ms);
 void router_get_stats(const struct router *router, struct router_stats *ret_stats);

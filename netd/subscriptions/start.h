@@ -1,7 +1,7 @@
 /* What a subscription follows, and from where: ESUB's and EPSUB's arguments. */
 #pragma once
 
-#include "common/bytes.h"
+#include "common/buf.h"
 #include "common/uuid.h"
 #include "netd/resp/events.h"
 
@@ -26,6 +26,7 @@ struct partition_source_args {
 struct subscribe_args {
     uint64_t window; /* 0: not given */
     struct event_form form;
+    struct buf filter; /* filter_word records (proto/filter.h) */
     uint32_t count;
     struct stream_source_args *streams;       /* ESUB */
     struct partition_source_args *partitions; /* EPSUB, ascending, each once */

@@ -7,6 +7,7 @@
 #include "netd/resp/events.h"
 #include "netd/subscriptions/tail.h"
 #include "netd/resp/resp.h"
+#include "proto/filter.h"
 
 /* A chunk asks for no more events than this, however large the window. */
 #define CHUNK_EVENTS_MAX 1000u
@@ -25,6 +26,7 @@ struct source {
     bool waiting; /* counted in subscription->waiting */
     bool busy;    /* `call` is on its way */
     bool failed;  /* its last read failed; hubs_tick tries again */
+    bool moved;   /* by events that the filter doesn't let through: `next` is to be told */
     bool is_stream;
     uint8_t stream_len;
     uint64_t next;           /* position of its next event: a version or a sequence */
@@ -46,10 +48,12 @@ static void set_state(struct source *source, enum source_state state);
 static void ask_version(struct source *source);
 static void on_version(struct call *call, const struct msg *reply);
 static void pump(struct subscription *subscription);
+static void tell_position(struct source *source);
 static void read_chunk(struct source *source, uint64_t count);
 static void on_chunk(struct call *call, const struct msg *reply);
 static bool take_chunk(struct source *source, struct span list);
 static void meet_seam(struct source *source, bool more, uint64_t watermark);
+static bool take(struct source *source, struct live_event *event);
 static bool deliver(struct subscription *subscription, struct live_event *event);
 static bool wants(const struct source *source, const struct rec_stored_event *event);
 static void fail_read(struct source *source, const struct msg *reply);
@@ -67,6 +71,8 @@ struct subscription *subscription_new(struct hubs *hubs, void *owner, const stru
     s->owner = owner;
     s->id = *id;
     s->form = args->form;
+    enum err err = filter_new(buf_span(&args->filter), &s->filter);
+    ASSERT(err == ERR_OK);
     s->window = args->window != 0 ? args->window : window_default;
     s->deadline_ms = deadline_ms;
     s->source_count = s->waiting = args->count;
@@ -95,6 +101,7 @@ void subscription_free(struct subscription *s)
         hub_detach(s->sources[i].hub, &s->sources[i].follower);
     }
     s->hubs->subscriptions--;
+    filter_free(s->filter);
     free(s->sources);
     free(s);
 }
@@ -177,6 +184,7 @@ static void on_followed(struct follower *follower)
             return;
         }
         source->next = hub->next;
+        source->moved = source->subscription->filter != NULL; /* tells where it begins */
         set_state(source, SOURCE_LIVE);
         break;
     case SOURCE_HISTORY:
@@ -202,7 +210,7 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
         if (!wants(source, event))
             continue;
         uint64_t position = source->is_stream ? event->version : event->sequence;
-        if (position != source->next || !deliver(source->subscription, &events[i])) {
+        if (position != source->next || !take(source, &events[i])) {
             set_state(source, SOURCE_HISTORY);
             pump(source->subscription);
             return;
@@ -215,6 +223,8 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
 static void on_retry(struct follower *follower)
 {
     struct source *source = (struct source *)follower;
+    if (source->moved)
+        tell_position(source);
     if (!source->failed)
         return;
     source->failed = false;
@@ -222,6 +232,26 @@ static void on_retry(struct follower *follower)
         on_followed(&source->follower);
     else
         pump(source->subscription);
+}
+
+/* Of events that pass the subscriber gets the position with them. */
+static void tell_position(struct source *source)
+{
+    const struct subscription *s = source->subscription;
+    struct buf *out = s->active ? s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) : NULL;
+    char id[UUID_TEXT_LEN];
+    if (out == NULL)
+        return;
+    uuid_format(&s->id, id);
+    resp_push(out, s->proto, 4);
+    resp_text(out, s->proto, span_str("position"));
+    resp_text(out, s->proto, span_of(id, sizeof id));
+    if (source->is_stream)
+        resp_bulk(out, span_of(source->stream, source->stream_len));
+    else
+        resp_number(out, source->hub->partition);
+    resp_number(out, (int64_t)source->next);
+    source->moved = false;
 }
 
 static void init_source(struct subscription *s, const struct subscribe_args *args, uint32_t i,
@@ -309,6 +339,7 @@ static void on_version(struct call *call, const struct msg *reply)
     }
     const struct msg_number_reply *number = &reply->u.number_reply;
     source->next = number->present ? number->value + 1 : 0;
+    source->moved = source->subscription->filter != NULL;
     set_state(source, SOURCE_HISTORY);
     meet_seam(source, false, number->watermark);
     source_known(source);
@@ -334,7 +365,14 @@ static void pump(struct subscription *s)
 
 static void read_chunk(struct source *source, uint64_t count)
 {
+    const struct subscription *s = source->subscription;
     uint32_t partition = source->hub->partition;
+    uint64_t omit = reply_omits(&s->form);
+    struct span filter = {0};
+    if (s->filter != NULL) {
+        omit &= ~(uint64_t)PART_STREAM; /* it is looked at here, too */
+        filter = s->filter->packed;
+    }
     source->call = (struct call){.done = on_chunk};
     struct msg *msg = &source->call.msg;
     if (source->is_stream) {
@@ -349,7 +387,8 @@ static void read_chunk(struct source *source, uint64_t count)
             .bytes = SCAN_CHUNK_BYTES,
             .watermark = UINT64_MAX,
             .need = seen(source->hub),
-            .omit = reply_omits(&source->subscription->form),
+            .omit = omit,
+            .filter = filter,
         };
     } else {
         msg->tag = TAG_scan_partition_req;
@@ -361,7 +400,8 @@ static void read_chunk(struct source *source, uint64_t count)
             .bytes = SCAN_CHUNK_BYTES,
             .watermark = UINT64_MAX,
             .need = seen(source->hub),
-            .omit = reply_omits(&source->subscription->form),
+            .omit = omit,
+            .filter = filter,
         };
     }
     source->subscription->reading++;
@@ -378,8 +418,13 @@ static void on_chunk(struct call *call, const struct msg *reply)
         return;
     }
     const struct msg_events_reply *chunk = &reply->u.events_reply;
-    if (take_chunk(source, chunk->events))
+    if (take_chunk(source, chunk->events)) {
+        if (source->subscription->filter != NULL && chunk->next > source->next) {
+            source->next = chunk->next;
+            source->moved = true;
+        }
         meet_seam(source, chunk->more, chunk->watermark);
+    }
     pump(source->subscription);
 }
 
@@ -395,7 +440,7 @@ static bool take_chunk(struct source *source, struct span list)
             continue;
         struct live_event event = {.record = record};
         hubs->rendered.len = 0;
-        taken = deliver(source->subscription, &event);
+        taken = take(source, &event);
         if (taken)
             source->next = position + 1;
     }
@@ -421,6 +466,18 @@ static bool wants(const struct source *source, const struct rec_stored_event *ev
         return event->sequence >= source->next;
     struct span stream = span_of(source->stream, source->stream_len);
     return event->version >= source->next && is_of_stream(event, stream, &source->key);
+}
+
+/* Delivers the event, if the filter lets it through. Replicas do the same for history, but those of
+ * an older version: such a node may have joined the cluster later. False: there is no room. */
+static bool take(struct source *source, struct live_event *event)
+{
+    const struct filter *filter = source->subscription->filter;
+    bool passes = filter == NULL || filter_passes(filter, event->record.stream, event->record.name);
+    if (passes && !deliver(source->subscription, event))
+        return false;
+    source->moved = !passes;
+    return true;
 }
 
 static bool deliver(struct subscription *s, struct live_event *event)

@@ -8,6 +8,8 @@
 /* History chunks one subscription asks for at once. */
 #define SUBSCRIPTION_READS_MAX 4u
 
+struct filter;
+
 struct subscription {
     struct subscription *next; /* of the same owner; the owner's list */
     void *owner;
@@ -20,6 +22,7 @@ struct subscription {
     uint64_t deadline_ms;
     bool creating, active;
     struct event_form form;
+    struct filter *filter; /* NULL: all events */
     uint64_t window;
     uint64_t cursor;       /* of the next message */
     uint64_t acknowledged; /* messages below this cursor are */

@@ -12,6 +12,7 @@ struct source {
     struct hub *hub;
     uint64_t seen;   /* the reader has looked at events of lower sequences */
     uint64_t unseen; /* the newest one that it wants, or may want, has the sequence before this */
+    const struct filter *filter;
     struct uuid key;
     uint8_t stream_len;
     uint8_t stream[STREAM_ID_LEN_MAX];
@@ -28,6 +29,7 @@ struct wait {
 static void on_followed(struct follower *follower);
 static void on_live(struct follower *follower, struct live_event *events, uint64_t count);
 static void on_retry(struct follower *follower);
+static bool wants(const struct source *source, const struct rec_stored_event *event);
 static void notice(struct source *source, uint64_t unseen);
 
 struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint32_t count,
@@ -45,6 +47,7 @@ struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint
             .wait = wait,
             .hub = &hubs->hubs[from->partition],
             .seen = from->seen,
+            .filter = from->filter,
             .key = from->key,
             .stream_len = (uint8_t)from->stream.len,
         };
@@ -70,6 +73,11 @@ void wait_saw(struct wait *wait, uint32_t source, uint64_t seen)
     wait->sources[source].seen = max_u64(wait->sources[source].seen, seen);
 }
 
+uint64_t wait_seen(const struct wait *wait, uint32_t source)
+{
+    return wait->sources[source].seen;
+}
+
 uint64_t wait_need(const struct wait *wait, uint32_t source)
 {
     return wait->sources[source].unseen;
@@ -92,10 +100,9 @@ static void on_followed(struct follower *follower)
 static void on_live(struct follower *follower, struct live_event *events, uint64_t count)
 {
     struct source *source = (struct source *)follower;
-    struct span stream = span_of(source->stream, source->stream_len);
     for (uint64_t i = count; i-- > 0;) {
         const struct rec_stored_event *event = &events[i].record;
-        if (stream.len == 0 || is_of_stream(event, stream, &source->key)) {
+        if (wants(source, event)) {
             notice(source, event->sequence + 1);
             return;
         }
@@ -103,6 +110,13 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
     /* None of them: where this source was up to date it still is. */
     if (source->seen >= events[0].record.sequence)
         source->seen = max_u64(source->seen, source->hub->next);
+}
+
+static bool wants(const struct source *source, const struct rec_stored_event *event)
+{
+    struct span stream = span_of(source->stream, source->stream_len);
+    return (stream.len == 0 || is_of_stream(event, stream, &source->key)) &&
+           (source->filter == NULL || filter_passes(source->filter, event->stream, event->name));
 }
 
 static void on_retry(struct follower *follower)

@@ -7,14 +7,16 @@
 #pragma once
 
 #include "netd/subscriptions/hub.h"
+#include "proto/filter.h"
 
 struct wait;
 
 struct wait_source {
     uint32_t partition;
-    struct span stream; /* len 0: all events of the partition */
-    struct uuid key;    /* the stream's */
-    uint64_t seen;      /* events of lower sequences were looked at */
+    struct span stream;          /* len 0: all events of the partition */
+    struct uuid key;             /* the stream's */
+    uint64_t seen;               /* events of lower sequences were looked at */
+    const struct filter *filter; /* others don't wake; NULL: none. It must outlive the wait */
 };
 
 /* woken: there may be something new. It is called once, then again after wait_begin; never from
@@ -25,6 +27,8 @@ struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint
 bool wait_begin(struct wait *wait);
 /* The reader has looked again, at events of lower sequences than this. */
 void wait_saw(struct wait *wait, uint32_t source, uint64_t seen);
+/* Events of lower sequences were looked at, by the reader or here: none of them is wanted. */
+uint64_t wait_seen(const struct wait *wait, uint32_t source);
 /* The sequence up to which a read must look to find what the wait was told of. */
 uint64_t wait_need(const struct wait *wait, uint32_t source);
 void wait_free(struct wait *wait);

@@ -31,6 +31,7 @@ struct backup {
     char name[NAMES_NAME_MAX];
     struct meta *meta;
     struct points points;
+    struct progress progress;
     struct copy copy;
     uint64_t events;
 };
@@ -61,7 +62,7 @@ int backup_run(const struct options *options)
                (double)copy->linked_bytes / 1e6);
         note_time(backup.config.dir);
         if (backup.keep > 0)
-            made = names_prune(backup.target, backup.config.node.index, backup.keep);
+            made = names_prune(backup.target, backup.meta->node_index, backup.name, backup.keep);
     }
     buf_release(&backup.copy.sums);
     buf_release(&backup.copy.last_sums);
@@ -76,7 +77,7 @@ static bool parse(struct backup *backup, const struct options *options)
 {
     const char *keep = options_get(options, "keep"), *rate = options_get(options, "rate");
     const char *wrong = NULL;
-    if (options->words_count != 2)
+    if (options->words_count != 2 || options->words[1][0] == '\0')
         wrong = "a directory for backups";
     else if (keep != NULL && (!config_parse_u64(keep, &backup->keep) || backup->keep == 0))
         wrong = "a number from 1 on behind --keep";
@@ -95,9 +96,14 @@ static bool make(struct backup *backup)
 {
     struct buf error = {0};
     char part[4096];
-    if (!tree_make(backup->target) || !names_lock(backup->target) ||
-        !points_ask(&backup->config, &backup->points))
+    if (!points_ask(&backup->config, &backup->points) || !tree_make(backup->target) ||
+        !names_lock(backup->target))
         return false;
+    if (tree_is_inside(backup->target, backup->config.dir))
+        fprintf(stderr,
+                "sierradb: warning: %s lies within the data directory: whoever loses that loses "
+                "the backup, too. Choose another disk.\n",
+                backup->target);
     enum err err = meta_read(backup->config.dir, &backup->meta, &error);
     if (err != ERR_OK) {
         fprintf(stderr, "sierradb: %s/meta.json: %s\n%.*s", backup->config.dir, err_text(err),
@@ -110,8 +116,9 @@ static bool make(struct backup *backup)
     if (make_part(backup, part) && tree_sync(part) && publish(backup, part))
         return true;
     (void)tree_remove(part); /* its room may be needed */
+    fprintf(stderr, "No backup was made.\n");
     const struct copy *copy = &backup->copy;
-    if (copy->damaged && backup->meta->node_count > 1 &&
+    if (copy->damaged && (backup->meta->node_count > 1 || backup->meta->roster.count > 1) &&
         points_tell_damage(&backup->config, copy->damaged_bucket, copy->damaged_segment))
         fprintf(stderr, "The node repairs it from the others now: try again in a minute.\n");
     return false;
@@ -129,8 +136,12 @@ static bool make_part(struct backup *backup, const char *part)
                 .bucket_count = meta->bucket_count,
                 .partition_count = meta->partition_count,
                 .segment_bytes = backup->config.segment.size_bytes,
-                .replica_count = (uint32_t)min_u64(meta->node_count, meta->replication_factor)},
-        .pace = {.bytes_per_s = backup->bytes_per_s},
+                .replica_count = (uint32_t)min_u64(meta->node_count, meta->replication_factor),
+                .listed = meta->listed},
+        .pace = {.bytes_per_s = backup->bytes_per_s,
+                 .on_copied = progress_told,
+                 .ctx = &backup->progress},
+        .progress = &backup->progress,
         .log = {.level = LOG_WARN, .proc = "backup"},
     };
     find_last(backup, last);
@@ -145,7 +156,7 @@ static bool make_part(struct backup *backup, const char *part)
 static void find_last(struct backup *backup, char last[static 4096])
 {
     char **names;
-    size_t count = names_list(backup->target, backup->meta->node_index, &names);
+    size_t count = names_list(backup->target, backup->meta->node_index, backup->name, &names);
     if (count > 0) {
         snprintf(last, 4096, "%s/%s", backup->target, names[count - 1]);
         if (sums_read(last, &backup->copy.last_sums) == ERR_OK)
@@ -158,6 +169,10 @@ static void find_last(struct backup *backup, char last[static 4096])
 
 static bool copy_buckets(struct backup *backup, json_t *buckets)
 {
+    uint64_t due = 0;
+    for (size_t i = 0; i < backup->points.count; i++)
+        due += copy_bytes_due(&backup->copy, &backup->points.list[i]);
+    progress_begin(&backup->progress, "backup", due);
     for (size_t i = 0; i < backup->points.count; i++) {
         const struct point *point = &backup->points.list[i];
         uint64_t events = 0;
@@ -168,6 +183,7 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
             buckets, json_pack("{s:I, s:I, s:I}", "bucket", (json_int_t)point->bucket, "idx",
                                (json_int_t)point->idx, "events", (json_int_t)events));
     }
+    progress_end(&backup->progress);
     return true;
 }
 
@@ -210,7 +226,7 @@ static bool publish(const struct backup *backup, const char *part)
     return published;
 }
 
-/* When the node's last backup was made. */
+/* When the node's last backup was made. Root may make it, and the node's user the next one. */
 static void note_time(const char *dir)
 {
     char path[4096];
@@ -218,6 +234,8 @@ static void note_time(const char *dir)
     int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0 || futimens(fd, NULL) != 0)
         fprintf(stderr, "sierradb: warning: %s: %s\n", path, strerror(errno));
+    else
+        (void)tree_give(path, dir);
     if (fd >= 0)
         close(fd);
 }

@@ -27,6 +27,8 @@ struct bucket_copy {
 
 static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret_more);
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment);
+static bool find_last(const struct copy *copy, const char *name, char last[static 4096],
+                      char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes);
 static bool link_last(struct copy *copy, const char *name);
 static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
@@ -34,6 +36,21 @@ static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin
 static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,
                              struct rewrite *rewrite);
 static bool note_copied(struct copy *copy, const char *name);
+
+uint64_t copy_bytes_due(const struct copy *copy, const struct point *point)
+{
+    uint64_t due = 0, end = 1;
+    for (uint64_t segment = 0; end > 0; segment++) {
+        char name[COPY_NAME_SIZE], from[4096], last[4096], sum[SUM_TEXT_SIZE];
+        uint64_t linked;
+        copy_segment_name(point->bucket, segment, name);
+        snprintf(from, sizeof from, "%s/%s", copy->from, name);
+        end = tree_data_end(from);
+        if (!find_last(copy, name, last, sum, &linked))
+            due += end;
+    }
+    return due;
+}
 
 bool copy_bucket(struct copy *copy, const struct point *point, uint64_t *ret_events)
 {
@@ -85,8 +102,7 @@ static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret
     if (err != ERR_OK) {
         char name[COPY_NAME_SIZE];
         copy_segment_name(bucket->point->bucket, segment, name);
-        fprintf(stderr, "sierradb: %s/%s: %s: no backup was made\n", bucket->copy->from, name,
-                err_text(err));
+        fprintf(stderr, "sierradb: %s/%s: %s\n", bucket->copy->from, name, err_text(err));
         return false;
     }
     bool copied = true;
@@ -124,7 +140,7 @@ static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment)
     enum err err = wal_scan_segment(bucket->to, segment, &salt, &scan, &result);
     if (err == ERR_OK && result.problems == 0)
         return note_copied(copy, name);
-    fprintf(stderr, "sierradb: %s is damaged: no backup was made\n", from);
+    fprintf(stderr, "sierradb: %s is damaged\n", from);
     copy->damaged = true;
     copy->damaged_bucket = bucket->point->bucket;
     copy->damaged_segment = segment;
@@ -137,17 +153,25 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
     fprintf(stderr, "sierradb: %s, offset %" PRIu64 ": %s\n", (const char *)ctx, offset, what);
 }
 
-/* Its sum is the one of then: nothing of it is read again. */
-static bool link_last(struct copy *copy, const char *name)
+/* The last backup has this segment as it is now: there, with this sum. */
+static bool find_last(const struct copy *copy, const char *name, char last[static 4096],
+                      char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes)
 {
-    char from[4096], last[4096], to[4096], sum[SUM_TEXT_SIZE];
-    uint64_t bytes;
+    char from[4096];
     if (copy->last == NULL || !sums_find(buf_span(&copy->last_sums), name, sum))
         return false;
     snprintf(from, sizeof from, "%s/%s", copy->from, name);
-    snprintf(last, sizeof last, "%s/%s", copy->last, name);
+    snprintf(last, 4096, "%s/%s", copy->last, name);
+    return is_same_file(from, last, ret_bytes);
+}
+
+/* Its sum is the one of then: nothing of it is read again. */
+static bool link_last(struct copy *copy, const char *name)
+{
+    char last[4096], to[4096], sum[SUM_TEXT_SIZE];
+    uint64_t bytes;
     snprintf(to, sizeof to, "%s/%s", copy->to, name);
-    if (!is_same_file(from, last, &bytes) || link(last, to) != 0)
+    if (!find_last(copy, name, last, sum, &bytes) || link(last, to) != 0)
         return false; /* not every file system has links */
     buf_printf(&copy->sums, "%s  %s\n", sum, name);
     pace_keep(&copy->pace, WAL_READ_BYTES); /* so much was read to look at its front */
@@ -220,14 +244,19 @@ static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin
     copy_segment_name(point->bucket, start.segment, name);
     if (err == ERR_OK)
         return note_copied(bucket->copy, name);
-    fprintf(stderr, "sierradb: copy of %s/%s: %s: no backup was made\n", bucket->copy->from, name,
-            err_text(err));
+    const char *where = err == ERR_FULL ? bucket->copy->to : bucket->copy->from;
+    fprintf(stderr, "sierradb: %s/%s: %s\n", where, name, err_text(err));
     return false;
 }
 
 static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,
                              struct rewrite *rewrite)
 {
+    char name[COPY_NAME_SIZE], from[4096];
+    copy_segment_name(bucket->point->bucket, read->first_segment, name);
+    snprintf(from, sizeof from, "%s/%s", bucket->copy->from, name);
+    const uint64_t bytes = tree_data_end(from), first = rewrite->state.last_idx;
+    uint64_t told = 0;
     enum err err = ERR_OK;
     while (err == ERR_OK && rewrite->state.last_idx < read->to_idx) {
         read->from_idx = rewrite->state.last_idx + 1;
@@ -244,6 +273,11 @@ static enum err copy_entries(struct bucket_copy *bucket, struct history_read *re
             left = span_of(left.ptr + head.len, left.len - head.len);
             pace_keep(&bucket->copy->pace, head.len);
         }
+        /* Entries are larger than what the file has of them, which is compressed. */
+        double share = (double)(rewrite->state.last_idx - first) / (double)(read->to_idx - first);
+        uint64_t done = (uint64_t)(share * (double)bytes);
+        progress_add(bucket->copy->progress, done - told);
+        told = done;
     }
     return err;
 }

@@ -6,6 +6,7 @@
 #include "bucketd/core/log/log.h"
 #include "supervisor/backup/points.h"
 #include "supervisor/files/tree.h"
+#include "supervisor/operator/progress.h"
 
 struct copy {
     const char *from, *to; /* the node's directory, the backup's */
@@ -13,6 +14,7 @@ struct copy {
     struct buf last_sums;  /* its SHA256SUMS */
     struct wal_config wal; /* but for `bucket` */
     struct pace pace;
+    struct progress *progress;
     struct log log;
     struct buf sums; /* of what was copied and linked */
     uint64_t copied_files, copied_bytes, linked_files, linked_bytes;
@@ -21,6 +23,8 @@ struct copy {
     uint64_t damaged_segment;
 };
 
+/* How many bytes copy_bucket will copy, as far as it can be known before. */
+uint64_t copy_bytes_due(const struct copy *copy, const struct point *point);
 /* *ret_events: so many are in it. False: a message went to stderr. */
 bool copy_bucket(struct copy *copy, const struct point *point, uint64_t *ret_events);
 /* "buckets/00003/segments/0000000007/data.evts" */

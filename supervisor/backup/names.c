@@ -14,6 +14,7 @@
 #include "common/assert.h"
 #include "supervisor/files/tree.h"
 
+static char **future_first(char **names, size_t past, size_t count);
 static bool remove_parts(const char *target);
 
 void names_make(uint32_t node, char name[static NAMES_NAME_MAX])
@@ -27,11 +28,11 @@ void names_make(uint32_t node, char name[static NAMES_NAME_MAX])
     snprintf(name, NAMES_NAME_MAX, "%s.%03ld-node%" PRIu32, time, now.tv_nsec / 1000000, node);
 }
 
-size_t names_list(const char *target, uint32_t node, char ***ret_names)
+size_t names_list(const char *target, uint32_t node, const char *now, char ***ret_names)
 {
     struct dirent **entries = NULL;
     char end[24];
-    size_t found = 0;
+    size_t found = 0, past = 0;
     int count = scandir(target, &entries, NULL, alphasort);
     char **names = calloc((size_t)(count > 0 ? count : 0) + 1, sizeof *names);
     ASSERT(names != NULL);
@@ -41,13 +42,25 @@ size_t names_list(const char *target, uint32_t node, char ***ret_names)
         if (name[0] >= '0' && name[0] <= '9' && dash != NULL && strcmp(dash, end) == 0) {
             names[found] = strdup(name);
             ASSERT(names[found] != NULL);
+            past += strcmp(name, now) <= 0;
             found++;
         }
         free(entries[i]);
     }
     free(entries);
-    *ret_names = names;
+    *ret_names = future_first(names, past, found);
     return found;
+}
+
+/* They are in the order of their names: `past` of them come before the others. */
+static char **future_first(char **names, size_t past, size_t count)
+{
+    char **ordered = calloc(count + 1, sizeof *ordered);
+    ASSERT(ordered != NULL);
+    for (size_t i = 0; i < count; i++)
+        ordered[i] = names[(i + past) % count];
+    free(names);
+    return ordered;
 }
 
 bool names_lock(const char *target)
@@ -79,10 +92,10 @@ static bool remove_parts(const char *target)
 }
 
 /* It has lost its name before anything of it is missing. */
-bool names_prune(const char *target, uint32_t node, uint64_t keep)
+bool names_prune(const char *target, uint32_t node, const char *made, uint64_t keep)
 {
     char **names;
-    size_t count = names_list(target, node, &names);
+    size_t count = names_list(target, node, made, &names);
     bool removed = true;
     for (size_t i = 0; i < count; i++) {
         char path[4096], part[4096];

@@ -14,10 +14,12 @@
 
 /* Of a backup that is begun now. */
 void names_make(uint32_t node, char name[static NAMES_NAME_MAX]);
-/* Those of this node's backups, the oldest first; the caller frees each and the list. */
-size_t names_list(const char *target, uint32_t node, char ***ret_names);
+/* Those of this node's backups, the oldest first; the caller frees each and the list. A name later
+ * than `now`, that of the newest, was made while the clock was wrong: it counts as older than all
+ * others. */
+size_t names_list(const char *target, uint32_t node, const char *now, char ***ret_names);
 /* Takes the lock, which ends with the process, and removes what isn't whole. False: a message went
  * to stderr. */
 bool names_lock(const char *target);
-/* The oldest backups go, until `keep` are left. */
-bool names_prune(const char *target, uint32_t node, uint64_t keep);
+/* The oldest backups go, until `keep` are left; `made`, the newest, stays. */
+bool names_prune(const char *target, uint32_t node, const char *made, uint64_t keep);

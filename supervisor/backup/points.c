@@ -12,6 +12,7 @@
 #include "supervisor/operator/control_client.h"
 
 #define WAIT_MS_MAX 60000u
+#define NOTICE_MS   3000u
 #define POLL_MS     50u
 #define NS_PER_MS   1000000u
 
@@ -36,12 +37,17 @@ bool points_ask(const struct config *config, struct points *ret_points)
     uint64_t since_ns = now_ns();
     if (control_client_open(config, &client) != ERR_OK)
         return false;
-    bool answered, all = false;
+    bool answered, all = false, told = false;
     while ((answered = control_client_ask(client, &(struct msg){.tag = TAG_status_req}, &answer))) {
         points.count = 0;
         all = take(&points, answer.u.status_reply.processes, since_ns, missing);
-        if (all || now_ns() - since_ns > (uint64_t)WAIT_MS_MAX * NS_PER_MS)
+        uint64_t waited_ms = (now_ns() - since_ns) / NS_PER_MS;
+        if (all || waited_ms > WAIT_MS_MAX)
             break;
+        if (!told && waited_ms > NOTICE_MS) {
+            fprintf(stderr, "sierradb: waiting for %s\n", missing);
+            told = true;
+        }
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * NS_PER_MS}, NULL);
     }
     control_client_close(client);
@@ -49,6 +55,13 @@ bool points_ask(const struct config *config, struct points *ret_points)
         fprintf(stderr,
                 "sierradb: %s isn't up to date, or its log is damaged: see `sierradb status`\n",
                 missing);
+    for (size_t i = 0; all && i < points.count; i++) {
+        if (points.list[i].orphaned)
+            fprintf(stderr,
+                    "sierradb: warning: the only node that votes for bucket %u is away. This copy "
+                    "may lack its last events, or many if it was still being made.\n",
+                    points.list[i].bucket);
+    }
     if (all)
         *ret_points = points;
     else
@@ -100,11 +113,12 @@ static bool take_point(struct span stats, uint64_t since_ns, struct point *ret_p
     uint64_t by_ns;
     struct span chain;
     char digits[17] = {0};
-    if (!stats_find(stats, "backup_by_ns", &by_ns) || by_ns < since_ns ||
+    if (!stats_find(stats, "backup_by_ns", &by_ns) || (by_ns != 0 && by_ns < since_ns) ||
         !stats_find(stats, "backup_idx", &ret_point->idx) ||
         !stats_find_text(stats, "backup_chain", &chain) || chain.len != sizeof digits)
         return false;
     memcpy(digits, chain.ptr + 1, chain.len - 1); /* behind its x */
+    ret_point->orphaned = by_ns == 0;
     ret_point->chain = strtoull(digits, NULL, 16);
     return true;
 }

@@ -7,6 +7,7 @@
 struct point {
     uint32_t bucket;
     uint64_t idx, chain; /* of a committed entry */
+    bool orphaned;       /* no such promise: a copy without a vote, whose only voter is away */
 };
 
 struct points {

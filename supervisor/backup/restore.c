@@ -18,11 +18,13 @@
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/operator/explain.h"
 
 struct source {
     const char *dir;
     struct meta *meta;
     json_t *facts; /* backup.json */
+    struct buf sums;
 };
 
 /* Where a bucket is taken from. */
@@ -37,16 +39,21 @@ struct restore {
     size_t count;
     struct choice *buckets;
     struct log log;
+    struct progress progress;
     char part[4096]; /* DIR/restoring */
     struct buf sequences;
 };
 
 static bool check_config(const struct restore *restore);
 static bool open_source(struct source *source);
+static void refuse(const struct buf *error);
+static bool check_sources(struct restore *restore);
 static bool choose(struct restore *restore);
 static bool take_dir(struct restore *restore);
 static bool is_free(const char *dir, bool interrupted);
+static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
+static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
 static bool write_meta(struct restore *restore);
 static bool publish(const struct restore *restore);
@@ -66,11 +73,11 @@ int restore_run(const struct options *options)
     for (size_t i = 0; i < restore.count; i++)
         restore.sources[i].dir = options->words[i + 1];
     umask(077);
-    bool good = options_load_config(options, &restore.config) == ERR_OK && check_config(&restore);
+    bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
     for (size_t i = 0; i < restore.count && good; i++)
         good = open_source(&restore.sources[i]);
-    good = good && choose(&restore) && take_dir(&restore) && restore_buckets(&restore) &&
-           write_meta(&restore) && tree_sync(restore.part) && publish(&restore);
+    good = good && choose(&restore) && check_sources(&restore) && take_dir(&restore) &&
+           fill_dir(&restore) && publish(&restore);
     if (good)
         print_result(&restore);
     release(&restore);
@@ -83,6 +90,7 @@ static void release(struct restore *restore)
         if (restore->sources[i].meta != NULL)
             meta_close(restore->sources[i].meta);
         json_decref(restore->sources[i].facts);
+        buf_release(&restore->sources[i].sums);
     }
     free(restore->sources);
     free(restore->buckets);
@@ -93,6 +101,11 @@ static void release(struct restore *restore)
 /* A replica with an old log can depose the leader of those that live, and newer events are lost. */
 static bool check_config(const struct restore *restore)
 {
+    if (config_joins(&restore->config)) {
+        fprintf(stderr, "sierradb: only a node that is alone can be restored, and this one is to "
+                        "join a cluster.\nIt needs no backup: the others send it everything.\n");
+        return false;
+    }
     if (restore->config.node.count == 1)
         return true;
     fprintf(stderr,
@@ -105,22 +118,60 @@ static bool check_config(const struct restore *restore)
 
 /* --- the backups --- */
 
+/* What it says of itself; its logs are checked when it is known which are needed. */
 static bool open_source(struct source *source)
 {
-    struct buf sums = {0}, error = {0};
-    char path[4096];
-    enum err err = sums_read(source->dir, &sums);
-    snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->dir);
-    if (err != ERR_OK)
+    static const char *const names[] = {"meta.json", DATADIR_BACKUP_FILE};
+    struct buf error = {0}, lines = {0};
+    char path[4096], sum[SUM_TEXT_SIZE];
+    if (!explain_dir(source->dir, false))
+        return false;
+    if (sums_read(source->dir, &source->sums) != ERR_OK)
         buf_printf(&error, "%s: no whole backup: its " SUMS_FILE " can't be read", source->dir);
-    else if (sums_check(buf_span(&sums), source->dir, &error) &&
-             (err = meta_read(source->dir, &source->meta, &error)) == ERR_OK)
+    for (unsigned i = 0; i < 2 && error.len == 0; i++) {
+        if (sums_find(buf_span(&source->sums), names[i], sum))
+            buf_printf(&lines, "%s  %s\n", sum, names[i]);
+        else
+            buf_printf(&error, "%s/" SUMS_FILE ": damaged", source->dir);
+    }
+    snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->dir);
+    if (error.len == 0 && sums_check(buf_span(&lines), source->dir, NULL, NULL, &error) &&
+        meta_read(source->dir, &source->meta, &error) == ERR_OK)
         source->facts = json_load_file(path, 0, NULL);
     bool good = source->meta != NULL && source->facts != NULL;
     if (!good)
-        fprintf(stderr, "sierradb: %.*s\nNothing was restored.\n", (int)error.len,
-                error.len > 0 ? (char *)error.ptr : "");
-    buf_release(&sums);
+        refuse(&error);
+    buf_release(&error);
+    buf_release(&lines);
+    return good;
+}
+
+static void refuse(const struct buf *error)
+{
+    fprintf(stderr, "sierradb: %.*s\nNothing was restored.\n", (int)error->len,
+            error->len > 0 ? (char *)error->ptr : "");
+}
+
+/* Of several backups of one node, only the newest is read: it has all that the others have. */
+static bool check_sources(struct restore *restore)
+{
+    struct buf error = {0};
+    for (size_t i = 0; i < restore->count && error.len == 0; i++) {
+        const struct source *source = &restore->sources[i];
+        bool needed = false;
+        for (uint32_t k = 0; k < restore->sources[0].meta->bucket_count; k++)
+            needed = needed || restore->buckets[k].source == source;
+        if (!needed)
+            continue;
+        progress_begin(&restore->progress, "check",
+                       sums_bytes(buf_span(&source->sums), source->dir));
+        if (sums_check(buf_span(&source->sums), source->dir, progress_told, &restore->progress,
+                       &error))
+            progress_end(&restore->progress);
+    }
+    bool good = error.len == 0;
+    if (!good)
+        refuse(&error);
     buf_release(&error);
     return good;
 }
@@ -144,7 +195,8 @@ static bool choose(struct restore *restore)
             const json_t *bucket = json_array_get(buckets, k);
             json_int_t number = json_integer_value(json_object_get(bucket, "bucket"));
             uint64_t idx = (uint64_t)json_integer_value(json_object_get(bucket, "idx"));
-            if (number < 0 || number >= first->bucket_count || idx <= restore->buckets[number].idx)
+            if (number < 0 || number >= first->bucket_count || idx == 0 ||
+                idx < restore->buckets[number].idx)
                 continue;
             restore->buckets[number] = (struct choice){
                 .source = source,
@@ -154,7 +206,7 @@ static bool choose(struct restore *restore)
         }
     }
     /* A node that was alone may have been told to run some buckets only. */
-    for (uint32_t i = 0; i < first->bucket_count && first->node_count > 1; i++) {
+    for (uint32_t i = 0; i < first->bucket_count && (first->node_count > 1 || first->listed); i++) {
         if (restore->buckets[i].source != NULL)
             continue;
         fprintf(stderr,
@@ -179,7 +231,8 @@ static bool take_dir(struct restore *restore)
         return false;
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) { /* it ends with the process */
-        fprintf(stderr, "sierradb: %s: %s\n", dir, strerror(errno));
+        fprintf(stderr, "sierradb: %s: %s\n", dir,
+                errno == EWOULDBLOCK ? "another restore works on it" : strerror(errno));
         return false;
     }
     bool interrupted = access(restore->part, F_OK) == 0;
@@ -188,6 +241,16 @@ static bool take_dir(struct restore *restore)
     /* restoring/ goes last: it tells whose the rest is. */
     return (!interrupted || (tree_remove(buckets) && tree_remove(restore->part))) &&
            tree_make(restore->part);
+}
+
+static bool fill_dir(struct restore *restore)
+{
+    if (restore_buckets(restore) && write_meta(restore) &&
+        tree_give(restore->part, restore->config.dir) && tree_sync(restore->part))
+        return true;
+    (void)tree_remove(restore->part); /* its room may be needed */
+    fprintf(stderr, "Nothing was restored.\n");
+    return false;
 }
 
 static bool is_free(const char *dir, bool interrupted)
@@ -210,11 +273,30 @@ static bool is_free(const char *dir, bool interrupted)
 
 static bool restore_buckets(struct restore *restore)
 {
-    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++) {
+    const uint32_t count = restore->sources[0].meta->bucket_count;
+    uint64_t due = 0;
+    for (uint32_t i = 0; i < count; i++)
+        due += restore->buckets[i].source != NULL ? bucket_bytes(restore, i) : 0;
+    progress_begin(&restore->progress, "restore", due);
+    for (uint32_t i = 0; i < count; i++) {
         if (restore->buckets[i].source != NULL && !restore_bucket(restore, i))
             return false;
     }
+    progress_end(&restore->progress);
     return true;
+}
+
+static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
+{
+    uint64_t bytes = 0, more = 1;
+    for (uint64_t segment = 0; more > 0; segment++) {
+        char name[COPY_NAME_SIZE], from[4096];
+        copy_segment_name(bucket, segment, name);
+        snprintf(from, sizeof from, "%s/%s", restore->buckets[bucket].source->dir, name);
+        more = tree_data_end(from);
+        bytes += more;
+    }
+    return bytes;
 }
 
 static bool restore_bucket(struct restore *restore, uint32_t bucket)
@@ -228,7 +310,7 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
         .segment_bytes = restore->config.segment.size_bytes,
         .replica_count = 1,
     };
-    struct pace pace = {0};
+    struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
     char name[COPY_NAME_SIZE], from[4096], to[8192], dir[8192];
     for (uint64_t segment = 0;; segment++) {
         copy_segment_name(bucket, segment, name);
@@ -256,9 +338,13 @@ static bool write_meta(struct restore *restore)
             json_array_append_new(logs, json_integer(i));
     }
     json_object_del(meta->json, "cluster");
+    roster_release(&meta->roster);
+    meta_on_roster(meta);
     json_object_set_new(meta->json, "node", json_pack("{s:i, s:i}", "count", 1, "index", 0));
     json_object_set_new(meta->json, "replication", json_pack("{s:i}", "factor", 1));
     json_object_set_new(meta->json, "logs", logs);
+    for (size_t i = 0; i < restore->count; i++)
+        meta_raise_format(meta, restore->sources[i].meta->format);
     meta->dir = restore->part;
     bool written = meta_save(meta, &error) == ERR_OK;
     if (!written)

@@ -16,10 +16,13 @@ struct disk_read {
     struct disk disk; /* first */
     const char *root;
     const char *one_name, *one_file;
+    const char *frozen, *later; /* NULL: nothing is frozen */
+    uint64_t frozen_size;
 };
 
 struct file {
     int fd;
+    uint64_t size_max;
 };
 
 static const struct disk_ops read_ops;
@@ -41,6 +44,14 @@ struct disk *disk_read_open_one(const char *name, const char *file)
     return disk;
 }
 
+void disk_read_freeze(struct disk *disk, const char *path, uint64_t size, const char *later)
+{
+    struct disk_read *read = (struct disk_read *)disk;
+    read->frozen = path;
+    read->frozen_size = size;
+    read->later = later;
+}
+
 void disk_read_close(struct disk *disk)
 {
     free(disk);
@@ -60,8 +71,11 @@ static const char *full_path(struct disk *disk, const char *path, struct buf *te
 static enum err read_open(struct disk *disk, const char *path, enum open_mode mode,
                           struct file **ret_file)
 {
+    const struct disk_read *read = (struct disk_read *)disk;
     if (mode != OPEN_READ)
         return ERR_IO;
+    if (read->later != NULL && strcmp(path, read->later) == 0)
+        return ERR_NOTFOUND;
     struct buf text = {0};
     const char *full = full_path(disk, path, &text);
     int fd = full == NULL ? -1 : open(full, O_RDONLY | O_CLOEXEC);
@@ -74,6 +88,8 @@ static enum err read_open(struct disk *disk, const char *path, enum open_mode mo
     struct file *file = calloc(1, sizeof *file);
     ASSERT(file != NULL);
     file->fd = fd;
+    file->size_max =
+        read->frozen != NULL && strcmp(path, read->frozen) == 0 ? read->frozen_size : UINT64_MAX;
     *ret_file = file;
     return ERR_OK;
 }
@@ -113,7 +129,7 @@ static enum err read_size(struct disk *disk, struct file *file, uint64_t *ret_si
     struct stat stat;
     if (fstat(file->fd, &stat) != 0)
         return ERR_IO;
-    *ret_size = (uint64_t)stat.st_size;
+    *ret_size = min_u64((uint64_t)stat.st_size, file->size_max);
     return ERR_OK;
 }
 
@@ -175,6 +191,13 @@ static enum err refuse_pwrite(struct disk *disk, struct file *file, uint64_t off
     return ERR_IO;
 }
 
+static enum err refuse_pwrite_sync(struct disk *disk, struct file *file, uint64_t offset,
+                                   const void *from, size_t len, uint64_t zeros_end)
+{
+    (void)zeros_end;
+    return refuse_pwrite(disk, file, offset, from, len);
+}
+
 static enum err refuse_file(struct disk *disk, struct file *file)
 {
     (void)disk, (void)file;
@@ -211,6 +234,7 @@ static const struct disk_ops read_ops = {
     .pread = read_pread,
     .pwrite = refuse_pwrite,
     .sync = refuse_file,
+    .pwrite_sync = refuse_pwrite_sync,
     .allocate = refuse_allocate,
     .size = read_size,
     .truncate = refuse_truncate,

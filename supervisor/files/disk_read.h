@@ -9,6 +9,9 @@ struct disk *disk_read_open(const char *root);
 /* A disk that holds one file: whatever `name` (borrowed) is asked for, `file` (borrowed) is read.
  */
 struct disk *disk_read_open_one(const char *name, const char *file);
+/* From now on `path` ends at `size`, and `later` isn't there, however a running node goes on (both
+ * borrowed). */
+void disk_read_freeze(struct disk *disk, const char *path, uint64_t size, const char *later);
 void disk_read_close(struct disk *disk);
 /* All of a file that one of these disks opened; the caller releases it. */
 enum err disk_read_whole(struct disk *disk, struct file *file, struct buf *ret_bytes) MUST_CHECK;

@@ -14,10 +14,10 @@
 #include "common/buf.h"
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
+#include "supervisor/files/dump_groups.h"
+#include "supervisor/files/escaped.h"
 
 #define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
-
-static const char usage[] = "Usage: sierradb dump [--payload] FILE (see `sierradb dump --help`)\n";
 
 struct dump {
     bool payload;
@@ -42,24 +42,9 @@ static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, cons
 static void print_line(void *ctx, const char *text);
 static void print_bytes(const char *label, struct span bytes);
 
-int dump_main(int argc, char **argv)
+int dump_print(const char *path, bool payload)
 {
-    struct dump dump = {0};
-    const char *path = NULL;
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--payload") == 0) {
-            dump.payload = true;
-        } else if (argv[i][0] == '-' || path != NULL) {
-            fprintf(stderr, "sierradb dump: unexpected argument '%s'\n%s", argv[i], usage);
-            return 2;
-        } else {
-            path = argv[i];
-        }
-    }
-    if (path == NULL) {
-        fputs(usage, stderr);
-        return 2;
-    }
+    struct dump dump = {.payload = payload};
     struct stat info;
     if (stat(path, &info) == 0 && S_ISDIR(info.st_mode)) {
         fprintf(stderr,
@@ -218,6 +203,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
            entry->offset, head->idx,
            kind == ENTRY_TX       ? "transaction"
            : kind == ENTRY_CONFIG ? "configuration"
+           : kind == ENTRY_GROUP  ? "consumer groups"
                                   : "no-op",
            head->term, entry->bytes.len, head->chain);
     if (kind == ENTRY_TX)
@@ -226,6 +212,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
         dump_config(entry);
     else
         printf("\n");
+    (void)dump_changes(wal_entry_changes(entry));
 }
 
 static void dump_config(const struct wal_entry *entry)
@@ -298,7 +285,9 @@ static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, cons
     int status = 2;
     size_t len = strlen(path);
     /* The magics of index files are text: "SRDB" and four more. */
-    if (memcmp(&magic, "SRDB", 4) == 0 && magic != NEWEST_MAGIC) {
+    if (magic == GROUPS_MAGIC) {
+        status = dump_groups_file(buf_span(&bytes));
+    } else if (memcmp(&magic, "SRDB", 4) == 0 && magic != NEWEST_MAGIC) {
         enum err err = index_dump(buf_span(&bytes), print_line, NULL);
         status = err == ERR_OK ? 0 : 1;
         if (err != ERR_OK)
@@ -323,15 +312,8 @@ static void print_line(void *ctx, const char *text)
 /* In quotes, with everything that isn't printable ASCII as \xNN. */
 static void print_bytes(const char *label, struct span bytes)
 {
-    printf("%s\"", label);
-    for (size_t i = 0; i < bytes.len; i++) {
-        uint8_t c = bytes.ptr[i];
-        if (c == '"' || c == '\\')
-            printf("\\%c", c);
-        else if (c >= 0x20 && c < 0x7f)
-            putchar(c);
-        else
-            printf("\\x%02x", c);
-    }
-    putchar('"');
+    struct buf text = {0};
+    escaped_print(&text, bytes);
+    printf("%s%.*s", label, (int)text.len, (char *)text.ptr);
+    buf_release(&text);
 }

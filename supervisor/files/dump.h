@@ -1,5 +1,7 @@
-/* `sierradb dump FILE`: prints any file of a data directory. argv[0] is "dump". Returns the exit
- * status. */
+/* Prints a file of a data directory. */
 #pragma once
 
-int dump_main(int argc, char **argv);
+#include <stdbool.h>
+
+/* payload: also payloads and metadata. Returns the exit status of `sierradb dump`. */
+int dump_print(const char *path, bool payload);

@@ -1,10 +1,12 @@
 /* Writes and checks SHA256SUMS. */
 #include "supervisor/files/sums.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <openssl/evp.h>
@@ -15,12 +17,20 @@
 /* A line is the sum, two spaces and the name. */
 #define NAME_AT (SUM_TEXT_SIZE - 1 + 2)
 
-static bool sum_of(const char *dir, const char *name, char ret_sum[static SUM_TEXT_SIZE]);
+/* Who is told how much was read; fn may be NULL. */
+struct told {
+    void (*fn)(void *ctx, uint64_t bytes);
+    void *ctx;
+};
+
+static bool sum_of(const char *dir, const char *name, const struct told *told,
+                   char ret_sum[static SUM_TEXT_SIZE]);
 
 bool sums_add(struct buf *sums, const char *dir, const char *name)
 {
+    const struct told nobody = {0};
     char sum[SUM_TEXT_SIZE];
-    if (!sum_of(dir, name, sum)) {
+    if (!sum_of(dir, name, &nobody, sum)) {
         fprintf(stderr, "sierradb: %s/%s: %s\n", dir, name, strerror(errno));
         return false;
     }
@@ -72,13 +82,45 @@ enum err sums_read(const char *dir, struct buf *ret_sums)
     return len < 0 ? ERR_IO : ERR_OK;
 }
 
-bool sums_check(struct span sums, const char *dir, struct buf *wrong)
+bool sums_find_dir(const char *dir, char ret_name[static 256])
 {
+    DIR *listed = opendir(dir);
+    ret_name[0] = '\0';
+    for (struct dirent *entry; listed != NULL && (entry = readdir(listed)) != NULL;) {
+        char path[8192];
+        snprintf(path, sizeof path, "%s/%s/" SUMS_FILE, dir, entry->d_name);
+        if (entry->d_name[0] != '.' && strcmp(entry->d_name, ret_name) > 0 &&
+            access(path, F_OK) == 0)
+            snprintf(ret_name, 256, "%s", entry->d_name);
+    }
+    if (listed != NULL)
+        closedir(listed);
+    return ret_name[0] != '\0';
+}
+
+uint64_t sums_bytes(struct span sums, const char *dir)
+{
+    struct span sum, name;
+    uint64_t bytes = 0;
+    while (sums_next(&sums, &sum, &name)) {
+        char path[4096];
+        struct stat info;
+        snprintf(path, sizeof path, "%s/%.*s", dir, (int)name.len, (const char *)name.ptr);
+        if (stat(path, &info) == 0)
+            bytes += (uint64_t)info.st_size;
+    }
+    return bytes;
+}
+
+bool sums_check(struct span sums, const char *dir, void (*on_read)(void *ctx, uint64_t bytes),
+                void *ctx, struct buf *wrong)
+{
+    const struct told told = {.fn = on_read, .ctx = ctx};
     struct span sum, name;
     while (sums_next(&sums, &sum, &name)) {
         char path[4096], found[SUM_TEXT_SIZE];
         snprintf(path, sizeof path, "%.*s", (int)name.len, (const char *)name.ptr);
-        bool read = sum_of(dir, path, found);
+        bool read = sum_of(dir, path, &told, found);
         if (read && span_equal(sum, span_str(found)))
             continue;
         buf_printf(wrong, "%s/%s: %s", dir, path,
@@ -91,7 +133,8 @@ bool sums_check(struct span sums, const char *dir, struct buf *wrong)
 }
 
 /* False: errno says why. */
-static bool sum_of(const char *dir, const char *name, char ret_sum[static SUM_TEXT_SIZE])
+static bool sum_of(const char *dir, const char *name, const struct told *told,
+                   char ret_sum[static SUM_TEXT_SIZE])
 {
     char path[8192];
     uint8_t digest[EVP_MAX_MD_SIZE];
@@ -103,8 +146,11 @@ static bool sum_of(const char *dir, const char *name, char ret_sum[static SUM_TE
     uint8_t *bytes = malloc(READ_BYTES);
     ASSERT(sha != NULL && bytes != NULL && EVP_DigestInit_ex(sha, EVP_sha256(), NULL) == 1);
     ssize_t len;
-    while ((len = read(fd, bytes, READ_BYTES)) > 0)
+    while ((len = read(fd, bytes, READ_BYTES)) > 0) {
         ASSERT(EVP_DigestUpdate(sha, bytes, (size_t)len) == 1);
+        if (told->fn != NULL)
+            told->fn(told->ctx, (uint64_t)len);
+    }
     int problem = errno;
     ASSERT(EVP_DigestFinal_ex(sha, digest, NULL) == 1);
     for (unsigned i = 0; i < SUM_TEXT_SIZE / 2; i++)

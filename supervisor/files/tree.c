@@ -65,11 +65,14 @@ bool tree_make(const char *path)
         end = strchrnul(end + 1, '/');
         char saved = *end;
         *end = '\0';
-        made = mkdir(copy, 0700) == 0 || errno == EEXIST;
+        struct stat info;
+        made = mkdir(copy, 0700) == 0 ||
+               (errno == EEXIST && stat(copy, &info) == 0 && S_ISDIR(info.st_mode)) ||
+               failed(copy, "can't create directory");
         *end = saved;
     }
     free(copy);
-    return made || failed(path, "can't create directory");
+    return made;
 }
 
 bool tree_copy_file(const char *from, const char *to, struct pace *pace)
@@ -102,6 +105,8 @@ static bool copy_bytes(int in, int out, struct pace *pace)
         (void)sync_file_range(out, at, len, SYNC_FILE_RANGE_WRITE);
         at += len;
         pace_keep(pace, (uint64_t)len);
+        if (pace->on_copied != NULL)
+            pace->on_copied(pace->ctx, (uint64_t)len);
     }
     free(bytes);
     return copied && fdatasync(out) == 0;
@@ -117,6 +122,48 @@ static bool write_all(int fd, const uint8_t *bytes, size_t len)
         len -= (size_t)put;
     }
     return true;
+}
+
+/* Upwards, whatever links led to it. */
+bool tree_is_inside(const char *path, const char *dir)
+{
+    struct stat wanted, here, above = {0};
+    int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    bool inside = false;
+    bool more = fd >= 0 && stat(dir, &wanted) == 0 && fstat(fd, &here) == 0;
+    while (more) {
+        inside = here.st_dev == wanted.st_dev && here.st_ino == wanted.st_ino;
+        int parent = openat(fd, "..", O_PATH | O_DIRECTORY | O_CLOEXEC);
+        close(fd);
+        fd = parent;
+        more = !inside && fd >= 0 && fstat(fd, &above) == 0 && above.st_dev == here.st_dev &&
+               above.st_ino != here.st_ino;
+        here = above;
+    }
+    if (fd >= 0)
+        close(fd);
+    return inside;
+}
+
+uint64_t tree_data_end(const char *path)
+{
+    uint8_t *bytes = malloc(COPY_BYTES);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct stat info;
+    ASSERT(bytes != NULL);
+    uint64_t end = fd >= 0 && fstat(fd, &info) == 0 ? (uint64_t)info.st_size : 0;
+    for (bool found = false; end > 0 && !found;) {
+        uint64_t start = (end - 1) / COPY_BYTES * COPY_BYTES;
+        ssize_t len = pread(fd, bytes, end - start, (off_t)start);
+        while (len > 0 && bytes[len - 1] == 0)
+            len--;
+        found = len > 0;
+        end = start + (found ? (uint64_t)len : 0);
+    }
+    if (fd >= 0)
+        close(fd);
+    free(bytes);
+    return end;
 }
 
 bool tree_sync(const char *path)
@@ -135,6 +182,25 @@ bool tree_sync(const char *path)
     }
     fts_close(files);
     return synced;
+}
+
+bool tree_give(const char *path, const char *dir)
+{
+    char *paths[] = {(char *)(uintptr_t)path, NULL};
+    struct stat owner;
+    if (geteuid() != 0)
+        return true;
+    if (stat(dir, &owner) != 0)
+        return failed(dir, "stat");
+    FTS *files = fts_open(paths, FTS_PHYSICAL | FTS_NOCHDIR | FTS_NOSTAT, NULL);
+    ASSERT(files != NULL);
+    bool given = true;
+    for (FTSENT *file; given && (file = fts_read(files)) != NULL;)
+        given = file->fts_info == FTS_D ||
+                lchown(file->fts_accpath, owner.st_uid, owner.st_gid) == 0 ||
+                failed(file->fts_path, "change the owner");
+    fts_close(files);
+    return given;
 }
 
 bool tree_remove(const char *path)

@@ -10,9 +10,14 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "bucketd/core/groups/file.h"
+#include "bucketd/core/log/segment.h"
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
-#include "supervisor/files/verify_internal.h"
+#include "supervisor/files/escaped.h"
+#include "supervisor/files/verify_bucket.h"
+#include "supervisor/files/verify_streams.h"
+#include "supervisor/files/whole_end.h"
 
 #define HELD_KEEP_BYTES (16u << 20)
 
@@ -36,7 +41,7 @@ struct walk {
     uint64_t hint;                 /* committed, by the last batch */
     struct wal_scan_result before; /* the segment before this one */
     bool before_known;
-    struct buf scratch;
+    struct buf scratch, name;
 };
 
 struct held_entry {
@@ -54,10 +59,12 @@ static enum err walk_segments(struct walk *walk, const struct numbers *numbers);
 static void segments_missing(struct walk *walk, uint64_t first, uint64_t last);
 static uint64_t number_at(const struct numbers *numbers, size_t i);
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size);
+static enum err walk_running(struct walk *walk);
 static enum err walk_segment(struct walk *walk, bool newest);
 static void compare_with_before(struct walk *walk, const struct wal_scan_result *now);
 static void open_index(struct walk *walk, bool sealed);
 static void close_index(struct walk *walk, uint64_t events);
+static void check_names(struct walk *walk);
 static void change_summary(struct walk *walk);
 static enum err summary_check_all(struct walk *walk, uint64_t first);
 static void ignore_line(void *ctx, const char *text);
@@ -92,7 +99,8 @@ enum err verify_bucket(struct verify_bucket *out)
                    .bucket = out->bucket,
                    .bucket_count = out->bucket_count,
                    .partition_count = out->partition_count,
-                   .replica_count = out->replica_count},
+                   .replica_count = out->replica_count,
+                   .listed = out->listed},
         .streams = verify_streams_new(),
         .next_seq = calloc(out->partition_count + 1, sizeof(uint64_t)),
     };
@@ -106,6 +114,7 @@ enum err verify_bucket(struct verify_bucket *out)
     out->streams = verify_streams_count(walk.streams);
     buf_release(&numbers.list);
     buf_release(&walk.scratch);
+    buf_release(&walk.name);
     buf_release(&walk.held);
     free(walk.next_seq);
     verify_streams_free(walk.streams);
@@ -117,6 +126,8 @@ enum err verify_bucket(struct verify_bucket *out)
 
 void verify_bucket_release(struct verify_bucket *out)
 {
+    for (size_t i = 0; i < out->list_count; i++)
+        free(out->list[i].what);
     free(out->list);
     out->list = NULL;
 }
@@ -157,10 +168,8 @@ static enum err walk_segments(struct walk *walk, const struct numbers *numbers)
     enum err err = ERR_OK;
     while (count > 0 && data_size(walk, number_at(numbers, count - 1), NULL) == ERR_NOTFOUND)
         count--;
-    if (walk->out->running) {
-        count -= count > 0;
-        end = 0;
-    }
+    if (walk->out->running)
+        end = 0; /* it moves */
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         uint64_t number = number_at(numbers, i);
         if (data_size(walk, number, NULL) == ERR_NOTFOUND)
@@ -171,7 +180,8 @@ static enum err walk_segments(struct walk *walk, const struct numbers *numbers)
         if (next == 0 || number / INDEX_SUMMARY_SEGMENTS != (next - 1) / INDEX_SUMMARY_SEGMENTS)
             change_summary(walk);
         walk->out->end_damaged = walk->out->foreign = false;
-        err = walk_segment(walk, i + 1 == count && !walk->out->running);
+        bool last = i + 1 == count;
+        err = last && walk->out->running ? walk_running(walk) : walk_segment(walk, last);
         next = number + 1;
     }
     if (err == ERR_OK && next < end)
@@ -213,6 +223,24 @@ static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_siz
     return err;
 }
 
+/* The newest segment of a running node: up to the last write that is whole now. */
+static enum err walk_running(struct walk *walk)
+{
+    char path[48], later[48];
+    struct whole_end found;
+    enum err err = whole_end_find(walk->disk, &walk->config, walk->segment, &found);
+    if (err == ERR_OK && found.damaged)
+        problem(walk, found.end, "the newest write is damaged");
+    if (err == ERR_OK && !found.sealed) {
+        wal_data_path(walk->segment, false, path);
+        wal_data_path(walk->segment + 1, false, later);
+        disk_read_freeze(walk->disk, path, found.end, later);
+    }
+    err = walk_segment(walk, true); /* which says what is wrong, if anything */
+    disk_read_freeze(walk->disk, NULL, 0, NULL);
+    return err;
+}
+
 static enum err walk_segment(struct walk *walk, bool newest)
 {
     struct verify_bucket *out = walk->out;
@@ -223,7 +251,6 @@ static enum err walk_segment(struct walk *walk, bool newest)
                             .on_problem = on_problem,
                             .config = &walk->config};
     struct wal_scan_result result = {0};
-    uint64_t before = *out->bytes_done;
     uint64_t size = 0;
     enum err err = data_size(walk, walk->segment, &size);
     if (err != ERR_OK)
@@ -233,7 +260,9 @@ static enum err walk_segment(struct walk *walk, bool newest)
     err = wal_scan_segment(walk->disk, walk->segment, &walk->salt, &scan, &result);
     check_held(walk, UINT64_MAX);
     close_index(walk, result.events);
-    *out->bytes_done = before + size;
+    if (err == ERR_OK && !newest && groups_file_is_damaged(walk->disk, &walk->salt, &result))
+        index_problem(walk, "the file groups is damaged; a start that needs it makes it again");
+    out->on_read(out->ctx, max_u64(result.data_end, walk->batch_offset) - walk->batch_offset);
     out->bytes += size;
     out->segments++;
     walk->before_known = err == ERR_OK && walk->before_known;
@@ -290,9 +319,8 @@ static void compare_with_before(struct walk *walk, const struct wal_scan_result 
 static void on_batch(void *ctx, const struct batch_mark *mark)
 {
     struct walk *walk = ctx;
-    *walk->out->bytes_done += mark->offset - min_u64(mark->offset, walk->batch_offset);
+    walk->out->on_read(walk->out->ctx, mark->offset - min_u64(mark->offset, walk->batch_offset));
     walk->batch_offset = mark->offset;
-    walk->out->progress(walk->out->progress_ctx);
     check_held(walk, walk->hint);
     walk->hint = mark->commit_hint;
 }
@@ -380,6 +408,15 @@ static void check_event(struct walk *walk, const struct event_view *event, uint3
         index_problem(walk, "the summary doesn't know the event at %" PRIu64, offset);
 }
 
+/* Valid until the next call. */
+static const char *name_of(struct walk *walk, const struct event_view *event)
+{
+    buf_clear(&walk->name, SIZE_MAX);
+    escaped_print(&walk->name, event->stream);
+    buf_append_zeros(&walk->name, 1);
+    return (const char *)walk->name.ptr;
+}
+
 static void check_stream(struct walk *walk, const struct event_view *event, uint64_t offset)
 {
     bool known = false;
@@ -389,12 +426,10 @@ static void check_stream(struct walk *walk, const struct event_view *event, uint
         stream->key = event->partition_key;
     if (event->version != stream->next_version &&
         !(walk->hole && event->version > stream->next_version))
-        problem(walk, offset, "stream \"%.*s\": version %" PRIu64 " where %" PRIu64 " is due",
-                (int)event->stream.len, (const char *)event->stream.ptr, event->version,
-                stream->next_version);
+        problem(walk, offset, "stream %s: version %" PRIu64 " where %" PRIu64 " is due",
+                name_of(walk, event), event->version, stream->next_version);
     if (!uuid_equal(&stream->key, &event->partition_key))
-        problem(walk, offset, "stream \"%.*s\" has a second partition key", (int)event->stream.len,
-                (const char *)event->stream.ptr);
+        problem(walk, offset, "stream %s has a second partition key", name_of(walk, event));
     stream->next_version = event->version + 1;
 }
 
@@ -430,8 +465,18 @@ static void close_index(struct walk *walk, uint64_t events)
     if (!walk->index_bad && index_event_count(walk->index) != events)
         index_problem(walk, "index has %" PRIu32 " events, data.evts %" PRIu64,
                       index_event_count(walk->index), events);
+    else if (!walk->index_bad && events > 0)
+        check_names(walk);
     index_free(walk->index);
     walk->index = NULL;
+}
+
+/* Segments of older programs have no such file. */
+static void check_names(struct walk *walk)
+{
+    enum err err = index_names_check(walk->disk, &walk->salt);
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        index_problem(walk, INDEX_NAMES_FILE " is damaged; it is made again when a read meets it");
 }
 
 /* The summary of the run of segments that begins here, or around here with the first. */
@@ -549,5 +594,5 @@ static void problem_in(struct walk *walk, const char *file, uint64_t offset, con
     entry->segment = walk->segment;
     entry->offset = offset;
     entry->file = file;
-    vsnprintf(entry->what, sizeof entry->what, format, args);
+    ASSERT(vasprintf(&entry->what, format, args) >= 0);
 }

@@ -4,7 +4,7 @@
 #include <xxhash.h>
 
 #include "common/assert.h"
-#include "supervisor/files/verify_internal.h"
+#include "supervisor/files/verify_streams.h"
 
 struct verify_streams {
     struct verify_stream *slots; /* hash 0: free */

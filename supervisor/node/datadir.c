@@ -4,6 +4,8 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fts.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -25,6 +27,9 @@ struct datadir {
 };
 
 static enum err make_dir(const char *path, mode_t mode, struct buf *error);
+static enum err check_owners(const struct config *config, struct buf *error);
+static void print_user(uid_t uid, struct buf *out);
+static void print_word(const char *text, struct buf *out);
 static enum err check_content(const struct config *config, struct buf *error);
 static void remove_leftover(const char *dir);
 static bool is_of_first_start(const struct config *config, const char *name);
@@ -50,6 +55,8 @@ enum err datadir_open(const struct config *config, struct datadir **ret_datadir,
     enum err err = check_run_dir(config, error);
     if (err == ERR_OK)
         err = make_dir(config->dir, 0700, error);
+    if (err == ERR_OK)
+        err = check_owners(config, error);
     if (err == ERR_OK)
         err = check_content(config, error);
     if (err == ERR_OK)
@@ -126,6 +133,62 @@ static enum err make_dir(const char *path, mode_t mode, struct buf *error)
     }
     free(copy);
     return err;
+}
+
+/* After one start as root, what that made belongs to root: a bucket would fail to open it, again
+ * and again. */
+static enum err check_owners(const struct config *config, struct buf *error)
+{
+    struct buf paths[4] = {0};
+    static const char *const names[4] = {"buckets", "meta.json", "boot", "lock"};
+    char *list[6] = {(char *)config->dir};
+    for (unsigned i = 0; i < 4; i++) {
+        buf_printf(&paths[i], "%s/%s", config->dir, names[i]);
+        buf_append_zeros(&paths[i], 1);
+        list[i + 1] = (char *)paths[i].ptr;
+    }
+    enum err err = ERR_OK;
+    FTS *walk = fts_open(list, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    ASSERT(walk != NULL);
+    for (FTSENT *entry; err == ERR_OK && (entry = fts_read(walk)) != NULL;) {
+        if (entry->fts_info == FTS_D && strcmp(entry->fts_path, config->dir) == 0)
+            fts_set(walk, entry, FTS_SKIP); /* others may have put something there */
+        bool is_known = entry->fts_info != FTS_NS && entry->fts_info != FTS_DP;
+        if (!is_known || entry->fts_statp->st_uid == geteuid() ||
+            access(entry->fts_path, R_OK | W_OK) == 0 || errno != EACCES)
+            continue;
+        buf_printf(error, "%s: belongs to ", entry->fts_path);
+        print_user(entry->fts_statp->st_uid, error);
+        buf_printf(error, ", and this node runs as ");
+        print_user(geteuid(), error);
+        buf_printf(error, ". Was it started as another user? This mends it, as root:\n  chown -R ");
+        print_user(geteuid(), error);
+        print_word(config->dir, error);
+        err = ERR_IO;
+    }
+    fts_close(walk);
+    for (unsigned i = 0; i < 4; i++)
+        buf_release(&paths[i]);
+    return err;
+}
+
+/* The name, or the number where there is none. */
+static void print_user(uid_t uid, struct buf *out)
+{
+    const struct passwd *user = getpwuid(uid);
+    if (user != NULL)
+        buf_printf(out, "%s", user->pw_name);
+    else
+        buf_printf(out, "%u", uid);
+}
+
+/* As a shell takes it, at the end of a line. */
+static void print_word(const char *text, struct buf *out)
+{
+    buf_printf(out, " '");
+    for (; *text != '\0'; text++)
+        buf_printf(out, *text == '\'' ? "'\\%c'" : "%c", *text);
+    buf_printf(out, "'\n");
 }
 
 /* Events are for the node's own user alone, also where somebody else made the directory with
@@ -208,8 +271,8 @@ static void remove_leftover(const char *dir)
 
 static bool is_of_first_start(const struct config *config, const char *name)
 {
-    static const char *const own[] = {"lock",    "boot",          "run",
-                                      "buckets", "meta.json.new", "lost+found"};
+    static const char *const own[] = {
+        "lock", "boot", "run", "buckets", "lost+found", "meta.json.new", CONFIG_SECRET_FILE};
     for (unsigned i = 0; i < sizeof own / sizeof own[0]; i++) {
         if (strcmp(name, own[i]) == 0)
             return true;
@@ -376,7 +439,12 @@ static bool reserve_numbers(struct datadir *datadir)
     char text[22];
     uint64_t upto = datadir->number_reserved + NUMBER_STEP;
     snprintf(text, sizeof text, "%020lu\n", upto);
-    if (pwrite(datadir->number_fd, text, 21, 0) != 21 || fdatasync(datadir->number_fd) != 0)
+    bool written =
+        pwrite(datadir->number_fd, text, 21, 0) == 21 && fdatasync(datadir->number_fd) == 0;
+    /* A file system that copies on write may have no room even for this. Then the clock stands in:
+     * the next start begins with it. */
+    bool full = !written && (errno == ENOSPC || errno == EDQUOT || errno == EFBIG);
+    if (!written && !(full && upto <= wall_us() + NUMBER_STEP))
         return false;
     datadir->number_reserved = upto;
     return true;

@@ -11,8 +11,8 @@
 #include "supervisor/node/metrics.h"
 #include "supervisor/node/usage.h"
 
-/* A process that works but doesn't answer for so long is reported. */
-#define UNANSWERED_MS_MAX 10000
+/* Each look at a process reads some 20 small files. */
+#define LOOKS_MAX 8u
 /* Who asks for figures gets them without those of processes that are silent for so long. */
 #define SILENT_MS_MAX 500
 
@@ -31,23 +31,28 @@ void gather_ask(struct node *node, uint64_t now_ms)
     for (unsigned i = 0; i < node->supervisor.count; i++) {
         struct node_child *child = &node->children[i];
         const struct supervised *c = &node->supervisor.children[i];
-        if (c->state != CHILD_UP || !child->link_up)
+        /* One that is silent isn't asked again until it answers: its link's queue must not grow. */
+        if (c->state != CHILD_UP || !child->link_up || c->silent)
             continue;
-        uint64_t heard_ms = max_u64(child->stats.answered_ms, c->ready_ms);
-        if (now_ms - heard_ms > UNANSWERED_MS_MAX &&
-            child->stats.asked_id > child->stats.answered_id) {
-            /* Not asked again until it answers: its link's queue must not grow. */
-            char name[24];
-            supervised_name(c, name);
-            if (!child->stats.unanswered_logged)
-                log_warn(&node->log, "process.unresponsive", "process=%s pid=%d for_ms=%lu", name,
-                         process_pid(child->process), now_ms - heard_ms);
-            child->stats.unanswered_logged = true;
-            continue;
-        }
         child->stats.asked_id = node->stats_req_id;
         msg_pack_stats_req(link_outbox(child->link),
                            &(struct msg_stats_req){.req_id = node->stats_req_id});
+        supervisor_on_asked(&node->supervisor, i);
+    }
+}
+
+void gather_look(struct node *node)
+{
+    unsigned looks = 0, count = node->supervisor.count;
+    for (unsigned i = 0; i < count && looks < LOOKS_MAX; i++) {
+        node->looked_at = (node->looked_at + 1) % count;
+        const struct node_child *child = &node->children[node->looked_at];
+        struct activity activity;
+        if (child->process == NULL || !node->supervisor.children[node->looked_at].patience.owes)
+            continue;
+        bool known = usage_activity(process_pid(child->process), &activity);
+        supervisor_on_look(&node->supervisor, node->looked_at, known ? &activity : NULL);
+        looks++;
     }
 }
 
@@ -102,12 +107,14 @@ static void answer(struct node *node, const struct awaited_report *awaited)
     tell_node(node, &tellers[0].text);
     snprintf(tellers[1].label, sizeof tellers[1].label, "supervisor");
     tell_process(&tellers[1], getpid(), true, 0);
-    for (unsigned i = 0; i < node->supervisor.count; i++)
-        tell_child(node, i, awaited->req_id, &tellers[2 + 2 * i]);
+    for (unsigned i = 0; i < node->supervisor.count; i++) {
+        if (!node->supervisor.children[i].released)
+            tell_child(node, i, awaited->req_id, &tellers[2 + 2 * i]);
+    }
     struct web_state web;
     if (web_state(node->web, &web)) {
         snprintf(tellers[count - 1].label, sizeof tellers[count - 1].label, "webd");
-        tell_process(&tellers[count - 1], web.pid, web.pid != 0, web.restarts);
+        tell_process(&tellers[count - 1], web.pid, web.pid != 0 && !web.silent, web.restarts);
     }
     struct buf text = {0}, reply = {0};
     metrics_print(tellers, count, &text);
@@ -173,6 +180,7 @@ static unsigned count_silent(const struct node *node, uint64_t req_id)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < node->supervisor.count; i++)
-        count += node->children[i].stats.answered_id < req_id;
+        count +=
+            node->children[i].stats.answered_id < req_id && !node->supervisor.children[i].released;
     return count;
 }

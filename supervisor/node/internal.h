@@ -1,5 +1,5 @@
 /* The node's state, shared by node.c (life), requests.c (what operators ask for), report.c (what
- * they see) and gather.c (figures). */
+ * they see), gather.c (figures), join.c and grow.c (the cluster changes). */
 #pragma once
 
 #include <uv.h>
@@ -10,7 +10,9 @@
 #include "supervisor/node/control.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/node/ports.h"
 #include "supervisor/node/process.h"
+#include "supervisor/node/shelves.h"
 #include "supervisor/node/supervisor.h"
 #include "supervisor/node/web.h"
 
@@ -24,7 +26,6 @@ struct child_stats {
     uint64_t rated_ms;              /* when the rates were last worked out */
     uint64_t appends, reads;        /* as they were then */
     uint64_t appends_per_ks, reads_per_ks; /* in 1,000 s */
-    bool unanswered_logged;
 };
 
 struct node_child {
@@ -33,6 +34,8 @@ struct node_child {
     struct process *process; /* NULL: none runs */
     struct link *link;       /* NULL: lost, or let go */
     bool link_up;
+    bool alone; /* its process was started as a bucket's only copy, without a list of nodes */
+    bool comes; /* a new copy that isn't up to date yet: the node is ready without it */
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
 };
@@ -46,7 +49,7 @@ struct awaited_report {
 };
 
 struct node {
-    const struct config *config;
+    struct config *config;
     struct log log;
     uv_loop_t loop;
     struct turns turns;
@@ -55,13 +58,18 @@ struct node {
     struct datadir *datadir;
     struct meta *meta;
     uint64_t meta_save_ms; /* not before: the last try failed */
-    char *netd_exe, *bucketd_exe;
-    int config_fd;
+    bool claim_untold;     /* netd doesn't know the directory's number yet */
+    struct program netd, bucketd;
+    int open_config_fd; /* without secrets: those are netd's alone */
+    unsigned sharers;   /* of the caches: the buckets that this node is to hold */
+    struct shelves shelves;
+    struct ports ports;
     uint64_t boot;
     uint64_t age_ms; /* when this node started, ms since the epoch */
     uint64_t started_ms;
     uint64_t stats_req_id;
     uint64_t stats_asked_ms; /* the children, for their counters */
+    unsigned looked_at;      /* the child that was looked at last */
     uint64_t looked_ms;      /* when an operator last asked for the status; 0: never */
     uint64_t stop_ms;        /* when a stop was last asked for; 0: never */
     struct supervisor supervisor;
@@ -80,6 +88,7 @@ static inline uint64_t node_now_ms(void)
 /* --- requests.c: what operators ask for --- */
 bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struct buf *answer);
 void requests_on_report(struct node *node, const struct msg_report_reply *report);
+void requests_on_change(struct node *node, const struct msg_change_reply *change);
 /* Those who have waited until now get an error. */
 void requests_expire(struct node *node, uint64_t now_ms);
 
@@ -96,7 +105,29 @@ bool report_is_ready(const struct node *node);
 /* --- gather.c --- */
 /* Asks all processes that do their work for their counters. */
 void gather_ask(struct node *node, uint64_t now_ms);
+/* Once a second: sees what those do that owe an answer. Where they are many, each has its turn
+ * later and is given more time. */
+void gather_look(struct node *node);
 /* Somebody wants all figures; control_answer follows. False: too many want them. */
 bool gather_begin(struct node *node, uint64_t token);
 /* Answers those whose figures are there, or late. Returns when it wants to be called next. */
 uint64_t gather_turn(struct node *node, uint64_t now_ms);
+
+/* --- join.c --- */
+/* Before anything else runs: lets the cluster of network.peers take this node in, and creates
+ * meta.json. It waits as long as no node answers. SIGTERM and SIGINT end the process meanwhile. */
+enum err join_cluster(struct node *node, struct buf *error) MUST_CHECK;
+/* A random number for a data directory. */
+uint64_t join_new_directory(void);
+
+/* --- grow.c --- */
+/* Writes the buckets that the node starts with, and returns how many. */
+unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets);
+/* `cluster add` on a node that began alone: secret, list and port. *error says why it can't. */
+enum err grow_open(struct node *node, struct buf *error) MUST_CHECK;
+/* What netd says: nodes, hold. */
+void grow_on_message(struct node *node, const struct msg *msg);
+/* The process of a bucket has ended, and its copy is gone. */
+void grow_on_released(struct node *node, uint32_t bucket);
+/* Writes meta.json if it has changed, and makes replicas of buckets that run alone. */
+void grow_turn(struct node *node, uint64_t now_ms);

@@ -8,7 +8,7 @@ static void introduction_failed(struct supervisor *s, struct supervised *bucketd
                                 uint64_t now_ms);
 static bool can_meet(const struct supervisor *s, const struct supervised *bucketd);
 static enum bucket_state state_of(const struct supervised *bucketd);
-static void send_state(struct supervisor *s, uint32_t bucket, enum bucket_state state);
+static void send_state(struct supervisor *s, uint32_t bucket, const struct supervised *bucketd);
 
 void introduce_tick(struct supervisor *s, uint64_t now_ms, uint64_t *next_ms)
 {
@@ -115,7 +115,7 @@ static void introduction_failed(struct supervisor *s, struct supervised *bucketd
 void introduce_bucket_state(struct supervisor *s, const struct supervised *child)
 {
     if (child->kind == CHILD_BUCKETD)
-        send_state(s, child->index, state_of(child));
+        send_state(s, child->index, child);
 }
 
 void introduce_bucket_ended(struct supervisor *s, const struct supervised *child)
@@ -129,26 +129,32 @@ void introduce_bucket_ended(struct supervisor *s, const struct supervised *child
 void introduce_all_states(struct supervisor *s)
 {
     for (uint32_t bucket = 0; bucket < s->bucket_count; bucket++) {
-        enum bucket_state state = BUCKET_DOWN; /* runs elsewhere */
+        const struct supervised *bucketd = NULL;
         for (unsigned i = 1; i < s->count; i++) {
             if (s->children[i].index == bucket)
-                state = state_of(&s->children[i]);
+                bucketd = &s->children[i];
         }
-        send_state(s, bucket, state);
+        send_state(s, bucket, bucketd);
     }
 }
 
 /* Down until it is ready again: each try to start it would else make its requests wait in vain. */
 static enum bucket_state state_of(const struct supervised *bucketd)
 {
+    if (bucketd->silent)
+        return BUCKET_SILENT;
     if (bucketd->state == CHILD_UP)
         return BUCKET_UP;
     return bucketd->reported_down ? BUCKET_DOWN : BUCKET_STARTING;
 }
 
-static void send_state(struct supervisor *s, uint32_t bucket, enum bucket_state state)
+/* bucketd NULL: it has always run elsewhere. */
+static void send_state(struct supervisor *s, uint32_t bucket, const struct supervised *bucketd)
 {
+    bool held = bucketd != NULL && bucketd->state != CHILD_RELEASED;
     if (s->children[0].linked)
-        msg_pack_bucket_state(s->ops.outbox(s->ops.ctx, 0),
-                              &(struct msg_bucket_state){.bucket = bucket, .state = state});
+        msg_pack_bucket_state(
+            s->ops.outbox(s->ops.ctx, 0),
+            &(struct msg_bucket_state){
+                .bucket = bucket, .state = held ? state_of(bucketd) : BUCKET_DOWN, .held = held});
 }

@@ -8,31 +8,39 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "bucketd/core/log/format.h"
 #include "common/assert.h"
-#include "common/limits.h"
+#include "common/config_keys.h"
+#include "common/data_format.h"
+#include "proto/roster_records.h"
 #include "supervisor/node/datadir.h"
 
+#define NODE_JSON "{s:I, s:I, s:I, s:s, s:b}"
 #define NEVER "It can't change afterwards"
-#define NOT_YET                                                                                    \
-    "It can't change yet: buckets would have to move between nodes, which this version can't do"
+#define OF_BIRTH                                                                                   \
+    "It tells how the cluster began, and stays when nodes join (`sierradb cluster add`)"
 
 static void create_meta(struct meta *meta, const struct config *config);
 static struct uuid make_cluster_id(const struct config *config);
+static void set_cluster_name(struct meta *meta, const struct config *config);
+static enum err take_format(struct meta *meta, const char *path, struct buf *error);
 static enum err take_content(struct meta *meta, const char *path, struct buf *error);
 static enum err take_numbers(struct meta *meta, const char *path, struct buf *error);
-static enum err compare(const struct meta *meta, const struct config *config, struct buf *error);
-static enum err compare_cluster(const struct meta *meta, const struct config *config,
-                                struct buf *error);
+static enum err take_nodes(struct meta *meta, const char *path, struct buf *error);
+static enum err complete(const struct meta *meta, struct config *config, struct buf *error);
+static enum err compare(struct meta *meta, const struct config *config, struct buf *error);
+static enum err compare_cluster(struct meta *meta, const struct config *config, struct buf *error);
 
-enum err meta_open(const struct config *config, struct meta **ret_meta, struct buf *error)
+enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *error)
 {
     struct meta *meta;
     char buckets[4096];
     snprintf(buckets, sizeof buckets, "%s/buckets", config->dir);
     enum err err = meta_read(config->dir, &meta, error);
     if (err == ERR_OK) {
-        err = compare(meta, config, error);
+        if (meta->listed)
+            err = complete(meta, config, error);
+        if (err == ERR_OK)
+            err = compare(meta, config, error);
     } else if (err != ERR_NOTFOUND) {
         return err;
     } else if (access(buckets, F_OK) == 0) {
@@ -40,6 +48,8 @@ enum err meta_open(const struct config *config, struct meta **ret_meta, struct b
                    "%s/meta.json is missing, but %s exists: restore the file from a backup\n",
                    config->dir, buckets);
         return ERR_CORRUPT;
+    } else if (config_joins(config)) {
+        return ERR_NOTFOUND;
     } else {
         meta = calloc(1, sizeof *meta);
         ASSERT(meta != NULL);
@@ -52,6 +62,31 @@ enum err meta_open(const struct config *config, struct meta **ret_meta, struct b
         *ret_meta = meta;
     else
         meta_close(meta);
+    return err;
+}
+
+enum err meta_create_joined(const struct config *config, uint64_t directory,
+                            const struct msg_join_reply *reply, struct buf *error)
+{
+    struct config born = *config;
+    born.node.count = (uint32_t)reply->node_count;
+    born.bucket.count = (uint32_t)reply->bucket_count;
+    born.partition.count = (uint32_t)reply->partition_count;
+    born.replication.factor = (uint32_t)reply->replication_factor;
+    struct meta *meta = calloc(1, sizeof *meta);
+    ASSERT(meta != NULL);
+    create_meta(meta, &born);
+    char id[UUID_TEXT_LEN];
+    uuid_format(&reply->cluster_id, id);
+    json_object_set_new(meta->json, "cluster_id", json_stringn(id, sizeof id));
+    meta->directory = directory;
+    roster_take_records(&meta->roster, reply->nodes);
+    meta_on_roster(meta);
+    meta_raise_format(meta, min_u64(reply->format, DATA_FORMAT));
+    enum err err = take_content(meta, "the cluster's answer", error);
+    if (err == ERR_OK)
+        err = meta_save(meta, error);
+    meta_close(meta);
     return err;
 }
 
@@ -81,6 +116,7 @@ enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error)
 void meta_close(struct meta *meta)
 {
     json_decref(meta->json);
+    roster_release(&meta->roster);
     free(meta);
 }
 
@@ -107,6 +143,47 @@ void meta_add_log(struct meta *meta, uint32_t bucket)
     meta->unsaved = true;
 }
 
+void meta_drop_log(struct meta *meta, uint32_t bucket)
+{
+    json_t *logs = json_object_get(meta->json, "logs");
+    for (size_t i = json_array_size(logs); i-- > 0;) {
+        if (json_integer_value(json_array_get(logs, i)) == bucket)
+            meta->unsaved |= json_array_remove(logs, i) == 0;
+    }
+}
+
+void meta_on_roster(struct meta *meta)
+{
+    meta->unsaved = true;
+    json_object_del(meta->json, "directory");
+    json_object_del(meta->json, "nodes");
+    if (meta->roster.count == 0)
+        return;
+    json_t *nodes = json_array();
+    for (uint32_t i = 0; i < meta->roster.count; i++) {
+        const struct roster_entry *entry = &meta->roster.entries[i];
+        if (entry->listed)
+            json_array_append_new(nodes, json_pack(NODE_JSON, "index", (json_int_t)i, "version",
+                                                   (json_int_t)entry->version, "directory",
+                                                   (json_int_t)entry->directory, "address",
+                                                   entry->address, "removed", entry->removed));
+    }
+    json_object_set_new(meta->json, "directory", json_integer((json_int_t)meta->directory));
+    json_object_set_new(meta->json, "nodes", nodes);
+    meta_raise_format(meta, DATA_FORMAT_GROWTH);
+}
+
+void meta_raise_format(struct meta *meta, uint64_t format)
+{
+    ASSERT(format <= DATA_FORMAT); /* the programs of a node are of one version */
+    if (format > (uint64_t)json_integer_value(json_object_get(meta->json, "format"))) {
+        json_object_set_new(meta->json, "format", json_integer((json_int_t)format));
+        json_object_set_new(meta->json, "version",
+                            json_string(data_format_version((unsigned)format)));
+    }
+    meta->unsaved = true;
+}
+
 enum err meta_save(struct meta *meta, struct buf *error)
 {
     char *text = json_dumps(meta->json, JSON_INDENT(2));
@@ -115,6 +192,10 @@ enum err meta_save(struct meta *meta, struct buf *error)
     buf_printf(&content, "%s\n", text);
     enum err err = datadir_write_file(meta->dir, "meta.json", buf_span(&content), error);
     meta->unsaved = err != ERR_OK;
+    if (err == ERR_OK) {
+        meta->format = (uint32_t)json_integer_value(json_object_get(meta->json, "format"));
+        meta->listed = meta->roster.count > 0;
+    }
     buf_release(&content);
     free(text);
     return err;
@@ -132,15 +213,18 @@ static void create_meta(struct meta *meta, const struct config *config)
     strftime(created, sizeof created, "%Y-%m-%dT%H:%M:%SZ", &utc);
     meta->json =
         json_pack("{s:i, s:s%, s:s, s:{s:I}, s:{s:I}, s:{s:I, s:I}, s:{s:I}, s:[]}", "format",
-                  (int)FORMAT_VERSION, "cluster_id", id, (size_t)UUID_TEXT_LEN, "created", created,
+                  DATA_FORMAT_FIRST, "cluster_id", id, (size_t)UUID_TEXT_LEN, "created", created,
                   "bucket", "count", (json_int_t)config->bucket.count, "partition", "count",
                   (json_int_t)config->partition.count, "node", "count",
                   (json_int_t)config->node.count, "index", (json_int_t)config->node.index,
                   "replication", "factor", (json_int_t)config->replication.factor, "logs");
     ASSERT(meta->json != NULL);
-    if (config->node.count > 1)
-        json_object_set_new(meta->json, "cluster",
-                            json_pack("{s:s}", "name", config->cluster.name));
+    set_cluster_name(meta, config);
+}
+
+static void set_cluster_name(struct meta *meta, const struct config *config)
+{
+    json_object_set_new(meta->json, "cluster", json_pack("{s:s}", "name", config->cluster.name));
 }
 
 /* The nodes of a cluster come to the same id without asking each other. */
@@ -157,12 +241,9 @@ static struct uuid make_cluster_id(const struct config *config)
 
 static enum err take_content(struct meta *meta, const char *path, struct buf *error)
 {
-    json_int_t format = json_integer_value(json_object_get(meta->json, "format"));
-    if (format != FORMAT_VERSION) {
-        buf_printf(error, "%s: format is %lld, this version of sierradb reads format %u\n", path,
-                   (long long)format, FORMAT_VERSION);
-        return ERR_CONFIG;
-    }
+    enum err err = take_format(meta, path, error);
+    if (err != ERR_OK)
+        return err;
     const char *id = json_string_value(json_object_get(meta->json, "cluster_id"));
     if (id == NULL || !uuid_parse(span_str(id), &meta->cluster_id)) {
         buf_printf(error, "%s: cluster_id: expected a UUID\n", path);
@@ -172,7 +253,32 @@ static enum err take_content(struct meta *meta, const char *path, struct buf *er
         buf_printf(error, "%s: logs: expected a list of buckets\n", path);
         return ERR_CORRUPT;
     }
-    return take_numbers(meta, path, error);
+    err = take_numbers(meta, path, error);
+    return err == ERR_OK ? take_nodes(meta, path, error) : err;
+}
+
+static enum err take_format(struct meta *meta, const char *path, struct buf *error)
+{
+    json_int_t format = json_integer_value(json_object_get(meta->json, "format"));
+    const char *version = json_string_value(json_object_get(meta->json, "version"));
+    if (format > (json_int_t)DATA_FORMAT) {
+        buf_printf(error,
+                   "%s: this data has format %lld, and this is sierradb " SIERRADB_VERSION
+                   ", which reads formats up to %u. Nothing was changed: upgrade to %s%s\n",
+                   path, (long long)format, DATA_FORMAT,
+                   version != NULL ? version : "the version that wrote it",
+                   version != NULL ? " or newer" : "");
+        return ERR_CONFIG;
+    }
+    if (format < DATA_FORMAT_FIRST || json_object_get(meta->json, "logs") == NULL) {
+        buf_printf(error,
+                   "%s: this data was written by a version before 0.1.0, or isn't SierraDB's: "
+                   "sierradb " SIERRADB_VERSION " can't read it. Nothing was changed\n",
+                   path);
+        return ERR_CONFIG;
+    }
+    meta->format = (uint32_t)format;
+    return ERR_OK;
 }
 
 static enum err take_numbers(struct meta *meta, const char *path, struct buf *error)
@@ -201,9 +307,77 @@ static enum err take_numbers(struct meta *meta, const char *path, struct buf *er
     return ERR_OK;
 }
 
+static bool is_number(json_int_t number, uint64_t bound)
+{
+    return number >= 0 && (uint64_t)number < bound;
+}
+
+static enum err take_nodes(struct meta *meta, const char *path, struct buf *error)
+{
+    const json_t *nodes = json_object_get(meta->json, "nodes");
+    json_int_t own = json_integer_value(json_object_get(meta->json, "directory"));
+    bool valid = is_number(own, ROSTER_NUMBER_MAX);
+    if (nodes == NULL)
+        return ERR_OK;
+    for (size_t i = 0; valid && i < json_array_size(nodes); i++) {
+        json_int_t index, version, directory;
+        const char *address;
+        int removed;
+        struct roster_entry entry = {.listed = true};
+        valid =
+            json_unpack(json_array_get(nodes, i), NODE_JSON, "index", &index, "version", &version,
+                        "directory", &directory, "address", &address, "removed", &removed) == 0 &&
+            is_number(index, NODE_COUNT_MAX) && is_number(version, ROSTER_NUMBER_MAX) &&
+            is_number(directory, ROSTER_NUMBER_MAX) &&
+            roster_set_address(&entry, span_str(address));
+        if (!valid)
+            break;
+        entry.version = (uint64_t)version;
+        entry.directory = (uint64_t)directory;
+        entry.removed = removed != 0;
+        roster_take(&meta->roster, (uint32_t)index, &entry);
+    }
+    meta->directory = (uint64_t)own;
+    meta->listed = valid && roster_find(&meta->roster, meta->node_index) != NULL;
+    if (meta->listed)
+        return ERR_OK;
+    buf_printf(error,
+               "%s: nodes: expected a list with index, version, directory, address and removed of "
+               "each node, this one included\n",
+               path);
+    return ERR_CORRUPT;
+}
+
 /* --- Against the configuration --- */
 
-static enum err compare(const struct meta *meta, const struct config *config, struct buf *error)
+/* A node that has joined was never told these. The others needn't be any more. */
+static enum err complete(const struct meta *meta, struct config *config, struct buf *error)
+{
+    const struct {
+        const char *section, *name;
+        uint32_t *configured, here;
+    } numbers[] = {
+        {"bucket", "count", &config->bucket.count, meta->bucket_count},
+        {"partition", "count", &config->partition.count, meta->partition_count},
+        {"node", "count", &config->node.count, meta->node_count},
+        {"node", "index", &config->node.index, meta->node_index},
+        {"replication", "factor", &config->replication.factor, meta->replication_factor},
+    };
+    for (unsigned i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        if (config_where_of(config, numbers[i].section, numbers[i].name) == NULL)
+            *numbers[i].configured = numbers[i].here;
+    }
+    if (config->replication.factor == 0)
+        config->replication.factor = meta->replication_factor;
+    config->listed = roster_size(&meta->roster);
+    const json_t *cluster = json_object_get(meta->json, "cluster");
+    const char *name = json_string_value(json_object_get(cluster, "name"));
+    if (name == NULL || config_where_of(config, "cluster", "name") != NULL)
+        return ERR_OK;
+    return config_set(config, "cluster.name", name, "meta.json", error);
+}
+
+static enum err compare(struct meta *meta, const struct config *config, struct buf *error)
 {
     const struct {
         const char *name;
@@ -212,9 +386,9 @@ static enum err compare(const struct meta *meta, const struct config *config, st
     } numbers[] = {
         {"bucket.count", config->bucket.count, meta->bucket_count, NEVER},
         {"partition.count", config->partition.count, meta->partition_count, NEVER},
-        {"node.count", config->node.count, meta->node_count, NOT_YET},
+        {"node.count", config->node.count, meta->node_count, OF_BIRTH},
         {"node.index", config->node.index, meta->node_index, NEVER},
-        {"replication.factor", config->replication.factor, meta->replication_factor, NOT_YET},
+        {"replication.factor", config->replication.factor, meta->replication_factor, OF_BIRTH},
     };
     for (unsigned i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         if (numbers[i].configured == numbers[i].here)
@@ -226,20 +400,28 @@ static enum err compare(const struct meta *meta, const struct config *config, st
                    numbers[i].reason, numbers[i].name, numbers[i].here);
         return ERR_CONFIG;
     }
-    return config->node.count > 1 ? compare_cluster(meta, config, error) : ERR_OK;
+    return compare_cluster(meta, config, error);
 }
 
-static enum err compare_cluster(const struct meta *meta, const struct config *config,
-                                struct buf *error)
+/* The directory of a single node that 0.1.0 made, or `restore`, has no name yet: it takes this one.
+ */
+static enum err compare_cluster(struct meta *meta, const struct config *config, struct buf *error)
 {
     struct uuid configured = uuid_of_cluster(span_str(config->cluster.name));
     const json_t *cluster = json_object_get(meta->json, "cluster");
     const char *name = json_string_value(json_object_get(cluster, "name"));
-    if (uuid_equal(&configured, &meta->cluster_id))
+    bool single = config->node.count == 1;
+    if (single && name == NULL) {
+        set_cluster_name(meta, config);
+        meta->unsaved = true;
+    }
+    if (single ? name == NULL || strcmp(name, config->cluster.name) == 0
+               : uuid_equal(&configured, &meta->cluster_id))
         return ERR_OK;
     buf_printf(error,
                "cluster.name is '%s' in the configuration, but this data directory belongs to the "
-               "cluster '%s' (%s/meta.json).\n%s, or use another directory.\n",
-               config->cluster.name, name != NULL ? name : "", meta->dir, NEVER);
+               "cluster '%s' (%s/meta.json).\n" NEVER
+               ": configure that name, or use another directory.\n",
+               config->cluster.name, name != NULL ? name : "", meta->dir);
     return ERR_CONFIG;
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/histogram.h"
+#include "supervisor/node/group_figures.h"
 #include "supervisor/node/stats.h"
 
 enum metric_type { METRIC_GAUGE, METRIC_COUNTER, METRIC_HISTOGRAM };
@@ -35,6 +36,8 @@ static void print_histogram(const struct metric *metric, struct span label, stru
 void metrics_print(const struct metrics_teller *tellers, unsigned count, struct buf *out)
 {
     static const char *const types[] = {"gauge", "counter", "histogram"};
+    struct metrics_teller groups = {.source = METRICS_GROUPS};
+    group_figures_add_up(tellers, count, &groups.text);
     for (unsigned i = 0; i < sizeof metrics / sizeof *metrics; i++) {
         const struct metric *metric = &metrics[i];
         buf_printf(out, "# HELP sierradb_%s %s\n# TYPE sierradb_%s %s\n", metric->name,
@@ -43,7 +46,10 @@ void metrics_print(const struct metrics_teller *tellers, unsigned count, struct 
             if (tellers[k].source == metric->source)
                 print_values(metric, &tellers[k], out);
         }
+        if (metric->source == METRICS_GROUPS)
+            print_values(metric, &groups, out);
     }
+    buf_release(&groups.text);
 }
 
 static void print_values(const struct metric *metric, const struct metrics_teller *teller,
@@ -81,16 +87,26 @@ static bool matches(const char *pattern, struct span name, struct span *ret_labe
     return true;
 }
 
-/* No label's value has characters that need an escape. */
+/* The label of a group has a comma between key and name, because a stat's name has no spaces. */
+static void print_label_value(struct span label, struct buf *out)
+{
+    for (size_t i = 0; i < label.len; i++) {
+        if (label.ptr[i] == '"' || label.ptr[i] == '\\')
+            buf_printf(out, "\\");
+        buf_printf(out, "%c", label.ptr[i] == ',' ? ' ' : label.ptr[i]);
+    }
+}
+
 static void print_labels(const struct metric *metric, struct span label, const char *le,
                          struct buf *out)
 {
-    bool labelled = metric->label[0] != '\0';
-    if (labelled)
-        buf_printf(out, "{%s=\"%.*s\"%s", metric->label, (int)label.len, (const char *)label.ptr,
-                   le == NULL ? "}" : ",");
-    else if (le != NULL)
+    if (metric->label[0] != '\0') {
+        buf_printf(out, "{%s=\"", metric->label);
+        print_label_value(label, out);
+        buf_printf(out, le == NULL ? "\"}" : "\",");
+    } else if (le != NULL) {
         buf_printf(out, "{");
+    }
     if (le != NULL)
         buf_printf(out, "le=\"%s\"}", le);
 }

@@ -4,7 +4,13 @@
 #include "common/buf.h"
 
 /* As in metrics.def. */
-enum metrics_source { METRICS_NODE, METRICS_PROCESS, METRICS_NETD, METRICS_BUCKET };
+enum metrics_source {
+    METRICS_NODE,
+    METRICS_PROCESS,
+    METRICS_NETD,
+    METRICS_BUCKET,
+    METRICS_GROUPS, /* no teller has it: metrics_print adds up what the buckets tell */
+};
 
 /* Lines of "name value\n". */
 struct metrics_teller {

@@ -13,9 +13,10 @@
 #include "common/assert.h"
 #include "common/operator_key.h"
 #include "common/placement.h"
+#include "common/sandbox.h"
+#include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/password.h"
-#include "supervisor/node/ports.h"
 
 #define STATS_MS 1000
 /* Where nobody has looked for so long, and none of them has just started, they are asked less
@@ -23,12 +24,12 @@
 #define LOOKED_MS      10000
 #define YOUNG_MS       30000
 #define STATS_QUIET_MS 5000
-#define META_RETRY_MS  1000
 /* A second signal so much later means it: kill. */
 #define STOP_TWICE_MS_MIN 1000
 
 static void raise_open_files(struct node *node);
 static enum err prepare_node(struct node *node, struct config *config, struct buf *error);
+static enum err open_meta(struct node *node, struct buf *error);
 static void init_supervisor(struct node *node);
 static void start_loop(struct node *node);
 static bool start_child(void *ctx, unsigned number, uint64_t boot);
@@ -36,7 +37,6 @@ static enum err open_child_link(struct node_child *child, uint64_t boot);
 static void on_child_exit(void *ctx, const char *how, bool again);
 static void drop_link(struct node_child *child);
 static void end_turn(void *ctx);
-static void save_meta(struct node *node, uint64_t now_ms);
 static void ask_stats(uv_timer_t *timer);
 
 _Noreturn void node_run(struct config *config)
@@ -47,6 +47,8 @@ _Noreturn void node_run(struct config *config)
     snprintf(node->log.proc, sizeof node->log.proc, "supervisor");
     log_level_parse(config->log_level, &node->log.level);
     ASSERT(uv_loop_init(&node->loop) == 0);
+    signal(SIGPIPE, SIG_IGN);
+    signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files is like a full disk */
     raise_open_files(node);
     struct buf error = {0};
     enum err err = prepare_node(node, config, &error);
@@ -92,20 +94,18 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
                    node->config->node.count);
         return ERR_CONFIG;
     }
-    enum err err = process_find_exe("sierradb-netd", "netd", &node->netd_exe);
+    enum err err = process_find_program("sierradb-netd", "netd", &node->netd);
     if (err == ERR_OK)
-        err = process_find_exe("sierradb-bucketd", "bucketd", &node->bucketd_exe);
+        err = process_find_program("sierradb-bucketd", "bucketd", &node->bucketd);
     if (err != ERR_OK) {
         buf_printf(error, "%s is missing: expected it beside this program or in %s\n",
-                   node->netd_exe == NULL ? "sierradb-netd" : "sierradb-bucketd",
+                   node->netd.path == NULL ? "sierradb-netd" : "sierradb-bucketd",
                    SIERRADB_LIBEXEC_DIR);
         return err;
     }
     err = datadir_open(node->config, &node->datadir, error);
     if (err == ERR_OK)
-        err = meta_open(node->config, &node->meta, error);
-    if (err == ERR_OK)
-        err = ports_check(node->config, error);
+        err = open_meta(node, error);
     if (err == ERR_OK)
         err = password_prepare(config, &node->log, error);
     if (err != ERR_OK)
@@ -114,10 +114,37 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
         log_warn(&node->log, "operator.no_key",
                  "error=\"%s\" reason=\"operators need the password until the next start\"",
                  strerror(errno));
+    const char *missing = sandbox_missing();
+    if (missing != NULL)
+        log_warn(&node->log, "sandbox.partial",
+                 "missing=\"%s\" effect=\"a fault in one process may reach more of this machine\"",
+                 missing);
     node->boot = datadir_next_number(node->datadir);
     node->age_ms = wall_ms();
-    node->config_fd = process_config_fd(node->config);
+    node->open_config_fd = process_config_fd(node->config, false, (struct span){0});
     return ERR_OK;
+}
+
+/* And the ports, before a join: the cluster waits for each node that it has taken in. */
+static enum err open_meta(struct node *node, struct buf *error)
+{
+    struct config *config = node->config;
+    enum err err = meta_open(config, &node->meta, error);
+    bool joins = err == ERR_NOTFOUND;
+    if (err != ERR_OK && !joins)
+        return err;
+    if ((joins || config->listed > 0) && config->bucket.ids_count > 0) {
+        buf_printf(error, "bucket.ids: expected all in a cluster: leave the key out\n");
+        return ERR_CONFIG;
+    }
+    err = ports_listen(config, &node->ports, error);
+    if (err == ERR_OK && joins)
+        err = join_cluster(node, error);
+    if (err == ERR_OK && joins)
+        err = meta_open(config, &node->meta, error);
+    if (err == ERR_OK && config->listed > 0)
+        err = password_prepare_secret(config, false, error);
+    return err;
 }
 
 /* --- What the core asks for --- */
@@ -173,21 +200,6 @@ static void node_ready(void *ctx)
               node_now_ms() - node->started_ms);
 }
 
-/* Those that run here; returns how many. */
-static unsigned choose_buckets(const struct config *c, uint32_t *ret_buckets)
-{
-    if (c->bucket.ids_count > 0) {
-        memcpy(ret_buckets, c->bucket.ids, c->bucket.ids_count * sizeof *ret_buckets);
-        return c->bucket.ids_count;
-    }
-    unsigned count = 0;
-    for (uint32_t bucket = 0; bucket < c->bucket.count; bucket++) {
-        if (placement_holds(bucket, c->node.count, c->replication.factor, c->node.index))
-            ret_buckets[count++] = bucket;
-    }
-    return count;
-}
-
 /* Buckets are what work is spread by: nodes beyond them are of little use. */
 static void warn_of_placement(const struct node *node)
 {
@@ -215,19 +227,20 @@ static void init_supervisor(struct node *node)
     const struct config *c = node->config;
     uint32_t *buckets = calloc(max_u64(c->bucket.count, c->bucket.ids_count), sizeof *buckets);
     ASSERT(buckets != NULL);
-    unsigned count = choose_buckets(c, buckets);
-    if (c->node.count > 1)
+    unsigned count = grow_find_buckets(node, buckets);
+    if (c->node.count > 1 && c->listed == 0)
         warn_of_placement(node);
-    node->children = calloc(count + 1, sizeof *node->children);
+    shelves_make(&node->shelves, c, node->sharers, &node->log);
+    node->children = calloc(c->bucket.count + 1, sizeof *node->children);
     ASSERT(node->children != NULL);
-    for (unsigned i = 0; i <= count; i++) {
+    for (unsigned i = 0; i <= c->bucket.count; i++) {
         node->children[i].node = node;
         node->children[i].number = i;
     }
     struct supervisor_config config = {.backoff_ms_max = c->supervisor.restart_backoff_ms_max,
                                        .crash_limit = c->supervisor.crash_limit,
                                        .stop_timeout_ms = c->supervisor.stop_timeout_ms,
-                                       .buckets_stop_first = c->node.count > 1};
+                                       .buckets_stop_first = config_has_others(c)};
     struct supervisor_ops ops = {.ctx = node,
                                  .next_number = next_number,
                                  .start = start_child,
@@ -242,11 +255,23 @@ static void init_supervisor(struct node *node)
 
 /* --- Children --- */
 
+/* With the secrets and the list of nodes as they are now. */
+static int netd_config_fd(const struct node *node)
+{
+    struct buf nodes = {0};
+    if (node->meta->roster.count > 0)
+        roster_pack_message(&node->meta->roster, 0, &nodes);
+    int fd = process_config_fd(node->config, true, buf_span(&nodes));
+    buf_release(&nodes);
+    return fd;
+}
+
 static bool start_child(void *ctx, unsigned number, uint64_t boot)
 {
     struct node *node = ctx;
     struct node_child *child = &node->children[number];
     const struct supervised *c = &node->supervisor.children[number];
+    const struct meta *meta = node->meta;
     bool netd = c->kind == CHILD_NETD;
     ASSERT(child->process == NULL && child->link == NULL);
     int len = netd ? snprintf(child->link_path, sizeof child->link_path, "%s/sup-netd.%lu.ipc",
@@ -255,17 +280,32 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
                               node->config->run_dir, c->index, boot);
     ASSERT(len <= (int)IPC_PATH_LEN_MAX);
     struct process_spec spec = {
-        .exe = netd ? node->netd_exe : node->bucketd_exe,
+        .program = netd ? node->netd : node->bucketd,
         .index = c->index,
         .boot = boot,
         .supervisor_boot = node->boot,
         .age_ms = node->age_ms,
         .link_path = child->link_path,
         .cluster_id = node->meta->cluster_id,
-        .had_log = netd ? meta_had_logs(node->meta) : meta_had_log(node->meta, c->index),
-        .config_fd = node->config_fd,
+        /* There is no list before all logs have begun, here or elsewhere. */
+        .had_log = meta->listed || (netd ? meta_had_logs(meta) : meta_had_log(meta, c->index)),
+        .format = meta->format,
+        .listed = netd ? meta->roster.count > 0 : meta->listed,
+        .sharers = node->sharers,
+        .directory = meta->directory,
+        .config_fd = netd ? netd_config_fd(node) : node->open_config_fd,
     };
+    if (netd) {
+        spec.shelves = (struct process_fds){node->shelves.readable, node->shelves.count};
+        spec.ports = (struct process_fds){node->ports.fds, node->ports.count};
+    } else if (node->shelves.count > 0) {
+        unsigned shelf = node->config->bucket.ids_count > 0 ? number - 1 : c->index;
+        spec.shelves = (struct process_fds){&node->shelves.writable[shelf], 1};
+    }
+    child->alone = !netd && !meta->listed && meta->replication_factor == 1;
     child->process = process_start(&node->loop, &spec, on_child_exit, child, &node->log);
+    if (netd)
+        close(spec.config_fd);
     if (child->process == NULL)
         return false;
     if (open_child_link(child, boot) != ERR_OK)
@@ -289,16 +329,28 @@ static void on_link_down(void *ctx, struct link *link)
     supervisor_on_unlinked(&child->node->supervisor, child->number, node_now_ms());
 }
 
+static void on_stats(struct node_child *child, const struct msg_stats_reply *reply)
+{
+    report_on_stats(child, reply, node_now_ms());
+    supervisor_on_answered(&child->node->supervisor, child->number);
+}
+
 static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
 {
     (void)link;
     struct node_child *child = ctx;
     if (msg->tag == TAG_stats_reply)
-        report_on_stats(child, &msg->u.stats_reply, node_now_ms());
+        on_stats(child, &msg->u.stats_reply);
     else if (msg->tag == TAG_report_reply)
         requests_on_report(child->node, &msg->u.report_reply);
+    else if (msg->tag == TAG_change_reply && child->number == 0)
+        requests_on_change(child->node, &msg->u.change_reply);
+    else if ((msg->tag == TAG_nodes || msg->tag == TAG_hold) && child->number == 0)
+        grow_on_message(child->node, msg);
     else if (msg->tag == TAG_log_begun)
         meta_add_log(child->node->meta, child->node->supervisor.children[child->number].index);
+    else if (msg->tag == TAG_format_needed)
+        meta_raise_format(child->node->meta, msg->u.format_needed.format);
     else
         supervisor_on_message(&child->node->supervisor, child->number, msg, node_now_ms());
 }
@@ -339,6 +391,8 @@ static void on_child_exit(void *ctx, const char *how, bool again)
     child->process = NULL;
     drop_link(child);
     report_forget(child);
+    if (c->released)
+        grow_on_released(node, c->index);
     if (c->kind == CHILD_NETD)
         requests_expire(node, UINT64_MAX); /* it won't answer any more */
     supervisor_on_exit(&node->supervisor, child->number, how, again, node_now_ms());
@@ -371,7 +425,6 @@ static void on_signal(uv_signal_t *handle, int number)
 static void start_loop(struct node *node)
 {
     static const int numbers[] = {SIGTERM, SIGINT, SIGHUP};
-    signal(SIGPIPE, SIG_IGN);
     for (unsigned i = 0; i < 3; i++) {
         uv_signal_init(&node->loop, &node->signals[i]);
         node->signals[i].data = node;
@@ -388,7 +441,8 @@ static void start_loop(struct node *node)
                                .age_ms = node->age_ms,
                                .link_path = "",
                                .cluster_id = node->meta->cluster_id,
-                               .config_fd = node->config_fd};
+                               .listed = node->meta->listed,
+                               .config_fd = node->open_config_fd};
     node->web = web_open(&node->loop, node->config->http.address, &web, &node->log);
 }
 
@@ -396,13 +450,15 @@ static void end_turn(void *ctx)
 {
     struct node *node = ctx;
     uint64_t now_ms = node_now_ms();
+    grow_turn(node, now_ms);
     uint64_t next_ms = supervisor_tick(&node->supervisor, now_ms);
     next_ms = min_u64(next_ms, gather_turn(node, now_ms));
-    if (node->meta->unsaved && now_ms >= node->meta_save_ms)
-        save_meta(node, now_ms);
-    if (node->supervisor.stopping != STOP_NONE)
+    if (node->supervisor.stopping != STOP_NONE) {
+        ports_close(&node->ports);
         web_close(node->web);
-    if (node->supervisor.stopping == STOP_DONE) {
+    }
+    bool late = now_ms - node->stop_ms > node->config->supervisor.stop_timeout_ms;
+    if (node->supervisor.stopping == STOP_DONE && (web_has_ended(node->web) || late)) {
         log_info(&node->log, "node.stopped", "after_ms=%lu", now_ms - node->started_ms);
         _exit(node->supervisor.gave_up ? EXIT_FAILURE : EXIT_SUCCESS);
     }
@@ -415,22 +471,13 @@ static void end_turn(void *ctx)
     }
 }
 
-/* One write for all buckets whose logs have begun meanwhile. A full disk is tried again. */
-static void save_meta(struct node *node, uint64_t now_ms)
-{
-    struct buf error = {0};
-    if (meta_save(node->meta, &error) != ERR_OK) {
-        log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
-                 (char *)error.ptr); /* without its newline */
-        node->meta_save_ms = now_ms + META_RETRY_MS;
-    }
-    buf_release(&error);
-}
-
 static void ask_stats(uv_timer_t *timer)
 {
     struct node *node = timer->data;
     uint64_t now_ms = node_now_ms();
+    process_reap_orphans(&node->loop);
+    gather_look(node);
+    web_look(node->web);
     requests_expire(node, now_ms);
     bool lively = node->looked_ms != 0 && now_ms - node->looked_ms < LOOKED_MS;
     for (unsigned i = 0; i < node->supervisor.count; i++)

@@ -1,4 +1,4 @@
-/* Makes the password, and warns where there is none. */
+/* Makes the password and the cluster's secret, and warns where there is none. */
 #include "supervisor/node/password.h"
 
 #include <errno.h>
@@ -9,11 +9,13 @@
 #include "common/assert.h"
 #include "supervisor/node/datadir.h"
 
-#define PASSWORD_BYTES 16u /* twice as many hexadecimal digits */
+/* Twice as many hexadecimal digits. */
+#define PASSWORD_BYTES 16u
+#define SECRET_BYTES   32u
 
 static enum err use_file(struct config *config, const char *path, const struct log *log,
                          struct buf *error);
-static enum err make_file(const char *dir, struct buf *error);
+static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error);
 static void tell_who_is_served(const struct config *config, const struct log *log);
 
 enum err password_prepare(struct config *config, const struct log *log, struct buf *error)
@@ -34,7 +36,7 @@ static enum err use_file(struct config *config, const char *path, const struct l
                          struct buf *error)
 {
     bool made = access(path, F_OK) != 0 && errno == ENOENT;
-    enum err err = made ? make_file(config->dir, error) : ERR_OK;
+    enum err err = made ? make_file(config->dir, "password", PASSWORD_BYTES, error) : ERR_OK;
     /* Kubernetes opens the files of a volume to its group, again and again. Where that can't be
      * undone, reading refuses the file. */
     (void)chmod(path, 0600);
@@ -44,21 +46,34 @@ static enum err use_file(struct config *config, const char *path, const struct l
         err = config_read_secrets(config, error);
     if (err == ERR_OK)
         log_info(log, made ? "password.made" : "password.found", "file=%s%s", path,
-                 config->node.count > 1 ? " reason=\"this node's own: network.password_file gives "
-                                          "all nodes the same\""
-                                        : "");
+                 config_has_others(config)
+                     ? " reason=\"this node's own: network.password_file gives all nodes the same\""
+                     : "");
     return err;
 }
 
-static enum err make_file(const char *dir, struct buf *error)
+enum err password_prepare_secret(struct config *config, bool make, struct buf *error)
 {
-    uint8_t random[PASSWORD_BYTES];
+    struct buf path = {0};
+    buf_printf(&path, "%s/" CONFIG_SECRET_FILE, config->dir);
+    buf_append_zeros(&path, 1);
+    enum err err = ERR_OK;
+    if (config->cluster.secret[0] == '\0' && chmod((char *)path.ptr, 0600) != 0 &&
+        errno == ENOENT && make)
+        err = make_file(config->dir, CONFIG_SECRET_FILE, SECRET_BYTES, error);
+    buf_release(&path);
+    return err == ERR_OK ? config_need_secret(config, error) : err;
+}
+
+static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error)
+{
+    uint8_t random[SECRET_BYTES];
     struct buf text = {0};
     ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
-    for (unsigned i = 0; i < sizeof random; i++)
+    for (unsigned i = 0; i < bytes; i++)
         buf_printf(&text, "%02x", random[i]);
     buf_printf(&text, "\n");
-    enum err err = datadir_write_file(dir, "password", buf_span(&text), error);
+    enum err err = datadir_write_file(dir, name, buf_span(&text), error);
     explicit_bzero(text.ptr, text.len);
     explicit_bzero(random, sizeof random);
     buf_release(&text);

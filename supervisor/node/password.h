@@ -9,3 +9,6 @@
  * the node where there is none. The data directory is open. */
 enum err password_prepare(struct config *config, const struct log *log,
                           struct buf *error) MUST_CHECK;
+/* For a node with a list of nodes. Where no cluster.secret is given, it is read from the data
+ * directory (CONFIG_SECRET_FILE). make: if it isn't there, a random one is written first. */
+enum err password_prepare_secret(struct config *config, bool make, struct buf *error) MUST_CHECK;

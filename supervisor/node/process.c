@@ -8,13 +8,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/config_keys.h"
 #include "proto/child.h"
 
 #define CONFIG_FD 3
 #define ENV_MAX   16
+#define ARGS_MAX  20
 
 struct process {
     uv_process_t handle;
@@ -22,9 +25,13 @@ struct process {
     void *ctx;
 };
 
+static void make_args(const struct process_spec *spec, char *args[ARGS_MAX]);
 static void make_env(char *env[ENV_MAX]);
+static uv_stdio_container_t *make_stdio(const struct process_spec *spec, unsigned *ret_count);
+static uv_stdio_container_t inherit(int fd);
 static void on_process_exit(uv_process_t *handle, int64_t status, int signal_number);
 static void free_process(uv_handle_t *handle);
+static void compare_pid(uv_handle_t *handle, void *ctx);
 
 static char *format(const char *pattern, ...) __attribute__((format(printf, 1, 2)));
 
@@ -41,52 +48,66 @@ static char *format(const char *pattern, ...)
 struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
                               process_exit_fn *on_exit, void *ctx, const struct log *log)
 {
-    char cluster_id[UUID_TEXT_LEN];
-    uuid_format(&spec->cluster_id, cluster_id);
-    /* --index first: `ps` shows which bucket it is. */
-    char *args[] = {
-        format("%s", spec->exe),
-        format("--index=%lu", spec->index),
-        format("--boot=%lu", spec->boot),
-        format("--supervisor-boot=%lu", spec->supervisor_boot),
-        format("--age=%lu", spec->age_ms),
-        format("--supervisor=%s", spec->link_path),
-        format("--config-fd=%d", CONFIG_FD),
-        format("--parent=%d", getpid()),
-        format("--cluster=%.*s", UUID_TEXT_LEN, cluster_id),
-        format("--had-log=%d", spec->had_log),
-        NULL,
-    };
-    char *env[ENV_MAX] = {0};
+    char *args[ARGS_MAX] = {0}, *env[ENV_MAX] = {0};
+    unsigned count;
+    make_args(spec, args);
     make_env(env);
-    uv_stdio_container_t stdio[CONFIG_FD + 1] = {
-        {.flags = spec->input_fd != 0 ? UV_INHERIT_FD : UV_IGNORE, .data.fd = spec->input_fd},
-        {.flags = UV_INHERIT_FD, .data.fd = STDOUT_FILENO},
-        {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO},
-        {.flags = UV_INHERIT_FD, .data.fd = spec->config_fd},
-    };
-    uv_process_options_t options = {.file = spec->exe,
+    uv_stdio_container_t *stdio = make_stdio(spec, &count);
+    /* Behind those that the child gets. It isn't closed by exec: what interprets a script, or the
+     * code of another processor, reads it then. -1: there are too many, and uv_spawn fails. */
+    int program_fd = fcntl(spec->program.fd, F_DUPFD, count);
+    char *file = format("/proc/self/fd/%d", program_fd);
+    uv_process_options_t options = {.file = file,
                                     .args = args,
                                     .env = env,
                                     .exit_cb = on_process_exit,
                                     .stdio = stdio,
-                                    .stdio_count = CONFIG_FD + 1};
+                                    .stdio_count = (int)count};
     struct process *process = calloc(1, sizeof *process);
     ASSERT(process != NULL);
     process->on_exit = on_exit;
     process->ctx = ctx;
     process->handle.data = process;
     int error = uv_spawn(loop, &process->handle, &options);
+    if (program_fd >= 0)
+        close(program_fd);
+    free(file);
+    free(stdio);
     for (unsigned i = 0; args[i] != NULL; i++)
         free(args[i]);
     for (unsigned i = 0; env[i] != NULL; i++)
         free(env[i]);
     if (error == 0)
         return process;
-    log_error(log, "process.spawn_failed", "exe=\"%s\" error=\"%s\"", spec->exe,
+    log_error(log, "process.spawn_failed", "exe=\"%s\" error=\"%s\"", spec->program.path,
               uv_strerror(error));
     uv_close((uv_handle_t *)&process->handle, free_process);
     return NULL;
+}
+
+/* --index first: `ps` shows which bucket it is. */
+static void make_args(const struct process_spec *spec, char *args[ARGS_MAX])
+{
+    char cluster_id[UUID_TEXT_LEN];
+    unsigned count = 0;
+    uuid_format(&spec->cluster_id, cluster_id);
+    args[count++] = format("%s", spec->program.path);
+    args[count++] = format("--index=%lu", spec->index);
+    args[count++] = format("--boot=%lu", spec->boot);
+    args[count++] = format("--supervisor-boot=%lu", spec->supervisor_boot);
+    args[count++] = format("--age=%lu", spec->age_ms);
+    args[count++] = format("--supervisor=%s", spec->link_path);
+    args[count++] = format("--config-fd=%d", CONFIG_FD);
+    args[count++] = format("--parent=%d", getpid());
+    args[count++] = format("--cluster=%.*s", UUID_TEXT_LEN, cluster_id);
+    args[count++] = format("--had-log=%d", spec->had_log);
+    args[count++] = format("--format=%u", spec->format);
+    args[count++] = format("--shelves=%u", spec->shelves.count);
+    args[count++] = format("--ports=%u", spec->ports.count);
+    args[count++] = format("--listed=%d", spec->listed);
+    args[count++] = format("--sharers=%u", spec->sharers);
+    args[count++] = format("--directory=%lu", spec->directory);
+    ASSERT(count < ARGS_MAX);
 }
 
 /* What a child may need, and nothing that happened to be in the operator's shell. */
@@ -104,6 +125,30 @@ static void make_env(char *env[ENV_MAX])
     /* An arena for each thread would cost memory for nothing. */
     env[count++] = format("MALLOC_ARENA_MAX=2");
     ASSERT(count < ENV_MAX);
+}
+
+static uv_stdio_container_t *make_stdio(const struct process_spec *spec, unsigned *ret_count)
+{
+    unsigned count = CONFIG_FD + 1;
+    uv_stdio_container_t *stdio =
+        calloc(count + spec->shelves.count + spec->ports.count, sizeof *stdio);
+    ASSERT(stdio != NULL);
+    if (spec->input_fd != 0)
+        stdio[0] = inherit(spec->input_fd);
+    stdio[1] = inherit(STDOUT_FILENO);
+    stdio[2] = inherit(STDERR_FILENO);
+    stdio[CONFIG_FD] = inherit(spec->config_fd);
+    for (unsigned i = 0; i < spec->shelves.count; i++)
+        stdio[count++] = inherit(spec->shelves.list[i]);
+    for (unsigned i = 0; i < spec->ports.count; i++)
+        stdio[count++] = inherit(spec->ports.list[i]);
+    *ret_count = count;
+    return stdio;
+}
+
+static uv_stdio_container_t inherit(int fd)
+{
+    return (uv_stdio_container_t){.flags = UV_INHERIT_FD, .data.fd = fd};
 }
 
 void process_kill(struct process *process)
@@ -134,7 +179,34 @@ static void free_process(uv_handle_t *handle)
     free(handle->data);
 }
 
-enum err process_find_exe(const char *name, const char *build_folder, char **ret_path)
+/* The dead one that is looked for, and whether the loop knows it. */
+struct known_pid {
+    pid_t pid;
+    bool known;
+};
+
+void process_reap_orphans(uv_loop_t *loop)
+{
+    siginfo_t dead = {0};
+    while (waitid(P_ALL, 0, &dead, WEXITED | WNOHANG | WNOWAIT) == 0 && dead.si_pid != 0) {
+        struct known_pid found = {.pid = dead.si_pid};
+        uv_walk(loop, compare_pid, &found);
+        if (found.known)
+            return; /* the loop is about to wait for it; the rest has time */
+        waitpid(dead.si_pid, NULL, WNOHANG);
+        dead.si_pid = 0;
+    }
+}
+
+static void compare_pid(uv_handle_t *handle, void *ctx)
+{
+    struct known_pid *found = ctx;
+    if (handle->type == UV_PROCESS && uv_process_get_pid((uv_process_t *)handle) == found->pid)
+        found->known = true;
+}
+
+enum err process_find_program(const char *name, const char *build_folder,
+                              struct program *ret_program)
 {
     char self[4096];
     ssize_t len = readlink("/proc/self/exe", self, sizeof self - 1);
@@ -153,16 +225,30 @@ enum err process_find_exe(const char *name, const char *build_folder, char **ret
             found = realpath(candidates[i], NULL);
         free(candidates[i]);
     }
-    if (found == NULL)
+    int fd = found != NULL ? open(found, O_PATH | O_CLOEXEC) : -1;
+    if (fd < 0) {
+        free(found);
         return ERR_NOTFOUND;
-    *ret_path = found;
+    }
+    *ret_program = (struct program){.path = found, .fd = fd};
     return ERR_OK;
 }
 
-int process_config_fd(const struct config *config)
+int process_config_fd(const struct config *config, bool secrets, struct span attached)
 {
+    static char instead[] = "only netd knows it";
     struct buf text = {0};
-    config_print(config, &text);
+    struct config shown = *config;
+    for (unsigned i = 0; !secrets && i < config_key_count; i++) {
+        char **value = (char **)((char *)&shown + config_keys[i].offset);
+        if (config_keys[i].type == CONFIG_secret && (*value)[0] != '\0')
+            *value = instead;
+    }
+    config_print(&shown, &text);
+    if (attached.len > 0) {
+        buf_append_zeros(&text, 1);
+        buf_append_span(&text, attached);
+    }
     int fd = memfd_create("sierradb-config", MFD_CLOEXEC | MFD_ALLOW_SEALING);
     ASSERT(fd >= 0);
     for (size_t done = 0; done < text.len;) {
@@ -171,6 +257,7 @@ int process_config_fd(const struct config *config)
         done += (size_t)len;
     }
     ASSERT(fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) == 0);
+    explicit_bzero(text.ptr, text.len);
     buf_release(&text);
     return fd;
 }

@@ -8,14 +8,30 @@
 
 struct process;
 
+/* A program of this node. Its file stays open: the same version is started again when another one
+ * has taken its place. */
+struct program {
+    char *path; /* absolute; NULL: none */
+    int fd;
+};
+
 struct process_spec {
-    const char *exe; /* absolute */
+    struct program program;
     uint64_t index, boot, supervisor_boot;
     const char *link_path; /* where it listens for the supervisor */
     uint64_t age_ms;       /* when this node started, ms since the epoch */
     struct uuid cluster_id;
     bool had_log;  /* see proto/child.h */
+    uint32_t format;
+    bool listed;
+    unsigned sharers;
+    uint64_t directory;
     int config_fd; /* the resolved configuration; the child gets it as descriptor 3 */
+    /* It gets them as descriptors from 4 on. */
+    struct process_fds {
+        const int *list;
+        unsigned count;
+    } shelves, ports;
     int input_fd;  /* the child gets it as descriptor 0; 0: nothing */
 };
 
@@ -29,9 +45,14 @@ struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
                               process_exit_fn *on_exit, void *ctx, const struct log *log);
 void process_kill(struct process *process);
 int process_pid(const struct process *process);
+/* Waits for dead children that the loop doesn't know: as a container's first process, a node gets
+ * those whose parents have ended, and libuv leaves them. Call it now and then. */
+void process_reap_orphans(uv_loop_t *loop);
 
-/* Finds "sierradb-netd" and its like: beside this program, in the build tree, or in libexec.
- * ret_path: absolute, to be freed. */
-enum err process_find_exe(const char *name, const char *build_folder, char **ret_path) MUST_CHECK;
-/* The configuration in a sealed, anonymous file. Returns its descriptor. */
-int process_config_fd(const struct config *config);
+/* Finds "sierradb-netd" and its like: beside this program, in the build tree, or in libexec. */
+enum err process_find_program(const char *name, const char *build_folder,
+                              struct program *ret_program) MUST_CHECK;
+/* The configuration in a sealed, anonymous file. Returns its descriptor. Without secrets, other
+ * words stand for those that are set: a process may have to know that there is a password.
+ * attached: a packed message, or nothing (proto/child.h). */
+int process_config_fd(const struct config *config, bool secrets, struct span attached);

@@ -19,7 +19,7 @@ enum readiness ready_process(const struct supervised *process, const struct read
         readiness = READY_NOT_SOON;
     } else if (process->state != CHILD_UP) {
         what = what_of_state(process);
-    } else if (!word->answers) {
+    } else if (process->silent) {
         what = "doesn't answer";
     } else if (process->kind == CHILD_BUCKETD && process->introduction != INTRODUCTION_UP) {
         what = "has no link to netd yet";
@@ -40,11 +40,10 @@ enum readiness ready_process(const struct supervised *process, const struct read
 
 static const char *what_of_state(const struct supervised *process)
 {
-    static const char *const whats[] = {[CHILD_STARTING] = "is starting",
-                                        [CHILD_UP] = NULL,
-                                        [CHILD_STOPPING] = "is stopping",
-                                        [CHILD_BACKOFF] = "ended and is about to start again",
-                                        [CHILD_DOWN] = "doesn't start"};
+    static const char *const whats[] = {
+        [CHILD_STARTING] = "is starting", [CHILD_UP] = NULL,
+        [CHILD_STOPPING] = "is stopping", [CHILD_BACKOFF] = "ended and is about to start again",
+        [CHILD_DOWN] = "doesn't start",   [CHILD_RELEASED] = NULL};
     return whats[process->state];
 }
 

@@ -8,7 +8,6 @@
 
 /* What a running process reports of itself. */
 struct ready_word {
-    bool answers;    /* not silent for long */
     bool replicated; /* one replica among several; the others hold only then */
     bool told;       /* since its start */
     bool level;      /* it was up to date since its start, and so answers reads or knows who does */

@@ -22,9 +22,11 @@ void report_on_stats(struct node_child *child, const struct msg_stats_reply *rep
     struct child_stats *stats = &child->stats;
     stats->answered_ms = now_ms;
     stats->answered_id = reply->req_id;
-    stats->unanswered_logged = false;
     buf_clear(&stats->text, 4096);
     buf_append_span(&stats->text, reply->text);
+    uint64_t level = 0;
+    stats_find(reply->text, "ready", &level);
+    child->comes &= level == 0;
     uint64_t appends = 0, reads = 0, ms = now_ms - stats->rated_ms;
     if (ms < RATE_MS_MIN)
         return;
@@ -65,7 +67,7 @@ void report_status(const struct node *node, struct buf *answer)
                               .dir = span_str(node->config->dir),
                               .client_address = span_str(node->config->network.client_address),
                               .node = node->config->node.index,
-                              .node_count = node->config->node.count,
+                              .node_count = max_u64(node->config->node.count, node->config->listed),
                               .waits_for = buf_span(&waits_for),
                               .problems = buf_span(&problems),
                               .processes = buf_span(&processes),
@@ -94,13 +96,19 @@ static void pack_readiness(const struct node *node, struct buf *waits_for, struc
     if (s->stopping != STOP_NONE)
         rec_pack_report_problem(waits_for, &problem);
     for (unsigned i = 0; i < s->count && s->stopping == STOP_NONE; i++) {
+        if (s->children[i].released)
+            continue;
         enum readiness readiness = readiness_of(node, i, why);
+        if (readiness == READY_SOON && node->children[i].comes)
+            continue;
         problem.text = span_str(why);
         if (readiness != READY)
             rec_pack_report_problem(readiness == READY_SOON ? waits_for : problems, &problem);
     }
     if (stats_find_text(buf_span(&node->children[0].stats.text), "refused", &problem.text))
         rec_pack_report_problem(waits_for, &problem);
+    if (stats_find_text(buf_span(&node->children[0].stats.text), "users_file", &problem.text))
+        rec_pack_report_problem(problems, &problem);
 }
 
 static enum readiness readiness_of(const struct node *node, unsigned number,
@@ -111,8 +119,7 @@ static enum readiness readiness_of(const struct node *node, unsigned number,
     struct span text = buf_span(&stats->text);
     uint64_t level = 0, stale = 0, damaged = 0, holed = 0;
     struct ready_word word = {
-        .answers = !stats->unanswered_logged,
-        .replicated = c->kind == CHILD_BUCKETD && node->config->node.count > 1,
+        .replicated = c->kind == CHILD_BUCKETD && config_has_others(node->config),
         .told = stats_find(text, "ready", &level),
     };
     stats_find(text, "stale", &stale);
@@ -139,7 +146,10 @@ static const char *pack_processes(const struct node *node, struct buf *out)
                                           .uptime_ms = node_now_ms() - node->started_ms,
                                           .rss_bytes = usage_of(getpid()).rss_bytes});
     for (unsigned i = 0; i < s->count; i++) {
-        if (i > 0 && s->children[i].state != CHILD_UP && s->stopping == STOP_NONE)
+        const struct supervised *c = &s->children[i];
+        if (c->released)
+            continue;
+        if ((c->silent || (i > 0 && c->state != CHILD_UP)) && s->stopping == STOP_NONE)
             state = "degraded";
         pack_process(node, i, out);
     }
@@ -158,7 +168,7 @@ static void pack_process(const struct node *node, unsigned number, struct buf *o
         .name = span_str(name),
         .kind = span_str(c->kind == CHILD_NETD ? "netd" : "bucket"),
         .index = c->index,
-        .state = span_str(child_state_name(c->state)),
+        .state = span_str(supervised_state_name(c)),
         .boot = c->boot,
         .restarts = c->restarts,
         .linked = c->introduction == INTRODUCTION_UP,
@@ -185,7 +195,9 @@ static void pack_web(const struct node *node, struct buf *out)
     rec_pack_status_process(out, &(struct rec_status_process){
                                      .name = span_str("webd"),
                                      .kind = span_str("webd"),
-                                     .state = span_str(web.pid != 0 ? "up" : "backoff"),
+                                     .state = span_str(web.pid == 0 ? "backoff"
+                                                       : web.silent ? "silent"
+                                                                    : "up"),
                                      .restarts = web.restarts,
                                      .pid = (uint64_t)web.pid,
                                      .uptime_ms = web.pid != 0 ? node_now_ms() - web.started_ms : 0,

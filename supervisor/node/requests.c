@@ -1,4 +1,5 @@
 /* Answers the operator's requests that come over the control socket. */
+#include "common/config_keys.h"
 #include "supervisor/node/internal.h"
 
 #define REPORT_MS_MAX 5000u
@@ -6,12 +7,16 @@
 static void restart(struct node *node, const struct msg_restart_req *request, struct buf *answer);
 static void repair(struct node *node, const struct msg_repair_req *request, struct buf *answer);
 static bool ask_report(struct node *node, uint64_t token, struct buf *answer);
+static bool ask_change(struct node *node, struct msg_change_req request, uint64_t token,
+                       struct buf *answer);
 
 bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struct buf *answer)
 {
     struct node *node = ctx;
     if (request->tag == TAG_cluster_req)
         return ask_report(node, token, answer);
+    if (request->tag == TAG_change_req)
+        return ask_change(node, request->u.change_req, token, answer);
     if (request->tag == TAG_metrics_req) {
         if (gather_begin(node, token))
             return false;
@@ -44,7 +49,7 @@ static void restart(struct node *node, const struct msg_restart_req *request, st
     struct supervisor *s = &node->supervisor;
     for (unsigned i = 0; i < s->count; i++) {
         const struct supervised *c = &s->children[i];
-        if (c->kind == CHILD_NETD ? !netd : !bucket || c->index != request->index)
+        if (c->kind == CHILD_NETD ? !netd : !bucket || c->index != request->index || c->released)
             continue;
         char name[24];
         supervised_name(c, name);
@@ -74,8 +79,8 @@ static void repair(struct node *node, const struct msg_repair_req *request, stru
 
 /* --- The cluster, as netd knows it --- */
 
-/* False: netd was asked. */
-static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
+/* Returns the req_id to ask netd with. 0: `answer` says why it can't be asked. */
+static uint64_t await_netd(struct node *node, uint64_t token, struct buf *answer)
 {
     struct node_child *netd = &node->children[0];
     struct awaited_report *awaited = NULL;
@@ -85,17 +90,78 @@ static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
     }
     if (netd->link == NULL || !netd->link_up) {
         control_refuse(answer, "netd isn't up");
-        return true;
+        return 0;
     }
     if (awaited == NULL) {
         control_refuse(answer, "too many ask at a time");
-        return true;
+        return 0;
     }
     *awaited = (struct awaited_report){
         .token = token, .req_id = ++node->report_req_id, .until_ms = node_now_ms() + REPORT_MS_MAX};
-    msg_pack_report_req(link_outbox(netd->link),
-                        &(struct msg_report_req){.req_id = awaited->req_id});
-    return false;
+    return awaited->req_id;
+}
+
+/* Releases the answer. */
+static void answer_awaited(struct node *node, uint64_t req_id, struct buf *answer)
+{
+    for (unsigned i = 0; i < REPORTS_MAX; i++) {
+        uint64_t token = node->reports[i].token;
+        if (token == 0 || node->reports[i].req_id != req_id)
+            continue;
+        node->reports[i].token = 0;
+        control_answer(node->control, token, buf_span(answer));
+    }
+    buf_release(answer);
+}
+
+/* False: netd was asked. */
+static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
+{
+    struct msg_report_req request = {.req_id = await_netd(node, token, answer)};
+    if (request.req_id != 0)
+        msg_pack_report_req(link_outbox(node->children[0].link), &request);
+    return request.req_id == 0;
+}
+
+static void refuse_with(struct buf *answer, struct span text)
+{
+    msg_pack_refusal(answer, &(struct msg_refusal){.text = text});
+}
+
+/* False: netd was asked. */
+static bool ask_change(struct node *node, struct msg_change_req request, uint64_t token,
+                       struct buf *answer)
+{
+    struct buf error = {0};
+    bool opens = request.change == NODE_ADD && node->config->node.count == 1;
+    if (request.change > NODE_KEEP)
+        control_refuse(answer, "expected a change that this version knows");
+    else if (opens && node->children[0].link_up && grow_open(node, &error) != ERR_OK)
+        refuse_with(answer, span_of(error.ptr, error.len - 1)); /* without its newline */
+    else if ((request.req_id = await_netd(node, token, answer)) != 0)
+        msg_pack_change_req(link_outbox(node->children[0].link), &request);
+    buf_release(&error);
+    return answer->len > 0;
+}
+
+/* netd has sent its list before. */
+void requests_on_change(struct node *node, const struct msg_change_reply *change)
+{
+    const struct config *config = node->config;
+    struct buf answer = {0}, file = {0};
+    struct msg_change_reply reply = *change;
+    if (config->cluster.secret_file[0] != '\0')
+        buf_printf(&file, "%s", config->cluster.secret_file);
+    else if (config_where_of(config, "cluster", "secret") == NULL)
+        buf_printf(&file, "%s/" CONFIG_SECRET_FILE, config->dir);
+    reply.cluster = span_str(config->cluster.name);
+    reply.secret_file = buf_span(&file);
+    if (change->refusal.len > 0)
+        refuse_with(&answer, change->refusal);
+    else
+        msg_pack_change_reply(&answer, &reply);
+    answer_awaited(node, change->req_id, &answer);
+    buf_release(&file);
 }
 
 void requests_on_report(struct node *node, const struct msg_report_reply *report)
@@ -105,22 +171,16 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .cluster = span_str(config->cluster.name),
                                       .cluster_id = node->meta->cluster_id,
                                       .node = config->node.index,
-                                      .node_count = config->node.count,
-                                      .replication_factor = config->replication.factor,
+                                      .node_count = report->node_count,
+                                      .replication_factor = report->copies,
                                       .partition_count = config->partition.count,
                                       .nodes = report->nodes,
                                       .replicas = report->replicas,
-                                      .problems = report->problems};
-    for (unsigned i = 0; i < REPORTS_MAX; i++) {
-        struct awaited_report *awaited = &node->reports[i];
-        if (awaited->token == 0 || awaited->req_id != report->req_id)
-            continue;
-        struct buf answer = {0};
-        msg_pack_cluster_reply(&answer, &reply);
-        control_answer(node->control, awaited->token, buf_span(&answer));
-        buf_release(&answer);
-        awaited->token = 0;
-    }
+                                      .problems = report->problems,
+                                      .moving = report->moving};
+    struct buf answer = {0};
+    msg_pack_cluster_reply(&answer, &reply);
+    answer_awaited(node, report->req_id, &answer);
 }
 
 void requests_expire(struct node *node, uint64_t now_ms)

@@ -7,6 +7,7 @@
 #include "common/assert.h"
 
 static void start_child(struct supervisor *s, struct supervised *c, uint64_t now_ms);
+static void greet(struct supervisor *s, struct supervised *c);
 static void child_failed(struct supervisor *s, struct supervised *c, uint64_t now_ms);
 static void child_crashed(struct supervisor *s, struct supervised *c, uint64_t now_ms);
 static void on_ready(struct supervisor *s, struct supervised *c, const struct msg_child_ready *m,
@@ -21,9 +22,26 @@ static void refill_tokens(struct supervised *c, uint64_t now_ms);
 static void check_ready(struct supervisor *s);
 static void enter(struct supervisor *s, struct supervised *c, enum child_state state);
 
+static const char *child_state_name(enum child_state state)
+{
+    static const char *const names[] = {
+        [CHILD_STARTING] = "starting", [CHILD_UP] = "up",     [CHILD_STOPPING] = "stopping",
+        [CHILD_BACKOFF] = "backoff",   [CHILD_DOWN] = "down", [CHILD_RELEASED] = "released"};
+    return names[state];
+}
+
 static unsigned number_of(const struct supervisor *s, const struct supervised *c)
 {
     return (unsigned)(c - s->children);
+}
+
+static struct supervised new_child(enum child_kind kind, uint32_t index)
+{
+    return (struct supervised){.kind = kind,
+                               .index = index,
+                               .state = CHILD_BACKOFF,
+                               .kill_ms = UINT64_MAX,
+                               .quick_tokens = QUICK_RESTARTS_MAX};
 }
 
 void supervisor_init(struct supervisor *s, const struct supervisor_config *config,
@@ -35,14 +53,11 @@ void supervisor_init(struct supervisor *s, const struct supervisor_config *confi
                              .log = log,
                              .count = buckets_count + 1,
                              .bucket_count = bucket_count};
-    s->children = calloc(s->count, sizeof *s->children);
+    s->children = calloc(max_u64(bucket_count, buckets_count) + 1, sizeof *s->children);
     ASSERT(s->children != NULL);
-    for (unsigned i = 0; i < s->count; i++)
-        s->children[i] = (struct supervised){.kind = i == 0 ? CHILD_NETD : CHILD_BUCKETD,
-                                             .index = i == 0 ? 0 : buckets[i - 1],
-                                             .state = CHILD_BACKOFF,
-                                             .kill_ms = UINT64_MAX,
-                                             .quick_tokens = QUICK_RESTARTS_MAX};
+    s->children[0] = new_child(CHILD_NETD, 0);
+    for (unsigned i = 0; i < buckets_count; i++)
+        s->children[i + 1] = new_child(CHILD_BUCKETD, buckets[i]);
 }
 
 void supervisor_release(struct supervisor *s)
@@ -61,8 +76,7 @@ void supervisor_on_linked(struct supervisor *s, unsigned child)
 {
     struct supervised *c = &s->children[child];
     c->linked = true;
-    if (c->state == CHILD_STARTING)
-        c->kill_ms = UINT64_MAX; /* recovery takes the time it takes */
+    greet(s, c);
     if (c->kind == CHILD_NETD)
         introduce_all_states(s);
 }
@@ -86,6 +100,8 @@ void supervisor_on_message(struct supervisor *s, unsigned child, const struct ms
     } else if (msg->tag == TAG_link_state && c->kind == CHILD_NETD) {
         introduce_on_link_state(s, &msg->u.link_state, now_ms);
         check_ready(s);
+    } else if (msg->tag == TAG_released && c->kind == CHILD_BUCKETD) {
+        c->released = true;
     } else if (msg->tag == TAG_bye) {
         supervisor_on_unlinked(s, child, now_ms);
         s->ops.let_go(s->ops.ctx, child);
@@ -101,6 +117,7 @@ static void on_ready(struct supervisor *s, struct supervised *c, const struct ms
     c->ready_ms = now_ms;
     c->failures = 0;
     c->reported_down = false;
+    patience_answer(&c->patience);
     char name[24];
     supervised_name(c, name);
     if (c->restarts > 0)
@@ -118,7 +135,7 @@ static void check_ready(struct supervisor *s)
 {
     for (unsigned i = 0; i < s->count; i++) {
         const struct supervised *c = &s->children[i];
-        if (c->kind == CHILD_BUCKETD && c->reported_down)
+        if (c->kind == CHILD_BUCKETD && (c->reported_down || c->state == CHILD_RELEASED))
             continue;
         if (c->state != CHILD_UP ||
             (c->kind == CHILD_BUCKETD && c->introduction != INTRODUCTION_UP))
@@ -132,17 +149,33 @@ static void check_ready(struct supervisor *s)
 
 /* --- Starting and ending --- */
 
+/* Or later, as soon as fewer others are on the way. */
 static void start_child(struct supervisor *s, struct supervised *c, uint64_t now_ms)
 {
     ASSERT(!c->running);
-    c->boot = s->ops.next_number(s->ops.ctx);
-    c->linked = c->kill_sent = false;
-    c->started_ms = now_ms;
-    c->kill_ms = now_ms + HELLO_MS_MAX;
     enter(s, c, CHILD_STARTING);
+    c->start_ms = now_ms;
+    if (s->ungreeted >= STARTS_MAX)
+        return;
+    c->boot = s->ops.next_number(s->ops.ctx);
+    c->linked = c->greeted = c->silent = c->kill_sent = false;
+    c->started_ms = now_ms;
+    c->kill_ms = UINT64_MAX;
+    c->patience = (struct patience){0};
+    patience_ask(&c->patience);
+    s->ungreeted++;
     c->running = s->ops.start(s->ops.ctx, number_of(s, c), c->boot);
-    if (!c->running)
+    if (!c->running) {
+        greet(s, c);
         child_failed(s, c, now_ms);
+    }
+}
+
+/* It has a link, or won't get one any more: another one may start. */
+static void greet(struct supervisor *s, struct supervised *c)
+{
+    s->ungreeted -= !c->greeted;
+    c->greeted = true;
 }
 
 void supervisor_on_exit(struct supervisor *s, unsigned child, const char *how, bool again,
@@ -152,11 +185,13 @@ void supervisor_on_exit(struct supervisor *s, unsigned child, const char *how, b
     char name[24];
     supervised_name(c, name);
     bool wanted = c->state == CHILD_STOPPING;
-    c->running = c->linked = false;
+    c->running = c->linked = c->silent = false;
     c->kill_ms = UINT64_MAX;
+    patience_answer(&c->patience);
+    greet(s, c);
     introduce_forget(s, c);
     introduce_bucket_ended(s, c);
-    if (!wanted)
+    if (!wanted && !c->released)
         log_event(s->log, again ? LOG_INFO : LOG_WARN, "process.ended",
                   "process=%s boot=%lu how=\"%s\" state=%s after_ms=%lu", name, c->boot,
                   again ? "to start again" : how, child_state_name(c->state),
@@ -164,6 +199,11 @@ void supervisor_on_exit(struct supervisor *s, unsigned child, const char *how, b
     if (s->stopping != STOP_NONE) {
         enter(s, c, CHILD_STOPPING);
         go_on_stopping(s, now_ms);
+    } else if (c->released) {
+        enter(s, c, CHILD_RELEASED);
+        c->start_ms = UINT64_MAX;
+        introduce_bucket_state(s, c);
+        check_ready(s);
     } else if (wanted) {
         c->restarts++;
         start_child(s, c, now_ms);
@@ -233,7 +273,7 @@ static void child_failed(struct supervisor *s, struct supervised *c, uint64_t no
 void supervisor_restart(struct supervisor *s, unsigned child, uint64_t now_ms)
 {
     struct supervised *c = &s->children[child];
-    if (s->stopping != STOP_NONE)
+    if (s->stopping != STOP_NONE || c->released)
         return;
     if (c->running) {
         ask_to_stop(s, c, s->config.stop_timeout_ms, now_ms);
@@ -244,13 +284,72 @@ void supervisor_restart(struct supervisor *s, unsigned child, uint64_t now_ms)
     }
 }
 
+unsigned supervisor_hold(struct supervisor *s, uint32_t bucket, uint64_t now_ms)
+{
+    unsigned child = 1;
+    while (child < s->count && s->children[child].index != bucket)
+        child++;
+    if (s->stopping != STOP_NONE || bucket >= s->bucket_count ||
+        (child < s->count && s->children[child].state != CHILD_RELEASED))
+        return 0;
+    s->count += child == s->count;
+    s->children[child] = new_child(CHILD_BUCKETD, bucket);
+    start_child(s, &s->children[child], now_ms);
+    introduce_bucket_state(s, &s->children[child]);
+    return child;
+}
+
+/* --- Answers --- */
+
+void supervisor_on_asked(struct supervisor *s, unsigned child)
+{
+    patience_ask(&s->children[child].patience);
+}
+
+void supervisor_on_answered(struct supervisor *s, unsigned child)
+{
+    struct supervised *c = &s->children[child];
+    if (c->state != CHILD_UP)
+        return; /* what it owes is that it is ready, or its end */
+    patience_answer(&c->patience);
+    if (!c->silent)
+        return;
+    c->silent = false;
+    char name[24];
+    supervised_name(c, name);
+    log_info(s->log, "process.answers_again", "process=%s silent_ms=%lu", name,
+             c->patience.owed_ms);
+    introduce_bucket_state(s, c);
+}
+
+void supervisor_on_look(struct supervisor *s, unsigned child, const struct activity *activity)
+{
+    struct supervised *c = &s->children[child];
+    if (!c->running || c->state == CHILD_STOPPING)
+        return;
+    patience_look(&c->patience, activity);
+    if (c->state == CHILD_UP && !c->silent && patience_finds_silence(&c->patience)) {
+        char name[24];
+        supervised_name(c, name);
+        log_warn(s->log, "process.unresponsive", "process=%s boot=%lu for_ms=%lu", name, c->boot,
+                 c->patience.owed_ms);
+        c->silent = true;
+        introduce_bucket_state(s, c);
+    }
+    if (patience_is_over(&c->patience))
+        kill_child(s, c,
+                   c->state == CHILD_STARTING ? "no sign of life after its start"
+                                              : "it hangs: it is idle and doesn't answer");
+}
+
 /* --- Stopping --- */
 
-/* A process that isn't ready yet has nothing to finish: recovery may be cut at any point. */
+/* A process that isn't ready yet has nothing to finish: recovery may be cut at any point. One that
+ * is silent wouldn't hear. */
 static void ask_to_stop(struct supervisor *s, struct supervised *c, uint64_t timeout_ms,
                         uint64_t now_ms)
 {
-    bool working = c->state == CHILD_UP && c->linked;
+    bool working = c->state == CHILD_UP && c->linked && !c->silent;
     if (c->state != CHILD_STOPPING) {
         enter(s, c, CHILD_STOPPING);
         introduce_bucket_state(s, c);
@@ -333,7 +432,7 @@ uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms)
         const struct supervised *c = &s->children[i];
         if (c->running)
             next_ms = min_u64(next_ms, c->kill_ms);
-        else if (s->stopping == STOP_NONE)
+        else if (s->stopping == STOP_NONE && s->ungreeted < STARTS_MAX)
             next_ms = min_u64(next_ms, c->start_ms);
     }
     return next_ms;
@@ -342,11 +441,9 @@ uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms)
 static void tick_child(struct supervisor *s, struct supervised *c, uint64_t now_ms)
 {
     if (c->running && now_ms >= c->kill_ms) {
-        kill_child(s, c,
-                   c->state == CHILD_STARTING   ? "no sign of life after its start"
-                   : c->state == CHILD_STOPPING ? "didn't stop in time"
-                                                : "its link is lost");
-    } else if (!c->running && s->stopping == STOP_NONE && now_ms >= c->start_ms) {
+        kill_child(s, c, c->state == CHILD_STOPPING ? "didn't stop in time" : "its link is lost");
+    } else if (!c->running && s->stopping == STOP_NONE && now_ms >= c->start_ms &&
+               s->ungreeted < STARTS_MAX) {
         bool was_down = c->state == CHILD_DOWN;
         start_child(s, c, now_ms);
         if (!was_down)
@@ -365,14 +462,9 @@ static void enter(struct supervisor *s, struct supervised *c, enum child_state s
     c->state = state;
 }
 
-const char *child_state_name(enum child_state state)
+const char *supervised_state_name(const struct supervised *child)
 {
-    static const char *const names[] = {[CHILD_STARTING] = "starting",
-                                        [CHILD_UP] = "up",
-                                        [CHILD_STOPPING] = "stopping",
-                                        [CHILD_BACKOFF] = "backoff",
-                                        [CHILD_DOWN] = "down"};
-    return names[state];
+    return child->silent ? "silent" : child_state_name(child->state);
 }
 
 void supervised_name(const struct supervised *child, char name[static 24])

@@ -4,22 +4,27 @@
  *
  * A process:
  *   STARTING --ready--> UP --stop asked--> STOPPING --exit--> (started again, or gone)
- *      |                 |exit: started again at once, while that doesn't happen too often
+ *      |                 |exit: started again at once, while that doesn't happen too often;
+ *      |                 |      it hangs (patience.h): killed
  *      |exit before ready
  *      v
  *   BACKOFF --pause over--> STARTING         pauses double from 100 ms to backoff_ms_max
  *      |crash_limit failures in a row
  *      v
- *   DOWN --every backoff_ms_max, or when the operator says so--> STARTING */
+ *   DOWN --every backoff_ms_max, or when the operator says so--> STARTING
+ *
+ * A bucket whose copy has moved away is RELEASED, until supervisor_hold starts it again. */
 #pragma once
 
 #include "common/buf.h"
 #include "common/log.h"
 #include "common/limits.h"
 #include "proto/messages.h"
+#include "supervisor/node/patience.h"
 
-/* A process whose own link isn't there by then is killed and started again. */
-#define HELLO_MS_MAX 5000
+/* Processes that start but have no link yet, at a time: of too many none would get far on a slow
+ * machine. */
+#define STARTS_MAX 16u
 /* Time between a link's introduction and its being up; then it is introduced again on a fresh
  * path. It doubles with each failure up to INTRODUCE_MS_CAP, so that a machine under heavy load
  * gets there in the end. */
@@ -32,7 +37,14 @@
 #define QUICK_RESTARTS_MAX 20
 
 enum child_kind { CHILD_NETD, CHILD_BUCKETD };
-enum child_state { CHILD_STARTING, CHILD_UP, CHILD_STOPPING, CHILD_BACKOFF, CHILD_DOWN };
+enum child_state {
+    CHILD_STARTING,
+    CHILD_UP,
+    CHILD_STOPPING,
+    CHILD_BACKOFF,
+    CHILD_DOWN,
+    CHILD_RELEASED
+};
 enum introduction_state {
     INTRODUCTION_NONE,
     INTRODUCTION_LISTENING,
@@ -40,7 +52,7 @@ enum introduction_state {
     INTRODUCTION_UP
 };
 
-/* netd is child 0; then one bucketd for each bucket of this node, perhaps none. */
+/* netd is child 0; then one bucketd for each bucket that this node has run, perhaps none. */
 struct supervised {
     enum child_kind kind;
     uint32_t index; /* bucket number */
@@ -48,8 +60,12 @@ struct supervised {
     uint64_t boot; /* incarnation; of the last one where none runs */
     bool running;  /* a process exists */
     bool linked;   /* its link is up */
+    bool greeted;  /* has been since this process was started */
+    bool silent;   /* up, but it owes an answer for long */
+    struct patience patience;
     bool ever_ready;
     bool kill_sent;
+    bool released;      /* it has said that its copy is gone */
     bool reported_down; /* crash_limit reached since it was last ready */
     uint64_t kill_ms;   /* kill it then; UINT64_MAX: never */
     uint64_t start_ms;  /* BACKOFF, DOWN: start it then */
@@ -106,8 +122,9 @@ struct supervisor {
     uint32_t bucket_count; /* of the node's whole configuration, also those that run elsewhere */
     enum stop_phase stopping;
     uint64_t stop_asked_ms;
-    bool gave_up; /* netd never came up: the node can't serve */
-    bool ready;   /* node_ready was called */
+    unsigned ungreeted; /* how many run that have no link yet */
+    bool gave_up;       /* netd never came up: the node can't serve */
+    bool ready;         /* node_ready was called */
 };
 
 /* buckets: those to run here. ops is copied, log borrowed. */
@@ -123,20 +140,28 @@ void supervisor_on_linked(struct supervisor *s, unsigned child);
 void supervisor_on_unlinked(struct supervisor *s, unsigned child, uint64_t now_ms);
 void supervisor_on_message(struct supervisor *s, unsigned child, const struct msg *msg,
                            uint64_t now_ms);
+/* It was asked for its figures; and it has answered. */
+void supervisor_on_asked(struct supervisor *s, unsigned child);
+void supervisor_on_answered(struct supervisor *s, unsigned child);
+/* Once a second for each process that owes an answer, as one that starts owes that it is ready.
+ * Where it is idle for long it is killed. activity: NULL where the kernel doesn't tell. */
+void supervisor_on_look(struct supervisor *s, unsigned child, const struct activity *activity);
 /* The process ended. how: "exit 1", "signal 9", for the log. again: so that it is started again. */
 void supervisor_on_exit(struct supervisor *s, unsigned child, const char *how, bool again,
                         uint64_t now_ms);
 /* The operator wants it started afresh: stopped cleanly where it runs, tried at once where it
  * doesn't. */
 void supervisor_restart(struct supervisor *s, unsigned child, uint64_t now_ms);
+/* Runs this bucket from now on. Returns its child; 0: it runs already, or the node stops. */
+unsigned supervisor_hold(struct supervisor *s, uint32_t bucket, uint64_t now_ms);
 /* netd first (it answers what is in flight), then the buckets; or the other way round. Called
  * again: kills what is left. */
 void supervisor_stop(struct supervisor *s, uint64_t now_ms);
 /* Does what is due; returns when it wants to be called next. */
 uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms);
 
-/* "starting", "up", ... */
-const char *child_state_name(enum child_state state);
+/* "starting", "up", ...; "silent" where it is up and doesn't answer. */
+const char *supervised_state_name(const struct supervised *child);
 /* "netd" or "bucketd-3". */
 void supervised_name(const struct supervised *child, char name[static 24]);
 

@@ -8,6 +8,16 @@
 
 static void read_stat(int pid, struct usage *usage);
 static uint64_t count_fds(int pid);
+static void read_thread(int pid, const char *thread, struct activity *activity);
+static bool read_calls(int pid, uint64_t *ret_calls);
+
+/* Opens a file of /proc/PID. */
+static FILE *open_proc(int pid, const char *name)
+{
+    char path[64];
+    snprintf(path, sizeof path, "/proc/%d/%s", pid, name);
+    return fopen(path, "re");
+}
 
 struct usage usage_of(int pid)
 {
@@ -18,9 +28,8 @@ struct usage usage_of(int pid)
 
 static void read_stat(int pid, struct usage *usage)
 {
-    char path[40], line[1024];
-    snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    FILE *file = fopen(path, "re");
+    char line[1024];
+    FILE *file = open_proc(pid, "stat");
     if (file == NULL)
         return;
     const char *fields = fgets(line, sizeof line, file) != NULL ? strrchr(line, ')') : NULL;
@@ -48,4 +57,52 @@ static uint64_t count_fds(int pid)
         count += entry->d_name[0] != '.';
     closedir(dir);
     return count;
+}
+
+bool usage_activity(int pid, struct activity *ret_activity)
+{
+    char path[40];
+    struct activity activity = {0};
+    struct usage usage = {0};
+    read_stat(pid, &usage);
+    activity.run_ms = usage.cpu_us / 1000;
+    snprintf(path, sizeof path, "/proc/%d/task", pid);
+    DIR *dir = opendir(path);
+    if (dir == NULL)
+        return false;
+    bool known = read_calls(pid, &activity.calls);
+    for (const struct dirent *entry; known && (entry = readdir(dir)) != NULL;) {
+        if (entry->d_name[0] != '.')
+            read_thread(pid, entry->d_name, &activity);
+    }
+    closedir(dir);
+    *ret_activity = activity;
+    return known;
+}
+
+/* One that has just ended does nothing. */
+static void read_thread(int pid, const char *thread, struct activity *activity)
+{
+    char name[48], line[1024];
+    snprintf(name, sizeof name, "task/%.32s/stat", thread);
+    FILE *file = open_proc(pid, name);
+    if (file == NULL)
+        return;
+    const char *end = fgets(line, sizeof line, file) != NULL ? strrchr(line, ')') : NULL;
+    fclose(file);
+    char state = end != NULL && end[1] == ' ' ? end[2] : '\0';
+    activity->runs |= state == 'R';
+    activity->waits |= state == 'D' || state == 't';
+}
+
+static bool read_calls(int pid, uint64_t *ret_calls)
+{
+    uint64_t reads, writes;
+    FILE *file = open_proc(pid, "io");
+    if (file == NULL)
+        return false;
+    bool known = fscanf(file, "rchar: %*u wchar: %*u syscr: %lu syscw: %lu", &reads, &writes) == 2;
+    fclose(file);
+    *ret_calls = reads + writes;
+    return known;
 }

@@ -155,6 +155,14 @@ json_t *cluster_json(const struct msg_cluster_reply *m)
         "nodes", nodes_json(m->nodes), "buckets", buckets_json(m->replicas), "problems",
         texts_json(m->problems));
     ASSERT(status != NULL);
+    struct span list = m->moving;
+    struct rec_report_moving moving;
+    if (rec_next_report_moving(&list, &moving) == ERR_OK)
+        json_object_set_new(status, "moving",
+                            json_pack("{s:I, s:I, s:I, s:I}", "copies", (json_int_t)moving.copies,
+                                      "bytes", (json_int_t)moving.bytes, "bytes_done",
+                                      (json_int_t)moving.bytes_done, "left_ms",
+                                      (json_int_t)moving.left_ms));
     return status;
 }
 
@@ -165,7 +173,7 @@ static json_t *nodes_json(struct span list)
     while (rec_next_report_node(&list, &n) == ERR_OK) {
         json_t *node = json_pack(
             "{s:I, s:o, s:o, s:o, s:b, s:b, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
-            "s:I, s:o, s:o}",
+            "s:I, s:o, s:o, s:b}",
             "node", (json_int_t)n.node, "name", text_json(n.name), "address", text_json(n.address),
             "version", text_json(n.version), "self", n.self, "alive", n.alive, "health",
             n.boot != 0 ? view_health_name(n.health) : "unknown", "boot", (json_int_t)n.boot,
@@ -174,8 +182,10 @@ static json_t *nodes_json(struct span list)
             (json_int_t)n.replicas, "leads", (json_int_t)n.leads, "load", (json_int_t)n.load,
             "bytes_in", (json_int_t)n.bytes_in, "bytes_out", (json_int_t)n.bytes_out,
             "items_dropped", (json_int_t)n.items_dropped, "found", text_json(n.found), "refusal",
-            text_json(n.refusal));
+            text_json(n.refusal), "plain", n.plain != 0);
         ASSERT(node != NULL);
+        if (n.removed != 0)
+            json_object_set_new(node, "removed", json_true());
         json_array_append_new(nodes, node);
     }
     return nodes;
@@ -221,5 +231,11 @@ static json_t *replica_json(const struct rec_report_replica *r)
     json_object_set_new(json, "last_idx",
                         known ? json_integer((json_int_t)r->last_idx) : json_null());
     json_object_set_new(json, "lag", known ? json_integer((json_int_t)r->lag) : json_null());
+    static const char *const changes[] = {
+        [COPY_COMES] = "comes", [COPY_GOES] = "goes", [COPY_SPARE] = "spare"};
+    if (r->change != COPY_STAYS && r->change <= COPY_SPARE)
+        json_object_set_new(json, "change", json_string(changes[r->change]));
+    if (r->change == COPY_COMES)
+        json_object_set_new(json, "percent", json_integer((json_int_t)r->percent));
     return json;
 }

@@ -8,18 +8,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/assert.h"
 #include "common/stream_name.h"
 #include "supervisor/operator/connection.h"
+#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
+#include "supervisor/operator/progress.h"
 
-#define READ_BYTES       (256u << 10)
-#define BATCH_LINES_MAX  1000u
-#define BATCH_BYTES_MAX  (16u << 20)
-#define PROGRESS_SECONDS 1
+#define READ_BYTES      (256u << 10)
+#define BATCH_LINES_MAX 1000u
+#define BATCH_BYTES_MAX (16u << 20)
 
 enum outcome { STORED, REFUSED, UNKNOWN };
 
@@ -40,17 +42,18 @@ struct append {
     struct buf commands; /* of the batch */
     struct buf error;    /* the first one; empty: all is well */
     uint64_t error_line;
-    time_t shown;
+    struct progress progress;
 };
 
+static uint64_t input_bytes(void);
 static bool read_lines(struct append *append);
 static bool add_lines(struct append *append, struct buf *input, bool at_end);
 static bool add_line(struct append *append, struct span text);
 static bool add_event(struct append *append, const struct event_line *event);
+static bool is_event_id(struct span text, struct span stream);
 static struct uuid make_id(struct span stream);
 static bool send_batch(struct append *append);
 static void take_reply(struct append *append, struct line *line, struct span reply);
-static void show_progress(struct append *append);
 static void report(const struct append *append);
 static void print_lines(const struct append *append, enum outcome outcome, const char *what);
 
@@ -66,7 +69,10 @@ int append_run(const struct options *options)
     if (isatty(STDIN_FILENO))
         fprintf(stderr, "One event in a line, as {\"stream\":\"order-17\",\"name\":\"OrderPaid\","
                         "\"payload\":{\"amount\":12.5}}; Ctrl-D ends.\n");
+    progress_begin(&append->progress, "append", input_bytes());
     bool done = read_lines(append);
+    if (done)
+        progress_end(&append->progress);
     if (done)
         printf("%lu event%s stored\n", append->stored, append->stored == 1 ? "" : "s");
     else
@@ -78,24 +84,38 @@ int append_run(const struct options *options)
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
+/* 0: nobody knows. */
+static uint64_t input_bytes(void)
+{
+    struct stat input;
+    off_t at = lseek(STDIN_FILENO, 0, SEEK_CUR);
+    bool is_file = fstat(STDIN_FILENO, &input) == 0 && S_ISREG(input.st_mode);
+    return is_file && at >= 0 && at < input.st_size ? (uint64_t)(input.st_size - at) : 0;
+}
+
 /* What one read brings is sent at once: more may come much later. */
 static bool read_lines(struct append *append)
 {
+    struct decoder decoder = {0};
     struct buf input = {0};
-    bool ok = true;
+    bool ok = true, typed = isatty(STDIN_FILENO);
     ssize_t len = 1;
     while (ok && len > 0) {
-        len = read(STDIN_FILENO, buf_reserve(&input, READ_BYTES), READ_BYTES);
+        len = read(STDIN_FILENO, buf_reserve(&decoder.input, READ_BYTES), READ_BYTES);
         if (len < 0) {
             buf_printf(&append->error, "standard input: %s", strerror(errno));
             append->error_line = append->line + 1;
             ok = false;
         } else {
-            input.len += (size_t)len;
+            decoder.input.len += (size_t)len;
+            decoder_run(&decoder, len == 0, &input);
             ok = add_lines(append, &input, len == 0);
         }
         ok = send_batch(append) && ok;
+        if (ok && !typed)
+            progress_add(&append->progress, (uint64_t)len);
     }
+    decoder_release(&decoder);
     buf_release(&input);
     return ok;
 }
@@ -133,8 +153,8 @@ static bool add_line(struct append *append, struct span text)
     bool ok = event_line_parse(text, &memory, &event, &error);
     if (ok && event.stream.len == 0 && append->stream != NULL)
         event.stream = span_str(append->stream);
-    if (ok && (event.stream.len == 0 || event.name.len == 0)) {
-        buf_printf(&error, event.name.len == 0
+    if (ok && (event.stream.len == 0 || event.name.ptr == NULL)) {
+        buf_printf(&error, event.name.ptr == NULL
                                ? "name is missing: what happened, as in \"OrderPaid\""
                                : "stream is missing: name it there, or behind append");
         ok = false;
@@ -158,7 +178,9 @@ static bool add_event(struct append *append, const struct event_line *event)
     struct span args[13] = {span_str("EAPPEND"), event->stream, event->name, span_str("EVENT_ID"),
                             event->id};
     unsigned count = 5;
-    if (event->id.len == 0) {
+    if (event->id.len > 0 && !is_event_id(event->id, event->stream)) {
+        args[3] = span_str("IDEMPOTENCY_KEY");
+    } else if (event->id.len == 0) {
         struct uuid made = make_id(event->stream);
         uuid_format(&made, id);
         args[4] = span_of(id, sizeof id);
@@ -186,6 +208,15 @@ static bool add_event(struct append *append, const struct event_line *event)
         (struct line){.number = append->line, .end = append->commands.len, .outcome = UNKNOWN};
     bool full = append->count == BATCH_LINES_MAX || append->commands.len > BATCH_BYTES_MAX;
     return !full || send_batch(append);
+}
+
+/* An id of this store carries 16 bits of its stream's key. Any other text is a token: the event
+ * gets an id that is made of it, always the same. */
+static bool is_event_id(struct span text, struct span stream)
+{
+    struct uuid id, key;
+    stream_name_parse(stream, &key, &stream);
+    return uuid_parse(text, &id) && uuid_hash(&id) == uuid_hash(&key);
 }
 
 static struct uuid make_id(struct span stream)
@@ -232,7 +263,6 @@ static bool send_batch(struct append *append)
         append->count > 0 ? append->batch[append->count - 1].number : append->stored_to;
     append->count = 0;
     buf_clear(&append->commands, BATCH_BYTES_MAX);
-    show_progress(append);
     return true;
 }
 
@@ -248,19 +278,9 @@ static void take_reply(struct append *append, struct line *line, struct span rep
                    memmem(text.ptr, text.len, lost, strlen(lost)) != NULL;
     line->outcome = unknown ? UNKNOWN : REFUSED;
     if (append->error.len == 0) {
-        buf_append_span(&append->error, text);
+        utf8_put_visible(&append->error, text); /* it names streams */
         append->error_line = line->number;
     }
-}
-
-static void show_progress(struct append *append)
-{
-    time_t now = time(NULL);
-    if (!isatty(STDERR_FILENO) || now - append->shown < PROGRESS_SECONDS)
-        return;
-    if (append->shown != 0)
-        fprintf(stderr, "\r%lu events stored \r", append->stored);
-    append->shown = now;
 }
 
 /* Which lines are stored, and which aren't. */
@@ -268,10 +288,14 @@ static void report(const struct append *append)
 {
     fprintf(stderr, "sierradb: line %lu: %.*s\n", append->error_line, (int)append->error.len,
             (char *)append->error.ptr);
+    uint64_t sent = append->count > 0 ? append->batch[append->count - 1].number : append->stored_to;
+    if (sent == 0) {
+        fprintf(stderr, "Nothing was stored.\n");
+        return;
+    }
     print_lines(append, STORED, "stored");
     print_lines(append, REFUSED, "refused");
     print_lines(append, UNKNOWN, "perhaps stored");
-    uint64_t sent = append->count > 0 ? append->batch[append->count - 1].number : append->stored_to;
     fprintf(stderr, "  not sent: what comes behind line %lu\n", sent);
     fprintf(stderr,
             "Lines that have an id can be sent again: they are stored once. Of the others, send "

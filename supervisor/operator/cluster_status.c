@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "supervisor/operator/table.h"
+#include "supervisor/operator/text.h"
 
 enum {
     NODE,
@@ -30,12 +31,17 @@ static const char *const bucket_titles[BUCKET_COLUMNS] = {"BUCKET", "LEADER", "T
                                                           "REPLICAS"};
 #define BUCKET_LEFT (1u << REPLICAS)
 
-static void print_nodes(const json_t *nodes, struct buf *out);
+/* The least needed first. */
+static const uint8_t node_spare[] = {IN, OUT, VERSION, RTT, LOAD, NAME, SINCE, BUCKETS};
+static const uint8_t bucket_spare[] = {TERM, COMMIT};
+
+static void print_nodes(const json_t *nodes, unsigned columns, struct buf *out);
 static void fill_node(const json_t *node, char row[NODE_COLUMNS][TABLE_CELL_LEN]);
-static void print_buckets(const json_t *buckets, struct buf *out);
+static void print_buckets(const json_t *buckets, unsigned columns, struct buf *out);
 static void fill_bucket(const json_t *bucket, char row[BUCKET_COLUMNS][TABLE_CELL_LEN]);
 static size_t add_replica(const json_t *replica, const char *gap, char *cell, size_t len);
-static void print_problems(const json_t *problems, struct buf *out);
+static void print_spare(const json_t *status, unsigned columns, struct buf *out);
+static void print_problems(const json_t *problems, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -53,25 +59,30 @@ static bool is_true(const json_t *object, const char *name)
     return json_is_true(json_object_get(object, name));
 }
 
-void cluster_status_print(const json_t *status, struct buf *out)
+void cluster_status_print(const json_t *status, unsigned columns, struct buf *out)
 {
-    buf_printf(out, "cluster %s as node %lld of %lld sees it: %s\n\n", text_of(status, "cluster"),
-               number_of(status, "node"), number_of(status, "node_count"),
-               text_of(status, "state"));
-    print_nodes(json_object_get(status, "nodes"), out);
+    text_print(out, columns, "cluster %s as node %lld of %lld sees it: %s",
+               text_of(status, "cluster"), number_of(status, "node"),
+               number_of(status, "node_count"), text_of(status, "state"));
     buf_printf(out, "\n");
-    print_buckets(json_object_get(status, "buckets"), out);
+    print_nodes(json_object_get(status, "nodes"), columns, out);
     buf_printf(out, "\n");
-    print_problems(json_object_get(status, "problems"), out);
+    print_buckets(json_object_get(status, "buckets"), columns, out);
+    buf_printf(out, "\n");
+    cluster_status_print_moving(status, out);
+    print_spare(status, columns, out);
+    print_problems(json_object_get(status, "problems"), columns, out);
 }
 
-static void print_nodes(const json_t *nodes, struct buf *out)
+static void print_nodes(const json_t *nodes, unsigned columns, struct buf *out)
 {
     struct table table;
     table_init(&table, node_titles, NODE_COLUMNS, NODE_LEFT);
+    table.spare = node_spare;
+    table.spare_count = sizeof node_spare;
     for (size_t i = 0; i < json_array_size(nodes); i++)
         fill_node(json_array_get(nodes, i), table_row(&table));
-    table_print(&table, out);
+    table_print(&table, columns, out);
     table_release(&table);
 }
 
@@ -83,13 +94,15 @@ static void fill_node(const json_t *node, char row[NODE_COLUMNS][TABLE_CELL_LEN]
     snprintf(row[NODE], TABLE_CELL_LEN, "%lld%s", number_of(node, "node"),
              is_true(node, "self") ? " (here)" : "");
     snprintf(row[NAME], TABLE_CELL_LEN, "%s", text_of(node, "name"));
-    snprintf(row[ADDRESS], TABLE_CELL_LEN, "%s%s", text_of(node, "address"),
-             strcmp(text_of(node, "found"), "mdns") == 0 ? " (mdns)" : "");
-    snprintf(row[STATE], TABLE_CELL_LEN, "%s",
+    snprintf(row[ADDRESS], TABLE_CELL_LEN, "%s%s%s", text_of(node, "address"),
+             strcmp(text_of(node, "found"), "mdns") == 0 ? " (mdns)" : "",
+             is_true(node, "plain") ? " (not encrypted)" : "");
+    snprintf(row[STATE], TABLE_CELL_LEN, "%s%s",
              alive     ? text_of(node, "health")
              : refused ? "refused"
              : heard   ? "away"
-                       : "never heard");
+                       : "never heard",
+             is_true(node, "removed") ? ", removed" : "");
     table_duration(row[SINCE], number_of(node, "since_ms"));
     snprintf(row[VERSION], TABLE_CELL_LEN, "%s", text_of(node, "version"));
     if (number_of(node, "rtt_us") != 0)
@@ -102,13 +115,15 @@ static void fill_node(const json_t *node, char row[NODE_COLUMNS][TABLE_CELL_LEN]
     table_bytes(row[OUT], number_of(node, "bytes_out"));
 }
 
-static void print_buckets(const json_t *buckets, struct buf *out)
+static void print_buckets(const json_t *buckets, unsigned columns, struct buf *out)
 {
     struct table table;
     table_init(&table, bucket_titles, BUCKET_COLUMNS, BUCKET_LEFT);
+    table.spare = bucket_spare;
+    table.spare_count = sizeof bucket_spare;
     for (size_t i = 0; i < json_array_size(buckets); i++)
         fill_bucket(json_array_get(buckets, i), table_row(&table));
-    table_print(&table, out);
+    table_print(&table, columns, out);
     table_release(&table);
 }
 
@@ -133,11 +148,18 @@ static void fill_bucket(const json_t *bucket, char row[BUCKET_COLUMNS][TABLE_CEL
     }
 }
 
-/* "2", "2 (starting)", "2 (15 behind)". */
+/* "2", "2 (starting)", "2 (15 behind)", "2 (new, 62 %)". */
 static size_t add_replica(const json_t *replica, const char *gap, char *cell, size_t len)
 {
     char what[48] = "";
-    if (!is_true(replica, "alive"))
+    const char *change = text_of(replica, "change");
+    bool well = !is_true(replica, "damaged") && !is_true(replica, "disk_full") &&
+                (is_true(replica, "alive") || strcmp(text_of(replica, "state"), "unknown") == 0);
+    if (well && strcmp(change, "comes") == 0)
+        snprintf(what, sizeof what, " (new, %lld %%)", number_of(replica, "percent"));
+    else if (well && strcmp(change, "-") != 0)
+        snprintf(what, sizeof what, strcmp(change, "goes") == 0 ? " (goes)" : " (no vote)");
+    else if (!is_true(replica, "alive"))
         snprintf(what, sizeof what, " (%.40s)",
                  strcmp(text_of(replica, "state"), "up") == 0 ? "away" : text_of(replica, "state"));
     else if (is_true(replica, "damaged"))
@@ -152,10 +174,41 @@ static size_t add_replica(const json_t *replica, const char *gap, char *cell, si
     return written < (int)len ? (size_t)written : len - 1;
 }
 
-static void print_problems(const json_t *problems, struct buf *out)
+void cluster_status_print_moving(const json_t *status, struct buf *out)
+{
+    const json_t *moving = json_object_get(status, "moving");
+    char done[TABLE_CELL_LEN], all[TABLE_CELL_LEN], left[TABLE_CELL_LEN];
+    if (moving == NULL)
+        return;
+    long long copies = number_of(moving, "copies");
+    table_bytes(done, number_of(moving, "bytes_done"));
+    table_bytes(all, number_of(moving, "bytes"));
+    table_duration(left, number_of(moving, "left_ms"));
+    buf_printf(out, "moving: %lld %s, %s of %s done", copies, copies == 1 ? "copy" : "copies", done,
+               all);
+    if (number_of(moving, "left_ms") > 0)
+        buf_printf(out, ", about %s left", left);
+    buf_printf(out, "\n");
+}
+
+/* All buckets are alike in this. */
+static void print_spare(const json_t *status, unsigned columns, struct buf *out)
+{
+    const json_t *bucket = json_array_get(json_object_get(status, "buckets"), 0);
+    const json_t *replicas = json_object_get(bucket, "replicas");
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
+        const json_t *replica = json_array_get(replicas, i);
+        if (strcmp(text_of(replica, "change"), "spare") == 0)
+            text_print(out, columns,
+                       "node %lld has the events, but no vote: with a third node, any one may fail",
+                       number_of(replica, "node"));
+    }
+}
+
+static void print_problems(const json_t *problems, unsigned columns, struct buf *out)
 {
     for (size_t i = 0; i < json_array_size(problems); i++)
-        buf_printf(out, "! %s\n", json_string_value(json_array_get(problems, i)));
+        text_print(out, columns, "! %s", json_string_value(json_array_get(problems, i)));
     if (json_array_size(problems) == 0)
         buf_printf(out, "nothing is wrong\n");
 }

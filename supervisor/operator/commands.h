@@ -26,6 +26,8 @@ extern const unsigned operator_commands_count;
 const struct operator_command *commands_find(char *const words[], unsigned count);
 /* One whose name has two words and begins with this one; NULL: none. */
 const struct operator_command *commands_find_begun(const char *word);
+/* One whose name looks like this mistyped word; NULL: none. */
+const struct operator_command *commands_find_near(const char *word);
 /* It takes arguments that are no options. */
 bool commands_takes_words(const struct operator_command *command);
 /* How many words its name has. */

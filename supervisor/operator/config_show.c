@@ -3,8 +3,11 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
+#include "supervisor/operator/json_text.h"
 #include "supervisor/operator/table.h"
+#include "supervisor/operator/terminal.h"
 
 enum { KEY, VALUE, DEFAULT, FROM, COLUMNS };
 
@@ -15,20 +18,40 @@ static void fill(char cell[TABLE_CELL_LEN], const char *text)
         memcpy(cell + TABLE_CELL_LEN - 4, "...", 4);
 }
 
+/* One line for each key. */
+static void print_json(const struct config_shown *key, struct buf *out)
+{
+    static const char *const names[COLUMNS] = {"key", "value", "default", "from"};
+    const char *texts[COLUMNS] = {key->name, key->value, key->default_text, key->where};
+    for (unsigned c = 0; c < COLUMNS; c++) {
+        buf_printf(out, "%s\"%s\":%s", c == 0 ? "{" : ",", names[c], texts[c] ? "" : "null");
+        if (texts[c] != NULL)
+            json_text_quote_any(span_str(texts[c]), out);
+    }
+    buf_printf(out, "}\n");
+}
+
 int config_show_run(const struct options *options)
 {
     static const char *const titles[COLUMNS] = {"KEY", "VALUE", "DEFAULT", "FROM"};
+    static const uint8_t spare[] = {DEFAULT};
     struct config config;
     struct config_shown key;
     struct table table;
     struct buf out = {0};
-    if (options_load_config(options, &config) != ERR_OK) {
+    bool json = options_get(options, "json") != NULL;
+    if (options_load_own(options, &config) != ERR_OK) {
         config_release(&config);
         return EXIT_FAILURE;
     }
     table_init(&table, titles, COLUMNS, (1u << COLUMNS) - 1);
+    table.spare = spare;
+    table.spare_count = sizeof spare;
     for (unsigned i = 0; config_show(&config, i, &key); i++) {
-        if (key.where != NULL || options_get(options, "changed") == NULL) {
+        bool is_wanted = key.where != NULL || options_get(options, "changed") == NULL;
+        if (is_wanted && json) {
+            print_json(&key, &out);
+        } else if (is_wanted) {
             char(*row)[TABLE_CELL_LEN] = table_row(&table);
             fill(row[KEY], key.name);
             fill(row[VALUE], key.value);
@@ -37,7 +60,8 @@ int config_show_run(const struct options *options)
         }
         config_shown_release(&key);
     }
-    table_print(&table, &out);
+    if (!json)
+        table_print(&table, terminal_columns(STDOUT_FILENO), &out);
     fwrite(out.ptr, 1, out.len, stdout);
     buf_release(&out);
     table_release(&table);

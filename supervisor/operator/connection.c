@@ -7,6 +7,7 @@
 
 #include "common/operator_key.h"
 #include "supervisor/operator/control_client.h"
+#include "supervisor/operator/remote.h"
 
 #define LOGIN_MS_MAX 10000u
 /* netd may be starting just now; or start again, perhaps with the whole node. */
@@ -17,15 +18,21 @@
 
 static bool find_node(struct connection *connection);
 static bool connect_within(struct connection *connection, unsigned ms_max);
-static bool log_in(struct connection *connection, struct buf *why);
+static enum err log_in(struct connection *connection, struct buf *why);
+static enum err log_in_here(struct connection *connection, struct buf *why);
 static uint32_t partition_count(struct span hello);
 
 bool connection_open(const struct options *options, struct connection *ret_connection)
 {
-    *ret_connection = (struct connection){.client.fd = -1};
-    if (options_load_config(options, &ret_connection->config) == ERR_OK &&
-        find_node(ret_connection) && connect_within(ret_connection, OPEN_MS_MAX))
+    *ret_connection = (struct connection){.client.fd = -1, .options = options};
+    if (options_get(options, "connect") != NULL) {
+        if (remote_find_password(options, &ret_connection->config) &&
+            connect_within(ret_connection, 0))
+            return true;
+    } else if (options_load_config(options, &ret_connection->config) == ERR_OK &&
+               find_node(ret_connection) && connect_within(ret_connection, OPEN_MS_MAX)) {
         return true;
+    }
     config_release(&ret_connection->config);
     return false;
 }
@@ -62,22 +69,39 @@ static bool find_node(struct connection *connection)
 static bool connect_within(struct connection *connection, unsigned ms_max)
 {
     struct buf why = {0};
-    bool done = false;
-    for (unsigned waited_ms = 0; !done && waited_ms <= ms_max; waited_ms += PAUSE_MS) {
+    const char *remote = options_get(connection->options, "connect");
+    enum err err = ERR_DOWN;
+    for (unsigned waited_ms = 0; err == ERR_DOWN && waited_ms <= ms_max; waited_ms += PAUSE_MS) {
         if (waited_ms > 0)
             usleep(PAUSE_MS * 1000);
         if (waited_ms == NOTICE_MS)
             fprintf(stderr, "sierradb: waiting for the node\n");
         buf_clear(&why, SIZE_MAX);
-        done = log_in(connection, &why);
+        err = log_in(connection, &why);
     }
-    if (!done)
-        fprintf(stderr, "sierradb: %s: %.*s\n", connection->address, (int)why.len, (char *)why.ptr);
+    if (err != ERR_OK)
+        fprintf(stderr, "sierradb: %s: %.*s\n", remote != NULL ? remote : connection->address,
+                (int)why.len, (char *)why.ptr);
     buf_release(&why);
-    return done;
+    return err == ERR_OK;
 }
 
-static bool log_in(struct connection *connection, struct buf *why)
+/* ERR_DOWN: it may work later. */
+static enum err log_in(struct connection *connection, struct buf *why)
+{
+    struct span hello;
+    if (options_get(connection->options, "connect") == NULL)
+        return log_in_here(connection, why);
+    enum err err =
+        remote_log_in(connection->options, &connection->config, &connection->client, &hello, why);
+    if (err != ERR_OK)
+        return err;
+    connection->partition_count = partition_count(hello);
+    resp_client_limit(&connection->client, 0);
+    return ERR_OK;
+}
+
+static enum err log_in_here(struct connection *connection, struct buf *why)
 {
     struct resp_client *client = &connection->client;
     char key[OPERATOR_KEY_LEN + 1] = "";
@@ -89,7 +113,7 @@ static bool log_in(struct connection *connection, struct buf *why)
     int error = resp_client_open(client, connection->address);
     if (error != 0) {
         buf_printf(why, "%s", strerror(error));
-        return false;
+        return ERR_DOWN;
     }
     resp_client_limit(client, LOGIN_MS_MAX);
     resp_command(&command, hello, has_key ? 5 : 2);
@@ -99,14 +123,14 @@ static bool log_in(struct connection *connection, struct buf *why)
     if (answered && reply.ptr[0] == '%') {
         connection->partition_count = partition_count(reply);
         resp_client_limit(client, 0);
-        return true;
+        return ERR_OK;
     }
     if (answered)
         buf_printf(why, "%.*s", (int)reply.len - 3, (const char *)reply.ptr + 1); /* -text\r\n */
     else
         buf_printf(why, "the node doesn't answer");
     resp_client_close(client);
-    return false;
+    return ERR_DOWN;
 }
 
 static uint32_t partition_count(struct span hello)

@@ -1,19 +1,21 @@
-/* The operator's connection to the clients' port of the node that runs on this machine. It logs in
- * with the operator's key (common/operator_key.h), so nobody has to know a password. */
+/* The operator's connection to the clients' port of a node. On this machine it logs in with the
+ * operator's key (common/operator_key.h), so nobody has to know a password. With --connect it is a
+ * client like any other. */
 #pragma once
 
 #include "proto/resp_client.h"
 #include "supervisor/operator/options.h"
 
 struct connection {
-    struct config config;
-    char address[64];
+    const struct options *options;
+    struct config config; /* with --connect only a password */
+    char address[64];     /* of this machine's node */
     struct resp_client client;
     uint32_t partition_count;
 };
 
 /* False: no node runs, or it takes no connection; a message went to stderr, and nothing is to be
- * closed. */
+ * closed. The connection keeps a pointer to options. */
 bool connection_open(const struct options *options, struct connection *ret_connection);
 /* The connection has ended: makes a new one as soon as the node takes it. False: it didn't for too
  * long; a message went to stderr. */

@@ -12,6 +12,7 @@
 #include "proto/pair.h"
 #include "proto/stream.h"
 #include "supervisor/node/control.h"
+#include "supervisor/operator/explain.h"
 
 #define ANSWER_MS_MAX 10000u
 #define READ_BYTES    65536u
@@ -24,6 +25,7 @@ struct control_client {
     size_t in_used;
 };
 
+static void explain(const struct config *config, const char *path, const char *why);
 static bool send_all(struct control_client *client, struct span bytes);
 static bool receive(struct control_client *client, struct span *ret_message);
 static bool wait_for(const struct control_client *client, short event, uint64_t until_ms);
@@ -40,20 +42,28 @@ enum err control_client_open(const struct config *config, struct control_client 
     }
     const char *why;
     enum err err = stream_dial(client->path, &client->stream, &why);
-    if (err == ERR_DOWN)
-        fprintf(stderr,
-                "sierradb: no node runs on %s (give its directory with --dir, or its "
-                "configuration with --config)\n",
-                config->dir);
-    else if (err != ERR_OK)
-        fprintf(stderr, "sierradb: %s: %s\n", client->path, why);
     if (err != ERR_OK) {
+        explain(config, client->path, err == ERR_DOWN ? NULL : why);
         free(client);
         return ERR_DOWN;
     }
     send_all(client, pair_greeting()); /* a node that has just ended doesn't answer, either */
     *ret_client = client;
     return ERR_OK;
+}
+
+/* why: NULL where nobody listens. */
+static void explain(const struct config *config, const char *path, const char *why)
+{
+    if (!explain_dir(config->dir, true))
+        return;
+    if (why == NULL)
+        fprintf(stderr,
+                "sierradb: no node runs on %s. If one does, its run_dir is elsewhere: name its "
+                "configuration with --config\n",
+                config->dir);
+    else
+        fprintf(stderr, "sierradb: %s: %s\n", path, why);
 }
 
 void control_client_close(struct control_client *client)
@@ -86,8 +96,9 @@ bool control_client_try(struct control_client *client, const struct msg *request
     buf_release(&out);
     if (answered && ret_answer->tag == request->tag + 1) /* so they are numbered */
         return true;
-    *ret_refusal = answered && ret_answer->tag == TAG_refusal ? ret_answer->u.refusal.text
-                                                              : span_str("the node didn't answer");
+    *ret_refusal = answered && ret_answer->tag == TAG_refusal
+                       ? ret_answer->u.refusal.text
+                       : span_str("the node didn't answer: see its log");
     return false;
 }
 

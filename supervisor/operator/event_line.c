@@ -1,42 +1,88 @@
 /* Writes and reads events as lines. */
 #include "supervisor/operator/event_line.h"
 
+#include <ctype.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "common/assert.h"
+#include "proto/resp_reply.h"
+#include "supervisor/operator/encoding.h"
+#include "supervisor/operator/json_text.h"
+#include "supervisor/operator/time_text.h"
 
+/* The head of a RESP array, as *4\r\n. */
+#define ARRAY_HEAD_LEN_MAX 24u
+
+/* Seconds of the years 1973 to 5138; as milliseconds, these are days of 1970 to 1973. The node
+ * takes them where an event has an id, for then it may be the copy of one that has such a time. */
+#define SECONDS_FROM 100000000u
+#define SECONDS_END  100000000000u
+
+static void print_content(const struct event_line *event, struct buf *out);
 static void print_bytes(const char *name, struct span bytes, struct buf *out);
-static bool print_string(struct span text, struct buf *out);
 static bool is_embeddable(struct span text);
+static uint64_t take_fields(const struct event_line *event, struct span *ret_items);
+static struct span next_text(struct span *items);
+static bool are_members(struct span items, uint64_t count);
+static int compare_texts(const void *a, const void *b);
+static void print_hex(struct span bytes, struct buf *out);
 static void print_time(uint64_t timestamp_ms, struct buf *out);
-static void print_safe(struct span text, struct buf *out);
-static bool take_member(struct span line, const char *name, const json_t *value,
-                        struct event_memory *memory, struct event_line *event, struct buf *error);
-static bool take_text(const char *name, const json_t *value, struct span *ret_text,
-                      struct buf *error);
-static bool take_number(const char *name, const json_t *value, uint64_t *ret_number,
+static void join_fields(struct span items, uint64_t count, struct buf *out);
+static bool is_begun(struct span line);
+static bool take_member(struct span name, struct span value, struct event_memory *memory,
+                        struct event_line *event, struct buf *error);
+static bool expected(struct span name, const char *what, struct buf *error);
+static bool take_text(struct span name, struct span value, struct event_memory *memory,
+                      struct span *ret_text, struct buf *error);
+static bool take_id(struct span name, struct span value, struct event_memory *memory,
+                    struct span *ret_id, struct buf *error);
+static bool take_number(struct span name, struct span value, uint64_t *ret_number,
                         struct buf *error);
-static bool take_bytes(struct span line, const char *name, const json_t *value,
+static bool take_time(struct span name, struct span value, uint64_t *ret_ms, struct buf *error);
+static bool parse_number(struct span value, uint64_t *ret_number);
+static bool take_bytes(struct span name, struct span value, struct event_memory *memory,
                        struct span *ret_bytes, struct buf *error);
-static bool take_hex(const char *name, const json_t *value, struct buf *bytes,
+static bool take_hex(struct span name, struct span value, struct event_memory *memory,
                      struct span *ret_bytes, struct buf *error);
-static struct span find_value(struct span line, const char *name);
+static bool parse_fields(struct span name, struct span value, struct event_memory *memory,
+                         struct span *ret_payload, struct buf *error);
+static bool parse_field_text(struct span value, struct event_memory *memory, struct span *ret_text);
 
 /* --- JSON --- */
 
 void event_line_print_json(const struct event_line *event, struct buf *out)
 {
     buf_printf(out, "{\"stream\":");
-    print_string(event->stream, out);
+    json_text_quote(event->stream, out);
     buf_printf(out, ",\"version\":%lu,\"name\":", event->version);
-    print_string(event->name, out);
+    json_text_quote(event->name, out);
     buf_printf(out, ",\"id\":");
-    print_string(event->id, out);
+    json_text_quote(event->id, out);
     buf_printf(out, ",\"timestamp\":%lu", event->timestamp_ms);
-    print_bytes("payload", event->payload, out);
+    print_content(event, out);
     print_bytes("metadata", event->metadata, out);
     buf_printf(out, "}\n");
+}
+
+/* The payload; or the fields, as an object where each name is a text and comes once, else as an
+ * array of names and values in turn. */
+static void print_content(const struct event_line *event, struct buf *out)
+{
+    struct span items;
+    uint64_t count = take_fields(event, &items);
+    if (count == 0) {
+        print_bytes("payload", event->payload, out);
+        return;
+    }
+    bool members = are_members(items, count);
+    buf_printf(out, ",\"fields\":%s", members ? "{" : "[");
+    for (uint64_t i = 0; i < count; i++) {
+        buf_printf(out, "%s", i == 0 ? "" : members && i % 2 == 1 ? ":" : ",");
+        json_text_quote_any(next_text(&items), out);
+    }
+    buf_printf(out, members ? "}" : "]");
 }
 
 /* Objects and arrays stand in the line as they are, so that programs can look into them; the reader
@@ -50,36 +96,79 @@ static void print_bytes(const char *name, struct span bytes, struct buf *out)
     buf_printf(out, ",\"%s\":", name);
     if (is_embeddable(bytes)) {
         buf_append_span(out, bytes);
-    } else if (!print_string(bytes, out)) {
+    } else if (!json_text_quote(bytes, out)) {
         out->len = start;
-        buf_printf(out, ",\"%s_hex\":\"", name);
-        for (size_t i = 0; i < bytes.len; i++)
-            buf_printf(out, "%02x", bytes.ptr[i]);
-        buf_append(out, "\"", 1);
+        buf_printf(out, ",\"%s_hex\":", name);
+        print_hex(bytes, out);
     }
 }
 
-/* False, and nothing printed: this is no UTF-8. */
-static bool print_string(struct span text, struct buf *out)
+static void print_hex(struct span bytes, struct buf *out)
 {
-    json_t *string = json_stringn((const char *)text.ptr, text.len);
-    if (string == NULL)
-        return false;
-    size_t room = 6 * text.len + 2; /* \u0000 */
-    out->len += json_dumpb(string, (char *)buf_reserve(out, room), room, JSON_ENCODE_ANY);
-    json_decref(string);
-    return true;
+    buf_append(out, "\"", 1);
+    for (size_t i = 0; i < bytes.len; i++)
+        buf_printf(out, "%02x", bytes.ptr[i]);
+    buf_append(out, "\"", 1);
 }
 
 static bool is_embeddable(struct span text)
 {
     uint8_t first = text.ptr[0], last = text.ptr[text.len - 1];
+    const char *wrong;
+    size_t column;
     bool looks_so = (first == '{' && last == '}') || (first == '[' && last == ']');
-    if (!looks_so || memchr(text.ptr, '\n', text.len) != NULL)
-        return false;
-    json_t *json = json_loadb((const char *)text.ptr, text.len, JSON_ALLOW_NUL, NULL);
-    json_decref(json);
-    return json != NULL;
+    return looks_so && !json_text_has_controls(text) && utf8_is_valid(text) &&
+           json_text_check(text, &wrong, &column);
+}
+
+/* --- Fields --- */
+
+/* How many texts the event's fields are, names and values in turn; 0: it is no event of fields. */
+static uint64_t take_fields(const struct event_line *event, struct span *ret_items)
+{
+    struct resp_item item;
+    *ret_items = event->payload;
+    if (!span_equal(event->name, span_str(EVENT_OF_FIELDS)) ||
+        resp_item_next(ret_items, &item) != ERR_OK || item.type != '*' || item.parts % 2 != 0)
+        return 0;
+    struct span rest = *ret_items;
+    for (uint64_t i = 0; i < item.parts; i++) {
+        struct resp_item text;
+        if (resp_item_next(&rest, &text) != ERR_OK || text.type != '$')
+            return 0;
+    }
+    return rest.len == 0 ? item.parts : 0;
+}
+
+static struct span next_text(struct span *items)
+{
+    struct resp_item item;
+    enum err err = resp_item_next(items, &item);
+    ASSERT(err == ERR_OK); /* take_fields() has seen it */
+    return item.text;
+}
+
+static bool are_members(struct span items, uint64_t count)
+{
+    struct span *names = calloc(count / 2, sizeof *names);
+    ASSERT(names != NULL);
+    bool ok = true;
+    for (uint64_t i = 0; i < count / 2; i++) {
+        names[i] = next_text(&items);
+        next_text(&items);
+        ok = ok && utf8_is_valid(names[i]);
+    }
+    qsort(names, count / 2, sizeof *names, compare_texts);
+    for (uint64_t i = 1; i < count / 2; i++)
+        ok = ok && !span_equal(names[i - 1], names[i]);
+    free(names);
+    return ok;
+}
+
+static int compare_texts(const void *a, const void *b)
+{
+    const struct span *x = a, *y = b;
+    return span_compare(*x, *y);
 }
 
 /* --- Text --- */
@@ -89,23 +178,50 @@ void event_line_print_text(const struct event_line *event, bool in_colours, size
 {
     const char *dim = in_colours ? "\033[2m" : "", *blue = in_colours ? "\033[36m" : "";
     const char *bold = in_colours ? "\033[1m" : "", *end = in_colours ? "\033[0m" : "";
-    struct span payload = event->payload;
+    struct span items, content = event->payload;
+    struct buf fields = {0};
+    uint64_t count = take_fields(event, &items);
+    if (count > 0) {
+        join_fields(items, count, &fields);
+        content = buf_span(&fields);
+    }
+    struct span payload = content;
     buf_printf(out, "%s", dim);
     print_time(event->timestamp_ms, out);
     buf_printf(out, "%s %s", end, blue);
-    print_safe(event->stream, out);
-    buf_printf(out, "%s %lu %s", end, event->version, bold);
-    print_safe(event->name, out);
-    buf_printf(out, "%s", end);
-    while (payload.len > payload_max || (payload.len > 0 && payload.len < event->payload.len &&
+    utf8_put_visible(out, event->stream);
+    buf_printf(out, "%s %lu", end, event->version);
+    if (count == 0) {
+        buf_printf(out, " %s", bold);
+        utf8_put_visible(out, event->name);
+        buf_printf(out, "%s", end);
+    }
+    while (payload.len > payload_max || (payload.len > 0 && payload.len < content.len &&
                                          (payload.ptr[payload.len] & 0xc0) == 0x80))
         payload.len = payload.len > payload_max ? payload_max : payload.len - 1;
     if (payload.len > 0)
         buf_append(out, " ", 1);
-    print_safe(payload, out);
-    if (payload.len < event->payload.len)
-        buf_printf(out, "%s... (%zu bytes)%s", dim, event->payload.len, end);
+    utf8_put_visible(out, payload);
+    if (payload.len < content.len)
+        buf_printf(out, "%s... (%zu bytes)%s", dim, content.len, end);
     buf_append(out, "\n", 1);
+    buf_release(&fields);
+}
+
+/* Names and values in turn, as they were written for XADD: in quotes where a text has blanks or
+ * quotes, or nothing at all. */
+static void join_fields(struct span items, uint64_t count, struct buf *out)
+{
+    for (uint64_t i = 0; i < count; i++) {
+        struct span text = next_text(&items);
+        bool quoted = text.len == 0;
+        for (size_t k = 0; k < text.len; k++)
+            quoted |= strchr(" \"'", text.ptr[k]) != NULL;
+        if (i > 0)
+            buf_append(out, " ", 1);
+        if (!quoted || !json_text_quote(text, out))
+            utf8_put_visible(out, text); /* one that is no text leaves the others readable */
+    }
 }
 
 /* With the day where that isn't today. */
@@ -123,173 +239,259 @@ static void print_time(uint64_t timestamp_ms, struct buf *out)
     buf_printf(out, "%s.%03lu", text, timestamp_ms % 1000);
 }
 
-/* Nothing in an event may give orders to a terminal. */
-static void print_safe(struct span text, struct buf *out)
-{
-    json_t *string = json_stringn((const char *)text.ptr, text.len);
-    bool is_utf8 = string != NULL;
-    json_decref(string);
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.ptr[i];
-        bool is_control = c < ' ' || c == 0x7f ||
-                          (c == 0xc2 && i + 1 < text.len && text.ptr[i + 1] < 0xa0); /* C1 */
-        if (c == '\n')
-            buf_printf(out, "\\n");
-        else if (is_control || (c >= 0x80 && !is_utf8))
-            buf_printf(out, "\\x%02x", c);
-        else
-            buf_append(out, &c, 1);
-        if (is_control && c == 0xc2)
-            buf_printf(out, "\\x%02x", text.ptr[++i]);
-    }
-}
-
 /* --- Reading --- */
 
 bool event_line_parse(struct span line, struct event_memory *memory, struct event_line *ret_event,
                       struct buf *error)
 {
-    json_error_t wrong;
-    const char *name;
-    json_t *value;
+    const char *wanted;
+    size_t column;
+    struct span value, members, name;
     *ret_event = (struct event_line){.version = EVENT_NOT_GIVEN, .timestamp_ms = EVENT_NOT_GIVEN};
-    memory->json = json_loadb((const char *)line.ptr, line.len, JSON_ALLOW_NUL, &wrong);
-    if (memory->json == NULL) {
-        buf_printf(error, "this isn't JSON: %s, at column %d", wrong.text, wrong.column);
+    if (!utf8_is_valid(line)) {
+        buf_printf(error, "this isn't UTF-8: save the file with this encoding");
         return false;
     }
-    if (!json_is_object(memory->json)) {
-        buf_printf(error, "expected an object, as in {\"name\":\"OrderPaid\"}");
+    if (!json_text_check(line, &wanted, &column)) {
+        buf_printf(error, "this isn't JSON: expected %s at column %zu", wanted, column);
+        if (is_begun(line))
+            buf_printf(error, ". Each line holds one whole event: `jq -c '%s'` writes a file so",
+                       line.ptr[0] == '[' ? ".[]" : ".");
         return false;
     }
-    json_object_foreach(memory->json, name, value)
-    {
-        if (!take_member(line, name, value, memory, ret_event, error))
+    (void)json_text_next(&line, &value);
+    if (value.ptr[0] != '{') {
+        buf_printf(error, "expected an object, as in {\"name\":\"OrderPaid\"}%s",
+                   value.ptr[0] == '[' ? ": `jq -c '.[]'` makes lines of an array" : "");
+        return false;
+    }
+    /* What is read out of a line is never longer: so nothing moves that a span points to. */
+    buf_reserve(&memory->texts, value.len);
+    members = json_text_inside(value);
+    while (json_text_next(&members, &name) && json_text_next(&members, &value)) {
+        size_t start = memory->texts.len;
+        if (!json_text_unquote(name, &memory->texts)) {
+            buf_printf(error, "a name ends in half of a character");
+            return false;
+        }
+        name = span_of(memory->texts.ptr + start, memory->texts.len - start);
+        if (!take_member(name, value, memory, ret_event, error))
             return false;
     }
+    if (ret_event->id.ptr == NULL && ret_event->timestamp_ms >= SECONDS_FROM &&
+        ret_event->timestamp_ms < SECONDS_END)
+        return expected(span_str("timestamp"), "milliseconds, got seconds", error);
+    if (memory->fields.len > 0) {
+        if (ret_event->name.len > 0 && !span_equal(ret_event->name, span_str(EVENT_OF_FIELDS)))
+            return expected(span_str("fields"), "no name beside them", error);
+        ret_event->name = span_str(EVENT_OF_FIELDS);
+    }
     return true;
 }
 
-static bool take_member(struct span line, const char *name, const json_t *value,
-                        struct event_memory *memory, struct event_line *event, struct buf *error)
+/* A file that was written for people: its values go on in further lines. */
+static bool is_begun(struct span line)
 {
-    if (strcmp(name, "stream") == 0)
-        return take_text(name, value, &event->stream, error);
-    if (strcmp(name, "name") == 0)
-        return take_text(name, value, &event->name, error);
-    if (strcmp(name, "id") == 0)
-        return take_text(name, value, &event->id, error);
-    if (strcmp(name, "version") == 0)
+    const uint8_t *last = line.ptr + line.len - 1;
+    while (last > line.ptr && (*last == ' ' || *last == '\r'))
+        last--;
+    return *last == '{' || *last == '[';
+}
+
+static bool take_member(struct span name, struct span value, struct event_memory *memory,
+                        struct event_line *event, struct buf *error)
+{
+    if (span_equal(name, span_str("stream")))
+        return take_text(name, value, memory, &event->stream, error) &&
+               (event->stream.len > 0 || expected(name, "a text", error));
+    if (span_equal(name, span_str("name")))
+        return take_text(name, value, memory, &event->name, error);
+    if (span_equal(name, span_str("id")))
+        return take_id(name, value, memory, &event->id, error);
+    if (span_equal(name, span_str("version")))
         return take_number(name, value, &event->version, error);
-    if (strcmp(name, "timestamp") == 0)
-        return take_number(name, value, &event->timestamp_ms, error);
-    if (strcmp(name, "payload") == 0)
-        return take_bytes(line, name, value, &event->payload, error);
-    if (strcmp(name, "metadata") == 0)
-        return take_bytes(line, name, value, &event->metadata, error);
-    if (strcmp(name, "payload_hex") == 0)
-        return take_hex(name, value, &memory->payload, &event->payload, error);
-    if (strcmp(name, "metadata_hex") == 0)
-        return take_hex(name, value, &memory->metadata, &event->metadata, error);
+    if (span_equal(name, span_str("timestamp")))
+        return take_time(name, value, &event->timestamp_ms, error);
+    if (span_equal(name, span_str("payload")))
+        return take_bytes(name, value, memory, &event->payload, error);
+    if (span_equal(name, span_str("metadata")))
+        return take_bytes(name, value, memory, &event->metadata, error);
+    if (span_equal(name, span_str("payload_hex")))
+        return take_hex(name, value, memory, &event->payload, error);
+    if (span_equal(name, span_str("metadata_hex")))
+        return take_hex(name, value, memory, &event->metadata, error);
+    if (span_equal(name, span_str("fields")))
+        return parse_fields(name, value, memory, &event->payload, error);
+    buf_printf(error, "unknown: '");
+    utf8_put_visible(error, name);
     buf_printf(error,
-               "unknown: '%s'; expected name, stream, payload, metadata, id, version or timestamp",
-               name);
+               "'; expected name, stream, payload, metadata, fields, id, version or timestamp");
     return false;
 }
 
-static bool expected(const char *name, const char *what, struct buf *error)
+static bool expected(struct span name, const char *what, struct buf *error)
 {
-    buf_printf(error, "%s: expected %s", name, what);
+    buf_printf(error, "%.*s: expected %s", (int)name.len, (const char *)name.ptr, what);
     return false;
 }
 
-static bool take_text(const char *name, const json_t *value, struct span *ret_text,
-                      struct buf *error)
+static bool take_text(struct span name, struct span value, struct event_memory *memory,
+                      struct span *ret_text, struct buf *error)
 {
-    if (!json_is_string(value) || json_string_length(value) == 0)
+    size_t start = memory->texts.len;
+    if (ret_text->ptr != NULL)
+        return expected(name, "it once", error);
+    if (value.ptr[0] != '"')
         return expected(name, "a text", error);
-    *ret_text = span_of(json_string_value(value), json_string_length(value));
+    if (!json_text_unquote(value, &memory->texts))
+        return expected(name, "whole characters: half of one, as \\ud83d, means nothing", error);
+    *ret_text = span_of(memory->texts.ptr + start, memory->texts.len - start);
     return true;
 }
 
-static bool take_number(const char *name, const json_t *value, uint64_t *ret_number,
+/* Ids of other stores may be numbers. */
+static bool take_id(struct span name, struct span value, struct event_memory *memory,
+                    struct span *ret_id, struct buf *error)
+{
+    if (ret_id->ptr == NULL && value.ptr[0] >= '0' && value.ptr[0] <= '9') {
+        *ret_id = value;
+        return true;
+    }
+    return take_text(name, value, memory, ret_id, error) &&
+           (ret_id->len > 0 || expected(name, "a text that names the event", error));
+}
+
+static bool take_number(struct span name, struct span value, uint64_t *ret_number,
                         struct buf *error)
 {
-    if (!json_is_integer(value) || json_integer_value(value) < 0)
-        return expected(name, "a number from 0 on", error);
-    *ret_number = (uint64_t)json_integer_value(value);
-    return true;
+    if (*ret_number != EVENT_NOT_GIVEN)
+        return expected(name, "it once", error);
+    return parse_number(value, ret_number) || expected(name, "a number from 0 on", error);
 }
 
-static bool take_bytes(struct span line, const char *name, const json_t *value,
+static bool take_time(struct span name, struct span value, uint64_t *ret_ms, struct buf *error)
+{
+    if (*ret_ms != EVENT_NOT_GIVEN)
+        return expected(name, "it once", error);
+    return parse_number(value, ret_ms) ||
+           (value.ptr[0] == '"' && time_text_parse(json_text_inside(value), ret_ms)) ||
+           expected(name,
+                    "milliseconds since 1970, or a time with its zone, as "
+                    "\"2024-01-02T03:04:05.678Z\"",
+                    error);
+}
+
+/* Programs that know only floating point write 17.0; those that fear it write "17". */
+static bool parse_number(struct span value, uint64_t *ret_number)
+{
+    uint64_t number = 0;
+    if (value.ptr[0] == '"')
+        value = json_text_inside(value);
+    const uint8_t *point = value.len > 0 ? memchr(value.ptr, '.', value.len) : NULL;
+    size_t len = point != NULL ? (size_t)(point - value.ptr) : value.len;
+    for (size_t i = len + 1; i < value.len; i++) {
+        if (value.ptr[i] != '0')
+            return false;
+    }
+    for (size_t i = 0; i < len; i++) {
+        if (value.ptr[i] < '0' || value.ptr[i] > '9' ||
+            __builtin_mul_overflow(number, 10, &number) ||
+            __builtin_add_overflow(number, (uint64_t)(value.ptr[i] - '0'), &number))
+            return false;
+    }
+    *ret_number = number;
+    return len > 0 && number != EVENT_NOT_GIVEN;
+}
+
+static bool take_bytes(struct span name, struct span value, struct event_memory *memory,
                        struct span *ret_bytes, struct buf *error)
 {
+    if (value.ptr[0] == '"')
+        return take_text(name, value, memory, ret_bytes, error);
     if (ret_bytes->ptr != NULL)
         return expected(name, "it once", error);
-    *ret_bytes = json_is_string(value)
-                     ? span_of(json_string_value(value), json_string_length(value))
-                     : find_value(line, name);
-    return ret_bytes->ptr != NULL || expected(name, "its name without escapes", error);
-}
-
-static bool take_hex(const char *name, const json_t *value, struct buf *bytes,
-                     struct span *ret_bytes, struct buf *error)
-{
-    const char *text = json_string_value(value);
-    size_t len = json_string_length(value);
-    if (ret_bytes->ptr != NULL)
-        return expected(name, "it once", error);
-    if (text == NULL || len % 2 != 0 || strspn(text, "0123456789abcdefABCDEF") != len)
-        return expected(name, "two hexadecimal digits for each byte", error);
-    for (size_t i = 0; i < len; i += 2) {
-        char digits[3] = {text[i], text[i + 1], '\0'};
-        *buf_extend(bytes, 1) = (uint8_t)strtoul(digits, NULL, 16);
-    }
-    *ret_bytes = buf_span(bytes);
+    *ret_bytes = value;
     return true;
 }
 
-static struct span trim(const uint8_t *start, const uint8_t *end)
+static bool take_hex(struct span name, struct span value, struct event_memory *memory,
+                     struct span *ret_bytes, struct buf *error)
 {
-    while (strchr(" \t\r", *start) != NULL)
-        start++;
-    while (strchr(" \t\r", end[-1]) != NULL)
-        end--;
-    return span_of(start, (size_t)(end - start));
+    size_t start = memory->texts.len;
+    if (ret_bytes->ptr != NULL)
+        return expected(name, "it once", error);
+    bool ok = value.ptr[0] == '"' && json_text_unquote(value, &memory->texts);
+    size_t len = memory->texts.len - start;
+    uint8_t *bytes = memory->texts.ptr + start;
+    for (size_t i = 0; ok && i < len; i++)
+        ok = isxdigit(bytes[i]);
+    if (!ok || len % 2 != 0)
+        return expected(name, "two hexadecimal digits for each byte", error);
+    for (size_t i = 0; i < len / 2; i++) {
+        char digits[3] = {(char)bytes[2 * i], (char)bytes[2 * i + 1], '\0'};
+        bytes[i] = (uint8_t)strtoul(digits, NULL, 16);
+    }
+    memory->texts.len = start + len / 2;
+    *ret_bytes = span_of(bytes, len / 2);
+    return true;
 }
 
-/* The value of a member as it stands in the line, which holds one valid object. */
-static struct span find_value(struct span line, const char *name)
+/* Makes the RESP array that XADD would have stored. */
+static bool parse_fields(struct span name, struct span value, struct event_memory *memory,
+                         struct span *ret_payload, struct buf *error)
 {
-    struct span key = {0}, found = {0};
-    const uint8_t *value = NULL; /* begins here; NULL: within a name */
-    unsigned depth = 0;
-    for (const uint8_t *p = line.ptr; p < line.ptr + line.len; p++) {
-        if (*p == '"') {
-            const uint8_t *start = ++p;
-            while (*p != '"')
-                p += *p == '\\' ? 2 : 1;
-            if (value == NULL)
-                key = span_of(start, (size_t)(p - start));
-        } else if (*p == ':' && value == NULL) {
-            value = p + 1;
-        } else if (*p == '{' || *p == '[') {
-            depth++;
-        } else if (*p == '}' || *p == ']' || *p == ',') {
-            if (depth == 1 && value != NULL && span_equal(key, span_str(name)))
-                found = trim(value, p);
-            if (depth == 1)
-                value = NULL;
-            depth -= *p != ',';
-        }
+    struct buf *fields = &memory->fields;
+    char head[ARRAY_HEAD_LEN_MAX];
+    uint64_t count = 0;
+    if (ret_payload->ptr != NULL)
+        return expected(name, "it once, and no payload beside it", error);
+    bool ok = value.ptr[0] == '{' || value.ptr[0] == '[';
+    struct span items = ok ? json_text_inside(value) : value, item, text;
+    buf_append_zeros(fields, sizeof head); /* the count is known at the end */
+    for (; ok && json_text_next(&items, &item); count++) {
+        ok = parse_field_text(item, memory, &text);
+        if (!ok)
+            break;
+        buf_printf(fields, "$%zu\r\n", text.len);
+        buf_append_span(fields, text);
+        buf_append(fields, "\r\n", 2);
     }
-    return found;
+    if (!ok || count == 0 || count % 2 != 0)
+        return expected(name, "names with texts, as {\"type\":\"OrderPlaced\"}", error);
+    size_t len = (size_t)snprintf(head, sizeof head, "*%lu\r\n", count);
+    size_t start = sizeof head - len;
+    memcpy(fields->ptr + start, head, len);
+    *ret_payload = span_of(fields->ptr + start, fields->len - start);
+    return true;
+}
+
+/* A string; {"hex":"ff"} for what is no text; a number, true, false or null as it stands there. */
+static bool parse_field_text(struct span value, struct event_memory *memory, struct span *ret_text)
+{
+    struct span inside, name, bytes;
+    struct buf ignored = {0};
+    *ret_text = (struct span){0};
+    if (value.ptr[0] == '{') {
+        inside = json_text_inside(value);
+        bool ok = json_text_next(&inside, &name) && span_equal(name, span_str("\"hex\"")) &&
+                  json_text_next(&inside, &bytes) &&
+                  take_hex(name, bytes, memory, ret_text, &ignored) &&
+                  !json_text_next(&inside, &name);
+        buf_release(&ignored);
+        return ok;
+    }
+    size_t start = memory->texts.len;
+    *ret_text = value;
+    if (value.ptr[0] == '"') {
+        if (!json_text_unquote(value, &memory->texts))
+            return false;
+        *ret_text = span_of(memory->texts.ptr + start, memory->texts.len - start);
+    }
+    return value.ptr[0] != '[';
 }
 
 void event_memory_release(struct event_memory *memory)
 {
-    json_decref(memory->json);
-    buf_release(&memory->payload);
-    buf_release(&memory->metadata);
-    *memory = (struct event_memory){0};
+    buf_release(&memory->texts);
+    buf_release(&memory->fields);
 }

@@ -2,15 +2,19 @@
  * for people. Pure, but for the time zone. */
 #pragma once
 
-#include <jansson.h>
-
 #include "common/buf.h"
 
 #define EVENT_NOT_GIVEN UINT64_MAX
 
+/* What a Redis client has stored with fields of its own (XADD orders:17 * type OrderPlaced) is an
+ * event of this name. Its payload is the RESP array of the fields; lines show the fields. */
+#define EVENT_OF_FIELDS "$entry"
+
+/* Texts that aren't given have no ptr. */
 struct event_line {
-    struct span stream;   /* as clients write it: common/stream_name.h */
-    struct span name, id; /* id: empty where it isn't given */
+    struct span stream; /* as clients write it: common/stream_name.h */
+    struct span name;   /* may be empty */
+    struct span id;     /* of this store, or any other text that names the event */
     struct span payload, metadata;
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
 };
@@ -23,8 +27,7 @@ void event_line_print_text(const struct event_line *event, bool in_colours, size
 
 /* What a parsed event points to. A zeroed struct is empty. */
 struct event_memory {
-    json_t *json;
-    struct buf payload, metadata;
+    struct buf texts, fields;
 };
 /* False: *error says what is wrong. Release *memory in any case. */
 bool event_line_parse(struct span line, struct event_memory *memory, struct event_line *ret_event,

@@ -3,11 +3,19 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
+
+#include "common/config.h"
+#include "supervisor/operator/terminal.h"
+#include "supervisor/operator/text.h"
 
 #define LINE_COLUMNS   100u
 #define USAGE_COLUMNS  40u
 #define OPTION_COLUMNS 34u
 #define ENTRY_COLUMNS  13u
+#define CALL_COLUMNS   9u
+/* The least room for what a key means. */
+#define MEANING_COLUMNS 40u
 
 static const char configuration[] =
     "Every configuration key can also be given in the environment: segment.size_bytes as "
@@ -23,33 +31,53 @@ static const char statuses[] = "Exit status: 0 stopped as asked, or done; 1 it c
                                "do what was asked; 2 wrong command "
                                "line.";
 
+static unsigned line_columns(void)
+{
+    unsigned columns = terminal_columns(STDOUT_FILENO);
+    return columns > 0 && columns < LINE_COLUMNS ? columns : LINE_COLUMNS;
+}
+
 /* Prints words from this column on; further lines begin at `indent`. */
 static void wrap(const char *text, size_t len, size_t column, size_t indent)
 {
-    const char *end = text + len;
-    while (text < end) {
-        const char *space = memchr(text, ' ', (size_t)(end - text));
-        size_t word = (size_t)((space != NULL ? space : end) - text);
-        if (column > indent && column + 1 + word > LINE_COLUMNS) {
-            printf("\n%*s", (int)indent, "");
-            column = indent;
-        }
-        column += (size_t)printf("%s%.*s", column > indent ? " " : "", (int)word, text);
-        text += word + 1;
-    }
-    printf("\n");
+    struct buf out = {0};
+    text_wrap(&out, span_of(text, len), column, indent, line_columns());
+    fwrite(out.ptr, 1, out.len, stdout);
+    buf_release(&out);
 }
 
-/* Something on the left, and what it means on the right. */
-static void print_row(const char *left, const char *right, size_t indent)
+/* How a command is called; what stands in brackets stays in one line. Returns the column behind it,
+ * or the last one of a line where it took several. */
+static size_t print_call(const char *begin, const struct operator_command *command)
 {
-    size_t column = (size_t)printf("%s", left);
+    bool several = false;
+    size_t column = (size_t)printf("%ssierradb %s", begin, command->name);
+    for (const char *rest = command->arguments; *rest != '\0';) {
+        size_t len = *rest == '[' ? strcspn(rest, "]") + 1 : strcspn(rest, " ");
+        if (column + 1 + len > line_columns()) {
+            column = (size_t)printf("\n%*s", (int)CALL_COLUMNS, "") - 1;
+            several = true;
+        }
+        column += (size_t)printf(" %.*s", (int)len, rest);
+        rest += len + (rest[len] == ' ');
+    }
+    return several ? LINE_COLUMNS : column;
+}
+
+/* Behind what stands on the left: what it means, on the right. */
+static void print_meaning(size_t column, const char *right, size_t indent)
+{
     if (column + 2 > indent) {
         printf("\n");
         column = 0;
     }
     printf("%*s", (int)(indent - column), "");
     wrap(right, strlen(right), indent, indent);
+}
+
+static void print_row(const char *left, const char *right, size_t indent)
+{
+    print_meaning((size_t)printf("%s", left), right, indent);
 }
 
 static void print_option(const struct command_option *option)
@@ -63,15 +91,15 @@ static void print_option(const struct command_option *option)
 
 static void print_general(void)
 {
-    char left[128];
-    printf("sierradb " SIERRADB_VERSION
-           ", a distributed event store for any Redis client\n\nUsage:\n");
+    static const char title[] =
+        "sierradb " SIERRADB_VERSION ", a distributed event store for any Redis client";
+    wrap(title, strlen(title), 0, 0);
+    printf("\nUsage:\n");
     print_row("  sierradb [OPTIONS]", "start a node and run until SIGTERM or SIGINT",
               USAGE_COLUMNS);
     for (unsigned i = 0; i < operator_commands_count; i++) {
         const struct operator_command *command = &operator_commands[i];
-        snprintf(left, sizeof left, "  sierradb %s %s", command->name, command->arguments);
-        print_row(left, command->summary, USAGE_COLUMNS);
+        print_meaning(print_call("  ", command), command->summary, USAGE_COLUMNS);
     }
     print_row("  sierradb COMMAND --help", "more about a command", USAGE_COLUMNS);
     printf("\nOptions:\n");
@@ -109,7 +137,8 @@ void help_print(const struct operator_command *command)
         print_general();
         return;
     }
-    printf("Usage: sierradb %s %s\n", command->name, command->arguments);
+    print_call("Usage: ", command);
+    printf("\n");
     const char *line = command->text;
     while (*line != '\0') {
         size_t len = strcspn(line, "\n");
@@ -122,4 +151,33 @@ void help_print(const struct operator_command *command)
         if (commands_own(command, option) || commands_usual(command, option))
             print_option(option);
     }
+}
+
+/* A narrow terminal has the meaning below its key. */
+void help_print_config(void)
+{
+    struct buf text = {0}, out = {0};
+    size_t columns = terminal_columns(STDOUT_FILENO);
+    config_print_help(&text);
+    const uint8_t *meaning = memmem(text.ptr, text.len, "MEANING", strlen("MEANING"));
+    size_t left = meaning != NULL ? (size_t)(meaning - text.ptr) : 0;
+    bool below = columns < left + MEANING_COLUMNS;
+    struct span rest = buf_span(&text);
+    while (rest.len > 0) {
+        const uint8_t *newline = memchr(rest.ptr, '\n', rest.len);
+        size_t len = newline != NULL ? (size_t)(newline - rest.ptr) : rest.len;
+        if (columns > 0 && below && len > left) {
+            size_t used = left;
+            while (used > 0 && rest.ptr[used - 1] == ' ')
+                used--;
+            buf_printf(&out, "%.*s\n    ", (int)used, (const char *)rest.ptr);
+            text_wrap(&out, span_of(rest.ptr + left, len - left), 4, 4, columns);
+        } else {
+            text_wrap(&out, span_of(rest.ptr, len), 0, left, columns);
+        }
+        rest = span_of(rest.ptr + len + 1, rest.len - min_u64(len + 1, rest.len));
+    }
+    fwrite(out.ptr, 1, out.len, stdout);
+    buf_release(&text);
+    buf_release(&out);
 }

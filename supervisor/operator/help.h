@@ -5,3 +5,5 @@
 
 /* Of a command; NULL: of the whole command line. */
 void help_print(const struct operator_command *command);
+/* All configuration keys. */
+void help_print_config(void);

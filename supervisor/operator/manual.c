@@ -8,7 +8,7 @@
 #include "supervisor/operator/commands.h"
 #include "supervisor/operator/completion.h"
 
-#define DATE         "December 17, 2026" /* of this page's last change */
+#define DATE         "December 24, 2026" /* of this page's last change */
 #define LINE_COLUMNS 76u
 
 static const char head[] =

@@ -10,14 +10,13 @@
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/cluster_status.h"
 #include "supervisor/operator/status.h"
+#include "supervisor/operator/terminal.h"
 
 #define RESTART_MS_MAX 60000
 #define POLL_MS        20
 
 static int show(const struct options *options, enum msg_tag question,
-                void (*print)(const json_t *, struct buf *));
-static bool open_node(const struct options *options, struct config *ret_config,
-                      struct control_client **ret_client);
+                void (*print)(const json_t *, unsigned columns, struct buf *));
 static bool parse_target(const struct options *options, struct msg_restart_req *ret_target);
 static bool wait_restarted(struct control_client *client, const struct msg_restart_req *restarted,
                            uint64_t old_boot);
@@ -33,12 +32,12 @@ int operate_cluster(const struct options *options)
 }
 
 static int show(const struct options *options, enum msg_tag question,
-                void (*print)(const json_t *, struct buf *))
+                void (*print)(const json_t *, unsigned columns, struct buf *))
 {
     struct config config;
     struct control_client *client;
     struct msg answer;
-    if (!open_node(options, &config, &client))
+    if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     bool answered = control_client_ask(client, &(struct msg){.tag = question}, &answer);
     if (answered) {
@@ -49,7 +48,7 @@ static int show(const struct options *options, enum msg_tag question,
         if (options_get(options, "json") != NULL)
             json_dumpf(status, stdout, JSON_INDENT(2));
         else
-            print(status, &table);
+            print(status, terminal_columns(STDOUT_FILENO), &table);
         buf_printf(&table, options_get(options, "json") != NULL ? "\n" : "");
         fwrite(table.ptr, 1, table.len, stdout);
         buf_release(&table);
@@ -65,7 +64,7 @@ int operate_metrics(const struct options *options)
     struct config config;
     struct control_client *client;
     struct msg answer;
-    if (!open_node(options, &config, &client))
+    if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     bool answered = control_client_ask(client, &(struct msg){.tag = TAG_metrics_req}, &answer);
     if (answered)
@@ -84,7 +83,7 @@ int operate_restart(const struct options *options)
         fprintf(stderr, "sierradb: expected `restart bucket N` or `restart netd`\n");
         return 2;
     }
-    if (!open_node(options, &config, &client))
+    if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     bool done = control_client_ask(client, &request, &answer) &&
                 wait_restarted(client, &request.u.restart_req, answer.u.restart_reply.old_boot);
@@ -97,7 +96,7 @@ int operate_stop(const struct options *options)
 {
     struct config config;
     struct control_client *client;
-    if (!open_node(options, &config, &client))
+    if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     struct msg answer;
     bool done = control_client_ask(client, &(struct msg){.tag = TAG_stop_req}, &answer);
@@ -112,8 +111,8 @@ int operate_stop(const struct options *options)
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-static bool open_node(const struct options *options, struct config *ret_config,
-                      struct control_client **ret_client)
+bool operate_open(const struct options *options, struct config *ret_config,
+                  struct control_client **ret_client)
 {
     if (options_load_config(options, ret_config) == ERR_OK &&
         control_client_open(ret_config, ret_client) == ERR_OK)

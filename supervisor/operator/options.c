@@ -1,19 +1,26 @@
 /* Reads the command line, and builds the configuration from it. */
 #include "supervisor/operator/options.h"
 
+#include <errno.h>
 #include <getopt.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/config_keys.h"
 #include "supervisor/operator/commands.h"
 
 /* getopt_long returns these: a word that is no option, and the first of the options' numbers. */
 #define WORD         1
 #define OPTION_FIRST 256
+/* Where an installed package keeps its data. */
+#define INSTALLED_DIR "/var/lib/sierradb"
 
-static bool take_option(struct options *options, int number, const char *value);
+static bool take_letter(const char *by_letter[], int letter, const char *value);
+static bool take_letters(struct options *options, const char *const by_letter[]);
+static bool take_option(struct options *options, unsigned i, const char *value);
 static bool check_options(const struct options *options);
+static enum err load(const struct options *options, bool find, struct config *ret_config);
 
 bool options_parse(int argc, char **argv, struct options *ret_options)
 {
@@ -33,40 +40,86 @@ bool options_parse(int argc, char **argv, struct options *ret_options)
     *ret_options = (struct options){.words = argv + 1};
     optind = 1;
     int option;
-    bool raw = false; /* what follows are the words of `run`: also -1 */
+    const char *by_letter[UINT8_MAX + 1] = {0}; /* values; the command tells of which options */
+    bool raw = false;                           /* what follows are the words of `run`: also -1 */
     while (!raw && (option = getopt_long(argc, argv, letters, table, NULL)) != -1) {
         if (option == WORD)
             ret_options->words[ret_options->words_count++] = optarg;
-        else if (!take_option(ret_options, option, optarg))
+        else if (option >= OPTION_FIRST
+                     ? !take_option(ret_options, (unsigned)(option - OPTION_FIRST), optarg)
+                     : !take_letter(by_letter, option, optarg))
             return false;
         raw = ret_options->words_count == 2 && strcmp(ret_options->words[0], "run") == 0;
     }
     for (; optind < argc; optind++)
         ret_options->words[ret_options->words_count++] = argv[optind];
-    return check_options(ret_options);
+    return take_letters(ret_options, by_letter) && check_options(ret_options);
 }
 
-static bool take_option(struct options *options, int number, const char *value)
+static bool take_letter(const char *by_letter[], int letter, const char *value)
 {
+    if (letter == '?') {
+        fprintf(stderr, "Try `sierradb --help`.\n"); /* getopt said what is wrong */
+        return false;
+    }
+    if (by_letter[letter] != NULL && value != NULL) {
+        fprintf(stderr, "sierradb: -%c is given twice\n", letter);
+        return false;
+    }
+    by_letter[letter] = value != NULL ? value : "";
+    return true;
+}
+
+/* A letter means the command's own option, or else one that every command takes. */
+static bool take_letters(struct options *options, const char *const by_letter[])
+{
+    const struct operator_command *command = commands_find(options->words, options->words_count);
+    int meant[UINT8_MAX + 1] = {0}; /* the option's number, from 1 on */
     for (unsigned i = 0; i < command_options_count; i++) {
         const struct command_option *option = &command_options[i];
-        if (number != OPTION_FIRST + (int)i && (option->letter == 0 || number != option->letter))
+        int *number = &meant[(uint8_t)option->letter];
+        if (*number == 0 || (command != NULL && commands_own(command, option)))
+            *number = (int)i + 1;
+    }
+    for (unsigned letter = 1; letter <= UINT8_MAX; letter++) {
+        if (by_letter[letter] == NULL)
             continue;
-        if (options->values[i] != NULL && value != NULL) {
-            fprintf(stderr, "sierradb: --%s is given twice\n", option->name);
+        ASSERT(meant[letter] > 0); /* getopt knows no others */
+        unsigned i = (unsigned)meant[letter] - 1;
+        bool takes_value = command_options[i].value[0] != '\0';
+        if (!take_option(options, i, takes_value ? by_letter[letter] : NULL))
+            return false;
+    }
+    return true;
+}
+
+static bool take_option(struct options *options, unsigned i, const char *value)
+{
+    if (strcmp(command_options[i].name, "event") == 0) {
+        if (options->events_count == EVENTS_MAX) {
+            fprintf(stderr, "sierradb: --event is given more than %u times\n", EVENTS_MAX);
             return false;
         }
-        options->values[i] = value != NULL ? value : "";
-        return true;
+        options->events[options->events_count++] = value;
+    } else if (options->values[i] != NULL && value != NULL) {
+        fprintf(stderr, "sierradb: --%s is given twice\n", command_options[i].name);
+        return false;
     }
-    fprintf(stderr, "Try `sierradb --help`.\n"); /* getopt said what is wrong */
-    return false;
+    options->values[i] = value != NULL ? value : "";
+    return true;
 }
 
 /* Some options mean something to certain commands only. */
 static bool check_options(const struct options *options)
 {
+    static const char *const remote[] = {"user", "password-file", "tls", "cacert"};
     const struct operator_command *command = commands_find(options->words, options->words_count);
+    for (unsigned i = 0; i < sizeof remote / sizeof *remote; i++) {
+        if (options_get(options, remote[i]) == NULL || options_get(options, "connect") != NULL)
+            continue;
+        fprintf(stderr, "sierradb: --%s needs --connect HOST:PORT\n", remote[i]);
+        return false;
+    }
     if (command == NULL && options->words_count > 0)
         return true; /* the caller says that it is unknown */
     for (unsigned i = 0; i < command_options_count; i++) {
@@ -92,6 +145,24 @@ const char *options_get(const struct options *options, const char *name)
 
 enum err options_load_config(const struct options *options, struct config *ret_config)
 {
+    return load(options, true, ret_config);
+}
+
+enum err options_load_own(const struct options *options, struct config *ret_config)
+{
+    return load(options, false, ret_config);
+}
+
+/* As far as this user may know. */
+static bool is_node_dir(const char *dir)
+{
+    char path[4096];
+    snprintf(path, sizeof path, "%s/meta.json", dir);
+    return access(path, F_OK) == 0 || errno == EACCES;
+}
+
+static enum err load(const struct options *options, bool find, struct config *ret_config)
+{
     struct buf error = {0};
     config_init(ret_config);
     enum err err = ERR_OK;
@@ -107,6 +178,9 @@ enum err options_load_config(const struct options *options, struct config *ret_c
         snprintf(source, sizeof source, "--%s", command_options[i].name);
         err = config_set(ret_config, command_options[i].key, options->values[i], source, &error);
     }
+    if (err == ERR_OK && find && config_where_of(ret_config, "", "dir") == NULL &&
+        !is_node_dir(ret_config->dir) && access(INSTALLED_DIR, F_OK) == 0)
+        err = config_set(ret_config, "dir", INSTALLED_DIR, "found", &error);
     if (err == ERR_OK)
         err = config_finish(ret_config, &error);
     if (err != ERR_OK)

@@ -3,12 +3,15 @@
 
 #include "common/config.h"
 
-#define OPTIONS_MAX 40
+#define OPTIONS_MAX 48
+#define EVENTS_MAX  100 /* as many as the server takes */
 
 struct options {
     /* Of each option of commands.def: its value, "" where it takes none, NULL where it isn't given.
      */
     const char *values[OPTIONS_MAX];
+    const char *events[EVENTS_MAX]; /* of --event, which may be given several times */
+    unsigned events_count;
     /* What isn't an option: the command and its arguments. */
     char **words;
     unsigned words_count;
@@ -18,5 +21,9 @@ struct options {
 bool options_parse(int argc, char **argv, struct options *ret_options);
 /* The option's value, "" where it takes none; NULL: it isn't given. name: as in commands.def. */
 const char *options_get(const struct options *options, const char *name);
-/* Defaults, file, environment and command line, checked. On an error its message goes to stderr. */
+/* Defaults, file, environment and command line, checked. On an error its message goes to stderr.
+ * For commands on a node that is there: if nobody says where its data is, it is ./data, or else
+ * that of an installed package. */
 enum err options_load_config(const struct options *options, struct config *ret_config) MUST_CHECK;
+/* The same for a node that these options make. */
+enum err options_load_own(const struct options *options, struct config *ret_config) MUST_CHECK;

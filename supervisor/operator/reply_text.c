@@ -3,6 +3,8 @@
 
 #include "common/assert.h"
 #include "proto/resp_reply.h"
+#include "supervisor/operator/encoding.h"
+#include "supervisor/operator/json_text.h"
 
 static struct resp_item next(struct span *reply)
 {
@@ -48,7 +50,10 @@ static void print_scalar(const struct resp_item *item, struct buf *out)
                    : item->type == ':' ? "(integer) "
                    : item->type == ',' ? "(double) "
                                        : "");
-        buf_append_span(out, item->text);
+        if (item->type == '-')
+            utf8_put_visible(out, item->text); /* it may name streams */
+        else
+            buf_append_span(out, item->text);
     }
     buf_append(out, "\n", 1);
 }
@@ -120,5 +125,36 @@ static void print_raw(struct span *reply, struct buf *out)
 void reply_print_raw(struct span reply, struct buf *out)
 {
     print_raw(&reply, out);
+    buf_append(out, "\n", 1);
+}
+
+/* is_name: of an object's member, which must be a text. */
+static void print_json(struct span *reply, bool is_name, struct buf *out)
+{
+    struct resp_item item = next(reply);
+    bool is_map = item.type == '%', is_error = item.type == '-';
+    if (is_aggregate(item.type)) {
+        buf_printf(out, is_map ? "{" : "[");
+        for (uint64_t i = 0; i < item.parts; i++) {
+            buf_printf(out, "%s", i == 0 ? "" : is_map && i % 2 == 1 ? ":" : ",");
+            print_json(reply, is_map && i % 2 == 0, out);
+        }
+        buf_printf(out, is_map ? "}" : "]");
+    } else if (item.type == RESP_ITEM_NULL) {
+        buf_printf(out, "null");
+    } else if (item.type == '#') {
+        buf_printf(out, item.text.ptr[0] == 't' ? "true" : "false");
+    } else if ((item.type == ':' || item.type == ',') && !is_name) {
+        buf_append_span(out, item.text);
+    } else {
+        buf_printf(out, "%s", is_error ? "{\"error\":" : "");
+        json_text_quote_any(item.text, out);
+        buf_printf(out, "%s", is_error ? "}" : "");
+    }
+}
+
+void reply_print_json(struct span reply, struct buf *out)
+{
+    print_json(&reply, false, out);
     buf_append(out, "\n", 1);
 }

@@ -22,7 +22,9 @@ static bool is_text(const struct options *options)
 static void print(const struct options *options, struct span reply)
 {
     struct buf out = {0};
-    if (!isatty(STDOUT_FILENO)) {
+    if (options_get(options, "json") != NULL) {
+        reply_print_json(reply, &out);
+    } else if (!isatty(STDOUT_FILENO)) {
         reply_print_raw(reply, &out);
     } else if (is_text(options) && reply.ptr[0] != '-') {
         reply_print_raw(reply, &out);

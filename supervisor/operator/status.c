@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "supervisor/operator/table.h"
+#include "supervisor/operator/text.h"
 
 enum {
     NAME,
@@ -32,8 +33,11 @@ static const char *const titles[COLUMNS] = {
 #define REPLICATED (1u << ROLE | 1u << TERM | 1u << LEADER | 1u << LAG)
 #define MEASURED   (1u << COMMIT | 1u << FSYNC) /* `top` knows it */
 
+/* The least needed first. */
+static const uint8_t spare[] = {TERM, LINK, RESTARTS, PID, LEADER, UPTIME, FSYNC, READS, ROLE};
+
 static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
-static void print_set_aside(const json_t *process, struct buf *out);
+static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -41,14 +45,17 @@ static const char *text_of(const json_t *object, const char *name)
     return text != NULL ? text : "-";
 }
 
-void status_print(const json_t *status, struct buf *out)
+void status_print(const json_t *status, unsigned columns, struct buf *out)
 {
-    buf_printf(out, "sierradb %s, node %lld: %s, %s, data in %s\n", text_of(status, "version"),
+    text_print(out, columns, "sierradb %s, node %lld: %s, %s, data in %s",
+               text_of(status, "version"),
                (long long)json_integer_value(json_object_get(status, "node")),
                text_of(status, "state"), text_of(status, "client_address"), text_of(status, "dir"));
     const json_t *processes = json_object_get(status, "processes");
     struct table table;
     table_init(&table, titles, COLUMNS, LEFT);
+    table.spare = spare;
+    table.spare_count = sizeof spare;
     table.hidden = REPLICATED | MEASURED; /* of a node alone it says nothing */
     for (size_t i = 0; i < json_array_size(processes); i++) {
         const json_t *process = json_array_get(processes, i);
@@ -58,19 +65,20 @@ void status_print(const json_t *status, struct buf *out)
         if (json_object_get(process, "fsync_p99_us") != NULL)
             table.hidden &= ~MEASURED;
     }
-    table_print(&table, out);
+    table_print(&table, columns, out);
     table_release(&table);
     const json_t *waits_for = json_object_get(status, "waits_for");
     for (size_t i = 0; i < json_array_size(waits_for); i++)
-        buf_printf(out, "! not ready: %s\n", json_string_value(json_array_get(waits_for, i)));
+        text_print(out, columns, "! not ready: %s",
+                   json_string_value(json_array_get(waits_for, i)));
     const json_t *problems = json_object_get(status, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
-        buf_printf(out, "! %s\n", json_string_value(json_array_get(problems, i)));
+        text_print(out, columns, "! %s", json_string_value(json_array_get(problems, i)));
     for (size_t i = 0; i < json_array_size(processes); i++)
-        print_set_aside(json_array_get(processes, i), out);
+        print_set_aside(json_array_get(processes, i), columns, out);
 }
 
-static void print_set_aside(const json_t *process, struct buf *out)
+static void print_set_aside(const json_t *process, unsigned columns, struct buf *out)
 {
     const json_t *aside = json_object_get(process, "set_aside");
     json_int_t count = json_integer_value(json_object_get(aside, "count"));
@@ -78,9 +86,9 @@ static void print_set_aside(const json_t *process, struct buf *out)
     if (aside == NULL)
         return;
     table_bytes(bytes, json_integer_value(json_object_get(aside, "bytes")));
-    buf_printf(out,
+    text_print(out, columns,
                "! %s has set aside %lld damaged log%s (%s): remove damaged-* in %s when you have "
-               "looked at %s\n",
+               "looked at %s",
                text_of(process, "name"), (long long)count, count == 1 ? "" : "s", bytes,
                text_of(aside, "dir"), count == 1 ? "it" : "them");
 }

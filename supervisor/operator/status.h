@@ -5,4 +5,5 @@
 
 #include "common/buf.h"
 
-void status_print(const json_t *status, struct buf *out);
+/* columns: of the terminal; 0: no bound. */
+void status_print(const json_t *status, unsigned columns, struct buf *out);

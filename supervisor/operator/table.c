@@ -5,8 +5,20 @@
 
 #include "common/assert.h"
 
-static void print_row(const struct table *table, const char *const cells[], const int widths[],
-                      struct buf *out);
+/* What is left of a cell that has no room: some letters and "...". */
+#define CUT_LEN_MIN 8
+
+struct layout {
+    int widths[TABLE_COLUMNS_MAX];
+    unsigned hidden; /* as in struct table */
+    int gap;
+};
+
+static unsigned print_some(const struct table *table, unsigned hidden, unsigned width,
+                           struct buf *out);
+static void fit(const struct table *table, int width, struct layout *layout);
+static void print_row(const struct table *table, const char *const cells[],
+                      const struct layout *layout, struct buf *out);
 
 void table_init(struct table *table, const char *const *titles, unsigned columns, unsigned left)
 {
@@ -27,41 +39,94 @@ char (*table_row(struct table *table))[TABLE_CELL_LEN]
     return row;
 }
 
-void table_print(const struct table *table, struct buf *out)
+void table_print(const struct table *table, unsigned width, struct buf *out)
 {
-    int widths[TABLE_COLUMNS_MAX];
+    unsigned left_out = print_some(table, table->hidden, width, out);
+    while (left_out != 0) {
+        buf_printf(out, "\n");
+        left_out = print_some(table, ~(left_out | 1u), width, out);
+    }
+}
+
+/* Returns the columns that had no room. */
+static unsigned print_some(const struct table *table, unsigned hidden, unsigned width,
+                           struct buf *out)
+{
+    struct layout layout = {.hidden = hidden, .gap = 2};
     const char *cells[TABLE_COLUMNS_MAX];
     size_t rows = table->cells.len / (table->columns * (size_t)TABLE_CELL_LEN);
     char(*all)[TABLE_CELL_LEN] = (void *)table->cells.ptr;
     for (unsigned c = 0; c < table->columns; c++) {
-        widths[c] = (int)strlen(table->titles[c]);
+        layout.widths[c] = (int)strlen(table->titles[c]);
         for (size_t r = 0; r < rows; r++) {
-            int width = (int)strlen(all[r * table->columns + c]);
-            widths[c] = width > widths[c] ? width : widths[c];
+            int len = (int)strlen(all[r * table->columns + c]);
+            layout.widths[c] = len > layout.widths[c] ? len : layout.widths[c];
         }
     }
-    print_row(table, table->titles, widths, out);
+    if (width > 0)
+        fit(table, (int)width, &layout);
+    print_row(table, table->titles, &layout, out);
     for (size_t r = 0; r < rows; r++) {
         for (unsigned c = 0; c < table->columns; c++)
             cells[c] = all[r * table->columns + c];
-        print_row(table, cells, widths, out);
+        print_row(table, cells, &layout, out);
+    }
+    return layout.hidden & ~hidden;
+}
+
+/* How much wider than this the table is. */
+static int excess(const struct table *table, const struct layout *layout, int width)
+{
+    int sum = -layout->gap;
+    for (unsigned c = 0; c < table->columns; c++)
+        sum += (layout->hidden & 1u << c) == 0 ? layout->widths[c] + layout->gap : 0;
+    return sum - width;
+}
+
+/* Narrower gaps first, then fewer columns, then shorter texts; the first column names its row. */
+static void fit(const struct table *table, int width, struct layout *layout)
+{
+    if (excess(table, layout, width) > 0)
+        layout->gap = 1;
+    for (unsigned i = 0; i < table->spare_count && excess(table, layout, width) > 0; i++) {
+        unsigned shown = ~layout->hidden & ((1u << table->columns) - 1);
+        if (__builtin_popcount(shown) > 2)
+            layout->hidden |= 1u << table->spare[i];
+    }
+    while (excess(table, layout, width) > 0) {
+        int *widest = NULL;
+        for (unsigned c = 1; c < table->columns; c++) {
+            if ((table->left & ~layout->hidden & 1u << c) != 0 &&
+                layout->widths[c] > (widest != NULL ? *widest : CUT_LEN_MIN))
+                widest = &layout->widths[c];
+        }
+        if (widest == NULL)
+            return;
+        (*widest)--;
     }
 }
 
-static void print_row(const struct table *table, const char *const cells[], const int widths[],
-                      struct buf *out)
+static void print_row(const struct table *table, const char *const cells[],
+                      const struct layout *layout, struct buf *out)
 {
-    const char *gap = "";
+    int gap = 0;
     unsigned last = table->columns - 1;
-    while (last > 0 && (table->hidden & 1u << last) != 0)
+    while (last > 0 && (layout->hidden & 1u << last) != 0)
         last--;
     for (unsigned c = 0; c <= last; c++) {
         bool left = (table->left & 1u << c) != 0;
-        if ((table->hidden & 1u << c) != 0)
+        if ((layout->hidden & 1u << c) != 0)
             continue;
-        int width = left && c == last ? 0 : left ? -widths[c] : widths[c]; /* no trailing spaces */
-        buf_printf(out, "%s%*s", gap, width, cells[c]);
-        gap = "  ";
+        int width = layout->widths[c], len = (int)strlen(cells[c]);
+        int padding = width > len ? width - len : 0;
+        buf_printf(out, "%*s", gap + (left ? 0 : padding), "");
+        if (len > width)
+            buf_printf(out, "%.*s...", width - 3, cells[c]);
+        else
+            buf_printf(out, "%s", cells[c]);
+        if (left && c != last) /* no trailing spaces */
+            buf_printf(out, "%*s", padding, "");
+        gap = layout->gap;
     }
     buf_printf(out, "\n");
 }

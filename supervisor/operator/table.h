@@ -11,6 +11,9 @@ struct table {
     const char *const *titles;
     unsigned left;   /* a bit for each column that is aligned to the left: texts */
     unsigned hidden; /* and for each that isn't shown */
+    /* Columns that a narrow terminal shows below the others, the least needed one first. */
+    const uint8_t *spare;
+    unsigned spare_count;
     struct buf cells;
 };
 
@@ -19,7 +22,9 @@ void table_init(struct table *table, const char *const *titles, unsigned columns
 void table_release(struct table *table);
 /* A further row, each cell "-"; valid until the next call. */
 char (*table_row(struct table *table))[TABLE_CELL_LEN];
-void table_print(const struct table *table, struct buf *out);
+/* width: of the terminal; 0: no bound. Columns that have no room follow in a table of their own,
+ * behind the first column again. */
+void table_print(const struct table *table, unsigned width, struct buf *out);
 
 /* "1.2s", "3m04s", "5h06m", "7d08h"; "12.3 MiB". */
 void table_duration(char cell[TABLE_CELL_LEN], long long ms);

@@ -1,21 +1,31 @@
-/* Prints events as they are stored. Each source, a stream or a partition, has a position: the next
- * event that is to be printed. So a lost connection costs no event, and repeats none. */
+/* Prints events as they are stored: first the last ones, then what comes. */
 #include "supervisor/operator/tail.h"
 
 #include <errno.h>
+#include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/config_keys.h"
 #include "common/stream_name.h"
 #include "supervisor/operator/connection.h"
+#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
+#include "supervisor/operator/newest.h"
+#include "supervisor/operator/push.h"
 
 /* Events on their way without an acknowledgement. */
 #define WINDOW             1000u
 #define FLUSH_BYTES        (64u << 10)
 #define TERMINAL_BYTES_MAX 2000u
+/* So many events come first on a terminal. */
+#define TERMINAL_LAST 10u
+#define LAST_MAX      1000000u
+/* So long these ten are looked for, unless somebody asks for them. */
+#define TERMINAL_SECONDS 3u
 
 /* What is asked of each event, in this order. */
 enum { PARTITION, SEQUENCE, KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
@@ -23,143 +33,222 @@ static const char *const fields[FIELDS] = {
     "partition_id", "partition_sequence", "partition_key", "stream_id", "stream_version",
     "event_name",   "event_id",           "timestamp",     "metadata",  "payload"};
 
-struct source {
-    const char *text; /* what the operator wrote; NULL: it is a partition */
-    struct uuid key;  /* of the stream */
-    struct span stream;
-    uint64_t next, end; /* end: behind the last event that was stored when we began */
-};
-
 struct tail {
     struct connection connection;
-    struct source *sources;
-    uint32_t count, unfinished; /* unfinished: sources with `next` before `end` */
-    bool all, json, follow, in_colours;
+    struct selection selection;
+    struct sources sources;
+    struct start start;
+    uint64_t last; /* so many events of all sources together come before that */
+    unsigned last_seconds_max;
+    bool json, follow, in_terminal, in_colours;
     size_t payload_max;
+    struct newest newest;
+    unsigned steps_done; /* of print_all() */
     struct buf out;
 };
 
-static bool parse_from(const char *from, uint64_t *ret_position);
-static void choose_sources(struct tail *tail, const struct options *options);
-static bool find_positions(struct tail *tail, const char *from, uint64_t position);
-static void say_what_comes(const struct options *options);
+static bool choose_start(struct tail *tail, const struct options *options);
+static bool parse_from(const char *from, struct start *ret_start);
+static enum err print_all(struct tail *tail);
+static enum err begin(struct tail *tail);
+static enum err explain_names(struct tail *tail);
+static bool needs_search(const struct tail *tail);
+static enum err find_last(struct tail *tail);
+static enum err print_last(struct tail *tail);
+static enum err report(enum err err, struct buf *why);
+static enum err announce(struct tail *tail);
 static enum err follow(struct tail *tail);
 static enum err subscribe(struct tail *tail);
+static void wait_for_events(struct tail *tail);
 static void take(struct tail *tail, struct span reply);
-static struct source *find_source(struct tail *tail, const struct span event[FIELDS]);
-static void print(struct tail *tail, const struct span event[FIELDS]);
+static void take_event(struct tail *tail, const struct span event[FIELDS]);
+static void print(void *ctx, const struct span event[]);
 static void flush(struct tail *tail);
-static uint64_t number_of(struct span text);
-static bool is_error(struct span reply);
 
 int tail_run(const struct options *options)
 {
     bool in_terminal = isatty(STDOUT_FILENO);
-    struct tail tail = {.all = options_get(options, "all") != NULL,
-                        .json = options_get(options, "json") != NULL,
+    struct tail tail = {.json = options_get(options, "json") != NULL,
                         .follow = options_get(options, "no-follow") == NULL,
+                        .in_terminal = in_terminal,
                         .in_colours = in_terminal && getenv("NO_COLOR") == NULL,
                         .payload_max = in_terminal ? TERMINAL_BYTES_MAX : SIZE_MAX};
-    const char *from = options_get(options, "from");
-    uint64_t position = 0;
-    if (tail.all == (options->words_count > 1)) {
-        fprintf(stderr, "sierradb: expected names of streams, or --all\n");
-        return 2;
+    int status = 2;
+    if (selection_make(options, &tail.selection) && choose_start(&tail, options)) {
+        status = EXIT_FAILURE;
+        if (connection_open(options, &tail.connection)) {
+            sources_init(&tail.sources, &tail.selection, tail.connection.partition_count);
+            enum err err;
+            while ((err = print_all(&tail)) == ERR_DOWN && connection_renew(&tail.connection))
+                ;
+            status = err == ERR_OK ? EXIT_SUCCESS : EXIT_FAILURE;
+            connection_close(&tail.connection);
+        }
     }
-    if (from != NULL && !parse_from(from, &position)) {
-        fprintf(stderr, "sierradb: --from: expected a number or start, got '%s'\n", from);
-        return 2;
-    }
-    if (!connection_open(options, &tail.connection))
-        return EXIT_FAILURE;
-    choose_sources(&tail, options);
-    enum err err = find_positions(&tail, from, position) ? ERR_OK : ERR_INVALID;
-    if (err == ERR_OK && from == NULL && tail.follow && in_terminal)
-        say_what_comes(options);
-    while (err == ERR_OK && (err = follow(&tail)) == ERR_DOWN && connection_renew(&tail.connection))
-        err = ERR_OK;
-    free(tail.sources);
+    sources_release(&tail.sources);
+    selection_release(&tail.selection);
+    newest_release(&tail.newest);
     buf_release(&tail.out);
-    connection_close(&tail.connection);
-    return err == ERR_OK ? EXIT_SUCCESS : EXIT_FAILURE;
+    return status;
 }
 
-static bool parse_from(const char *from, uint64_t *ret_position)
+/* False: a message went to stderr. */
+static bool choose_start(struct tail *tail, const struct options *options)
 {
+    const char *from = options_get(options, "from"), *last = options_get(options, "last");
+    tail->start.from_end = true;
+    if (from != NULL && last != NULL) {
+        fprintf(stderr, "sierradb: --from and -n exclude each other: both say where to begin\n");
+        return false;
+    }
+    if (from != NULL && !parse_from(from, &tail->start)) {
+        fprintf(stderr,
+                "sierradb: --from: expected a version, start, or -N for the last N events, got "
+                "'%s'\n",
+                from);
+        return false;
+    }
+    if (last != NULL && (!config_parse_u64(last, &tail->last) || tail->last > LAST_MAX)) {
+        fprintf(stderr, "sierradb: -n: expected a number of events, 0 to %u, got '%s'\n", LAST_MAX,
+                last);
+        return false;
+    }
+    if (from == NULL && last == NULL && tail->in_terminal) {
+        tail->last = TERMINAL_LAST;
+        tail->last_seconds_max = TERMINAL_SECONDS;
+    }
+    return true;
+}
+
+static bool parse_from(const char *from, struct start *ret_start)
+{
+    ret_start->from_end = from[0] == '-';
     if (strcmp(from, "start") == 0)
         return true;
-    *ret_position = strtoull(from, NULL, 10);
-    return from[0] != '\0' && strspn(from, "0123456789") == strlen(from) && strlen(from) < 20;
+    const char *digits = from + ret_start->from_end;
+    ret_start->count = strtoull(digits, NULL, 10);
+    return digits[0] != '\0' && strspn(digits, "0123456789") == strlen(digits) &&
+           strlen(digits) < 20;
 }
 
-static void choose_sources(struct tail *tail, const struct options *options)
+/* Goes on behind the last step that was done. ERR_DOWN: the connection has ended. Of any other
+ * error, a message went to stderr. */
+static enum err print_all(struct tail *tail)
 {
-    uint32_t named = options->words_count - 1;
-    tail->count = tail->all ? tail->connection.partition_count : 0;
-    tail->sources = calloc(max_u64(tail->count, named), sizeof *tail->sources);
-    ASSERT(tail->sources != NULL);
-    for (uint32_t i = 0; i < named; i++) {
-        struct source source = {.text = options->words[i + 1]};
-        bool known = false;
-        stream_name_parse(span_str(source.text), &source.key, &source.stream);
-        for (uint32_t s = 0; s < tail->count; s++)
-            known |= uuid_equal(&tail->sources[s].key, &source.key) &&
-                     span_equal(tail->sources[s].stream, source.stream);
-        if (!known)
-            tail->sources[tail->count++] = source;
+    static enum err (*const steps[])(struct tail *) = {begin,      explain_names, find_last,
+                                                       print_last, announce,      follow};
+    enum err err = ERR_OK;
+    while (err == ERR_OK && tail->steps_done < sizeof steps / sizeof *steps) {
+        err = steps[tail->steps_done](tail);
+        tail->steps_done += err == ERR_OK;
     }
+    return err;
 }
 
-/* from NULL: each source begins at its end. */
-static bool find_positions(struct tail *tail, const char *from, uint64_t position)
+/* Finds where the sources end. The last events of a single one need no search. */
+static enum err begin(struct tail *tail)
 {
+    struct buf why = {0};
+    struct start start = tail->start;
+    start.count += needs_search(tail) ? 0 : tail->last;
+    return report(sources_begin(&tail->sources, &tail->connection.client, start, &why), &why);
+}
+
+static bool needs_search(const struct tail *tail)
+{
+    return tail->last > 0 && (tail->sources.count > 1 || tail->selection.filter_words > 0);
+}
+
+/* Whoever means the stream sensor[3] would wait for it in vain. */
+static enum err explain_names(struct tail *tail)
+{
+    const struct options *options = tail->selection.options;
     struct resp_client *client = &tail->connection.client;
-    struct buf commands = {0};
-    char partition[16];
-    for (uint32_t i = 0; i < tail->count; i++) {
-        const char *text = tail->sources[i].text;
-        snprintf(partition, sizeof partition, "%u", i);
-        resp_command(&commands,
-                     (struct span[]){span_str(text != NULL ? "ESVER" : "EPSEQ"),
-                                     span_str(text != NULL ? text : partition)},
-                     2);
-    }
-    bool ok = resp_client_send(client, buf_span(&commands));
-    buf_release(&commands);
-    for (uint32_t i = 0; ok && i < tail->count; i++) {
-        struct source *source = &tail->sources[i];
+    enum err err = ERR_OK;
+    for (unsigned i = 1; i < options->words_count && err == ERR_OK; i++) {
+        struct buf text = {0}, escaped = {0};
         struct span reply;
-        ok = resp_client_read(client, &reply) == ERR_OK;
-        if (!ok || is_error(reply))
-            return false;
-        source->end =
-            reply.ptr[0] == ':' ? number_of(span_of(reply.ptr + 1, reply.len - 3)) + 1 : 0;
-        source->next = from == NULL ? source->end : position;
-        tail->unfinished += source->next < source->end;
+        if (!selection_misses(options->words[i]))
+            continue;
+        resp_command(&text, (struct span[]){span_str("ESVER"), span_str(options->words[i])}, 2);
+        err =
+            resp_client_send(client, buf_span(&text)) ? resp_client_read(client, &reply) : ERR_DOWN;
+        if (err == ERR_OK && reply.ptr[0] == ':') {
+            selection_escape(options->words[i], &escaped);
+            text.len = 0;
+            utf8_put_visible(&text, buf_span(&escaped));
+            fprintf(stderr,
+                    "sierradb: this is a pattern, which the stream of exactly this name doesn't "
+                    "match; to follow that, write '%.*s'\n",
+                    (int)text.len, (const char *)text.ptr);
+        }
+        buf_release(&text);
+        buf_release(&escaped);
     }
-    if (!ok)
-        fprintf(stderr, "sierradb: the connection ended\n");
-    return ok;
+    return err;
 }
 
-static void say_what_comes(const struct options *options)
+static enum err find_last(struct tail *tail)
 {
-    fprintf(stderr, "Waiting for new events of ");
-    for (unsigned i = 1; i < options->words_count; i++)
-        fprintf(stderr, "%s%s", i > 1 ? ", " : "", options->words[i]);
-    fprintf(stderr, "%s. --from start prints those that are stored, too; Ctrl-C ends.\n",
-            options->words_count > 1 ? "" : "all streams");
+    struct buf why = {0};
+    if (!needs_search(tail))
+        return ERR_OK;
+    enum err err = newest_find(&tail->newest, &tail->connection.client, &tail->sources, tail->last,
+                               tail->last_seconds_max, &why);
+    return report(err, &why);
 }
 
-/* ERR_DOWN: the connection has ended. */
+static enum err print_last(struct tail *tail)
+{
+    struct buf why = {0};
+    enum err err = newest_read(&tail->newest, &tail->connection.client, &tail->sources, fields,
+                               FIELDS, print, tail, &why);
+    flush(tail);
+    if (err == ERR_OK && tail->newest.is_cut)
+        fprintf(stderr, "Only the newest part was looked at for these; -n %lu looks at all.\n",
+                tail->last);
+    return report(err, &why);
+}
+
+static enum err report(enum err err, struct buf *why)
+{
+    bool is_old =
+        why->len > 0 && (memmem(why->ptr, why->len, "unexpected string 'MATCH'", 25) != NULL ||
+                         memmem(why->ptr, why->len, "unexpected string 'EVENT'", 25) != NULL);
+    if (is_old)
+        fprintf(stderr,
+                "sierradb: this node is of an older version, which knows no patterns and no "
+                "--event: upgrade it, or name the streams\n");
+    else if (err != ERR_OK && err != ERR_DOWN)
+        fprintf(stderr, "sierradb: %.*s\n", (int)why->len, (const char *)why->ptr);
+    buf_release(why);
+    return err;
+}
+
+/* Somebody who sees nothing learns what is waited for. */
+static enum err announce(struct tail *tail)
+{
+    struct buf what = {0};
+    if (!tail->follow || !tail->in_terminal || tail->sources.unfinished > 0 ||
+        tail->newest.count > 0)
+        return ERR_OK;
+    selection_print(&tail->selection, &what);
+    fprintf(stderr, "Waiting for new events of %.*s; Ctrl-C ends.\n", (int)what.len,
+            (const char *)what.ptr);
+    buf_release(&what);
+    return ERR_OK;
+}
+
 static enum err follow(struct tail *tail)
 {
     struct resp_client *client = &tail->connection.client;
     struct span reply;
     enum err err = subscribe(tail);
-    while (err == ERR_OK && (tail->follow || tail->unfinished > 0)) {
-        if (tail->out.len > FLUSH_BYTES || !resp_client_has_reply(client))
+    while (err == ERR_OK && (tail->follow || tail->sources.unfinished > 0)) {
+        if (!resp_client_has_reply(client)) {
             flush(tail);
+            wait_for_events(tail);
+        }
         err = resp_client_read(client, &reply);
         if (err == ERR_OK && reply.ptr[0] == '>')
             take(tail, reply);
@@ -168,103 +257,101 @@ static enum err follow(struct tail *tail)
     return err;
 }
 
-/* The server knows a start for each name of a stream. Where two streams have one name, and only
- * their partition keys differ, it begins with the earlier one; take() leaves out what was printed.
- */
-static uint64_t start_of(const struct tail *tail, const struct source *source)
-{
-    uint64_t start = source->next;
-    for (uint32_t i = 0; source->text != NULL && i < tail->count; i++) {
-        if (span_equal(tail->sources[i].stream, source->stream))
-            start = min_u64(start, tail->sources[i].next);
-    }
-    return start;
-}
-
 static enum err subscribe(struct tail *tail)
 {
+    const struct selection *selection = &tail->selection;
     struct resp_client *client = &tail->connection.client;
-    struct buf command = {0}, start = {0};
+    struct buf command = {0}, arguments = {0}, why = {0};
     struct span reply;
-    resp_command_head(&command, 7 + FIELDS + (tail->all ? 1 : tail->count) + tail->count);
-    resp_command_add(&command, span_str(tail->all ? "EPSUB" : "ESUB"));
-    for (uint32_t i = 0; i < (tail->all ? 1 : tail->count); i++)
-        resp_command_add(&command, span_str(tail->all ? "*" : tail->sources[i].text));
-    resp_command_add(&command, span_str("FROM"));
-    resp_command_add(&command, span_str("MAP"));
-    for (uint32_t i = 0; i < tail->count; i++) {
-        const struct source *source = &tail->sources[i];
-        start.len = 0;
-        if (source->text != NULL)
-            buf_printf(&start, "%s=%lu", source->text, start_of(tail, source));
-        else
-            buf_printf(&start, "%u=%lu", i, source->next);
-        resp_command_add(&command, buf_span(&start));
-    }
-    start.len = 0;
-    buf_printf(&start, "%u", WINDOW);
-    resp_command_add(&command, span_str("WINDOW"));
-    resp_command_add(&command, buf_span(&start));
-    start.len = 0;
-    buf_printf(&start, "%u", FIELDS);
-    resp_command_add(&command, span_str("FIELDS"));
-    resp_command_add(&command, buf_span(&start));
+    char window[16], fields_count[16];
+    /* Positions name only the stream: where streams share a name, the filter is applied here. */
+    unsigned filter_words = tail->sources.share_names ? 0 : selection->filter_words;
+    unsigned count = 5 + FIELDS + filter_words;
+    snprintf(window, sizeof window, "%u", WINDOW);
+    snprintf(fields_count, sizeof fields_count, "%u", FIELDS);
+    resp_command_add(&arguments, span_str(selection->by_partition ? "EPSUB" : "ESUB"));
+    if (selection->by_partition)
+        resp_command_add(&arguments, span_str("*"));
+    for (uint32_t i = 0; !selection->by_partition && i < tail->sources.count; i++)
+        resp_command_add(&arguments, span_str(tail->sources.list[i].text));
+    count += selection->by_partition ? 1 : tail->sources.count;
+    count += sources_add_map(&tail->sources, &arguments);
+    resp_command_add(&arguments, span_str("WINDOW"));
+    resp_command_add(&arguments, span_str(window));
+    resp_command_add(&arguments, span_str("FIELDS"));
+    resp_command_add(&arguments, span_str(fields_count));
     for (unsigned i = 0; i < FIELDS; i++)
-        resp_command_add(&command, span_str(fields[i]));
-    bool sent = resp_client_send(client, buf_span(&command));
+        resp_command_add(&arguments, span_str(fields[i]));
+    if (filter_words > 0)
+        buf_append_span(&arguments, buf_span(&selection->filter));
+    resp_command_head(&command, count);
+    buf_append_span(&command, buf_span(&arguments));
+    enum err err = resp_client_send(client, buf_span(&command)) ? ERR_OK : ERR_DOWN;
+    buf_release(&arguments);
     buf_release(&command);
-    buf_release(&start);
-    enum err err = sent ? resp_client_read(client, &reply) : ERR_DOWN;
-    return err == ERR_OK && is_error(reply) ? ERR_INVALID : err;
+    if (err == ERR_OK)
+        err = resp_client_read(client, &reply);
+    if (err == ERR_OK && reply.ptr[0] == '-') {
+        utf8_put_visible(&why, span_of(reply.ptr + 1, reply.len - 3)); /* -text\r\n */
+        err = ERR_INVALID;
+    }
+    return report(err, &why);
 }
 
-/* A push: "message", the subscription, a cursor, and the event's fields. */
+/* Whoever reads the output may leave before the next event comes. */
+static void wait_for_events(struct tail *tail)
+{
+    struct pollfd fds[] = {{.fd = tail->connection.client.fd, .events = POLLIN},
+                           {.fd = STDOUT_FILENO}};
+    while (poll(fds, 2, -1) < 0 && errno == EINTR)
+        ;
+    if (fds[0].revents != 0 || (fds[1].revents & POLLERR) == 0)
+        return;
+    raise(SIGPIPE); /* as the next write would */
+    exit(EXIT_FAILURE);
+}
+
 static void take(struct tail *tail, struct span reply)
 {
-    struct resp_item head, kind, id, cursor, event, field;
     struct span values[FIELDS];
-    bool ok = resp_item_next(&reply, &head) == ERR_OK && head.parts == 4 &&
-              resp_item_next(&reply, &kind) == ERR_OK && resp_item_next(&reply, &id) == ERR_OK &&
-              resp_item_next(&reply, &cursor) == ERR_OK &&
-              resp_item_next(&reply, &event) == ERR_OK && event.parts == FIELDS;
-    for (unsigned i = 0; ok && i < FIELDS; i++) {
-        ok = resp_item_next(&reply, &field) == ERR_OK;
-        values[i] = field.text;
+    struct push push = push_read(reply, values, FIELDS);
+    if (push.kind == PUSH_POSITION) {
+        struct source *source = sources_find_named(&tail->sources, push.source);
+        if (source != NULL)
+            sources_move(&tail->sources, source, push.next);
     }
-    if (!ok)
-        return; /* the push that a subscription begins with */
-    struct source *source = find_source(tail, values);
-    uint64_t position = number_of(values[tail->all ? SEQUENCE : VERSION]);
-    if (source != NULL && position >= source->next) {
-        tail->unfinished -= source->next < source->end && position + 1 >= source->end;
-        source->next = position + 1;
-        print(tail, values);
-    }
-    if (number_of(cursor.text) % (WINDOW / 4) == 0) {
+    if (push.kind != PUSH_EVENT)
+        return;
+    take_event(tail, values);
+    if (push.cursor % (WINDOW / 4) == 0) {
+        char cursor[24];
         struct buf command = {0};
-        resp_command(&command, (struct span[]){span_str("EACK"), id.text, cursor.text}, 3);
+        snprintf(cursor, sizeof cursor, "%lu", push.cursor);
+        resp_command(&command,
+                     (struct span[]){span_str("EACK"), push.subscription, span_str(cursor)}, 3);
         /* Where the connection has ended, the next read says so. */
         (void)resp_client_send(&tail->connection.client, buf_span(&command));
         buf_release(&command);
     }
 }
 
-static struct source *find_source(struct tail *tail, const struct span event[FIELDS])
+static void take_event(struct tail *tail, const struct span event[FIELDS])
 {
     struct uuid key;
-    uint64_t partition = number_of(event[PARTITION]);
-    if (tail->all)
-        return partition < tail->count ? &tail->sources[partition] : NULL;
-    for (uint32_t i = 0; uuid_parse(event[KEY], &key) && i < tail->count; i++) {
-        if (span_equal(tail->sources[i].stream, event[STREAM]) &&
-            uuid_equal(&tail->sources[i].key, &key))
-            return &tail->sources[i];
-    }
-    return NULL;
+    bool by_partition = tail->selection.by_partition;
+    if (!uuid_parse(event[KEY], &key))
+        return;
+    struct source *source =
+        sources_find(&tail->sources, resp_text_number(event[PARTITION]), &key, event[STREAM]);
+    uint64_t position = resp_text_number(event[by_partition ? SEQUENCE : VERSION]);
+    if (source != NULL && sources_move(&tail->sources, source, position + 1) &&
+        selection_has_event(&tail->selection, event[NAME]))
+        print(tail, event);
 }
 
-static void print(struct tail *tail, const struct span event[FIELDS])
+static void print(void *ctx, const struct span event[])
 {
+    struct tail *tail = ctx;
     struct uuid key;
     struct buf stream = {0};
     if (uuid_parse(event[KEY], &key))
@@ -274,13 +361,15 @@ static void print(struct tail *tail, const struct span event[FIELDS])
                               .id = event[ID],
                               .payload = event[PAYLOAD],
                               .metadata = event[METADATA],
-                              .version = number_of(event[VERSION]),
-                              .timestamp_ms = number_of(event[TIMESTAMP])};
+                              .version = resp_text_number(event[VERSION]),
+                              .timestamp_ms = resp_text_number(event[TIMESTAMP])};
     if (tail->json)
         event_line_print_json(&line, &tail->out);
     else
         event_line_print_text(&line, tail->in_colours, tail->payload_max, &tail->out);
     buf_release(&stream);
+    if (tail->out.len > FLUSH_BYTES)
+        flush(tail);
 }
 
 static void flush(struct tail *tail)
@@ -292,20 +381,4 @@ static void flush(struct tail *tail)
         exit(EXIT_FAILURE);
     }
     tail->out.len = 0;
-}
-
-static uint64_t number_of(struct span text)
-{
-    uint64_t number = 0;
-    for (size_t i = 0; i < text.len; i++)
-        number = number * 10 + (uint64_t)(text.ptr[i] - '0');
-    return number;
-}
-
-static bool is_error(struct span reply)
-{
-    if (reply.ptr[0] != '-')
-        return false;
-    fprintf(stderr, "sierradb: %.*s\n", (int)reply.len - 3, (const char *)reply.ptr + 1);
-    return true;
 }

@@ -1,15 +1,20 @@
 /* Shows the node's processes anew each second. */
 #include "supervisor/operator/top.h"
 
+#include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
+#include <sys/signalfd.h>
+#include <termios.h>
 #include <unistd.h>
 
 #include "common/histogram.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/status.h"
+#include "supervisor/operator/terminal.h"
 
 #define CLEAR     "\033[2J"
 #define HOME      "\033[H"
@@ -21,15 +26,64 @@ static void draw(struct span text)
 {
     struct winsize size;
     bool is_known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 2;
-    size_t rows = is_known ? size.ws_row : 24, columns = is_known ? size.ws_col : 80;
+    size_t rows = is_known ? size.ws_row : 24, columns = terminal_columns(STDOUT_FILENO);
+    size_t lines = 0;
+    for (size_t i = 0; i < text.len; i++)
+        lines += text.ptr[i] == '\n';
+    /* The cursor needs the last row, a mark the one above. */
+    size_t shown = lines < rows ? lines : rows - 2;
     printf(HOME);
-    for (size_t row = 1; text.len > 0 && row < rows; row++) {
+    for (size_t row = 0; row < shown; row++) {
         const uint8_t *newline = memchr(text.ptr, '\n', text.len);
-        size_t len = newline != NULL ? (size_t)(newline - text.ptr) : text.len;
+        size_t len = (size_t)(newline - text.ptr);
         printf("%.*s" END_LINE, (int)min_u64(len, columns), (const char *)text.ptr);
-        text = span_of(text.ptr + len + 1, text.len - min_u64(len + 1, text.len));
+        text = span_of(newline + 1, text.len - len - 1);
     }
+    if (shown < lines)
+        printf("(a higher terminal shows %zu lines more)" END_LINE, lines - shown);
     printf(END_FRAME);
+}
+
+/* Waits a second, or until a key is pressed; true: it was q. Only for this time keys come without
+ * Enter, and a signal that ends the command waits: it leaves the terminal as it was. */
+static bool wait_for_q(const sigset_t *ends)
+{
+    struct termios usual, direct;
+    sigset_t before;
+    char key = 0;
+    if (tcgetpgrp(STDIN_FILENO) != getpgrp() || tcgetattr(STDIN_FILENO, &usual) != 0) {
+        sleep(1);
+        return false;
+    }
+    pthread_sigmask(SIG_BLOCK, ends, &before);
+    direct = usual;
+    direct.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
+    tcsetattr(STDIN_FILENO, TCSANOW, &direct);
+    struct pollfd fds[] = {{.fd = STDIN_FILENO, .events = POLLIN},
+                           {.fd = signalfd(-1, ends, SFD_CLOEXEC), .events = POLLIN}};
+    if (poll(fds, 2, 1000) > 0 && (fds[0].revents & POLLIN) != 0 &&
+        read(STDIN_FILENO, &key, 1) != 1)
+        key = 0;
+    tcsetattr(STDIN_FILENO, TCSANOW, &usual);
+    if (fds[1].fd >= 0)
+        close(fds[1].fd);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return key == 'q';
+}
+
+/* The signals that end or stop the command. Only the calling thread gets them. */
+static enum err open_client(const struct config *config, sigset_t *ret_ends,
+                            struct control_client **ret_client)
+{
+    static const int numbers[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP};
+    sigset_t before;
+    sigemptyset(ret_ends);
+    for (unsigned i = 0; i < sizeof numbers / sizeof *numbers; i++)
+        sigaddset(ret_ends, numbers[i]);
+    pthread_sigmask(SIG_BLOCK, ret_ends, &before); /* the client's threads are like this one */
+    enum err err = control_client_open(config, ret_client);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return err;
 }
 
 /* Of what came since the last look, 99 of 100 took so many microseconds at most; 0: nothing came.
@@ -92,7 +146,7 @@ static bool show(const struct options *options, struct control_client *client, j
         json_dumpf(status, stdout, JSON_COMPACT);
         printf("\n");
     } else {
-        status_print(status, &table);
+        status_print(status, terminal_columns(STDOUT_FILENO), &table);
         if (isatty(STDOUT_FILENO))
             draw(buf_span(&table));
         else
@@ -109,17 +163,23 @@ int top_run(const struct options *options)
     struct config config;
     struct control_client *client;
     json_t *before = NULL;
+    sigset_t ends;
     if (options_load_config(options, &config) != ERR_OK ||
-        control_client_open(&config, &client) != ERR_OK) {
+        open_client(&config, &ends, &client) != ERR_OK) {
         config_release(&config);
         return EXIT_FAILURE;
     }
-    if (isatty(STDOUT_FILENO))
+    bool draws = isatty(STDOUT_FILENO) && options_get(options, "json") == NULL, ended = false;
+    if (draws)
         printf(CLEAR);
-    while (show(options, client, &before))
-        sleep(1);
+    while (!ended && show(options, client, &before)) {
+        if (draws)
+            ended = wait_for_q(&ends);
+        else
+            sleep(1);
+    }
     json_decref(before);
     control_client_close(client);
     config_release(&config);
-    return EXIT_FAILURE;
+    return ended ? EXIT_SUCCESS : EXIT_FAILURE;
 }

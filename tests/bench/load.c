@@ -1,9 +1,10 @@
 /* The client of the benchmarks, for every server that speaks RESP. Prints one line of JSON.
  *
- *   load requests PORT FILE CONNECTIONS PIPELINE COUNT
+ *   load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]
  *       Each line of FILE is a command, its words separated by spaces. The connections take the
  *       lines in turn, from the first one again after the last. COUNT: that many commands, or as
- *       many as fit into a time: 2s.
+ *       many as fit into a time: 2s. THINK_US: so long a connection rests between a reply and its
+ *       next command, like a client that thinks or is far away.
  *   load live PORT COUNT
  *       From sending an append to receiving its push, one event at a time.
  *   load fanout PORT SUBSCRIBERS COUNT
@@ -16,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/queue.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -29,13 +31,18 @@
 #define COMMAND_BYTES_MAX (1u << 20)
 #define REQUESTS_MAX      100000000ul
 #define SECONDS_MAX       3600ul
+#define THINK_US_MAX      1000000ul
 
 struct connection {
     int fd;
     struct reply_counter counter;
     unsigned outstanding; /* replies of the batch on its way */
     uint64_t sent_ns;
+    uint64_t due_ns; /* it thinks until then */
+    STAILQ_ENTRY(connection) next;
 };
+
+STAILQ_HEAD(thinkers, connection);
 
 /* Commands as they go over the wire, back to back; command i is bytes[starts[i]..starts[i + 1]]. */
 struct commands {
@@ -50,6 +57,8 @@ struct run {
     struct commands commands;
     unsigned pipeline;
     uint64_t issued, done, total, end_ns;
+    uint64_t think_ns;
+    struct thinkers thinkers; /* in the order of their time */
 };
 
 /* One figure for each request, in microseconds. */
@@ -67,14 +76,14 @@ int main(int argc, char **argv)
 {
     const char *mode = argc >= 2 ? argv[1] : "";
 
-    if (strcmp(mode, "requests") == 0 && argc == 7) {
+    if (strcmp(mode, "requests") == 0 && (argc == 7 || argc == 8)) {
         run_requests(argv);
     } else if (strcmp(mode, "live") == 0 && argc == 4) {
         run_fanout(argv[2], "1", argv[3]);
     } else if (strcmp(mode, "fanout") == 0 && argc == 5) {
         run_fanout(argv[2], argv[3], argv[4]);
     } else {
-        fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT\n"
+        fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
                         "       load live PORT COUNT\n"
                         "       load fanout PORT SUBSCRIBERS COUNT\n");
         return 2;
@@ -311,7 +320,37 @@ static struct run prepare_run(char **argv)
     } else {
         run.total = parse_number(count, "count", REQUESTS_MAX);
     }
+    if (argv[7])
+        run.think_ns = parse_number(argv[7], "time to think", THINK_US_MAX) * 1000;
     return run;
+}
+
+/* Its replies are there. */
+static void go_on(struct run *run, struct connection *connection)
+{
+    if (run->think_ns == 0) {
+        send_batch(run, connection);
+        return;
+    }
+    connection->due_ns = now_ns() + run->think_ns;
+    STAILQ_INSERT_TAIL(&run->thinkers, connection, next);
+}
+
+/* Waits until there are replies, or somebody has thought long enough, who then sends. */
+static int wait_replies(struct run *run, int epoll, struct epoll_event *events, int max)
+{
+    struct connection *first = STAILQ_FIRST(&run->thinkers);
+    if (!first)
+        return wait_events(epoll, events, max);
+    uint64_t now = now_ns(), ns = first->due_ns > now ? first->due_ns - now : 0;
+    struct timespec left = {.tv_sec = (time_t)(ns / 1000000000u),
+                            .tv_nsec = (long)(ns % 1000000000u)};
+    int count = epoll_pwait2(epoll, events, max, &left, NULL);
+    for (now = now_ns(); first && first->due_ns <= now; first = STAILQ_FIRST(&run->thinkers)) {
+        STAILQ_REMOVE_HEAD(&run->thinkers, next);
+        send_batch(run, first);
+    }
+    return count < 0 ? 0 : count;
 }
 
 static void run_requests(char **argv)
@@ -325,13 +364,14 @@ static void run_requests(char **argv)
     int epoll;
     struct connection *connections = connect_all(port, count, &epoll);
 
+    STAILQ_INIT(&run.thinkers);
     uint64_t start = now_ns();
     if (run.end_ns != UINT64_MAX)
         run.end_ns += start;
     for (unsigned long i = 0; i < count && run.issued < run.total; i++)
         send_batch(&run, &connections[i]);
-    while (run.done < run.issued) {
-        int n = wait_events(epoll, ready, 64);
+    while (run.done < run.issued || !STAILQ_EMPTY(&run.thinkers)) {
+        int n = wait_replies(&run, epoll, ready, 64);
         for (int i = 0; i < n; i++) {
             struct connection *connection = ready[i].data.ptr;
             uint64_t replies = receive(connection, false);
@@ -341,7 +381,7 @@ static void run_requests(char **argv)
             run.done += replies;
             connection->outstanding -= (unsigned)replies;
             if (connection->outstanding == 0 && run.issued < run.total)
-                send_batch(&run, connection);
+                go_on(&run, connection);
         }
     }
     uint64_t took = now_ns() - start;

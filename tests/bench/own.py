@@ -1,15 +1,18 @@
-"""What tests/bench/run measures of SierraDB alone: reading single events, live events, fan-out, a restart, memory."""
+"""What tests/bench/run measures of SierraDB alone: single events, a filter, live events, fan-out, groups, a restart,
+memory."""
 
 import os
 import random
 import signal
 import time
 
-from tests.bench.stores import APPEND_STREAMS, SierraDB, bench_load, times
+from tests.bench import consumers
+from tests.bench.stores import APPEND_STREAMS, CHUNK, SierraDB, bench_load, settle, times
 from tests.support.node import process_rss
 
 GETS = {"get an event, 1 reader": (1, 1), "get an event, 50 readers": (50, 1),
         "get an event, 50 readers, 16 in flight each": (50, 16)}
+FILTER = "search by a filter that 1 event in 100 passes, 1 reader"
 LIVE = "append sent to push received"
 FANOUT = "one event to 1,000 subscribers"
 RESTART = "restart of a bucket, kill -9 to the first answer"
@@ -17,13 +20,17 @@ MEMORY = "memory of all processes"
 
 
 def measure(bench):
-    wanted = [name for name in [*GETS, LIVE, FANOUT] if bench.wanted(name)]
+    wanted = [name for name in [*GETS, FILTER, LIVE, FANOUT] if bench.wanted(name)]
     if wanted:
         with bench.open(SierraDB) as store:
+            if {*GETS, FILTER} & set(wanted):
+                bench.say("loading events to read")
+                store.append_events(APPEND_STREAMS)
             ids = event_ids(bench, store) if any(name in GETS for name in wanted) else None
             for _ in range(bench.options.rounds):
                 for name in wanted:
                     bench.record(name, *case(bench, store, name, ids))
+    groups(bench)
     if bench.wanted(RESTART) or bench.wanted(MEMORY):
         restart(bench)
 
@@ -32,6 +39,9 @@ def case(bench, store, name, ids):
     """(unit, store, result)"""
     if name in GETS:
         return "events/s", store, store.requests(ids, *GETS[name], f"{bench.options.seconds}s")
+    if name == FILTER:
+        result = store.requests(searches(bench, store), 1, 1, f"{bench.options.seconds}s")
+        return "events/s", store, times(result, CHUNK)
     if name == LIVE:
         result = bench_load(store.build, "live", store.port, 2000 * bench.options.seconds)
         return "ms", store, {**result, "rate": result["p50_ms"]}
@@ -41,8 +51,6 @@ def case(bench, store, name, ids):
 
 def event_ids(bench, store):
     """A file that gets events at random."""
-    bench.say("loading events to get")
-    store.append_events(APPEND_STREAMS)
     ids = []
     with store.node.client() as client:
         for number, length in enumerate(store.lengths()):
@@ -51,6 +59,28 @@ def event_ids(bench, store):
                         for event in client.cmd("EPSCAN", number, start, "+", "COUNT", 1000)[b"events"]]
     random.Random(1).shuffle(ids)
     return bench.commands.write("get", (f"EGET {ident}" for ident in ids))
+
+
+def searches(bench, store):
+    """A file of scans with a filter. Each looks at a whole chunk of events, and those are counted."""
+    scans = [("EPSCAN", number, start, start + CHUNK - 1, "MATCH", "a-*00")
+             for number, length in enumerate(store.lengths()) for start in range(0, length - CHUNK + 1, CHUNK)]
+    with store.node.client() as client:
+        assert not any(client.ok(*scan)[b"has_more"] for scan in scans)
+    return bench.commands.write("searches", (" ".join(map(str, scan)) for scan in scans))
+
+
+def groups(bench):
+    wanted = [name for name in consumers.ROWS if bench.wanted(name)]
+    if not wanted:
+        return
+    with bench.open(SierraDB) as store:
+        bench.say("loading events for groups")
+        store.append_many()
+        settle(store)
+        for name in wanted * bench.options.rounds:
+            result = consumers.consume(store, consumers.KEY, *consumers.ROWS[name], bench.options.seconds)
+            bench.record(name, "events/s", store, result)
 
 
 def memory_mib(node):

@@ -1,5 +1,6 @@
 // node-redis. What each of these programs does: tests/clients/run.
 const assert = require("assert");
+const { readFileSync } = require("fs");
 const { createClient, WatchError } = require("redis");
 
 function map(flat) {
@@ -24,7 +25,8 @@ async function checkStreams(client, stream) {
 }
 
 async function main([port, stream]) {
-  const client = createClient({ url: `redis://127.0.0.1:${port}` });
+  const tls = process.env.CA ? { tls: true, ca: readFileSync(process.env.CA) } : {};
+  const client = createClient({ socket: { host: "localhost", port: Number(port), ...tls } });
   client.on("error", (error) => { throw error; });
   await client.connect();
   const made = map(await client.sendCommand(["EAPPEND", stream, "Made", "PAYLOAD", "a\0b"]));

@@ -28,7 +28,9 @@ function refused($redis, ...$command) {
 
 [, $port, $stream] = $argv;
 $redis = new Redis();
-$redis->connect("127.0.0.1", (int)$port);
+$ca = getenv("CA");
+$redis->connect($ca ? "tls://localhost" : "127.0.0.1", (int)$port, 0, null, 0, 0,
+                $ca ? ["stream" => ["cafile" => $ca]] : []);
 $made = map($redis->rawCommand("EAPPEND", $stream, "Made", "PAYLOAD", "a\0b"));
 check(strlen($made["event_id"]) == 36 && $made["stream_version"] === 0, $made);
 $event = map($redis->rawCommand("EGET", $made["event_id"]));

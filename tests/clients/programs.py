@@ -33,6 +33,11 @@ PROGRAMS = {  # name: (command, environment)
     "valkey": ([sys.executable, "python.py"], {**OTHERS, "LIBRARY": "valkey"}),
     "coredis": ([sys.executable, "python_coredis.py"], OTHERS),
 }
+# Debian's hiredis, Perl's Redis.pm and redis-lua have no TLS as they are installed.
+WITHOUT_TLS = {"hiredis", "perl Redis", "lua-redis"}
+FRAMEWORKS = {name: ([sys.executable, "frameworks.py"], {"FRAMEWORK": name,
+                                                         "PYTHONPATH": os.path.join(BUILT, "frameworks")})
+              for name in ("faststream", "walrus", "redis-stream-queue", "redis-streams")}
 RUST = {"sierradb-client": ([os.path.join(BUILT, "rust", "debug", "sierradb-client-test")], {})}
 # Events that README's program is to print, each once.
 FOLLOWED = 3000
@@ -89,12 +94,25 @@ def follow(node, python, environment):
 
 
 def run_page():
-    """docs/clients.md: here all of its languages are installed."""
+    """docs/clients.md: here all of its languages are installed, but those whose libraries Debian doesn't have."""
     done = subprocess.run([sys.executable, "-m", "pytest", "-qs", "-p", "no:cacheprovider", "-k", "clients",
                            "tests/wire/test_documents.py"], cwd=ROOT, capture_output=True, text=True, timeout=180,
                           check=False)
-    if done.returncode != 0 or "not run" in done.stdout:
+    missing = set(re.findall(r"not run: no Redis client for (\w+)", done.stdout))
+    if done.returncode != 0 or missing - {"java", "go"}:
         raise AssertionError(done.stdout[-4000:])
+
+
+def make_certificate(folder):
+    """As docs/clients.md says; returns the node's settings."""
+    files = {"network.tls_cert_file": os.path.join(folder, "server.crt"),
+             "network.tls_key_file": os.path.join(folder, "server.key")}
+    cert, key = files.values()
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=sierradb", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1",
+                    "-addext", "keyUsage=critical,digitalSignature,keyCertSign", "-keyout", key, "-out", cert],
+                   check=True, capture_output=True)
+    return files
 
 
 def attempt(name, what):
@@ -116,9 +134,14 @@ def main():
         subprocess.run(["cc", "-Wall", "-Wextra", "-Werror", "-o", os.path.join(BUILT, "hiredis"),
                         os.path.join(HERE, "hiredis.c"), "-lhiredis"], check=True)
     with tempfile.TemporaryDirectory() as folder:
-        with Node(os.path.join(folder, "all"), port) as node:
-            for name, (command, environment) in programs.items():
+        files = make_certificate(folder)
+        with Node(os.path.join(folder, "all"), port, files) as node:
+            for name, (command, environment) in (programs | (FRAMEWORKS if programs is PROGRAMS else {})).items():
                 results.append(attempt(name, lambda: run_program(node, name, command, environment)))
+            for name in [name for name in programs if programs is PROGRAMS and name not in WITHOUT_TLS]:
+                command, environment = programs[name]
+                environment = {**environment, "CA": files["network.tls_cert_file"]}
+                results.append(attempt(f"{name}, TLS", lambda: run_program(node, name + "-tls", command, environment)))
         if programs is PROGRAMS:
             for version, python, environment in (("5", DEBIAN, OLD), ("newest", sys.executable, {})):
                 port += 1

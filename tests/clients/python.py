@@ -48,9 +48,10 @@ def check_streams(client, stream):
 
 
 def main(port, stream):
+    tls = {"ssl": True, "ssl_ca_certs": os.environ["CA"]} if "CA" in os.environ else {}
     protocols = [{}, {"protocol": 3}] if int(redis.__version__.split(".")[0]) >= 5 else [{}]
     for number, protocol in enumerate(protocols):
-        client = redis.Redis(port=int(port), **protocol)
+        client = redis.Redis(port=int(port), **protocol, **tls)
         check(client, f"{stream}-{number}")
         check_streams(client, f"{stream}-{number}-redis")
     print("ok")

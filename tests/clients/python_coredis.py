@@ -1,6 +1,7 @@
 """coredis. What each of these programs does: tests/clients/run."""
 
 import asyncio
+import os
 import sys
 
 import coredis
@@ -15,7 +16,8 @@ async def add_next(client, stream, disturbed):
 
 
 async def main(port, stream):
-    async with coredis.Redis(port=int(port)) as client:
+    tls = {"ssl": True, "ssl_ca_certs": os.environ["CA"]} if "CA" in os.environ else {}
+    async with coredis.Redis(port=int(port), **tls) as client:
         assert await client.xadd(stream, {"event_name": "Made", "payload": b"a\0b"}) == b"0-1"
         entries = await client.xrange(stream)
         assert entries[0].identifier == b"0-1" and entries[0].field_values[b"payload"] == b"a\0b", entries
@@ -26,7 +28,7 @@ async def main(port, stream):
         except coredis.exceptions.WatchError:
             pass
         assert await (await add_next(client, stream, False)) == b"2-1"
-    async with coredis.Redis(port=int(port), verify_version=False) as client:  # as Redis 7 hasn't IDMP
+    async with coredis.Redis(port=int(port), verify_version=False, **tls) as client:  # as Redis 7 hasn't IDMP
         for _ in range(2):
             assert await client.xadd(stream, {"event_name": "Once"}, idmp=("shop", "t1")) == b"3-1"
     print("ok")

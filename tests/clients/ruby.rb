@@ -6,7 +6,8 @@ def check(good, what)
 end
 
 port, stream = ARGV
-redis = Redis.new(port: port.to_i)
+tls = ENV["CA"] ? { ssl: true, ssl_params: { ca_file: ENV["CA"] } } : {}
+redis = Redis.new(host: "localhost", port: port.to_i, **tls)
 made = Hash[*redis.call("EAPPEND", stream, "Made", "PAYLOAD", "a\0b")]
 check(made["event_id"].length == 36 && made["stream_version"] == 0, made)
 event = Hash[*redis.call("EGET", made["event_id"])]

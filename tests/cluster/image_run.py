@@ -3,6 +3,7 @@
   - the build: size, what a change of the last layer builds anew
   - `docker run`: no root, a read-only root file system, any --user, no capabilities; refused starts say why; the host's
     clients log in with the password that the node has made
+  - each process is denied what it doesn't need, in a container, too
   - the environments of all compose and Kubernetes nodes are configurations that sierradb accepts
   - one node by compose: healthy; down and up; SIGKILL of the whole container under load; a clean stop; a netd that
     hangs is seen by the health check; no process left behind
@@ -26,6 +27,7 @@ from support import resp  # noqa: E402
 from support.node import wait_for  # noqa: E402
 from support.report import Result  # noqa: E402
 
+import image_acts  # noqa: E402
 import image_files  # noqa: E402
 import image_health  # noqa: E402
 import image_scenarios  # noqa: E402
@@ -60,6 +62,7 @@ def main():
         if options.no_build or build(result):
             result.run(lambda: alone(options, result))
             result.run(lambda: denied(options, result))
+            result.run(lambda: image_acts.check(result, PROJECT + "-acts"))
             if os.geteuid() == 0:
                 result.run(lambda: kubernetes_volume(result))
             result.run(lambda: configurations(result))

@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from clock import Clock  # noqa: E402
 from disk import Disk  # noqa: E402
 from support import node as support_node  # noqa: E402
+from support import old_kernel  # noqa: E402
 from support import resp  # noqa: E402
 from support.node import process_alive, process_rss, process_stat, wait_for  # noqa: E402
 
@@ -55,7 +56,9 @@ class ClusterNode(support_node.Node):
 
     def start(self, wait=False, timeout=20.0):
         assert self.process is None, "already started"
-        command = self.cluster.network.prefix(self.index) + [
+        # Its processes must read the file with their time, which the sandbox denies them.
+        prefix = self.cluster.network.prefix(self.index) + (old_kernel.PREFIX if self.clock else [])
+        command = prefix + [
             self.binary, "-d", self.dir, "--client-address", f"{self.host}:{self.port}"]
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(command, env=self.environment(), stdin=subprocess.DEVNULL, stdout=log,

@@ -7,6 +7,8 @@ import scenarios_catchup  # noqa: F401
 import scenarios_client  # noqa: F401
 import scenarios_clock  # noqa: F401
 import scenarios_disk  # noqa: F401
+import scenarios_groups  # noqa: F401
+import scenarios_grow  # noqa: F401
 import scenarios_lost  # noqa: F401
 import scenarios_network  # noqa: F401
 import scenarios_power  # noqa: F401

@@ -46,6 +46,7 @@ def clock_jumps(trial):
         trial.fault(f"clocks {offset}")
         trial.run_for(1.0)
     end_jumps(trial, start, "clock jumps")
+    trial.expect(not trial.refusals(), f"clients saw errors: {trial.refusals()}")
 
 
 @scenario(clocks=True)

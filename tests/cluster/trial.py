@@ -122,13 +122,15 @@ class Clients:
 
 
 class Trial:
-    """cluster: one that is not of processes on this machine; the network is where its clients find it."""
+    """cluster: one that is not of processes on this machine; the network is where its clients find it.
+    prepare: is called with the trial before its nodes start."""
 
     def __init__(self, base, network, seed, result, config=None, level="normal", tmpfs=None, build=None, cluster=None,
                  power=False, clocks=False, writers=16, readers=3, subscribers=6, probers=None, pause_ms=25.0,
-                 probe_ms=30.0, hot=0.35, timeout_s=4.0, mixed=False):
+                 probe_ms=30.0, hot=0.35, timeout_s=4.0, mixed=False, prepare=None):
         self.base, self.seed, self.result, self.level = base, seed, result, level
         self.cluster = cluster or Cluster(network, base, config, build, tmpfs, power, clocks)
+        self.prepare = prepare
         self.clients = []
         probers = BUCKETS * network.count if probers is None else probers
         self.load = {"w": {"writers": writers, "readers": readers, "probers": probers},
@@ -154,6 +156,8 @@ class Trial:
 
     def begin(self):
         """Nodes and clients run, and writes flow in every bucket."""
+        if self.prepare:
+            self.prepare(self)
         self.cluster.start()
         self.begin_clients()
         self.wait_progress("after the start")
@@ -265,9 +269,9 @@ class Trial:
 
     # --- the end ---
 
-    def finish(self, settle_s=60.0):
+    def finish(self, settle_s=60.0, down=()):
         """The end of the load and the verdict."""
-        problems = self.end(settle_s)
+        problems = self.end(settle_s, down)
         for kind, text in problems[:20]:
             print(f"    {kind}: {text}", flush=True)
         if not self.expect(not problems, f"{len(problems)} problems, by kind: {self.counts}"):

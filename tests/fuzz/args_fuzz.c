@@ -7,6 +7,7 @@
 #include "common/limits.h"
 #include "netd/commands/args.h"
 #include "netd/resp/entry.h"
+#include "proto/filter.h"
 
 #define ARGS_MAX        64u
 #define PARTITION_COUNT 32u
@@ -47,6 +48,8 @@ static const char *const words[] = {
     "1,2,3",
     "b5caaf75-d5ce-5289-a5cb-29de88f7c202",
     "550e8400-e29b-41d4-a716-446655440000",
+    "MATCH",
+    "EVENT",
 };
 #define WORDS (sizeof words / sizeof *words)
 
@@ -102,6 +105,17 @@ static bool parse_events(struct args *args, bool several)
     return true;
 }
 
+/* What the parser takes, buckets do, too. */
+static void check_filter(const struct buf *list)
+{
+    struct filter *filter;
+    enum err err = filter_new(buf_span(list), &filter);
+    ASSERT(err == ERR_OK && (filter != NULL) == (list->len > 0));
+    if (filter != NULL)
+        filter_passes(filter, span_str("cart-1"), span_str("Paid"));
+    filter_free(filter);
+}
+
 static bool parse_scan(struct args *args, bool by_stream)
 {
     struct span stream;
@@ -110,8 +124,11 @@ static bool parse_scan(struct args *args, bool by_stream)
     bool ok = by_stream ? args_stream(args, &scan.key, &stream)
                         : args_partition(args, PARTITION_COUNT, &partition);
     ASSERT(!ok || partition < PARTITION_COUNT);
-    return ok && args_range(args, by_stream ? "version" : "sequence", &scan.range) &&
-           args_scan_options(args, by_stream, &scan);
+    ok = ok && args_range(args, by_stream ? "version" : "sequence", &scan.range) &&
+         args_scan_options(args, by_stream, &scan);
+    check_filter(&scan.filter);
+    buf_release(&scan.filter);
+    return ok;
 }
 
 static bool parse_subscription(struct args *args, bool by_stream)
@@ -124,6 +141,7 @@ static bool parse_subscription(struct args *args, bool by_stream)
         ASSERT(subscribe.partitions[i].partition < PARTITION_COUNT);
         ASSERT(i == 0 || subscribe.partitions[i - 1].partition < subscribe.partitions[i].partition);
     }
+    check_filter(&subscribe.filter);
     subscribe_args_release(&subscribe);
     return ok;
 }

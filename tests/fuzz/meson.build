@@ -10,6 +10,7 @@ fuzz_targets = [
   ['messages', ['messages_fuzz.c'], [proto_lib, common_lib]],
   ['segment', ['segment_fuzz.c', '../unit/bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
   ['index', ['index_fuzz.c', '../unit/bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
+  ['groups', ['groups_fuzz.c'], [bucket_core_lib, proto_lib, common_lib]],
 ]
 if get_option('fuzz')
   fuzz_programs = []

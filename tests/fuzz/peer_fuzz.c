@@ -1,9 +1,11 @@
 /* Frames at a node's cluster port. The first byte chooses who sends: a stranger, whose bytes are
  * taken as they are and never believed; or a member gone mad, whose bytes get the right MAC, as a
- * hello or as a frame of the open session. Whatever is believed keeps to its bounds. */
+ * hello or as a frame of the open session. It may also come by TLS, where frames have no MAC.
+ * Whatever is believed keeps to its bounds. */
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "netd/peers/items.h"
 #include "netd/peers/session.h"
 
@@ -13,6 +15,7 @@ struct side {
     struct peer_identity own;
     struct peer_key *hello_key;
     struct peer_session session;
+    bool tls;
     uint8_t nonce;
     struct buf scratch;
 };
@@ -23,13 +26,16 @@ static struct uuid nonce_of(struct side *side)
     return nonce;
 }
 
-static void start(struct side *side, uint32_t node)
+static void start(struct side *side, uint32_t node, bool tls)
 {
-    *side = (struct side){.own = {.cluster_id = {{1}},
-                                  .secret = span_str("0123456789abcdef"),
-                                  .node = node,
-                                  .boot = 5 + node,
-                                  .version = span_str("1")}};
+    *side =
+        (struct side){.tls = tls,
+                      .own = {.cluster_id = {{1}},
+                              .secret = span_str("0123456789abcdef"),
+                              .node = node,
+                              .boot = 5 + node,
+                              .version = span_str("1"),
+                              .settings = {.knows = tls ? DATA_FORMAT_TLS : DATA_FORMAT_FIRST}}};
     side->hello_key = peer_hello_key_new(&side->own);
     peer_session_init(&side->session, &side->own, side->hello_key, 1 - node, nonce_of(side));
 }
@@ -48,13 +54,13 @@ static enum peer_refusal receive(struct side *to, struct span frame, bool *ret_h
     struct peer_head head;
     enum peer_refusal refusal = peer_session_sender(&to->own, 2, frame, &head);
     if (refusal == PEER_OK)
-        refusal = peer_session_open(&to->session, &head, frame, &to->scratch, ret_body);
+        refusal = peer_session_open(&to->session, &head, to->tls, frame, &to->scratch, ret_body);
     *ret_hello = refusal == PEER_OK && (head.flags & PEER_HELLO) != 0;
     if (*ret_hello) {
         struct peer_hello_result result;
         struct msg_peer_hello hello;
-        refusal =
-            peer_session_on_hello(&to->session, &head, *ret_body, nonce_of(to), &result, &hello);
+        refusal = peer_session_on_hello(&to->session, &head, to->tls, *ret_body, nonce_of(to),
+                                        &result, &hello);
         ASSERT(refusal != PEER_OK || !result.opened || to->session.open);
     }
     return refusal;
@@ -67,7 +73,7 @@ static void shake_hands(struct side *a, struct side *b)
     struct span body;
     for (int i = 0; i < 4; i++) {
         struct side *from = i % 2 == 0 ? a : b, *to = i % 2 == 0 ? b : a;
-        size_t len = peer_session_seal_hello(&from->session, frame);
+        size_t len = peer_session_seal_hello(&from->session, from->tls, frame);
         ASSERT(receive(to, span_of(frame, len), &hello, &body) == PEER_OK && hello);
     }
     ASSERT(a->session.open && b->session.open);
@@ -108,7 +114,7 @@ static void seal_anything(struct side *from, struct span input, struct buf *fram
                              .from_node = from->own.node,
                              .from_boot = from->own.boot,
                              .number = from->session.sent + 1};
-    uint16_t flags = input.ptr[0] & 3;
+    uint16_t flags = (input.ptr[0] & 3) | (from->tls ? PEER_TLS : 0);
     bool is_hello = (flags & PEER_HELLO) != 0;
     if (!is_hello) {
         head.to_boot = from->session.boot;
@@ -116,7 +122,7 @@ static void seal_anything(struct side *from, struct span input, struct buf *fram
     }
     struct span body = span_of(input.ptr + 8, input.len - 8);
     /* Head first: sealed with one byte, then changed. */
-    struct peer_key *key = is_hello ? from->hello_key : from->session.key_out;
+    struct peer_key *key = from->tls ? NULL : is_hello ? from->hello_key : from->session.key_out;
     head.flags = is_hello ? PEER_HELLO : 0;
     buf_reserve(frame, peer_frame_bytes_max(body.len + 1));
     peer_frame_seal(&head, key, span_str("x"), frame->ptr);
@@ -126,6 +132,8 @@ static void seal_anything(struct side *from, struct span input, struct buf *fram
     frame->ptr[56] = (uint8_t)(frame->ptr[56] + (input.ptr[1] & 1)); /* a gap, now and then */
     memcpy(frame->ptr + PEER_HEAD_BYTES, body.ptr, body.len);
     frame->len = PEER_HEAD_BYTES + body.len;
+    if (from->tls)
+        return;
     peer_key_mac(key, buf_span(frame), frame->ptr + frame->len);
     frame->len += PEER_MAC_BYTES;
 }
@@ -138,11 +146,11 @@ struct pair {
     bool ready;
 };
 
-static void prepare(struct pair *pair, bool with_session)
+static void prepare(struct pair *pair, bool with_session, bool tls)
 {
     if (!pair->ready) {
-        start(&pair->a, 0);
-        start(&pair->b, 1);
+        start(&pair->a, 0, tls);
+        start(&pair->b, 1, tls);
         if (with_session)
             shake_hands(&pair->a, &pair->b);
         pair->kept_a = pair->a.session;
@@ -165,15 +173,16 @@ static void settle(struct pair *pair)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    static struct pair pairs[2];
+    static struct pair pairs[2][2];
     if (len < 10 || len > PEER_FRAME_BYTES_MAX)
         return 0;
     bool with_session = bytes[0] % 4 != 0;
-    struct pair *pair = &pairs[with_session];
-    prepare(pair, with_session);
+    bool tls = (bytes[0] & 4) != 0;
+    struct pair *pair = &pairs[with_session][tls];
+    prepare(pair, with_session, tls);
     struct span body, input = span_of(bytes + 1, len - 1);
     bool hello;
-    if (bytes[0] % 4 < 2) {
+    if (bytes[0] % 4 < 2 && !tls) {
         /* Nobody guesses a MAC. */
         ASSERT(receive(&pair->a, input, &hello, &body) != PEER_OK);
         ASSERT(pair->a.session.open == with_session);

@@ -7,7 +7,9 @@ import threading
 
 from support import resp
 
-FIRST_KEY = {"XADD": 1, "XRANGE": 1, "XREVRANGE": 1, "XLEN": 1, "TYPE": 1, "TTL": 1, "XINFO": 2, "OBJECT": 2}
+FIRST_KEY = {"XADD": 1, "XRANGE": 1, "XREVRANGE": 1, "XLEN": 1, "TYPE": 1, "TTL": 1, "XINFO": 2, "OBJECT": 2,
+             "XGROUP": 2, "XACK": 1, "XPENDING": 1, "XCLAIM": 1, "XAUTOCLAIM": 1}
+READS = ("XREAD", "XREADGROUP")
 ONLY_KEYS = ("DEL", "EXISTS", "WATCH")
 # The suite sends these before its tests, and only looks whether they are refused.
 ANSWERED = (("FUNCTION", "FLUSH"), ("CONFIG", "SET"))
@@ -18,7 +20,7 @@ def key_places(words):
     name = words[0]
     if name in ONLY_KEYS:
         return range(1, len(words))
-    if name == "XREAD" and "STREAMS" in words:
+    if name in READS and "STREAMS" in words:
         first = words.index("STREAMS") + 1
         return range(first, first + (len(words) - first) // 2)
     place = FIRST_KEY.get(name, len(words))
@@ -66,7 +68,7 @@ class Connection:
         for sock in (self.suite, self.node):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.requests = resp.Parser()
-        self.named = None  # XREAD's reply, as far as it came: only there names come back
+        self.named = None  # the reply to one of READS, as far as it came: only there names come back
 
     def serve(self):
         with self.suite, self.node:
@@ -98,7 +100,7 @@ class Connection:
         if words[0] == "DEL":
             request[0] = b"EXISTS"  # which answers as DEL does
             self.names.delete(keys)
-        self.named = b"" if words[0] == "XREAD" else None
+        self.named = b"" if words[0] in READS else None
         self.node.sendall(resp.encode(*request))
 
     def from_node(self, data):

@@ -102,6 +102,8 @@ static void disk_close(struct disk *base, struct file *file)
     struct sim_disk *disk = sim(base);
     ASSERT(disk->inodes[file->inode].handles > 0);
     disk->inodes[file->inode].handles--;
+    if (disk->inodes[file->inode].writer == file) /* its process has died meanwhile */
+        disk->inodes[file->inode].writer = NULL;
     disk->handles--;
     free(file);
 }
@@ -129,9 +131,12 @@ static enum err disk_pwrite(struct disk *base, struct file *file, uint64_t offse
     ASSERT(file->mode != OPEN_READ);
     struct disk_verdict verdict = begin(disk, DISK_WRITE);
     struct inode *inode = &disk->inodes[file->inode];
+    ASSERT(inode->writer == NULL || inode->writer == file || offset >= inode->others_from);
     enum err err = verdict.err;
     uint64_t part = err == ERR_OK ? len : part_of(verdict, len);
     uint64_t room = file_take_blocks(disk, inode, offset, part);
+    if (disk->copies && disk->used_blocks >= disk->capacity_blocks)
+        room = min_u64(room, len / 2);
     if (room < part) {
         part = room;
         err = ERR_FULL;
@@ -168,6 +173,26 @@ static enum err disk_sync(struct disk *base, struct file *file)
     bool told = file->errors_seen == inode->sync_errors;
     file->errors_seen = inode->sync_errors;
     return told ? ERR_OK : ERR_IO;
+}
+
+/* Both steps, with what the real disk builds on: zeros stand behind the bytes, and others write
+ * behind those. */
+static enum err disk_pwrite_sync(struct disk *base, struct file *file, uint64_t offset,
+                                 const void *from, size_t len, uint64_t zeros_end)
+{
+    struct sim_disk *disk = sim(base);
+    struct inode *inode = &disk->inodes[file->inode];
+    uint64_t end = offset + len;
+    ASSERT(inode->writer == NULL && end <= zeros_end && zeros_end <= inode->size);
+    for (uint64_t at = end; at < min_u64(zeros_end, align_up(end, DISK_BLOCK_BYTES)); at++)
+        ASSERT(inode->cached[at] == 0);
+    inode->writer = file;
+    inode->others_from = zeros_end;
+    enum err err = disk_pwrite(base, file, offset, from, len);
+    if (err == ERR_OK)
+        err = disk_sync(base, file);
+    disk->inodes[file->inode].writer = NULL; /* the list may have moved */
+    return err;
 }
 
 static struct sync_set sync_begin(const struct inode *file)
@@ -371,6 +396,7 @@ const struct disk_ops sim_disk_ops = {
     .pread = disk_pread,
     .pwrite = disk_pwrite,
     .sync = disk_sync,
+    .pwrite_sync = disk_pwrite_sync,
     .allocate = disk_allocate,
     .size = disk_size,
     .truncate = disk_truncate,

@@ -9,7 +9,8 @@
  *   sync writes them.
  * - Directories: creations, renames and unlinks are durable after sync_dir; a power cut keeps
  *   some of the others.
- * - Room: blocks of 4 KiB are taken by allocate and by writes to where none are; then ERR_FULL.
+ * - Room: blocks of 4 KiB are taken by allocate and by writes to where none are; then ERR_FULL. A
+ *   file system that copies on write needs some for each write.
  *
  * The owner of the disk decides before each operation whether it fails, and lets virtual time
  * pass, by a hook. */
@@ -71,6 +72,7 @@ void sim_disk_power_cut(struct sim_disk *disk, struct prng *prng, uint64_t keep)
 void sim_disk_settle(struct sim_disk *disk);
 /* Room in bytes; what is taken already stays. */
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes);
+void sim_disk_copy_on_write(struct sim_disk *disk, bool copies);
 uint64_t sim_disk_used(const struct sim_disk *disk);
 /* Open files and reserved memory. */
 unsigned sim_disk_handles(const struct sim_disk *disk);

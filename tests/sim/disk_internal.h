@@ -40,6 +40,9 @@ struct inode {
     uint32_t size_written, size_stable; /* the same for the size */
     unsigned block_count;
     uint64_t sync_errors;
+    /* During pwrite_sync: its file, and where others may write. */
+    const struct file *writer;
+    uint64_t others_from;
     /* A directory: as it is, as it is durable, and what lies between. */
     struct dir_list now, kept;
     struct dir_op *ops;
@@ -54,6 +57,7 @@ struct sim_disk {
     struct inode *inodes; /* [0] is the root */
     uint32_t inode_count, inode_cap;
     uint64_t capacity_blocks, used_blocks;
+    bool copies; /* on write */
     unsigned handles;
     bool sync_lies, cut_takes_durable;
 };

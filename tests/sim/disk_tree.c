@@ -63,6 +63,7 @@ struct sim_disk *sim_disk_clone(const struct sim_disk *disk)
         const struct inode *from = &disk->inodes[i];
         struct inode *to = &copy->inodes[i];
         to->handles = 0;
+        to->writer = NULL;
         if (!from->used)
             continue;
         if (from->is_dir) {
@@ -123,6 +124,11 @@ void sim_disk_settle(struct sim_disk *disk)
         }
         inode->durable_size = inode->size;
     }
+}
+
+void sim_disk_copy_on_write(struct sim_disk *disk, bool copies)
+{
+    disk->copies = copies;
 }
 
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes)

@@ -90,7 +90,7 @@ enum err node_start(struct node *node)
     ASSERT(node->bucket == NULL && node->job_count == 0);
     node->incarnation++;
     node->counters.starts++;
-    node->dead = node->stopping = node->read_errors_seen = false;
+    node->dead = node->stopping = node->released = node->read_errors_seen = false;
     node->wake_ns = UINT64_MAX;
     node->paused_until_ns = 0;
     node->recovery_ns = 0;
@@ -219,6 +219,10 @@ static void end_turn(struct node *node)
 {
     uint64_t next = node->dead ? UINT64_MAX : bucket_turn(node->bucket);
     node->in_turn = false;
+    node->released = !node->dead && bucket_is_released(node->bucket);
+    if (node->released)
+        node->end = NODE_STOPPED;
+    node->dead |= node->released;
     if (node->dead) {
         bury(node);
         return;

@@ -61,6 +61,7 @@ struct node {
     struct node_callbacks callbacks;
     uint64_t incarnation;
     bool dead, stopping, in_turn;
+    bool released; /* it has ended, because its copy is gone */
     enum node_end end;
     uint64_t crash_in_ops;   /* dies at this operation from now on; 0 = not by count */
     uint64_t crash_in_turns; /* ... at this turn's end, when some of what it sends has left */

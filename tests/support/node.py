@@ -64,6 +64,11 @@ def process_argv(pid):
         return []
 
 
+def stands_still(pid):
+    stats = [process_stat(f"{pid}/task/{thread}") for thread in os.listdir(f"/proc/{pid}/task")]
+    return all(stat is None or stat[0] in "Tt" for stat in stats)
+
+
 def process_children(pid):
     out = []
     for name in os.listdir("/proc"):
@@ -81,6 +86,15 @@ def process_rss(pid):
             if line.startswith("VmRSS:"):
                 return int(line.split()[1]) * 1024
     return 0
+
+
+def quickest(act, times=3):
+    """Seconds of the shortest run of several: a busy machine doesn't hold up all of them."""
+    def took():
+        begin = time.monotonic()
+        act()
+        return time.monotonic() - begin
+    return min(took() for _ in range(times))
 
 
 class StartError(Exception):
@@ -191,6 +205,10 @@ class Node:
                 out[index[0]] = pid
         return out
 
+    def processor_s(self):
+        """Processor time of its processes: what a command costs, whatever else the machine does."""
+        return sum(process_stat(pid)[2] for pid in self.children().values())
+
     def child(self, which, timeout=5.0):
         return wait_for(f"a process of {which}", lambda: self.children().get(which), timeout)
 
@@ -198,6 +216,8 @@ class Node:
         """Kills netd or a bucket's process; returns the pid that was."""
         pid = self.child(which)
         os.kill(pid, sig)
+        if sig == signal.SIGSTOP:  # on a busy machine, some of its threads go on for a while
+            wait_for(f"{which} stands still", lambda: stands_still(pid), 30.0)
         return pid
 
     def wait_child_replaced(self, which, old_pid, timeout=10.0):

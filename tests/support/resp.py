@@ -165,12 +165,22 @@ class Parser:
         raise ProtocolError(f"a frame that begins with {(kind + rest)[:40]!r}")
 
 
+def requests_until(waiting, other):
+    """How many requests of another client are answered before anything comes for the one that waits: a measure of how
+    soon it comes that doesn't depend on the machine."""
+    count = 0
+    while not select.select([waiting.sock], [], [], 0)[0]:
+        other.ok("PING")
+        count += 1
+    return count
+
+
 def is_push(frame):
     """Pushes, and in RESP2 the arrays that stand for them."""
     if isinstance(frame, Push):
         return True
     return (type(frame) is list and len(frame) in (3, 4) and isinstance(frame[0], (bytes, Simple))
-            and frame[0] in (b"message", b"subscribe"))
+            and frame[0] in (b"message", b"subscribe", b"position"))
 
 
 class Client:

@@ -38,15 +38,17 @@ class Script:
         self.ops.append(op)
         return op, request
 
-    def run(self, client, count, chunk=8, allow=(), deadline_s=30.0):
+    def run(self, client, count, chunk=8, allow=(), deadline_s=30.0, once_sent=None):
         """`count` appends, all acknowledged in the end. An error is raised unless its code is in `allow`; then that
-        append and those behind it are sent again. Returns the seconds of the longest wait for one chunk."""
+        append and those behind it are sent again. once_sent is called when the first ones are on their way. Returns
+        the seconds of the longest wait for one chunk."""
         worst = 0.0
         for at in range(0, count, chunk):
             batch = [self.make() for _ in range(min(chunk, count - at))]
             begin = time.monotonic()
             while batch:
-                batch = self.attempt(client, batch, allow)
+                batch = self.attempt(client, batch, allow, once_sent)
+                once_sent = None
                 if batch and time.monotonic() - begin > deadline_s:
                     raise TimeoutError(f"refused for {deadline_s} s: {self.refusals[-1]}")
                 if batch:
@@ -54,9 +56,11 @@ class Script:
             worst = max(worst, time.monotonic() - begin)
         return worst
 
-    def attempt(self, client, batch, allow):
+    def attempt(self, client, batch, allow, once_sent=None):
         """Sends the batch; returns what was refused."""
         client.send_raw(b"".join(request for _, request in batch))
+        if once_sent is not None:
+            once_sent()
         left = []
         for op, request in batch:
             reply = client.reply(timeout=40.0)

@@ -5,6 +5,9 @@ unit_tests = [
   ['resp_reader_cost', ['proto/resp_reader_cost_test.c', 'proto/resp_support.c'], [resp_lib, common_lib]],
   ['resp_writer', 'proto/resp_writer_test.c', [resp_lib, common_lib]],
   ['resp_reply', 'proto/resp_reply_test.c', [proto_lib, common_lib]],
+  ['shelf', 'proto/shelf_test.c', [proto_lib, common_lib]],
+  ['filter', 'proto/filter_test.c', [proto_lib, common_lib]],
+  ['key', 'proto/key_test.c', [proto_lib, common_lib]],
   ['link', 'proto/link_test.c', [link_lib, proto_lib, common_lib]],
   ['link_nng', 'proto/link_nng_test.c', [link_lib, proto_lib, common_lib]],
   ['stream', 'proto/stream_test.c', [link_lib, proto_lib, common_lib]],
@@ -12,18 +15,30 @@ unit_tests = [
   ['reply', 'netd/reply_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['replies', 'netd/replies_test.c', [netd_core_lib, common_lib]],
   ['commands', 'netd/commands_test.c', [netd_lib]],
+  ['filtered_scan', 'netd/filtered_scan_test.c', [netd_lib]],
+  ['arrivals', 'netd/arrivals_test.c', [netd_core_lib, common_lib]],
+  ['tls', 'netd/tls_test.c', [netd_lib]],
+  ['senders', 'netd/senders_test.c', [netd_lib]],
   ['strangers', 'netd/strangers_test.c', [netd_core_lib, common_lib]],
+  ['users', 'netd/users_test.c', [netd_lib]],
   ['subscription', ['netd/subscription_test.c', 'netd/tail_model.c'], [netd_core_lib, proto_lib, common_lib]],
   ['wait', 'netd/wait_test.c', [netd_core_lib, proto_lib, common_lib]],
+  ['line', 'netd/line_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['mdns_packet', 'netd/mdns_packet_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['mdns_table', 'netd/mdns_table_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['peer_frame', 'netd/peer_frame_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['peer_session', 'netd/peer_session_test.c', [netd_core_lib, proto_lib, common_lib]],
+  ['peer_settings', 'netd/peer_settings_test.c', [netd_core_lib, proto_lib, common_lib]],
+  ['peer_tls', 'netd/peer_tls_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['peer_warnings', 'netd/peer_warnings_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['peer_items', 'netd/peer_items_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router', ['netd/router_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
+  ['router_gather', ['netd/router_gather_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['router_local', 'netd/router_local_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router_read', ['netd/router_read_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
+  ['router_nodes', ['netd/router_nodes_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
+  ['cluster_moves', 'netd/cluster_moves_test.c', [cluster_view_lib, proto_lib, common_lib]],
+  ['formats', 'netd/formats_test.c', [netd_lib]],
   ['cluster_view', 'netd/cluster_view_test.c', [cluster_view_lib, proto_lib, common_lib]],
   ['address', 'common/address_test.c', [common_lib]],
   ['histogram', 'common/histogram_test.c', [common_lib]],
@@ -31,7 +46,9 @@ unit_tests = [
   ['glob', 'common/glob_test.c', [common_lib]],
   ['stream_name', 'common/stream_name_test.c', [common_lib]],
   ['config', 'common/config_test.c', [common_lib]],
+  ['config_files', 'common/config_files_test.c', [common_lib]],
   ['placement', 'common/placement_test.c', [common_lib]],
+  ['roster', 'common/roster_test.c', [proto_lib, common_lib]],
   ['priority', 'common/priority_test.c', [common_lib]],
   ['supervisor', ['supervisor/supervisor_test.c', 'supervisor/supervisor_support.c'],
     [supervisor_core_lib, proto_lib, common_lib]],
@@ -43,9 +60,13 @@ unit_tests = [
   ['datadir', 'supervisor/datadir_test.c', [supervisor_files_lib, common_lib]],
   ['event_line', 'supervisor/event_line_test.c', [supervisor_files_lib, common_lib]],
   ['status', 'supervisor/status_test.c', [supervisor_files_lib, common_lib]],
+  ['progress', 'supervisor/progress_test.c', [supervisor_files_lib, common_lib]],
   ['cache', 'bucketd/cache_test.c', [bucket_core_lib, common_lib]],
   ['order', 'bucketd/order_test.c', [bucket_core_lib, common_lib]],
+  ['changes', ['bucketd/changes_test.c', 'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['group', ['bucketd/group_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
+  ['grow', ['bucketd/grow_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['recent', 'bucketd/recent_test.c', [bucket_core_lib, common_lib]],
   ['relay', 'bucketd/relay_test.c', [bucket_relay_lib, proto_lib, common_lib]],
@@ -53,6 +74,7 @@ unit_tests = [
     'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['repair', ['bucketd/repair_test.c', 'bucketd/repair_world.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['disk', ['bucketd/disk_test.c', '../../bucketd/disk_direct.c', '../../bucketd/disk_posix.c'], [common_lib]],
   ['batch', ['bucketd/batch_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, common_lib]],
   ['history', ['bucketd/history_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
@@ -75,7 +97,11 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['summaries', ['bucketd/summaries_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
       [bucket_core_lib, proto_lib, common_lib]],
+  ['names', ['bucketd/names_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['holes', ['bucketd/holes_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
+  ['full', ['bucketd/full_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['scrub', ['bucketd/scrub_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
@@ -84,15 +110,25 @@ unit_tests = [
   ['index_damage', ['bucketd/index_damage_test.c', 'bucketd/index_model.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, common_lib]],
 ]
+unit_dependencies = [check, threads, lz4, xxhash, isal, crypto, msgpack, yaml, jansson, uv, nng]
+unit_objects = {} # a source that several tests share is compiled once
 foreach t : unit_tests
-  test(t[0], executable(t[0], t[1], include_directories: root, link_with: t[2],
-      dependencies: [check, threads, lz4, xxhash, isal, crypto, msgpack, yaml, jansson, uv, nng]),
+  objects = []
+  foreach source : [] + t[1]
+    if source not in unit_objects
+      unit_objects += {source: static_library(source.underscorify(), source, include_directories: root,
+        dependencies: unit_dependencies, pic: false, build_by_default: false).extract_objects(source)}
+    endif
+    objects += unit_objects[source]
+  endforeach
+  test(t[0], executable(t[0], objects: objects, link_with: t[2], dependencies: unit_dependencies),
     suite: 'unit', timeout: 600)
 endforeach
 
 # Real threads and files; a build with -Db_sanitize=thread is what it is for.
 test('threads', executable('threads_test',
-    'bucketd/threads_test.c', '../../bucketd/disk_posix.c', '../../bucketd/env_posix.c',
+    'bucketd/threads_test.c', '../../bucketd/disk_direct.c', '../../bucketd/disk_posix.c',
+    '../../bucketd/env_posix.c',
     include_directories: root, link_with: [bucket_core_lib, proto_lib, common_lib],
     dependencies: [uv, threads, lz4, xxhash, isal, crypto, msgpack]),
   suite: 'unit', timeout: 300)

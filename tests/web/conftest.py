@@ -60,7 +60,7 @@ def open_page(chromium):
 
     def make(url, width=1280, height=760, **options):
         page = chromium.new_page(viewport={"width": width, "height": height}, **options)
-        page.set_default_timeout(10_000)
+        page.set_default_timeout(30_000)
         page.on("pageerror", lambda error: wrong.append(str(error)))
         page.on("request", lambda request: request.url.startswith(url) or request.url.startswith("data:")
                 or wrong.append(f"asked elsewhere: {request.url}"))

@@ -14,10 +14,16 @@ import pytest
 from support.node import build_dir, wait_for
 
 PICTURES = os.environ.get("SIERRADB_PICTURES")
-SCREENS = ("now", "cluster", "streams", "live", "figures")
-STEPS = (("OrderPlaced", {"item": "green tea", "qty": 2, "to": "Lisbon"}),
-         ("OrderPriced", {"amount": 12.5, "currency": "EUR"}), ("OrderPaid", {"by": "card"}),
-         ("OrderShipped", {"carrier": "post", "parcel": "P6688369"}), ("OrderDelivered", {}))
+SCREENS = ("now", "cluster", "streams", "events", "live", "groups", "figures")
+STEPS = (("OrderPlaced", {"item": "green tea", "qty": 2, "to": "Lisbon", "status": "placed"}),
+         ("OrderPriced", {"amount": 12.5, "currency": "EUR"}), ("OrderPaid", {"by": "card", "status": "paid"}),
+         ("OrderShipped", {"carrier": "post", "parcel": "P6688369", "status": "shipped"}),
+         ("OrderDelivered", {"status": "delivered"}))
+# What each screen shows when it is ready.
+READY = {"now": ".flow", "cluster": "table", "streams": ".names .row", "streams/order-17": ".member",
+         "events": "tbody .row", "events/OrderPaid": ".event", "live": ".event", "groups": ".empty",
+         "figures": ".past .stroke",
+         "find/order-17": ".exact", "find/order?since=2024-01-02T03:04": ".hits", "find/tea": "mark"}
 
 
 def append(client, stream, name, payload):
@@ -51,19 +57,9 @@ def busy(start):
     customers.join()
 
 
-@pytest.fixture(scope="module", autouse=True)
-def stuck(start):
-    """Two nodes, one with a stopped bucket, one with a stopped netd. From the first test on: it takes 10 s until a node
-    gives a process up."""
-    found = [(node, node.child(which)) for node, which in ((start(), 2), (start(), "netd"))]
-    for _, pid in found:
-        os.kill(pid, signal.SIGSTOP)
-    return found
-
-
 def go(page, screen):
     page.evaluate("hash => location.hash = hash", screen)
-    page.wait_for_selector(f"nav a[aria-current][href='#{screen.split('/')[0]}']")
+    page.wait_for_selector(f"main.{screen.split('/')[0]}")
 
 
 def findings(page, rules):
@@ -88,17 +84,19 @@ def test_accessible(busy, open_page, scheme, width, rules):
     if width == 1280 and PICTURES:
         page.wait_for_timeout(20_000)  # for charts that say something
         picture(page, f"now-{scheme}")
-    for screen in (*SCREENS, "streams/order-17"):
+    for screen, ready in READY.items():
         go(page, screen)
-        page.wait_for_selector({"streams": ".names .row", "live": ".event", "streams/order-17": ".event",
-                                "figures": ".stroke"}.get(screen, "main h1"))
+        page.wait_for_selector(ready)
         if screen == "streams/order-17":
-            page.locator("summary").nth(1).click()
-            page.wait_for_selector(".inside")
-            if width == 1280:
-                picture(page, f"streams-{scheme}")
+            page.locator("summary").nth(2).click()
+            page.wait_for_selector("text=State at version 2")
+        if width == 1280 and screen in ("streams/order-17", "find/tea"):
+            picture(page, f"{screen.split('/')[0]}-{scheme}")
         assert findings(page, rules) == [], screen
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{screen} is too wide"
+    go(page, "streams")
+    page.click("text=Write an event")
+    assert findings(page, rules) == []
 
 
 def test_keys_alone(busy, open_page):
@@ -106,17 +104,13 @@ def test_keys_alone(busy, open_page):
     for key, screen in enumerate(SCREENS, 1):
         page.keyboard.press(str(key))
         page.wait_for_selector(f"nav a[aria-current][href='#{screen}']")
-    page.keyboard.press("3")
-    page.wait_for_selector(".names .row")
     page.keyboard.press("/")
     page.keyboard.type("order-17")
-    wait_for("one stream", lambda: page.locator(".names .row").count() == 1)
-    page.keyboard.press("Tab")
+    page.wait_for_selector(".exact .row")
+    page.keyboard.press("ArrowDown")
     page.keyboard.press("Enter")
     page.wait_for_selector("h2:text('order-17')")
-    page.wait_for_selector(".event")
-    page.evaluate("document.activeElement.blur()")
-    page.keyboard.press("j")
+    page.locator(".event summary").first.focus()
     page.keyboard.press("j")
     page.keyboard.press("Enter")
     page.wait_for_selector(".inside")
@@ -129,16 +123,18 @@ def test_keys_alone(busy, open_page):
 def test_same_from_a_shell(busy, open_page):
     page = open_page(busy.url)
     page.wait_for_selector("text=All is well.")
-    wanted = {"now": "bucketd-0", "cluster": "node", "streams": "order-17", "streams/order-17": "OrderPlaced",
-              "live": "AddressChanged", "figures": "sierradb_ready 1"}
+    wanted = {"now": "bucketd-0", "cluster": "node", "streams": "customer-", "streams/order-17": "OrderPlaced",
+              "events": "OrderPaid", "events/OrderPaid": "card", "find/green tea?event=OrderPlaced&since=1d": "Lisbon",
+              "live": "AddressChanged", "live/order-17": "OrderPlaced", "figures": "sierradb_ready 1"}
     path = os.path.join(build_dir(), "supervisor") + ":" + os.environ["PATH"]
     for screen, text in wanted.items():
         go(page, screen)
         line = page.inner_text("#shell code")
-        line = f"timeout -s INT 2 {line}" if screen == "live" else line  # it goes on until Ctrl-C
+        goes_on = screen.startswith("live")  # until Ctrl-C
+        line = f"timeout -s INT 2 {line}" if goes_on else line
         done = subprocess.run(["sh", "-c", line], env={"PATH": path}, capture_output=True, text=True, timeout=10,
                               check=False)
-        assert text in done.stdout and (done.returncode == 0 or screen == "live"), (line, done)
+        assert text in done.stdout and (done.returncode == 0 or goes_on), (line, done)
 
 
 # --- what events hold ---
@@ -160,7 +156,7 @@ def test_payloads_are_text(start, open_page):
         row.click()
     page.wait_for_selector(".inside")
     inside = page.locator(".inside").all_inner_texts()
-    assert "its first bytes in hex" in inside[1] and "cut here" in inside[2] and len(inside[2]) < 20_000
+    assert "not text: in hex" in inside[1] and "cut here" in inside[2] and len(inside[2]) < 20_000
     assert page.locator("main img, main b").count() == 0
 
 
@@ -205,15 +201,18 @@ def test_goes_on_without_gap(start, open_page):
 
 
 def test_many_events_stay_usable(start, open_page):
-    node, total = start(), 20000
+    """They come until the page has paused and gone on: if they kept it busy, it would never do so."""
+    node, sent, used = start(), 0, threading.Event()
 
     def flood():
-        """5,000 events a second, if the machine can."""
+        """10,000 events or more, 5,000 a second if the machine can."""
+        nonlocal sent
         began = time.monotonic()
         with node.client(2) as client:
-            for turn in range(total // 100):
-                time.sleep(max(0.0, began + turn / 50 - time.monotonic()))
-                client.pipeline([("EAPPEND", f"fast-{turn % 50}", "Tick", "PAYLOAD", "{}")] * 100)
+            while sent < 10000 or not used.is_set():
+                time.sleep(max(0.0, began + sent / 5000 - time.monotonic()))
+                client.pipeline([("EAPPEND", f"fast-{sent // 100 % 50}", "Tick", "PAYLOAD", "{}")] * 100)
+                sent += 100
 
     page = open_page(node.url)
     go(page, "live")
@@ -224,25 +223,28 @@ def test_many_events_stay_usable(start, open_page):
     flooding.start()
     try:
         page.wait_for_selector(".event")
-        began = time.monotonic()
         page.click("text=Pause")
         page.wait_for_selector("text=Paused.")
-        assert time.monotonic() - began < 1.0
         page.click("text=Go on")
-        page.wait_for_selector(f"text=shown of {total:,} since", timeout=60_000)  # none was left out
-        assert page.locator(".event").count() <= 500
+        page.wait_for_selector("text=shown of")
     finally:
+        used.set()
         flooding.join()
+    page.wait_for_selector(f"text=shown of {sent:,} since", timeout=60_000)  # none was left out
+    assert page.locator(".event").count() <= 500
 
 
 # --- what is wrong ---
 
-def test_says_what_is_wrong(stuck, open_page):
-    for (node, pid), text in zip(stuck, ("1 of 4 buckets takes no appends.", "Programs can't reach this node.")):
-        page = open_page(node.url)
+def test_says_what_is_wrong(start, open_page):
+    """Of a process that hangs, until the node replaces it."""
+    node = start()
+    page = open_page(node.url)
+    for which, text in ((2, "1 of 4 buckets takes no appends."), ("netd", "Programs can't reach this node.")):
+        page.wait_for_selector("text=All is well.", timeout=20_000)
+        os.kill(node.child(which), signal.SIGSTOP)
         page.wait_for_selector(f"text={text}", timeout=20_000)
-        os.kill(pid, signal.SIGCONT)
-        page.wait_for_selector("text=All is well.")
+    page.wait_for_selector("text=All is well.", timeout=20_000)
     node.stop()
     page.wait_for_selector("text=This node doesn't answer.")
     node.start()

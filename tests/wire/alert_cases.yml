@@ -134,6 +134,76 @@ tests:
           - exp_labels: {severity: warning, instance: a, process: bucketd-1}
             exp_annotations: {summary: "bucketd-1 on a ends again and again"}
 
+  - name: two nodes have parked events of one group, and an old pending event
+    interval: 1m
+    input_series:
+      - series: 'sierradb_group_parked_events{job="j", instance="a", group="$ce-order billing"}'
+        values: '0 1x20'
+      - series: 'sierradb_group_parked_events{job="j", instance="b", group="$ce-order billing"}'
+        values: '0 2x20'
+      - series: 'sierradb_group_parked_events{job="j", instance="a", group="mails senders"}'
+        values: '0x20'
+      - series: 'sierradb_group_oldest_seconds{job="j", instance="a", group="mails senders"}'
+        values: '0+60x20'
+      - series: 'sierradb_group_oldest_seconds{job="j", instance="a", group="$ce-order billing"}'
+        values: '400x20'
+      - series: 'sierradb_group_oldest_seconds{job="j", instance="b", group="$ce-order billing"}'
+        values: '400x20'
+    alert_rule_test:
+      - {eval_time: 0m, alertname: EventsParked}
+      - eval_time: 1m
+        alertname: EventsParked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, group: $ce-order billing}
+            exp_annotations: {summary: "the group $ce-order billing has 3 parked events"}
+      - {eval_time: 10m, alertname: GroupStuck}
+      - eval_time: 11m
+        alertname: GroupStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, group: mails senders}
+            exp_annotations: {summary: "an event of the group mails senders has been pending for 11m 0s"}
+
+  - name: one group has no workers, one has slow ones, one passes over what comes, one gets its first events late
+    interval: 1m
+    input_series:
+      - series: 'sierradb_group_lag_events{job="j", instance="a", group="$all left"}'
+        values: '10+10x40'
+      - series: 'sierradb_group_acknowledged_events_total{job="j", instance="a", group="$all left"}'
+        values: '500x40'
+      - series: 'sierradb_group_lag_events{job="j", instance="a", group="$all slow"}'
+        values: '10+10x40'
+      - series: 'sierradb_group_acknowledged_events_total{job="j", instance="a", group="$all slow"}'
+        values: '0x40'
+      - series: 'sierradb_group_acknowledged_events_total{job="j", instance="b", group="$all slow"}'
+        values: '0+1x40'
+      - series: 'sierradb_group_lag_events{job="j", instance="a", group="$et-Rare mail"}'
+        values: '1 0x27 5x12'
+      - series: 'sierradb_group_lag_events{job="j", instance="a", group="$all late"}'
+        values: '0x28 5+5x12'
+    alert_rule_test:
+      - {eval_time: 29m, alertname: GroupFallsBehind}
+      - eval_time: 30m
+        alertname: GroupFallsBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, group: $all left}
+            exp_annotations: {summary: "the group $all left is 310 events behind, and acknowledges nothing"}
+
+  # Time begins in 1970 here. One certificate ends after 14 days and 5 minutes, one node has none.
+  - name: a certificate ends soon
+    interval: 1m
+    input_series:
+      - series: 'sierradb_certificate_expiry_timestamp_seconds{instance="a"}'
+        values: '1209900x10'
+      - series: 'sierradb_certificate_expiry_timestamp_seconds{instance="b"}'
+        values: '0x10'
+    alert_rule_test:
+      - {eval_time: 5m, alertname: CertificateEnds}
+      - eval_time: 6m
+        alertname: CertificateEnds
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "the certificate of a ends in 13d 23h 59m 0s"}
+
   # Time begins in 1970 here: the last backup of `orders` was 50 hours before.
   - name: no node of one cluster makes backups, one node of another cluster does
     interval: 1m

@@ -11,9 +11,21 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from support.node import Node, first_port, port_free, sanitized  # noqa: E402
 
 PORT_FIRST = first_port(9140)
-PORT_COUNT = 40
+PORT_COUNT = 100
 _ports = itertools.cycle(range(PORT_FIRST, PORT_FIRST + PORT_COUNT))
 _names = itertools.count()
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "builds_differ: it asks more of a build without sanitizers")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Marks the tests that can tell the builds apart, by a fixture or by `sanitized`: tests/run gives them both."""
+    for item in items:
+        if {"memory_counts", "slowness"} & set(item.fixturenames) or hasattr(item.module, "sanitized"):
+            item.add_marker("builds_differ")
 
 
 @pytest.fixture(scope="session")
@@ -41,19 +53,34 @@ def next_port():
 
 
 @pytest.fixture(scope="session")
-def start(tmp_path_factory, next_port):
-    """start(config, **options) gives a running node; what still runs at the end is killed."""
+def started():
+    """All that `start` has made and that may still run; they are killed at the end."""
     nodes = []
+    yield nodes
+    for node in nodes:
+        node.kill()
+
+
+@pytest.fixture(autouse=True)
+def nodes_end_with_their_test(started):
+    """They would keep their ports, and cost processor time. Fixtures of wider scopes have made theirs before."""
+    before = len(started)
+    yield
+    while len(started) > before:
+        started.pop().kill()
+
+
+@pytest.fixture(scope="session")
+def start(tmp_path_factory, next_port, started):
+    """start(config, **options) gives a running node."""
 
     def make(config=None, **options):
         directory = tmp_path_factory.mktemp("node") / "data"
         node = Node(directory, next_port(), config, **options)
-        nodes.append(node)
+        started.append(node)
         return node
 
-    yield make
-    for node in nodes:
-        node.kill()
+    return make
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,6 @@
 """EAPPEND and EMAPPEND: options, expectations, ids, idempotence, limits, errors."""
 
 import re
-import select
 import time
 import uuid
 
@@ -90,9 +89,9 @@ def test_uuid_spellings(client, names):
 @pytest.mark.parametrize("args,text", [
     ((), "unexpected end of input: expected stream id"),
     (("s",), "unexpected end of input: expected event name"),
-    (("", "E"), "stream id must be between 1 and 64 characters in length, but got 0 for ''"),
-    (("a" * 65, "E"), f"stream id must be between 1 and 64 characters in length, but got 65 for '{'a' * 65}'"),
-    (("ä" * 33, "E"), f"stream id must be between 1 and 64 characters in length, but got 66 for '{'ä' * 33}'"),
+    (("", "E"), "stream id must be between 1 and 255 characters in length, but got 0 for ''"),
+    (("a" * 256, "E"), f"stream id must be between 1 and 255 characters in length, but got 256 for '{'a' * 100}...'"),
+    (("ä" * 128, "E"), f"stream id must be between 1 and 255 characters in length, but got 256 for '{'ä' * 50}...'"),
     (("a\0b", "E"), "stream id cannot contain null bytes"),
     ((b"\xff\xfe", "E"), r"unexpected string '\xff\xfe': expected stream id"),
     (("s", b"\xff\xfe"), r"unexpected string '\xff\xfe': expected event name"),
@@ -215,7 +214,7 @@ def test_emappend_shares_a_transaction(client, names):
      "unexpected end of input: expected event name"),
     ((str(uuid.UUID(int=5)), "s", "E", "PAYLOAD", "a", "PAYLOAD", "b"), "payload already specified"),
     ((str(uuid.UUID(int=5)), "s", "E", "EXPECTED_VERSION", "empty", "", "E"),
-     "stream id must be between 1 and 64 characters in length, but got 0 for ''"),
+     "stream id must be between 1 and 255 characters in length, but got 0 for ''"),
 ])
 def test_emappend_parse_errors(client, args, text):
     refused(client.cmd("EMAPPEND", *args), "INVALIDARG", text)
@@ -454,39 +453,25 @@ def test_stream_under_another_key(client, name):
     assert client.cmd("ESVER", name, "PARTITION_KEY", same) is None
 
 
-def test_emappend_50000(free, name, slowness):
-    """The original takes 21 s."""
-    key = ids.default_key(name)
-    count = 50000
-    big = None
-    data = [f"*{2 + 2 * count}\r\n$8\r\nEMAPPEND\r\n$36\r\n{key}\r\n".encode()]
-    data.append((f"${len(name)}\r\n{name}\r\n$1\r\nE\r\n".encode()) * count)
-    begin = time.monotonic()
-    free.send_raw(b"".join(data))
-    big = free.reply(timeout=30.0)
-    took = time.monotonic() - begin
-    # A quarter of this node's small segments can't hold it: the refusal must be quick too.
-    refused(big, "MAXSIZE")
-    assert took < 3.0 * slowness
+def test_emappend_50000(lax, free, name, slowness):
+    """A quarter of this node's small segments can't hold it; the refusal must cost little, too."""
+    before = lax.processor_s()
+    refused(free.cmd("EMAPPEND", ids.default_key(name), *[name, "E"] * 50000, timeout=60.0), "MAXSIZE")
+    assert lax.processor_s() - before < 3.0 * slowness
 
 
 def test_emappend_50000_stored(start, name, slowness):
+    """The original takes 21 s."""
     node = start({"bucket.count": 1})
-    key = ids.default_key(name)
     count = 50000
-    with node.client(timeout=30.0) as client:
-        data = [f"*{2 + 2 * count}\r\n$8\r\nEMAPPEND\r\n$36\r\n{key}\r\n".encode()]
-        data.append((f"${len(name)}\r\n{name}\r\n$1\r\nE\r\n".encode()) * count)
-        begin = time.monotonic()
-        client.send_raw(b"".join(data))
-        select.select([client.sock], [], [], 30.0)
-        took = time.monotonic() - begin  # parsing the reply's 50,000 maps is the test's own work
-        made = client.reply()
+    with node.client(timeout=60.0) as client:
+        before = node.processor_s()
+        made = client.cmd("EMAPPEND", ids.default_key(name), *[name, "E"] * count)
+        took = node.processor_s() - before
         assert not isinstance(made, Error), made
         assert len(made["events"]) == count and made["events"][-1]["stream_version"] == count - 1
         assert made["last_partition_sequence"] - made["first_partition_sequence"] == count - 1
         assert took < 3.0 * slowness, f"{took:.1f} s"
-        print(f"EMAPPEND of 50,000: {took:.2f} s")
         at, seen = 0, 0
         while True:
             more, events = resp.scan(client.ok("ESCAN", name, at, "+", "COUNT", 20000))

@@ -6,6 +6,7 @@ import random
 import re
 import shutil
 import subprocess
+import threading
 
 import pytest
 
@@ -69,6 +70,55 @@ def test_only_the_newest_are_kept(stored, tmp_path):
     assert node.cli("verify", str(tmp_path / made[-1])).returncode == 0
 
 
+def test_one_that_was_just_made_is_kept(stored, tmp_path):
+    """Also where a clock was ahead: names from the future count as the oldest."""
+    node, _ = stored
+    for year in 2098, 2099:
+        made = backup(node, tmp_path)[0]
+        os.rename(made, tmp_path / f"{year}{os.path.basename(made)[4:]}")
+    made = [os.path.basename(backup(node, tmp_path, "--keep", "2")[0]) for _ in range(3)]
+    assert sorted(os.listdir(tmp_path)) == [".lock", *made[-2:]]
+
+
+def test_those_of_another_node_are_kept(stored, tmp_path):
+    """Whatever the configuration says: the data tells whose backup it is."""
+    node, _ = stored
+    to, secret = tmp_path / "to", tmp_path / "secret"
+    other = to / "20260101-000000.000-node1"
+    other.mkdir(parents=True)
+    secret.write_text(CLUSTER["cluster.secret"])
+    secret.chmod(0o600)
+    backup(node, to)
+    made, _ = backup(node, to, "--keep", "1", "--node-count", "2", "--node-index", "1",
+                     "--peers", CLUSTER["network.peers"], "--cluster-secret-file", str(secret))
+    assert sorted(os.listdir(to)) == [".lock", other.name, os.path.basename(made)]
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+def test_root_leaves_nothing_that_the_nodes_user_cant_write(stored, tmp_path):
+    node, _ = stored
+    os.chown(node.dir, 65534, 65534)
+    backup(node, tmp_path)
+    mark = os.stat(os.path.join(node.dir, "last-backup"))
+    os.chown(node.dir, 0, 0)
+    assert (mark.st_uid, mark.st_gid) == (65534, 65534)
+    data = tmp_path / "data"
+    data.mkdir()
+    os.chown(data, 65534, 65534)
+    node.cli("restore", next(str(path) for path in tmp_path.glob("2*")), "-d", str(data))
+    assert {path.stat().st_uid for path in data.rglob("*")} == {65534}
+
+
+def test_a_backup_beside_what_it_copies_is_told(stored, tmp_path):
+    node, _ = stored
+    (tmp_path / "link").symlink_to(node.dir)
+    for target in os.path.join(node.dir, "mine"), str(tmp_path / "link" / "mine" / "too"):
+        done = node.cli("backup", target, "-d", node.dir)
+        assert "lies within the data directory" in done.stderr, done
+    shutil.rmtree(os.path.join(node.dir, "mine"))
+    assert node.cli("backup", node.dir + "-copies", "-d", node.dir).stderr == ""
+
+
 def test_a_restored_node_has_it_all(stored, tmp_path, next_port):
     node, scripts = stored
     path, _ = backup(node, tmp_path)
@@ -86,6 +136,16 @@ def test_a_restored_node_has_it_all(stored, tmp_path, next_port):
             later.run(client, 20)
         restored.stop()
         assert restored.verify()[0]
+
+
+def test_of_several_backups_only_the_newest_is_read(stored, tmp_path):
+    """As `sierradb restore backups/2*-node0` names them."""
+    node, _ = stored
+    older, newest = (backup(node, tmp_path / str(number))[0] for number in range(2))
+    flip(os.path.join(older, "buckets", "00000", "segments", "0000000000", "data.evts"), 20000, 1)
+    assert "restored" in node.cli("restore", older, newest, "-d", str(tmp_path / "data")).stdout
+    done = node.cli("restore", older, "-d", str(tmp_path / "more"), check=False)
+    assert done.returncode == 1 and "data.evts: damaged" in done.stderr
 
 
 def test_a_flipped_bit_is_named_and_nothing_is_made(stored, tmp_path):
@@ -159,15 +219,43 @@ def test_damage_ends_a_backup_and_is_named(stored, tmp_path):
     assert copy.verify()[0]
 
 
-def test_a_running_node_is_verified_but_for_its_end(stored):
-    node, _ = stored
-    clean, output = node.verify()
-    assert clean and "the newest segment of each bucket was not checked" in output
-    path = node.segments()[0][0]
-    flip(path, 20000, 1)
-    clean, output = node.verify()
-    flip(path, 20000, 1)
-    assert not clean and path in output and node.verify()[0]
+def test_a_running_node_is_verified_to_its_end(stored):
+    node, scripts = stored
+    sent = sum(len(events) for events in workload.scan_all(node.port, range(2)).values())
+    found = json.loads(node.cli("verify", "--json", node.dir).stdout)
+    assert found["ok"] and found["running"] and sum(bucket["events"] for bucket in found["buckets"]) == sent
+    sealed, newest = node.segments()[0][0], node.segments()[0][-1]
+    data = open(newest, "rb").read().rstrip(b"\0")
+    for path, at in (sealed, 20000), (newest, 3 * 4096 + 100), (newest, len(data) - 1):
+        flip(path, at, 1)
+        clean, output = node.verify()
+        flip(path, at, 1)
+        assert not clean and path in output, (path, at, output)
+    assert node.verify()[0]
+
+
+def test_what_is_being_written_is_no_damage(stored):
+    """Writers go on, and segments are sealed, while the files are checked."""
+    node, scripts = stored
+    done = threading.Event()
+
+    def write():
+        with node.client() as client:
+            while not done.is_set():
+                scripts[0].run(client, 20)
+
+    before = len(node.segments()[0])
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        checks = 0
+        while checks < 20 or len(node.segments()[0]) < before + 3:
+            clean, output = node.verify()
+            assert clean, output
+            checks += 1
+    finally:
+        done.set()
+        writer.join()
 
 
 def test_damage_is_found_in_the_background(stored, tmp_path, next_port):

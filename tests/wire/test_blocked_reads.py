@@ -69,19 +69,32 @@ def test_a_blocked_command_ends_with_its_connection(node, name):
     wait_for("nobody blocks", lambda: not blocked_clients(node))
 
 
-def test_an_append_is_seen_at_once(node, name, slowness):
-    """The reader is woken by the append. It would take longer if anybody looked from time to time."""
-    waits = []
+@pytest.mark.parametrize("how", [(), ("TIMEOUT",), ("ERROR",)])
+def test_a_wait_that_another_client_ends(node, name, how):
+    with node.client() as reader, node.client() as other:
+        number = reader.ok("CLIENT", "ID")
+        assert other.ok("CLIENT", "UNBLOCK", number, *how) == 0
+        reader.send("XREAD", "BLOCK", 0, "STREAMS", name, name + "x", "$", 0)
+        reader.send("PING")
+        wait_for("it blocks", lambda: blocked_clients(node))
+        assert other.ok("CLIENT", "UNBLOCK", number, *how) == 1
+        reply = reader.reply()
+        assert reply.code == "UNBLOCKED" if how == ("ERROR",) else nothing(reply)
+        assert reader.reply() == b"PONG" and blocked_clients(node) == 0
+
+
+def test_an_append_is_seen_at_once(node, name):
+    """The reader is woken by the append: it has its answer when the writer's next requests have theirs. If somebody
+    looked from time to time, it would come hundreds of requests later."""
+    requests = []
     with node.client() as reader, node.client() as writer:
         for _ in range(200):
             reader.send("XREAD", "BLOCK", 0, "STREAMS", name, "$")
             wait_for("it blocks", lambda: blocked_clients(node), every=0)
-            begin = time.monotonic()
-            writer.send("XADD", name, "*", "a", "b")
+            writer.ok("XADD", name, "*", "a", "b")
+            requests.append(resp.requests_until(reader, writer))
             assert len(reader.reply()[0][1]) == 1
-            waits.append(time.monotonic() - begin)
-            writer.reply()
-    assert statistics.median(waits) < 0.005 * slowness, f"{statistics.median(waits) * 1000:.2f} ms"
+    assert statistics.median(requests) <= 5, requests
 
 
 def test_blocked_clients_cost_nothing(start):
@@ -101,7 +114,7 @@ def test_blocked_clients_cost_nothing(start):
     wait_for("all block", lambda: blocked_clients(node) == 800)
     before = sum(process_stat(pid)[2] for pid in children)
     assert woken() < idle + 80
-    assert sum(process_stat(pid)[2] for pid in children) - before <= 0.02
+    assert round(sum(process_stat(pid)[2] for pid in children) - before, 2) <= 0.02
     with node.client() as writer:
         writer.ok("XADD", "s-7", "*", "a", "b")
         for client in clients[7::100]:

@@ -43,6 +43,8 @@ def test_scan_gives_each_stream_once(shop):
         for options in ((), ("COUNT", 1), ("COUNT", 1000), ("TYPE", "stream"), ("MATCH", "*", "COUNT", 7)):
             keys = [key.decode() for key in scanned(client, *options)]
             assert len(keys) == 232 and set(keys) == wanted, options
+        cursor, page = client.ok("SCAN", 0, "COUNT", 250)
+        assert cursor == b"0" and len(page) == 232
         assert client.ok("DBSIZE") == 232
         assert client.ok("INFO", "keyspace") == b"# Keyspace\r\ndb0:keys=232,expires=0,avg_ttl=0\r\n"
         assert fields(client.ok("XRANGE", own[5], "-", "+")[0])["event_name"] == b"Made"

@@ -18,7 +18,7 @@ SECRET = "4bd1f8c9273a6e50"
 
 class Cluster:
     def __init__(self, base, client_ports, cluster_ports, settings=""):
-        self.nodes = []
+        self.nodes, self.cluster_ports = [], cluster_ports
         self.slow = os.path.join(base, "slow")  # while it exists, a bucket's process takes 4 s to begin its work
         build = wrapped_build(os.path.abspath(build_dir()), os.path.join(base, "build"),
                               f'if [ -e {self.slow} ]; then sleep 4; fi\nexec "$REAL" "$@"\n')
@@ -340,7 +340,7 @@ def test_a_cluster_has_no_quorum_alone(make_cluster):
             "cluster.name", "other")
     refused("replication.factor is 1 in the configuration, but this data directory was created with 3",
             "replication.factor", 1)
-    refused("It can't change yet: buckets would have to move", "replication.factor", 1)
+    refused("It tells how the cluster began", "replication.factor", 1)
     refused("node.index is 1 in the configuration, but this data directory was created with 0", "node.index", 1)
     refused("bucket.ids: expected all where node.count is above 1", "bucket.ids", "0,1")
 

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from support import resp
-from support.node import wait_for
+from support.node import process_stat, quickest, wait_for
 from support.resp import Error, Map, Simple
 
 
@@ -208,7 +208,7 @@ def test_info_sections(client):
     assert sections(client.ok("INFO", "all")) == sections(client.ok("INFO", "everything")) == everything
 
 
-def test_info_names_a_silent_bucket(start, memory_counts):
+def test_info_names_a_silent_bucket(start):
     """It waits for no bucket longer than a moment, also where reads with more patience wait before it."""
     node = start()
     stopped = node.child(2)
@@ -219,15 +219,12 @@ def test_info_names_a_silent_bucket(start, memory_counts):
             for _ in range(20):
                 reader.send("EPSEQ", 2)
             wait_for("the reads are on their way", lambda: client.ok("CLIENT", "LIST").count(b"cmd=EPSEQ"))
-            started = time.monotonic()
             text = client.ok("INFO", timeout=30.0).decode()
-            took = time.monotonic() - started
-            assert took < (2.5 if memory_counts else 6.0), f"{took:.1f} s"
+            assert process_stat(stopped)[0] == "T", "it waited until the process was replaced"
             states = [line.partition(",")[0] for line in text.split("\r\n") if ":state=" in line]
             assert states == ["bucket0:state=up", "bucket1:state=up", "bucket2:state=silent", "bucket3:state=up"]
-            started = time.monotonic()
             assert sections(client.ok("INFO", "server")) == ["Server"]
-            assert time.monotonic() - started < 0.9, "what no bucket is asked for comes at once"
+            assert quickest(lambda: client.ok("INFO", "server")) < 0.9, "what no bucket is asked for comes at once"
         finally:
             os.kill(stopped, signal.SIGCONT)
         assert all(reader.reply() is None for _ in range(20))

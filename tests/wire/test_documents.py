@@ -1,7 +1,9 @@
 """The programs in the documents, as they are printed there but for the ports: each document against a node of its own,
 from its first line to its last. What a program prints must be what the document says."""
 
+import json
 import os
+import random
 import re
 import shutil
 import signal
@@ -11,7 +13,9 @@ import sys
 import pytest
 
 import doc_tables
+from support.groups import Group
 from support.node import Node, build_dir, first_port, port_free, process_alive, wait_for
+from test_moving import postgresql  # noqa: F401
 
 # What runs a snippet of a language; {} is its file.
 RUNNERS = {
@@ -20,6 +24,8 @@ RUNNERS = {
     "js": ["node", "{}"],
     "ruby": ["ruby", "{}"],
     "php": ["php", "{}"],
+    "java": ["java", "{}"],
+    "go": ["go", "run", "{}"],
     "c": ["sh", "-c", "cc -Wall -Werror -o program -x c {} -lhiredis && ./program"],
 }
 # Tells whether the language's Redis library is there. tests/clients/run installs it; without it the snippet isn't run.
@@ -27,6 +33,8 @@ LIBRARIES = {
     "js": ["node", "-e", "require('redis')"],
     "ruby": ["ruby", "-e", "require 'redis'"],
     "php": ["php", "-r", "exit(extension_loaded('redis') ? 0 : 1);"],
+    "java": ["javap", "redis.clients.jedis.Jedis"],  # found by CLASSPATH
+    "go": ["go", "list", "github.com/redis/go-redis/v9"],
     "c": ["test", "-e", "/usr/include/hiredis/hiredis.h"],
 }
 PROMPT = "127.0.0.1:9090> "
@@ -73,6 +81,11 @@ class Page:
             text = re.sub(rf"\b{written}([0-2])\b", lambda match: str(first + int(match[1])), text)
             text = text.replace(f"{written}$i", f"$(({first} + i))")
         return text
+
+    def use_postgresql(self, psql):
+        """psql: its command line for the server that the page's programs are to find."""
+        for name, option in ("PGHOST", "-h"), ("PGUSER", "-U"), ("PGDATABASE", "-d"):
+            self.environment[name] = psql[psql.index(option) + 1]
 
     def lacks_library(self, language):
         probe = LIBRARIES.get(language)
@@ -139,7 +152,7 @@ class Page:
 
 def free_ports(begin):
     """Three in a row."""
-    return next(port for port in range(begin, first_port(9140) + 38) if all(map(port_free, range(port, port + 3))))
+    return next(port for port in range(begin, first_port(9140) + 98) if all(map(port_free, range(port, port + 3))))
 
 
 def test_every_snippet_has_a_runner():
@@ -150,8 +163,10 @@ def test_every_snippet_has_a_runner():
 
 @pytest.mark.parametrize("document", [document for document in doc_tables.DOCUMENTS
                                       if any(not snippet.why_not for snippet in doc_tables.snippets(document))])
-def test_snippets(document, tmp_path):
+def test_snippets(document, tmp_path, request):
     page = Page(tmp_path)
+    if "psycopg" in doc_tables.read(document):
+        page.use_postgresql(request.getfixturevalue("postgresql"))
     own_nodes = OWN_NODES in doc_tables.read(document)
     node = Node(tmp_path / "data", page.ports, {"http.address": f"127.0.0.1:{page.http_port}"},
                 wait=None if own_nodes else True)
@@ -167,3 +182,39 @@ def test_snippets(document, tmp_path):
     finally:
         page.end()
         node.kill()
+
+
+def test_the_projection_counts_once(tmp_path, postgresql):  # noqa: F811
+    """The first program of docs/groups.md. Its workers are killed, or so slow that others get their events, too."""
+    page, chance = Page(tmp_path), random.Random(1)
+    page.use_postgresql(postgresql)
+    program = page.text(next(s.body for s in doc_tables.snippets("docs/groups.md") if "psycopg" in s.body))
+    workers = []
+
+    def begin():
+        """Returns when it has handled an event."""
+        with node.client() as client:
+            client.pipeline(("XADD", f"order-{chance.randrange(20)}", "*", "event_name", "ItemAdded",
+                             "payload", json.dumps({"item": item, "qty": 1})) for item in ["tea", "rice"] * 50)
+        workers.append(subprocess.Popen([sys.executable, "-u", "-c", program], env=page.environment,
+                                        stdout=subprocess.PIPE))
+        assert workers[-1].stdout.readline()
+        return workers[-1]
+
+    with Node(tmp_path / "data", page.ports, {"groups.lease_ms": 100}) as node, node.client() as client:
+        try:
+            begin().kill()
+            slow = begin()
+            slow.send_signal(signal.SIGSTOP)
+            Group(client, "$ce-order", "sales").read("dead")
+            client.ok("XGROUP", "SETID", "$ce-order", "sales", 0)  # as if no acknowledgement had arrived
+            slow.send_signal(signal.SIGCONT)
+            begin()
+            group = Group(client, "$ce-order", "sales")
+            wait_for("all is counted", lambda: group.info()["lag"] == group.info()["pending"] == 0, 60.0)
+        finally:
+            for worker in workers:
+                worker.kill()
+                worker.communicate()
+    sold = subprocess.run([*postgresql, "-c", "SELECT * FROM sales ORDER BY item"], capture_output=True, check=True)
+    assert sold.stdout == b"rice|150\ntea|150\n"

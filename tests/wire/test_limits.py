@@ -1,24 +1,19 @@
 """What one connection may cost: time in proportion to its input, and bounded memory."""
 
 import select
-import time
 import uuid
 
 import pytest
 
-from support import ids, resp
-from support.node import process_rss, process_stat
+from support import ids
+from support.node import process_rss
 from support.resp import Error, encode
 
 
 def seconds_of(node, client, *args):
-    """The reply, and how much processor time it cost the node: others may use the machine too."""
-    def used():
-        return sum(process_stat(pid)[2] for pid in node.children().values())
-    before = used()
-    client.send(*args)
-    reply = client.reply(120.0)
-    return reply, used() - before
+    """The reply, and how much processor time it cost the node."""
+    before = node.processor_s()
+    return client.cmd(*args, timeout=120.0), node.processor_s() - before
 
 
 def many_streams(count):

@@ -92,7 +92,7 @@ class Driver:
         event_id = ids.event_id(key, rng.getrandbits(64), rng.getrandbits(46)) if rng.random() < 0.5 else None
         payload = rng.choice([b"", b"p", rng.randbytes(rng.randrange(3000)), b"squeeze " * rng.randrange(300)])
         metadata = rng.choice([b"", b"", rng.randbytes(rng.randrange(100))])
-        timestamp = rng.choice([None, 0, rng.randrange(10**12)])
+        timestamp = rng.choice([None, 0, rng.randrange(10**11, 10**12)])
         name = rng.choice([b"E", b"", "nämé".encode(), b"n" * 255])
         event = (stream, name, event_id, expected, timestamp, payload, metadata)
         if event_id:

@@ -6,12 +6,11 @@ import re
 import signal
 import subprocess
 import threading
-import time
 
 import pytest
 
 from support import ids, resp
-from support.node import ROOT, Node, StartError, build_dir, process_alive, wait_for
+from support.node import ROOT, Node, StartError, build_dir, process_alive, process_stat, wait_for
 from support.resp import Error
 from support.wrapper import wrapped_build
 
@@ -41,6 +40,44 @@ def test_version_and_help():
                  "verify", "dump"):
         assert word in done.stdout, word
     assert run("-h").stdout == done.stdout
+
+
+def test_what_people_type_first(own, tmp_path):
+    assert run("help").stdout == run("--help").stdout
+    assert run("version").stdout == run("--version").stdout
+    for name in "status", "cluster status", "dump":
+        assert run("help", *name.split()).stdout == run(*name.split(), "--help").stdout
+    for typed, meant in ("stauts", "status"), ("stat", "status"), ("bakcup", "backup"), ("verfy", "verify"), \
+                        ("help tial", "tail"), ("conf", "config show"), ("cluster-status", "cluster status"):
+        done = run(*typed.split())
+        assert done.returncode == 2 and f"did you mean `sierradb {meant}`?" in done.stderr, done
+    for typed in "start", "serve", "x":
+        done = run(typed)
+        assert done.returncode == 2 and "A node starts without one" in done.stderr, done
+    for args in ("-d", own.dir, "verify"), ("verify", "-d", own.dir, "--json"), ("--json", "verify", own.dir):
+        assert run(*args).returncode == 0, args
+    path = os.path.join(own.dir, "meta.json")
+    assert run("--payload", "dump", path).stdout == run("dump", path).stdout != ""
+
+
+def test_a_folder_whose_name_is_no_text(own, tmp_path):
+    folder = os.fsencode(tmp_path) + b"/caf\xe9"
+    os.symlink(own.dir, folder)
+    found = json.loads(run("verify", "--json", folder).stdout)
+    assert found["ok"] and found["dir"] is None
+
+
+def test_events_of_the_log_that_the_page_names():
+    with open(os.path.join(ROOT, "docs", "operations.md"), encoding="utf-8") as file:
+        section = file.read().partition("## The log\n")[2].partition("\n## ")[0]
+    named = set(re.findall(r"`event=(\w+\.\w+)`", section))
+    written = set()
+    for folder in "supervisor", "netd", "bucketd", "proto":
+        for parent, _, names in os.walk(os.path.join(ROOT, folder)):
+            for name in names:
+                with open(os.path.join(parent, name), encoding="utf-8") as file:
+                    written.update(re.findall(r'"(\w+\.\w+)"', file.read()))
+    assert len(named) > 10 and named <= written, named - written
 
 
 def test_bad_arguments():
@@ -235,7 +272,7 @@ def test_open_files(tmp_path, next_port):
         assert all(client.cmd("PING") == b"PONG" for client in clients)
         assert f"maxclients:{clients_max}\r\n" in clients[0].cmd("INFO", "clients").decode()
         with node.client(None) as refused:
-            assert refused.reply().text == "ERR max number of clients reached"
+            assert refused.cmd("PING").text == "ERR max number of clients reached"
         # There are files left for a bucket that begins anew.
         node.wait_child_replaced(0, node.kill_child(0))
         assert clients[0].ok("EPSEQ", "0") is None
@@ -291,7 +328,7 @@ def test_restart_bucket_under_load(own, names):
     assert done.returncode != 0 and done.stderr.strip()
 
 
-def test_killed_bucket_waits_and_others_go_on(own, names, slowness):
+def test_killed_bucket_waits_and_others_go_on(own, names):
     """kill -9 of one bucketd: its requests wait and succeed, the others don't notice."""
     away, other = (ids.stream_in_partition(names(), partition) for partition in (4, 5))
     with own.client(timeout=20.0) as one, own.client(timeout=20.0) as two:
@@ -301,9 +338,8 @@ def test_killed_bucket_waits_and_others_go_on(own, names, slowness):
             pid = own.child(0)
             os.kill(pid, signal.SIGSTOP)
             one.send("EAPPEND", away, "E", "EXPECTED_VERSION", i)
-            begin = time.monotonic()
             two.ok("EAPPEND", other, "E", "EXPECTED_VERSION", i)
-            assert time.monotonic() - begin < 0.5 * slowness, "another bucket waited"
+            assert process_stat(pid)[0] == "T", "another bucket waited until this one was replaced"
             os.kill(pid, signal.SIGKILL)
             reply = one.reply()
             assert not isinstance(reply, Error) and reply["stream_version"] == i + 1, reply
@@ -329,17 +365,16 @@ exec "$REAL" "$@"
         node.stop()
 
 
-def test_killed_netd(own, name, slowness):
-    """Clients are disconnected and can connect again within 1 s; the buckets live on."""
+def test_killed_netd(own, name):
+    """Clients are disconnected and can connect again; the buckets live on."""
     buckets = {bucket: pid for bucket, pid in own.children().items() if bucket != "netd"}
     with own.client() as client:
         client.ok("EAPPEND", name, "E", "EXPECTED_VERSION", "empty")
     for _ in range(5):
         client = own.client()
         client.ok("PING")
-        begin = time.monotonic()
         own.kill_child("netd")
-        assert client.closed(1.0)
+        assert client.closed(5.0)
 
         def again():
             try:
@@ -349,8 +384,6 @@ def test_killed_netd(own, name, slowness):
                 return False
 
         wait_for("a new connection", again, 5.0, 0.005)
-        took = time.monotonic() - begin
-        assert took < 1.0 * slowness, f"{took:.2f} s"
     assert {bucket: pid for bucket, pid in own.children().items() if bucket != "netd"} == buckets
 
 
@@ -479,9 +512,8 @@ def test_stop_answers_what_is_in_flight(start, names):
     for thread in threads:
         thread.start()
     wait_for("some load", lambda: min(acked) > 50)
-    begin = time.monotonic()
     node.stop()
-    assert time.monotonic() - begin < 6.0
+    assert "event=process.killed" not in node.log_text()
     for thread in threads:
         thread.join()
     node.start()

@@ -14,6 +14,7 @@ import pytest
 
 from support import ids, resp
 from support.node import ROOT, build_dir, process_argv, process_children, wait_for
+from support.shell import Shell
 
 ENV = {"PATH": os.environ["PATH"], "TERM": "xterm", "TZ": "UTC"}
 BINARY = os.path.join(build_dir(), "supervisor", "sierradb")
@@ -241,7 +242,8 @@ def test_tail_on_a_terminal(node, client, name):
 
 def test_tail_says_what_is_wrong(node):
     for args, text in ((("tail",), "--all"), (("tail", "--all", "x"), "--all"),
-                       (("tail", "x", "--from", "-1"), "start"), (("status", "--from", "1"), "--from means nothing")):
+                       (("tail", "x", "--from", "-"), "start"), (("tail", "x", "--from", "1-"), "start"),
+                       (("status", "--from", "1"), "--from means nothing")):
         done = operate(node, *args, check=False)
         assert done.returncode == 2 and text in done.stderr, args
 
@@ -309,7 +311,7 @@ WRONG = [('{"name":"A"', "this isn't JSON"), ("[1]", "expected an object"), ('{"
          ('{"name":"A","version":-1}', "version: expected"),
          ('{"name":"A","payload_hex":"0"}', "payload_hex: expected"),
          ('{"name":"A","payload":"a","payload_hex":"00"}', "once"),
-         ('{"name":"A","id":"x"}', "INVALIDARG"), ('{"name":"A","version":7}', "WRONGVER"), ("\0", "this isn't JSON")]
+         ('{"name":"A","id":""}', "id: expected"), ('{"name":"A","version":7}', "WRONGVER"), ("\0", "this isn't JSON")]
 
 
 @pytest.mark.parametrize("line,text", WRONG, ids=lambda value: repr(value)[:30])
@@ -407,8 +409,8 @@ def test_config_show(tmp_path):
 def table():
     """(names of the commands, {option: the commands that it belongs to}) of the table."""
     with open(os.path.join(ROOT, "supervisor", "operator", "commands.def"), encoding="utf-8") as file:
-        text = file.read()
-    commands = dict(re.findall(r'^COMMAND\("([^"]+)", \w+, "([^"]*)"', text, re.M))
+        text = re.sub(r'"\n\s+"', "", file.read())  # a text in several lines is one
+    commands = dict(re.findall(r'^COMMAND\("([^"]+)", \w+,\s+"([^"]*)"', text, re.M))
     options = {name: [command for command, arguments in commands.items() if f"--{name}" in arguments]
                for name in re.findall(r'^OPTION\("([^"]+)"', text, re.M)}
     assert len(commands) > 10 and len(options) > 20
@@ -435,7 +437,7 @@ def test_help():
     for command in commands:
         assert f"  sierradb {command} " in text
         own = show(*command.split(), "--help")
-        assert own.startswith(f"Usage: sierradb {command} ") and max(map(len, own.splitlines())) <= 100
+        assert re.match(rf"Usage: sierradb {command}\s", own) and max(map(len, own.splitlines())) <= 100
         for name, owners in options.items():
             assert command not in owners or f" --{name} " in own
 
@@ -449,35 +451,23 @@ def offered_by_bash(*words):
     return done.stdout.split()
 
 
-# A shell with nothing but our completion, whose compadd prints what it is given.
-ZSH = r"""
-zmodload zsh/zpty
-zpty shell zsh -f -i
-zpty -w shell "PS1= PS2=; unsetopt zle; stty -echo; fpath=($1 \$fpath); autoload -Uz compinit; compinit -D -u"
-zpty -w shell 'compadd () {
-    if [[ ${@[1,(i)(-|--)]} == *-(O|A|D)\ * ]]; then builtin compadd "$@"; return; fi
-    typeset -a found; builtin compadd -A found "$@"; print -rl -- "OFFERED "$^found
-}'
-zpty -w shell 'setopt zle; bindkey "^I" complete-word'
-zpty -w shell 'comppostfuncs=(finish); finish() { print EN""DED; comppostfuncs=(finish) }; print BE""GUN'
-zpty -r shell text '*BEGUN*'
-shift
-for line; do
-    zpty -n -w shell "sierradb $line"$'\t'
-    zpty -r shell text '*ENDED*'
-    print -r -- "$text"
-    zpty -n -w shell $'\C-U'
-done
-"""
+# Prints what zsh is offered, and offers nothing.
+COMPADD = ('compadd() { if [[ ${@[1,(i)(-|--)]} == *-(O|A|D)\\ * ]]; then builtin compadd "$@"; return; fi; '
+           'typeset -a found; builtin compadd -A found "$@"; print -rl -- "OFFERED "$^found; }')
 
 
 def offered_by_zsh(lines, tmp_path):
     """What is offered behind each of these beginnings of a command line."""
-    (tmp_path / "_sierradb").write_text(show("--print", "zsh"))
-    done = run("zsh", "-f", "-c", ZSH, "zsh", str(tmp_path), *lines, env=WITH_SIERRADB)
-    answers = done.stdout.split("ENDED")[:-1]
-    assert len(answers) == len(lines), done
-    return {line: re.findall(r"OFFERED (\S+)", answer) for line, answer in zip(lines, answers)}
+    shell = Shell("zsh", tmp_path, WITH_SIERRADB)
+    try:
+        shell.enter(COMPADD)
+        return {line: re.findall(r"OFFERED (\S+)", shell.enter(f"sierradb {line}\t")) for line in lines}
+    finally:
+        shell.close()
+
+
+def second_words(commands, first):
+    return [command.split()[1] for command in commands if command.startswith(first + " ")]
 
 
 def test_bash_completes(node, client, name):
@@ -488,7 +478,7 @@ def test_bash_completes(node, client, name):
         offered = offered_by_bash(*command.split(), "--")
         assert {f"--{name}" for name, own in options.items() if command in own} <= set(offered), command
         if " " in command:
-            assert offered_by_bash(command.split()[0], "") == [command.split()[1]]
+            assert offered_by_bash(command.split()[0], "") == second_words(commands, command.split()[0])
     assert offered_by_bash("restart", "")[:2] == ["bucket", "netd"]
     client.ok("EAPPEND", name + "-completed", "E")
     assert offered_by_bash("-d", node.dir, "tail", name + "-c") == [name + "-completed"]
@@ -506,5 +496,5 @@ def test_zsh_completes(node, client, name, tmp_path):
     assert {f"--{name}" for name, own in options.items() if not own} <= set(offered["--"])
     for command, first in zip(commands, firsts):
         assert {f"--{name}" for name, own in options.items() if command in own} <= set(offered[f"{first} --"]), command
-        assert " " not in command or offered[first + " "] == [command.split()[1]]
+        assert " " not in command or sorted(offered[first + " "]) == sorted(second_words(commands, first))
     assert offered[streams] == [name + "-completed"] and offered[redis] == ["ESCAN"]

@@ -119,7 +119,7 @@ RANGE = "expected range value (-, +, or number)"
     (("ESCAN", "s", "-", "+", "COUNT", 1, "COUNT", 1), "count already specified"),
     (("ESCAN", "s", "-", "+", "PARTITION_KEY", str(uuid.UUID(int=1)), "PARTITION_KEY", str(uuid.UUID(int=1))),
      "partition key already specified"),
-    (("ESCAN", "", "-", "+"), "stream id must be between 1 and 64 characters in length, but got 0 for ''"),
+    (("ESCAN", "", "-", "+"), "stream id must be between 1 and 255 characters in length, but got 0 for ''"),
     (("EPSCAN",), "unexpected end of input: expected partition id or key"),
     (("EPSCAN", "x", "-", "+"), "unexpected string 'x': expected partition id or key"),
     (("EPSCAN", 0), f"unexpected end of input: {RANGE}"),
@@ -394,4 +394,36 @@ def test_reads_while_writing(node, names):
                 _, events = resp.scan(client.ok("ESCAN", stream, max(0, version - 50), "+", "COUNT", 1000))
                 got = [event["stream_version"] for event in events]
                 assert got == list(range(max(0, version - 50), max(0, version - 50) + len(got))) and got[-1] >= version
+            entries, length = client.pipeline([("XRANGE", stream, 0, "+"), ("XLEN", stream)])
+            assert length >= len(entries)
     thread.join()
+
+
+def test_an_answer_does_not_mix_old_and_new(node, names):
+    """Of two streams the first is always a little longer, also where one is read in memory and one by the bucket."""
+    import threading
+
+    tag = names()
+    first, second = f"first{{{tag}}}", f"second{{{tag}}}"
+    done = threading.Event()
+    appends = [("XADD", stream, "*", "n", 1) for _ in range(20) for stream in (first, second)]
+
+    def write():
+        with node.client() as client:
+            while not done.is_set():
+                client.pipeline(appends)
+
+    with node.client() as client:
+        client.pipeline(appends)
+    thread = threading.Thread(target=write)
+    thread.start()
+    last = 19
+    try:
+        with node.client(2) as client:
+            while last < 1000:
+                (_, old), (_, new) = client.ok("XREAD", "STREAMS", second, first, 0, last - 9)
+                last = int(new[-1][0].split(b"-")[0])
+                assert last >= int(old[-1][0].split(b"-")[0])
+    finally:
+        done.set()
+        thread.join()

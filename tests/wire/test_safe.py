@@ -10,20 +10,16 @@ import pytest
 import redis
 
 from support import resp
-from support.node import ROOT, build_dir, process_rss, wait_for
+from support.addresses import beside_loopback
+from support.node import ROOT, build_dir, process_rss, quickest, wait_for
 from support.resp import Error
 
 DENIED = b"DENIED this node serves only its own machine until network.password is set"
 
 
 def second_address():
-    """An address of this machine that isn't loopback. Who connects to 127.0.0.1 from it looks like another machine."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("203.0.113.1", 9))  # sends nothing
-        except OSError:
-            pytest.skip("this machine has no address but loopback")
-        return probe.getsockname()[0]
+    """Who connects to 127.0.0.1 from it looks like another machine."""
+    return beside_loopback() or pytest.skip("this machine has no address but loopback")
 
 
 class Elsewhere(resp.Client):
@@ -48,10 +44,11 @@ def locked(start):
 def test_other_machines_are_denied(open_node):
     with open_node.client() as client:
         names = [entry[0].decode() for entry in client.ok("COMMAND")]
-    with Elsewhere(open_node.port) as client:
-        for _ in range(2):  # not only the first command
-            for name in set(names) - {"AUTH", "auth"}:
+    for name in set(names) - {"AUTH", "auth"}:
+        with Elsewhere(open_node.port) as client:  # a stranger may send only so many commands
+            for _ in range(2):  # not only the first command
                 assert client.cmd(name, "0") == DENIED or name.upper() == "HELLO", name
+    with Elsewhere(open_node.port) as client:
         assert client.cmd("HELLO", "3") == DENIED
         assert client.cmd("NONSENSE") == DENIED
         for login in (("AUTH", "x"), ("HELLO", "3", "AUTH", "default", "x")):
@@ -238,16 +235,15 @@ def test_limits_before_login(locked):
 
 def test_wrong_passwords_wait(start):
     """Five in a minute are refused at once, further ones after a second each; the right one never waits."""
+    def refused(reply):
+        assert reply.code == "WRONGPASS"
+
     node = start({"bucket.count": 1, "network.password": "right"}, password="right")
     with node.client() as client, node.client() as other:
-        begin = time.monotonic()
-        for _ in range(5):
-            assert client.cmd("AUTH", "wrong").code == "WRONGPASS"
-        assert time.monotonic() - begin < 0.9
+        assert quickest(lambda: refused(client.cmd("AUTH", "wrong")), 5) < 0.9
         begin = time.monotonic()
         client.send_raw(resp.encode("AUTH", "wrong") * 2 + resp.encode("HELLO", "3", "AUTH", "default", "wrong"))
-        assert other.cmd("AUTH", "right") == b"OK"
-        assert time.monotonic() - begin < 0.9
+        assert quickest(lambda: other.ok("AUTH", "right")) < 0.9
         for _ in range(3):
             assert client.reply().code == "WRONGPASS"
         assert time.monotonic() - begin > 2.7
@@ -292,6 +288,28 @@ def test_keepalive(open_node):
         assert 50 < wait_for("the timer of keepalive, once all is acknowledged", seconds) <= 60
 
 
+@pytest.mark.parametrize("password", [None, "right"])
+@pytest.mark.parametrize("speaks", [False, True])
+def test_the_operator_finds_a_place_among_many(start, password, speaks):
+    """Programs on the node's machine hold all places and ask for more, as pools of connections do."""
+    node = start({"bucket.count": 1, "network.max_clients": 10, "network.password": password or ""}, password=password)
+    login = [("AUTH", password)] if password else []
+    held = []
+    for _ in range(10 + 16):
+        held.append(node.client(None))
+        assert held[-1].pipeline([*login, ("PING",)])[-1] == b"PONG"
+    for _ in range(50):
+        held.append(node.client(None))
+        if speaks:
+            assert held[-1].cmd(*(login or [("PING",)])[0]).text == "ERR max number of clients reached"
+    for _ in range(3):
+        assert node.cli("-d", node.dir, "run", "PING").stdout == "PONG\n"
+    assert [client.cmd("PING") for client in held[:26]] == [b"PONG"] * 26
+    for client in held:
+        client.close()
+    node.stop()
+
+
 def test_places_for_this_machine(start):
     node = start({"bucket.count": 1, "network.max_clients": 20, "network.protected": False})
 
@@ -305,7 +323,7 @@ def test_places_for_this_machine(start):
     for client in own:
         assert client.cmd("PING") == b"PONG"
     with node.client(None) as client:
-        assert b"max number of clients" in client.reply()
+        assert b"max number of clients" in client.cmd("PING") and client.closed()
     for client in others + own:
         client.close()
     node.stop()

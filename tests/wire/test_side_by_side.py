@@ -1,4 +1,5 @@
-"""The same commands to a real redis-server and to a node: redis_commands.txt says which, and where they differ."""
+"""The same commands to a real redis-server and to a node: redis_commands.txt and redis_group_commands.txt say which,
+and where they differ."""
 
 import os
 import re
@@ -9,14 +10,16 @@ import pytest
 from support.redis_server import RedisServer
 from support.resp import Error, Map, NullArray, Simple
 
-COMMANDS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "redis_commands.txt")
+HERE = os.path.dirname(os.path.abspath(__file__))
 TIME_ID = re.compile(r'"\d{13}-\d+"')
 TREE_SIZE = re.compile(r'("radix-tree-\w+") :\d+')
+# Of XINFO CONSUMERS and of XPENDING: times. Of XINFO GROUPS: what Redis doesn't always know.
+ANY_NUMBER = re.compile(r'("idle" |\["\d+-1" "\w+" ):\d+|("entries-read" )nil')
 
 
-def commands():
+def commands(name):
     """(arguments, the node's answer or None where it is that of Redis) for each line."""
-    with open(COMMANDS, encoding="utf-8") as file:
+    with open(os.path.join(HERE, name), encoding="utf-8") as file:
         for line in file.read().split("\n"):
             command, differs, answer = line.partition(" => ")
             if line and not line.startswith("#"):
@@ -47,15 +50,16 @@ def in_protocol(answer, protocol, command):
     """An answer of redis_commands.txt, which are written as in RESP3 but for nil-array."""
     if protocol == 3:
         return answer.replace("nil-array", "nil")
-    if command == b"XREAD":
+    if command in (b"XREAD", b"XREADGROUP"):
         answer = re.sub(r"^{(.*)}$", r"[[\1]]", answer)
     return answer.replace("{", "[").replace("}", "]")
 
 
 def pattern_of(redis_answer):
     """What the node may answer where Redis answers this: its ids are no times, and it has no radix tree."""
-    answer = TREE_SIZE.sub(r"\1 :0", redis_answer)
-    return r'"\\d+-1"'.join(re.escape(part) for part in TIME_ID.split(answer)).replace(r"\\d", r"\d")
+    answer = ANY_NUMBER.sub(r"\1\2NUMBER", TREE_SIZE.sub(r"\1 :0", redis_answer))
+    pattern = r'"\\d+-1"'.join(re.escape(part) for part in TIME_ID.split(answer)).replace(r"\\d", r"\d")
+    return pattern.replace("NUMBER", r":\d+")
 
 
 @pytest.fixture(scope="module")
@@ -66,12 +70,13 @@ def redis_server(tmp_path_factory, next_port):
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_side_by_side(start, redis_server, protocol):
+@pytest.mark.parametrize("file", ["redis_commands.txt", "redis_group_commands.txt"])
+def test_side_by_side(start, redis_server, file, protocol):
     node = start({"bucket.count": 1})
     different = []
     with node.client(protocol) as ours, redis_server.client(protocol) as theirs:
         theirs.ok("FLUSHALL")
-        for words, answer in commands():
+        for words, answer in commands(file):
             if answer is None:
                 answer = shown(theirs.cmd(*words))
                 pattern = pattern_of(answer)

@@ -1,5 +1,6 @@
 """Streams in Redis's own words: XADD, XRANGE, XREAD and the rest, beside the commands with E."""
 
+import select
 import threading
 import time
 
@@ -227,13 +228,63 @@ def test_a_long_reply_comes_whole(start, memory_counts):
         assert client.reply() == b"PONG"
         backwards = client.ok("XREVRANGE", "s", "+", "-", "COUNT", count - 1)
         assert backwards == entries[:0:-1]
-        read, last = [], b"0"
-        while part := client.ok("XREAD", "STREAMS", "s", last):
-            assert len(part[0][1]) <= 4, "XREAD ends at network.reply_bytes"
-            read += part[0][1]
-            last = read[-1][0]
-        assert read == entries
+        assert client.ok("XREAD", "STREAMS", "s", 0) == [(b"s", entries)]
+        assert client.ok("XREAD", "COUNT", 100, "STREAMS", "s", "9-1") == [(b"s", entries[10:110])]
     node.stop()
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_xread_of_several_long_streams_comes_whole(start, memory_counts, protocol):
+    """Long and short ones, more of them than are read at a time, and some without events."""
+    node = start({"bucket.count": 2, "network.reply_bytes": 1 << 20})
+    names, payload = [b"s%d" % number for number in range(60)], b"x" * (100 << 10)
+    lengths = {name: (0, 1, 3, 40)[number % 4] for number, name in enumerate(names)}
+    with node.client(protocol, timeout=30.0) as client, node.client() as writer:
+        for name, length in lengths.items():
+            writer.pipeline([("XADD", name, "*", "event_name", name, "payload", payload)] * length)
+        netd = node.child("netd")
+        before = process_rss(netd)
+        client.send("XREAD", "STREAMS", *names, *["0"] * 57, "$", "+", "1-1")
+        client.send("XREAD", "COUNT", 2, "STREAMS", *names[:8], *["0"] * 8)
+        first, second = ([list(pair) for pair in client.reply()] for _ in range(2))
+        most = process_rss(netd)
+        lengths |= {names[57]: 0, names[59]: 38}
+        expected = {name: length for name, length in lengths.items() if length}
+        assert {name: len(entries) for name, entries in first} == expected | {names[58]: 1}
+        assert [name for name, _ in first] == list(expected)
+        for name, entries in first:
+            assert {fields(entry)["event_name"] for entry in entries} == {name}
+        assert [entry[0] for entry in first[2][1]] == [b"%d-1" % version for version in range(40)]
+        assert {name: len(entries) for name, entries in second} == {name: min(2, lengths[name]) for name in names[:8]
+                                                                    if lengths[name]}
+        assert most - before < 40 << 20 or not memory_counts, f"{(most - before) >> 20} MiB for 60 MiB"
+        refused(client.pipeline([("MULTI",), ("XREAD", "STREAMS", *names[:32], *["0"] * 32), ("EXEC",)])[-1][0],
+                "MAXSIZE ")
+    node.stop()
+
+
+def test_what_is_asked_beside_a_long_reply(start):
+    """Commands that come while a long reply leaves are answered behind it, not within."""
+    node = start({"bucket.count": 1})
+    with node.client() as writer:
+        for _ in range(8):
+            writer.pipeline([("XADD", "long", "*", "event_name", "Long", "payload", b"x" * (256 << 10))] * 16)
+        writer.ok("XADD", "short", "*", "event_name", "Short")
+    with node.client(rcvbuf=65536, timeout=30.0) as client:
+        client.send("XRANGE", "long", "-", "+")
+        wait_for("the reply begins", lambda: select.select([client.sock], [], [], 0)[0])
+        for command in ("XRANGE", "short", "-", "+"), ("ESCAN", "short", "-", "+"), ("XLEN", "short"):
+            client.send(*command)
+        wait_for("they are read", lambda: b" cmd=XLEN " in clients_but_one(node), timeout=30.0)
+        assert {fields(entry)["event_name"] for entry in client.reply()} == {b"Long"}
+        assert [fields(entry)["event_name"] for entry in client.reply()] == [b"Short"]
+        assert len(resp.scan(client.reply())[1]) == 1 and client.reply() == 1
+    node.stop()
+
+
+def clients_but_one(node):
+    with node.client() as client:
+        return client.ok("CLIENT", "LIST")
 
 
 # --- redis-py's methods ---

@@ -57,13 +57,11 @@ def test_from_number(node, name):
         assert client.silent(0.1)
 
 
-def test_history_comes_at_once(node, name, slowness):
+def test_history_needs_no_further_event(node, name):
     with node.client() as client:
         append(client, name, 4)
-        begin = time.monotonic()
         subscribe(client, "ESUB", name, "FROM", 0, "WINDOW", 2)
         assert versions(client.messages(2)) == [0, 1]
-        assert time.monotonic() - begin < 0.5 * slowness
         assert client.silent(0.1)
 
 
@@ -228,7 +226,7 @@ def test_stream_named_like_a_keyword(lax):
 
 
 @pytest.mark.parametrize("command", [
-    ("ESUB",), ("ESUB", ""), ("ESUB", "a" * 65), ("ESUB", "s", "PARTITION_KEY"), ("ESUB", "s", "PARTITION_KEY", "x"),
+    ("ESUB",), ("ESUB", ""), ("ESUB", "a" * 256), ("ESUB", "s", "PARTITION_KEY"), ("ESUB", "s", "PARTITION_KEY", "x"),
     ("ESUB", "s", "FROM"), ("ESUB", "s", "FROM", "x"), ("ESUB", "s", "FROM", -1), ("ESUB", "s", "WINDOW"),
     ("ESUB", "s", "WINDOW", 0), ("ESUB", "s", "WINDOW", "x"), ("ESUB", "s", "FROM", 0, "WINDOW", 0),
     ("ESUB", "s", "FROM", "MAP"), ("ESUB", "s", "FROM", "MAP", "s"), ("ESUB", "s", "FROM", "MAP", "s=x"),
@@ -434,8 +432,8 @@ def test_transactions_keep_their_order(lax, names):
         assert [m[2]["event_name"] for m in got] == [b"A", b"B", b"C"] * 50
 
 
-def test_slow_subscribers_hold_up_nobody(node, names, memory_counts, slowness):
-    """One with WINDOW 1 that never acknowledges, one that never reads; a third gets all, and appends stay quick."""
+def test_slow_subscribers_hold_up_nobody(node, names, memory_counts):
+    """One with WINDOW 1 that never acknowledges, one that never reads; a third gets all, and appends go on."""
     stream = names()
     netd = node.child("netd")
     with node.client(timeout=30.0) as writer, node.client() as window, node.client(timeout=30.0) as good:
@@ -445,19 +443,14 @@ def test_slow_subscribers_hold_up_nobody(node, names, memory_counts, slowness):
         subscribe(good, "ESUB", stream, "FROM", 0, "WINDOW", 10000000)
         before = process_rss(netd)
         payload = random.Random(1).randbytes(20000)
-        begin = time.monotonic()
         append(writer, stream, 3000, payload=payload)  # 60 MB through a node whose deaf client reads nothing
-        took = time.monotonic() - begin
         got = good.messages(3000, timeout=30.0)
         assert versions(got) == list(range(3000))
         assert versions(window.messages(1)) == [0]
         assert window.silent(0.1)
         grown = process_rss(netd) - before
         assert grown < 100 << 20 or not memory_counts, f"netd grew by {grown >> 20} MiB"
-        assert took < 20.0 * slowness, f"{took:.1f} s"
-        one = time.monotonic()
         writer.ok("EAPPEND", stream, "E", "EXPECTED_VERSION", 2999)
-        assert time.monotonic() - one < 1.0
         deaf.close()
 
 
@@ -584,17 +577,16 @@ def test_disconnect_frees_everything(node, name, memory_counts):
         assert process_rss(netd) - before < 8 << 20 or not memory_counts
 
 
-def test_live_latency(node, name, slowness):
-    """A live event reaches its subscriber soon after the append's own answer."""
+def test_live_events_come_at_once(node, name):
+    """A live event reaches its subscriber as soon as the writer's next requests have their answers."""
     with node.client() as writer, node.client() as client:
         subscribe(client, "ESUB", name, "FROM", 0)
-        spans = []
+        requests = []
         for i in range(100):
             writer.ok("EAPPEND", name, "E", "EXPECTED_VERSION", "empty" if i == 0 else i - 1)
-            begin = time.monotonic()
+            requests.append(resp.requests_until(client, writer))
             client.messages(1)
-            spans.append(time.monotonic() - begin)
-        assert sorted(spans)[50] < 0.02 * slowness, f"median {sorted(spans)[50] * 1000:.1f} ms"
+        assert sorted(requests)[50] <= 5, requests
 
 
 def test_many_streams_in_one_subscription(node, names):

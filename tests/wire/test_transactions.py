@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import select
 import signal
 import threading
 import time
@@ -45,6 +46,20 @@ def test_all_or_none(node, tagged, protocol):
             assert client.ok("PING") == b"PONG"
         assert client.ok("XLEN", a) == 2 and client.ok("XLEN", b) == 1
         assert transaction(client, ("XADD", b, "*", "n", 4)) == [b"1-1"]
+
+
+def test_readers_see_all_of_it_or_nothing(node, name):
+    """Also while it is being committed: reads of the newest events don't wait for the bucket."""
+    count, key = 1000, ids.default_key(name)
+    events = [word for _ in range(count) for word in (name, "E")]
+    with node.client() as writer, node.client() as reader:
+        writer.ok("EMAPPEND", key, *events)
+        reader.ok("XREVRANGE", name, "+", "-", "COUNT", 1)  # what is read is shown from now on
+        for _ in range(60):
+            writer.send("EMAPPEND", key, *events)
+            while not select.select([writer.sock], [], [], 0)[0]:
+                assert reader.ok("XLEN", name) % count == 0
+            writer.reply()
 
 
 def test_both_families_in_one_transaction(client, tagged):
@@ -116,6 +131,17 @@ def test_a_watched_stream(node, tagged):
             assert len(transaction(client, ("XADD", written, "*", "n", 1))) == 1
         for key in ("$all", "$partition-0"):
             refused(client.cmd("WATCH", key), "ERR ")
+
+
+def test_watched_streams_have_a_bound(client, name):
+    """Also where further ones are asked for before the first are there."""
+    watches = [("WATCH", *(f"{name}-{i}-{number}" for number in range(4000))) for i in range(4)]
+    refusals = [reply for reply in client.pipeline(watches, timeout=60) if reply != b"OK"]
+    assert len(refusals) == 2
+    for reply in (*refusals, client.cmd(*watches[0])):
+        refused(reply, "MAXSIZE a connection may watch 10000 streams")
+    client.ok("UNWATCH")
+    client.ok(*watches[3])
 
 
 def test_nomkstream(client, tagged):

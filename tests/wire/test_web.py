@@ -5,14 +5,14 @@ import contextlib
 import http.client
 import json
 import os
+import select
 import signal
 import socket
-import time
 
 import pytest
 
 from support import resp
-from support.node import process_alive, wait_for
+from support.node import process_alive, process_stat, wait_for
 from test_safe import second_address
 
 JSON = {"Content-Type": "application/json"}
@@ -25,7 +25,7 @@ class Web:
         self.port, self.headers = port, {}
 
     def ask(self, method, path, body=None, headers=(), source="127.0.0.1", timeout=10):
-        """(status, text)"""
+        """(status, content)"""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout, source_address=(source, 0))
         try:
             connection.request(method, path, body, {**self.headers, **dict(headers)})
@@ -35,15 +35,21 @@ class Web:
                 self.headers["Cookie"] = answer.getheader("Set-Cookie").split(";")[0]
             if answer.status < 400:
                 assert answer.getheader("Content-Security-Policy").startswith("default-src 'self'; ")
-            return answer.status, answer.read().decode()
+            return answer.status, answer.read()
         finally:
             connection.close()
 
-    def get(self, path, **options):
+    def get_bytes(self, path, **options):
         return self.ask("GET", path, **options)
 
+    def get(self, path, **options):
+        status, content = self.ask("GET", path, **options)
+        return status, content.decode()
+
     def post(self, path, body, headers=JSON, **options):
-        return self.ask("POST", path, body if isinstance(body, (str, bytes)) else json.dumps(body), headers, **options)
+        body = body if isinstance(body, (str, bytes)) else json.dumps(body)
+        status, content = self.ask("POST", path, body, headers, **options)
+        return status, content.decode()
 
     def run(self, *command):
         status, text = self.post("/api/run", command)
@@ -137,6 +143,48 @@ def test_replies(open_node):
     assert json.loads(web.post("/api/run", [["PING"], ["XLEN", "kinds"]])[1]) == ["PONG", 4]
 
 
+def test_whole_texts(open_node):
+    node, web = open_node
+    long, binary = "é" * 20_000, bytes(range(256)) * 100
+    with node.client(2) as client:
+        ids = [client.ok("EAPPEND", "whole", "E", "PAYLOAD", payload, "METADATA", "m")[1].decode()
+               for payload in (long, binary, b"")]
+    assert web.get_bytes(f"/api/text?event={ids[0]}&of=payload") == (200, long.encode())
+    assert web.get_bytes(f"/api/text?event={ids[1]}&of=payload") == (200, binary)
+    assert web.get_bytes(f"/api/text?event={ids[2]}&of=payload") == (200, b"")
+    assert web.get_bytes(f"/api/text?event={ids[2]}&of=metadata") == (200, b"m")
+    for wrong in ("", "?event=x", "?of=payload", f"?event={ids[0]}&of=timestamp"):
+        assert web.get("/api/text" + wrong)[0] == 400, wrong
+    for nobody in ("x", "01a2a527-705f-7515-a5cb-101dbffcfddd", "%0d%0aFLUSHALL"):
+        assert web.get(f"/api/text?event={nobody}&of=payload")[0] == 404, nobody
+
+
+@pytest.mark.parametrize("address", ("0.0.0.0", "[::]", "[::1]"))
+def test_any_client_address(make, address):
+    if address != "0.0.0.0" and not os.path.exists("/proc/net/if_inet6"):
+        pytest.skip("this machine has no IPv6")
+    node, web = make(wait=None)
+    node.listen = address
+    node.start(wait=False)
+
+    def is_healthy():
+        with contextlib.suppress(ConnectionError):
+            return web.get("/healthz") == (200, "ok\n")
+
+    wait_for("an answer", is_healthy, every=0.1)
+
+
+@pytest.mark.parametrize("protocol, password", ((3, ""), (3, "right"), (2, "")))
+def test_any_default_protocol(make, protocol, password):
+    node, web = make({"network.default_protocol": protocol, "network.password": password}, password=password or None)
+    assert web.get("/healthz") == (200, "ok\n")
+    if password:
+        assert web.post("/api/login", {"user": "default", "password": "wrong"})[0] == 403
+        assert web.post("/api/login", {"user": "default", "password": password})[0] == 200
+        assert web.run("PING") == "PONG"
+    assert web.run("HGETALL", "nothing")["error"] and web.run("ESCAN", "s", "-", "+") == ["has_more", 0, "events", []]
+
+
 def test_watch_is_what_the_operator_sees(open_node):
     node, web = open_node
     seen = json.loads(web.get("/api/watch")[1])
@@ -150,12 +198,11 @@ def test_health(make):
     assert web.get("/healthz") == (200, "ok\n") and web.get("/readyz") == (200, "ready\n")
     netd = node.child("netd")
     os.kill(netd, signal.SIGSTOP)
-    began = time.monotonic()
     assert web.get("/healthz")[0] == 503
     status, text = web.get("/metrics")
     assert status == 200 and 'sierradb_process_up{process="netd"} 0' in text
     assert 'sierradb_process_up{process="webd"} 1' in text
-    assert time.monotonic() - began < 3.0
+    assert process_stat(netd)[0] == "T", "they came when it was replaced"
     os.kill(netd, signal.SIGCONT)
     wait_for("health", lambda: web.get("/healthz")[0] == 200)
 
@@ -167,10 +214,10 @@ def test_nobody_waits_for_it(make):
     with node.client() as client:
         for number in (signal.SIGSTOP, signal.SIGKILL):
             pid = node.kill_child("webd", number)
-            began = time.monotonic()
             for _ in range(200):
                 client.ok("EAPPEND", "s", "E")
-            assert time.monotonic() - began < 5.0 and node.status()["ready"]
+            assert number == signal.SIGKILL or process_stat(pid)[0] == "T"
+            assert node.status()["ready"]
         node.wait_child_replaced("webd", pid)
     assert web.get("/healthz")[0] == 200
     webd = node.child("webd")
@@ -185,6 +232,20 @@ def test_it_gets_what_processor_time_others_leave(make):
     assert os.sched_getscheduler(webd) == os.SCHED_IDLE and os.getsid(webd) == webd
     with contextlib.suppress(FileNotFoundError), open(f"/proc/{webd}/autogroup", encoding="ascii") as group:
         assert group.read().endswith(" nice 19\n")
+
+
+def test_silent_connections_leave_places(make):
+    _, web = make()
+    wait_for("the console", lambda: web.get("/metrics")[0] == 200)
+    with contextlib.ExitStack() as held:
+        silent = [held.enter_context(socket.create_connection(("127.0.0.1", web.port), 5, ("127.0.0.2", 0)))
+                  for _ in range(80)]
+        # Those above the limit of one address are closed at once, the others when they have said nothing for a while.
+        wait_for("the first end", lambda: select.select(silent, [], [], 0)[0])
+        for path in ("/metrics", "/healthz", "/"):
+            assert web.get(path)[0] == 200, path
+        wait_for("the end of all", lambda: len(select.select(silent, [], [], 0)[0]) == len(silent), timeout=20)
+        assert web.get("/metrics", source="127.0.0.2")[0] == 200
 
 
 def test_many_ask_at_once(make):

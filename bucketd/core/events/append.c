@@ -11,6 +11,8 @@
 static bool is_taken(struct events *events, uint32_t link, const struct msg_append_req *req);
 static void drop_consumed(struct events *events);
 static enum err append_now(struct events *events, uint32_t link, const struct msg_append_req *req);
+static bool may_be_stored(struct events *events, uint32_t link, const struct msg_append_req *req);
+static enum err store(struct events *events, uint32_t link, const struct msg_append_req *req);
 static void fail_order(struct events *events, uint32_t link, const struct msg_append_req *req);
 static void keep_waiting(struct events *events, uint32_t link, const struct msg *msg);
 static bool is_valid(struct events *events, uint32_t link, const struct msg_append_req *req);
@@ -43,7 +45,8 @@ void append_release(struct events *events)
 void append_on_request(struct events *events, uint32_t link, const struct msg *msg)
 {
     const struct msg_append_req *req = &msg->u.append_req;
-    if (events->waiting.len - events->waiting_at + req->events.len + req->guards.len >
+    if (events->waiting.len - events->waiting_at + req->events.len + req->guards.len +
+            req->acks.len >
         WAITING_BYTES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_BUSY, "bucket %u: too many appends wait",
                      events->config->bucket);
@@ -91,6 +94,7 @@ static bool is_taken(struct events *events, uint32_t link, const struct msg_appe
 
 void append_fail_waiting(struct events *events)
 {
+    groups_retry_waiting(events);
     while (events->waiting_at < events->waiting.len) {
         const uint8_t *at = events->waiting.ptr + events->waiting_at;
         uint32_t link = load_u32(at), len = load_u32(at + 4);
@@ -107,6 +111,7 @@ void append_fail_waiting(struct events *events)
 
 void append_retry_waiting(struct events *events)
 {
+    groups_retry_waiting(events);
     while (events->waiting_at < events->waiting.len) {
         const uint8_t *at = events->waiting.ptr + events->waiting_at;
         uint32_t link = load_u32(at), len = load_u32(at + 4);
@@ -138,26 +143,40 @@ static void drop_consumed(struct events *events)
  * ended. */
 static enum err append_now(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
-    if (events->segments->sealing > SEALING_MAX || !raft_takes_appends(events->raft))
+    if (!events_may_write(events))
         return ERR_AGAIN;
+    return may_be_stored(events, link, req) ? store(events, link, req) : ERR_OK;
+}
+
+/* The checks, in their order. False: the request is answered. */
+static bool may_be_stored(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
     if (order_is_broken(&events->order, req)) {
         fail_order(events, link, req);
-        return ERR_OK;
+        return false;
     }
     if (!is_valid(events, link, req))
-        return ERR_OK;
+        return false;
     if (PLANTED(events->config, PLANT_GUARDS_FIRST) && !versions_check_guards(events, link, req))
-        return ERR_OK;
+        return false;
+    if (PLANTED(events->config, PLANT_ACKS_FIRST) && req->acks.len > 0 &&
+        !acks_check(events, link, req))
+        return false;
     /* With other replicas, a request may arrive after its own retry. */
     bool known =
         (req->flags & (APPEND_RETRY | APPEND_GIVEN_ID)) != 0 || !raft_is_alone(events->raft);
     if (known && answer_duplicate(events, link, req))
-        return ERR_OK;
+        return false;
     /* Behind the duplicates: what is repeated gets its first answer, whatever came since. */
     if (req->guards.len > 0 && !versions_check_guards(events, link, req))
-        return ERR_OK;
-    if (!versions_check(events, link, req))
-        return ERR_OK;
+        return false;
+    if (req->acks.len > 0 && !acks_check(events, link, req))
+        return false;
+    return versions_check(events, link, req);
+}
+
+static enum err store(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
     if (raft_is_damaged(events->raft)) {
         request_fail(events->env, link, req->req_id, ERR_READONLY,
                      "bucket %u takes no appends: its log is damaged at segment %lu offset %lu; it "
@@ -172,22 +191,15 @@ static enum err append_now(struct events *events, uint32_t link, const struct ms
                      wal_entry_max(events->wal));
         return ERR_OK;
     }
-    bool begun = !raft_is_alone(events->raft) || raft_begin_alone(events->raft);
-    enum err err = wal_fits(events->wal, bound, ROOM_WAIT);
-    if (err == ERR_OK && raft_lacks_room(events->raft))
-        err = ERR_FULL;
-    if (err == ERR_AGAIN || (err == ERR_OK && !begun))
-        return ERR_AGAIN;
-    if (err == ERR_FULL && raft_yield(events->raft))
-        return ERR_AGAIN; /* the next leader is asked */
+    enum err err = events_find_room(events, bound);
     if (err == ERR_OK) {
         encode(events, link, req);
-        return ERR_OK;
+    } else if (err != ERR_AGAIN) {
+        order_break(&events->order, req);
+        request_fail(events->env, link, req->req_id, err,
+                     "disk full, nothing was stored: free space and try again");
     }
-    order_break(&events->order, req);
-    request_fail(events->env, link, req->req_id, err,
-                 "disk full, nothing was stored: free space and try again");
-    return ERR_OK;
+    return err == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
 }
 
 static void fail_order(struct events *events, uint32_t link, const struct msg_append_req *req)
@@ -416,6 +428,8 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
         (req->flags & APPEND_NAMES_KEY) != 0 ? &(const struct uuid){{0}} : &req->partition_key;
     (void)wal_append_tx(events->wal, partition, key, id, scratch->events, count,
                         scratch->positions);
+    if (req->acks.len > 0)
+        acks_on_stored(events);
     struct index *index = segments_open_index(events->segments);
     for (uint32_t i = 0; i < count; i++) {
         index_add(index, &(struct index_event){

@@ -12,6 +12,7 @@
 
 static void publish(struct partitions *partitions, const struct tail_entry *entry, struct lsn at,
                     struct span written);
+static void show(struct partitions *partitions, const struct wal_entry *entry);
 static struct span entry_bytes(struct partitions *partitions, const struct tail_entry *entry,
                                struct lsn at, struct span written);
 static struct span read_entry(struct partitions *partitions, const struct tail_entry *entry);
@@ -24,7 +25,7 @@ struct partition *commit_partition(const struct partitions *partitions, uint64_t
     return own ? &partitions->list[i] : NULL;
 }
 
-void commit_open(struct partitions *partitions, bool damaged)
+static void find_watermarks(struct partitions *partitions, bool damaged)
 {
     struct wal *wal = partitions->log;
     /* With damage in the newest segment, only the segments before it are surely committed. */
@@ -43,6 +44,14 @@ void commit_open(struct partitions *partitions, bool damaged)
     }
 }
 
+void commit_open(struct partitions *partitions, bool damaged)
+{
+    find_watermarks(partitions, damaged);
+    for (uint32_t i = 0; i < partitions->count && partitions->shelf != NULL; i++)
+        shelf_set_watermark(partitions->shelf, partitions->bucket + i * partitions->bucket_count,
+                            partitions->list[i].watermark);
+}
+
 uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at,
                       struct span written)
 {
@@ -56,10 +65,12 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
         ASSERT(p != NULL && p->watermark == entry->first_seq);
         p->watermark += entry->count;
         events += entry->count;
-        if (p->followers_len > 0) {
+        bool followed = p->followers_len > 0;
+        if (followed || (partitions->shelf != NULL && partitions->shelf->used))
             publish(partitions, entry, at, written);
-            partitions->published++;
-        }
+        partitions->published += followed;
+        if (partitions->shelf != NULL)
+            shelf_set_watermark(partitions->shelf, entry->partition, p->watermark);
     }
     wal_commit(wal, idx);
     for (uint32_t i = 0; i < partitions->count; i++) {
@@ -108,7 +119,7 @@ void commit_release(struct partitions *partitions)
     free(partitions->list);
 }
 
-/* Packs an entry's events for its partition's followers. */
+/* Packs an entry's events for its partition's followers, and shows them. */
 static void publish(struct partitions *partitions, const struct tail_entry *tail, struct lsn at,
                     struct span written)
 {
@@ -121,13 +132,32 @@ static void publish(struct partitions *partitions, const struct tail_entry *tail
     uint64_t at_event = 0;
     struct event_view event;
     uint32_t position;
-    while (wal_entry_event(&entry, &at_event, &partitions->scratch, &event, &position) == ERR_OK) {
+    if (partitions->shelf != NULL)
+        show(partitions, &entry);
+    while (p->followers_len > 0 &&
+           wal_entry_event(&entry, &at_event, &partitions->scratch, &event, &position) == ERR_OK) {
         if (p->tail_count == 0)
             p->tail_first = event.sequence;
         commit_pack_event(&p->tail, &event, 0);
         p->tail_count++;
         if (p->tail.len >= TAIL_BYTES)
             send_tail(partitions, tail->partition, p);
+    }
+}
+
+/* Only streams that are there already, so what nobody reads isn't even decompressed. */
+static void show(struct partitions *partitions, const struct wal_entry *entry)
+{
+    uint64_t at = 0;
+    struct event_view event;
+    uint32_t position;
+    for (uint64_t next = 0; wal_entry_event(entry, &next, NULL, &event, &position) == ERR_OK;
+         at = next) {
+        if (!shelf_shows(partitions->shelf, event.partition, event.stream) ||
+            wal_entry_event(entry, &at, &partitions->scratch, &event, &position) != ERR_OK)
+            continue;
+        struct rec_stored_event record = commit_record(&event, 0);
+        shelf_add(partitions->shelf, &record);
     }
 }
 
@@ -178,23 +208,27 @@ static void send_tail(struct partitions *partitions, uint32_t partition, struct 
     p->tail_count = 0;
 }
 
-void commit_pack_event(struct buf *out, const struct event_view *event, uint64_t omit)
+struct rec_stored_event commit_record(const struct event_view *event, uint64_t omit)
 {
     static const struct uuid no_id;
     const struct span nothing = {0};
-    rec_pack_stored_event(
-        out,
-        &(struct rec_stored_event){
-            .event_id = event->event_id,
-            .partition_key = (omit & PART_PARTITION_KEY) != 0 ? no_id : event->partition_key,
-            .transaction_id = (omit & PART_TRANSACTION_ID) != 0 ? no_id : event->transaction_id,
-            .partition = event->partition,
-            .sequence = event->sequence,
-            .version = event->version,
-            .timestamp_ms = event->timestamp_ms,
-            .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
-            .name = event->name,
-            .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
-            .payload = (omit & PART_PAYLOAD) != 0 ? nothing : event->payload,
-        });
+    return (struct rec_stored_event){
+        .event_id = event->event_id,
+        .partition_key = (omit & PART_PARTITION_KEY) != 0 ? no_id : event->partition_key,
+        .transaction_id = (omit & PART_TRANSACTION_ID) != 0 ? no_id : event->transaction_id,
+        .partition = event->partition,
+        .sequence = event->sequence,
+        .version = event->version,
+        .timestamp_ms = event->timestamp_ms,
+        .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
+        .name = event->name,
+        .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
+        .payload = (omit & PART_PAYLOAD) != 0 ? nothing : event->payload,
+    };
+}
+
+void commit_pack_event(struct buf *out, const struct event_view *event, uint64_t omit)
+{
+    struct rec_stored_event record = commit_record(event, omit);
+    rec_pack_stored_event(out, &record);
 }

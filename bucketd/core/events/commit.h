@@ -3,6 +3,7 @@
 #pragma once
 
 #include "bucketd/core/raft/raft.h"
+#include "proto/shelf.h"
 
 #define NS_PER_MS 1000000ull
 
@@ -24,6 +25,7 @@ struct partitions {
     struct partition *list;
     uint32_t count;
     uint64_t published; /* entries whose events were sent to followers */
+    struct shelf *shelf;       /* shows netd what is read; NULL: none */
     struct buf scratch, entry; /* decompressed data; an entry that was read from the disk */
 };
 
@@ -40,5 +42,7 @@ void commit_unfollow(struct partition *p, uint32_t link);
 void commit_link_lost(struct partitions *partitions, uint32_t link);
 void commit_release(struct partitions *partitions);
 
-/* Appends the stored_event that netd gets of an event. omit: bits of enum event_part. */
+/* The stored_event that netd gets of an event. omit: bits of enum event_part. */
+struct rec_stored_event commit_record(const struct event_view *event, uint64_t omit);
+/* Appends it. */
 void commit_pack_event(struct buf *out, const struct event_view *event, uint64_t omit);

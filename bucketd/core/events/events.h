@@ -2,6 +2,7 @@
  *
  *   append.c    transactions: duplicates, encoding
  *   versions.c  what they demand of streams: watched ones unchanged, expected versions
+ *   acks.c      what they acknowledge in consumer groups
  *   order.c     the order of a sender's appends across leader changes
  *   answers.c   answers to appends, which wait until their entries are committed
  *   commit.c    watermarks; new events for the links that follow a partition
@@ -9,6 +10,9 @@
  *   query.c     get, scans, versions, sequences
  *   locate.c    where a query's next event is
  *   streams.c   lists of streams
+ *   groups.c    requests about consumer groups
+ *   figures.c   how far those are
+ *   search.c    searches through all events, with window.c and sieve.c
  *   fetch.c     one event's bytes, from memory, the cache or the disk
  *   requests.c  answers that say why a request failed */
 #pragma once
@@ -19,10 +23,16 @@
 #include "bucketd/core/events/gate.h"
 #include "bucketd/core/events/order.h"
 #include "bucketd/core/events/requests.h"
+#include "bucketd/core/groups/ledger.h"
+#include "bucketd/core/groups/rules.h"
 #include "bucketd/core/index/catalog.h"
 #include "common/limits.h"
+#include "proto/filter.h"
 
 enum query_kind { QUERY_GET, QUERY_PARTITION, QUERY_STREAM, QUERY_VERSION };
+
+/* Gets the answer of a scan in place of the link. NULL: the link was told that it has failed. */
+typedef void query_reader(void *ctx, const struct msg_events_reply *reply);
 
 /* A read that may have to wait for the disk. */
 struct query {
@@ -39,10 +49,15 @@ struct query {
     uint64_t at, end;      /* next sequence or version wanted, last one wanted */
     uint64_t count, bytes; /* how much of either the chunk may hold */
     uint64_t omit;         /* enum event_part */
+    struct filter *filter; /* NULL: all events are wanted */
+    uint64_t filtered;     /* what looking at events has taken so far: filter_cost */
     uint64_t watermark;
     bool stale;                  /* as was the watermark when it was taken */
     uint64_t found, found_bytes; /* with the parts that are omitted */
     struct buf records;          /* packed stored_event */
+    uint64_t shown;              /* on the shelf: place of the last event; 0: none */
+    query_reader *reader;        /* NULL: none, or it has had its answer */
+    void *reader_ctx;
     struct fetcher fetcher;
 };
 
@@ -71,6 +86,15 @@ struct stream_lists {
     struct stream_walk walk; /* the last one; its list serves the pages behind the first */
     struct buf waiting;      /* struct list_request */
     size_t asked;            /* those before this place came before the walk began */
+};
+
+struct group_requests {
+    struct ledger *ledger;
+    struct group_settings settings;
+    TAILQ_HEAD(, group_task) tasks; /* that aren't answered, the oldest first */
+    uint32_t task_count;
+    struct decision decision; /* the last one */
+    struct buf seen;          /* of its answer */
 };
 
 struct events_counts {
@@ -103,20 +127,46 @@ struct events {
     struct query *queries_free;
     uint32_t queries_len, queries_free_len;
     struct stream_lists lists;
+    struct group_requests groups;
+    struct searches *searches; /* NULL: there was none yet */
 };
 
 /* Sent requests that wait for room, or reads that wait for the disk, at most; more get ERR_BUSY. */
 #define WAITING_BYTES_MAX (256ull << 20)
 #define QUERIES_MAX       8192u
+/* With a filter a chunk may find few events, or none. So it also ends when looking at events has
+ * taken so much for each byte that it may hold: about a quarter of a millisecond in all, because
+ * others wait for the bucket. The unit is that of filter_cost. */
+#define FILTER_COST_MAX   2u
+#define FILTER_COST_EVENT 200u   /* of each event, beside its bytes */
+#define FILTER_COST_PASS  20000u /* of each time that many are passed over together */
 /* Ended queries whose memory is kept for the next ones. */
 #define QUERIES_KEPT_MAX 16u
 /* Sealed segments whose index is still being written, at most; then appends wait. */
-#define SEALING_MAX 3u
+#define SEALING_MAX 1u
+
+/* Leading: the log takes new entries. Otherwise they wait. */
+static inline bool events_may_write(const struct events *events)
+{
+    return events->segments->sealing <= SEALING_MAX && raft_takes_appends(events->raft);
+}
+
+/* Room for an entry of so many bytes. ERR_AGAIN: it must wait; ERR_FULL. */
+static inline enum err events_find_room(struct events *events, uint64_t bound)
+{
+    bool begun = !raft_is_alone(events->raft) || raft_begin_alone(events->raft);
+    enum err err = wal_fits(events->wal, bound, ROOM_WAIT);
+    if (err == ERR_OK && raft_lacks_room(events->raft))
+        err = ERR_FULL;
+    if (err == ERR_FULL && raft_yield(events->raft))
+        return ERR_AGAIN; /* the next leader is asked */
+    return err == ERR_OK && !begun ? ERR_AGAIN : err;
+}
 
 /* --- append.c --- */
 void append_release(struct events *events);
 void append_on_request(struct events *events, uint32_t link, const struct msg *msg);
-/* Takes requests that waited, as far as there is room now. */
+/* Takes requests that waited, as far as there is room now; those about consumer groups, too. */
 void append_retry_waiting(struct events *events);
 /* This replica doesn't lead any more: fails those that wait, and names the new leader. */
 void append_fail_waiting(struct events *events);
@@ -128,12 +178,55 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
  */
 bool versions_check(struct events *events, uint32_t link, const struct msg_append_req *req);
 
+/* The events of a stream, committed or not; 0, too, where it has another partition key. */
+enum err versions_length(struct events *events, uint32_t partition, const struct uuid *key,
+                         struct span name, uint64_t *ret_length) MUST_CHECK;
+
+/* --- acks.c --- */
+/* The events that an append names must be pending. False: the request is failed. Otherwise its
+ * first event has the changes, which are valid until the next decision. */
+bool acks_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* That append is the log's last entry now. */
+void acks_on_stored(struct events *events);
+
+/* --- groups.c --- */
+void groups_on_request(struct events *events, uint32_t link, const struct msg_group_req *req);
+/* GROUP_COUNT, which is a read like others. */
+void groups_answer_count(struct events *events, uint32_t link, const struct msg_group_req *req);
+/* There may be room in the log, or this replica doesn't lead any more. */
+void groups_retry_waiting(struct events *events);
+void groups_link_lost(struct events *events, uint32_t link);
+void groups_release(struct events *events);
+
+/* --- figures.c: both add group_info records --- */
+void figures_describe(struct events *events, const struct group *group, struct buf *out);
+/* Leading: of so many groups at most, those with the oldest pending events. */
+void figures_of_oldest(struct events *events, size_t count, struct buf *out);
+
 /* --- streams.c --- */
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req);
 void streams_release(struct events *events);
 
+/* --- search.c --- */
+void search_on_request(struct events *events, uint32_t link, const struct msg_find_req *req);
+/* Goes on with those that wait, if there was one. Returns the next wanted time. */
+uint64_t search_turn(struct events *events);
+/* A job runs. */
+bool search_busy(const struct events *events);
+void search_release(struct events *events);
+
 /* --- query.c --- */
+/* Looking at events has taken so much more: perhaps the chunk ends here. */
+static inline void query_add_cost(struct query *query, uint64_t cost)
+{
+    query->filtered += cost;
+    if (query->filtered / FILTER_COST_MAX >= query->bytes)
+        query->count = query->found;
+}
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg);
+/* The same for a scan whose answer goes to `reader`, perhaps from within. */
+void query_run(struct events *events, uint32_t link, const struct msg *msg, query_reader *reader,
+               void *ctx);
 void query_release(struct events *events);
 /* Forgets what waiting queries know of places: a segment was written anew. */
 void query_forget_places(struct events *events);

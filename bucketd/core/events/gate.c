@@ -98,10 +98,19 @@ static struct demand demand_of(const struct msg *msg)
         demand.req_id = msg->u.follow_req.req_id;
         demand.partition = msg->u.follow_req.partition;
         break;
+    case TAG_find_req:
+        demand.req_id = msg->u.find_req.req_id;
+        demand.need = msg->u.find_req.need;
+        demand.partition = demand.need > 0 ? msg->u.find_req.partition : NO_PARTITION;
+        break;
     case TAG_streams_req:
         demand.req_id = msg->u.streams_req.req_id;
         demand.partition = NO_PARTITION;
         demand.mode = msg->u.streams_req.mode;
+        break;
+    case TAG_group_req:
+        demand.req_id = msg->u.group_req.req_id;
+        demand.partition = NO_PARTITION;
         break;
     default:
         break;

@@ -9,6 +9,13 @@ static enum err find_sequence(struct events *events, const struct query *query,
 static enum err locate_in_stream(struct events *events, struct query *query, struct cursor *cursor,
                                  uint32_t *ret_position);
 static enum err find_version(struct events *events, struct query *query, struct cursor *cursor);
+static bool is_readable(struct index *index, const struct query *query);
+static enum err find_behind(struct index *index, const struct query *query,
+                            const struct cursor *cursor, uint64_t place, uint32_t *ret_i);
+static uint64_t first_of(const struct query *query, const struct cursor *cursor);
+static uint32_t count_of(const struct query *query, const struct cursor *cursor);
+static enum err position_of(struct index *index, const struct query *query,
+                            const struct cursor *cursor, uint32_t i, uint32_t *ret_position);
 
 enum err locate_next(struct events *events, struct query *query, struct cursor *cursor,
                      uint32_t *ret_position)
@@ -30,23 +37,20 @@ enum err locate_next(struct events *events, struct query *query, struct cursor *
  * Returns how many positions are known then. */
 static unsigned look_ahead(struct events *events, const struct query *query, struct cursor *cursor)
 {
-    bool by_stream = query->kind == QUERY_STREAM;
-    uint64_t first = by_stream ? cursor->stream.first_version : cursor->partition.first_seq;
-    uint64_t last = first + (by_stream ? cursor->stream.count : cursor->partition.count) - 1;
-    if (!by_stream)
+    uint64_t first = first_of(query, cursor), last = first + count_of(query, cursor) - 1;
+    if (query->kind == QUERY_PARTITION)
         last = min_u64(last, query->watermark - 1);
     uint64_t behind = query->reverse ? query->at - max_u64(first, query->end)
                                      : min_u64(last, query->end) - query->at;
     unsigned count = 1, wanted = (unsigned)min_u64(behind + 1, FETCH_TOGETHER_MAX);
-    wanted = (unsigned)min_u64(wanted, max_u64(query->count - query->found, 1));
+    if (query->filter == NULL)
+        wanted = (unsigned)min_u64(wanted, max_u64(query->count - query->found, 1));
     struct index *index;
     uint32_t i = (uint32_t)(query->at - first);
     enum err err = segments_index(events->segments, cursor->i, &index);
     for (; err == ERR_OK && count < wanted; count++) {
         i += query->reverse ? UINT32_MAX : 1;
-        uint32_t *position = &cursor->positions[count];
-        err = by_stream ? index_stream_position(index, &cursor->stream, i, position)
-                        : index_partition_position(index, &cursor->partition, i, position);
+        err = position_of(index, query, cursor, i, &cursor->positions[count]);
         if (err != ERR_OK)
             break; /* it is met again when the event is wanted */
     }
@@ -183,6 +187,7 @@ static enum err find_version(struct events *events, struct query *query, struct 
                 return ERR_NOTFOUND;
         }
         cursor->newest = !holed;
+        cursor->last_version = holed ? UINT64_MAX : last;
         if (query->at >= found->first_version)
             return ERR_OK;
     }
@@ -191,4 +196,90 @@ static enum err find_version(struct events *events, struct query *query, struct 
     range.below_version = found->first_version;
     return segments_find_version(events->segments, query->partition, stream, query->at, &range,
                                  &cursor->i, found);
+}
+
+/* --- with names of events --- */
+
+bool locate_pass_over(struct events *events, struct query *query, struct cursor *cursor,
+                      uint32_t position)
+{
+    const struct filter *filter = query->filter;
+    const uint64_t segment = events->segments->list[cursor->i].number;
+    if (filter->name_count == 0)
+        return false;
+    if (cursor->named != segment + 1) {
+        cursor->named = segment + 1;
+        cursor->stretches = segments_find_names(events->segments, cursor->i, filter_names(filter),
+                                                filter->name_count);
+    }
+    struct index *index;
+    uint32_t i;
+    if (stretches_have(&cursor->stretches, position) ||
+        segments_index(events->segments, cursor->i, &index) != ERR_OK ||
+        !is_readable(index, query) ||
+        find_behind(index, query, cursor,
+                    stretches_next(&cursor->stretches, position, query->reverse), &i) != ERR_OK)
+        return false;
+    uint64_t at = first_of(query, cursor) + i;
+    if (query->reverse) {
+        at = max_u64(at, query->end);
+        at -= at > 0;
+    } else {
+        at = min_u64(at - 1, query->end) + 1;
+        at = query->kind == QUERY_PARTITION ? min_u64(at, query->watermark) : at;
+    }
+    if (at == query->at) /* the very first one, backwards */
+        return false;
+    query->at = at;
+    query_add_cost(query, FILTER_COST_PASS);
+    cursor->at = cursor->count = 0;
+    return true;
+}
+
+/* Of a stream only what is committed may be passed over: other events may take the versions of the
+ * rest. (Sequences say themselves whether they are below the watermark.) */
+static bool is_readable(struct index *index, const struct query *query)
+{
+    struct index_partition part;
+    return query->kind == QUERY_PARTITION ||
+           (index_find_partition(index, query->partition, &part) == ERR_OK &&
+            part.first_seq + part.count <= query->watermark);
+}
+
+/* The first event of the partition or the stream in this part that stands at or behind a place;
+ * their number where there is none. */
+static enum err find_behind(struct index *index, const struct query *query,
+                            const struct cursor *cursor, uint64_t place, uint32_t *ret_i)
+{
+    uint32_t low = 0, high = count_of(query, cursor);
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2, position;
+        enum err err = position_of(index, query, cursor, middle, &position);
+        if (err != ERR_OK)
+            return err;
+        if (position < place)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    *ret_i = low;
+    return ERR_OK;
+}
+
+static uint64_t first_of(const struct query *query, const struct cursor *cursor)
+{
+    return query->kind == QUERY_STREAM ? cursor->stream.first_version : cursor->partition.first_seq;
+}
+
+static uint32_t count_of(const struct query *query, const struct cursor *cursor)
+{
+    return query->kind == QUERY_STREAM ? cursor->stream.count : cursor->partition.count;
+}
+
+static enum err position_of(struct index *index, const struct query *query,
+                            const struct cursor *cursor, uint32_t i, uint32_t *ret_position)
+{
+    return query->kind == QUERY_STREAM
+               ? index_stream_position(index, &cursor->stream, i, ret_position)
+               : index_partition_position(index, &cursor->partition, i, ret_position);
 }

@@ -10,6 +10,9 @@ struct cursor {
     bool newest; /* the stream has no further part */
     struct index_partition partition;
     struct index_stream stream;
+    uint64_t last_version;      /* the stream's, committed or not; UINT64_MAX: not known */
+    uint64_t named;             /* number + 1 of the segment that `stretches` are of; 0: of none */
+    struct stretches stretches; /* where there may be events with one of the filter's names */
     uint32_t positions[FETCH_TOGETHER_MAX]; /* of the next events */
     unsigned count, at;
 };
@@ -22,3 +25,8 @@ enum err locate(struct events *events, struct query *query, struct cursor *curso
  * at the same time. */
 enum err locate_next(struct events *events, struct query *query, struct cursor *cursor,
                      uint32_t *ret_position) MUST_CHECK;
+/* With a filter. Passes over events whose segment tells that they have none of the filter's names:
+ * moves query->at on, to the range's end at most. `position`: of the event at query->at. False:
+ * that one may have such a name. */
+bool locate_pass_over(struct events *events, struct query *query, struct cursor *cursor,
+                      uint32_t position);

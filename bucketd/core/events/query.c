@@ -12,10 +12,10 @@
 #define READ_AHEAD     (256u << 10)
 #define FETCH_KEEP_MAX (1u << 20)
 
+static bool set_request(struct events *events, struct query *query, const struct msg *msg);
 static void query_step(struct events *events, struct query *query);
 static void query_resume(void *ctx);
-static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id,
-                               enum query_kind kind);
+static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id);
 static void query_end(struct events *events, struct query *query);
 static void query_free(struct query *query);
 static bool set_partition(struct events *events, struct query *query, uint64_t partition);
@@ -23,6 +23,7 @@ static bool set_stream(struct events *events, struct query *query, struct span s
                        const struct uuid *key);
 static void set_range(struct query *query, uint64_t from, uint64_t to, bool reverse, uint64_t count,
                       uint64_t bytes, uint64_t watermark);
+static bool set_filter(struct events *events, struct query *query, struct span filter);
 static bool all_readable(const struct events *events, const struct query *query);
 static void answer_sequence(struct events *events, uint32_t link,
                             const struct msg_sequence_req *req);
@@ -30,49 +31,38 @@ static void fail_damaged(struct events *events, const struct query *query, enum 
 static enum err run_get(struct events *events, struct query *query);
 static enum err run_scan(struct events *events, struct query *query);
 static enum err run_version(struct events *events, struct query *query);
+static enum err fetch_wanted(struct events *events, struct query *query,
+                             const struct cursor *cursor, uint32_t position,
+                             struct event_view *ret_event);
 static bool is_wanted(const struct query *query, const struct event_view *event);
+static bool passes(struct query *query, const struct event_view *event);
+static void put_on_shelf(struct events *events, struct query *query, const struct cursor *cursor,
+                         const struct event_view *event);
 static void add_record(struct query *query, const struct event_view *event);
 static void answer_events(struct events *events, struct query *query, bool more);
 
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg)
 {
-    struct query *query = NULL;
-    bool ok = true;
     events->counts.reads++;
-    if (msg->tag == TAG_get_req) {
-        const struct msg_get_req *req = &msg->u.get_req;
-        if ((query = query_new(events, link, req->req_id, QUERY_GET)) == NULL)
-            return;
-        query->event_id = req->event_id;
-        ok = set_partition(events, query, req->partition);
-        query->fetcher.ahead = 0;
-    } else if (msg->tag == TAG_scan_partition_req) {
-        const struct msg_scan_partition_req *req = &msg->u.scan_partition_req;
-        if ((query = query_new(events, link, req->req_id, QUERY_PARTITION)) == NULL)
-            return;
-        ok = set_partition(events, query, req->partition);
-        set_range(query, req->from, req->to, req->reverse, req->count, req->bytes, req->watermark);
-        query->omit = req->omit;
-    } else if (msg->tag == TAG_scan_stream_req) {
-        const struct msg_scan_stream_req *req = &msg->u.scan_stream_req;
-        if ((query = query_new(events, link, req->req_id, QUERY_STREAM)) == NULL)
-            return;
-        ok = set_partition(events, query, req->partition) &&
-             set_stream(events, query, req->stream, &req->partition_key);
-        set_range(query, req->from, req->to, req->reverse, req->count, req->bytes, req->watermark);
-        query->omit = req->omit;
-    } else if (msg->tag == TAG_version_req) {
-        const struct msg_version_req *req = &msg->u.version_req;
-        if ((query = query_new(events, link, req->req_id, QUERY_VERSION)) == NULL)
-            return;
-        ok = set_partition(events, query, req->partition) &&
-             set_stream(events, query, req->stream, &req->partition_key);
-        set_range(query, UINT64_MAX, 0, true, 1, UINT64_MAX, UINT64_MAX);
-    } else {
+    if (msg->tag == TAG_sequence_req)
         answer_sequence(events, link, &msg->u.sequence_req);
+    else
+        query_run(events, link, msg, NULL, NULL);
+}
+
+void query_run(struct events *events, uint32_t link, const struct msg *msg, query_reader *reader,
+               void *ctx)
+{
+    /* Every request begins with its req_id. */
+    struct query *query = query_new(events, link, msg->u.get_req.req_id);
+    if (query == NULL) {
+        if (reader != NULL)
+            reader(ctx, NULL);
         return;
     }
-    if (!ok) {
+    query->reader = reader;
+    query->reader_ctx = ctx;
+    if (!set_request(events, query, msg)) {
         query_end(events, query);
         return;
     }
@@ -84,6 +74,39 @@ void query_on_message(struct events *events, uint32_t link, const struct msg *ms
     query->watermark = min_u64(query->watermark, committed);
     query->stale = query_is_stale(events);
     query_step(events, query);
+}
+
+/* False: the request is failed. */
+static bool set_request(struct events *events, struct query *query, const struct msg *msg)
+{
+    if (msg->tag == TAG_get_req) {
+        query->kind = QUERY_GET;
+        query->event_id = msg->u.get_req.event_id;
+        query->fetcher.ahead = 0;
+        return set_partition(events, query, msg->u.get_req.partition);
+    }
+    if (msg->tag == TAG_scan_partition_req) {
+        const struct msg_scan_partition_req *req = &msg->u.scan_partition_req;
+        query->kind = QUERY_PARTITION;
+        query->omit = req->omit;
+        set_range(query, req->from, req->to, req->reverse, req->count, req->bytes, req->watermark);
+        return set_partition(events, query, req->partition) &&
+               set_filter(events, query, req->filter);
+    }
+    if (msg->tag == TAG_scan_stream_req) {
+        const struct msg_scan_stream_req *req = &msg->u.scan_stream_req;
+        query->kind = QUERY_STREAM;
+        query->omit = req->omit;
+        set_range(query, req->from, req->to, req->reverse, req->count, req->bytes, req->watermark);
+        return set_partition(events, query, req->partition) &&
+               set_stream(events, query, req->stream, &req->partition_key) &&
+               set_filter(events, query, req->filter);
+    }
+    const struct msg_version_req *req = &msg->u.version_req;
+    query->kind = QUERY_VERSION;
+    set_range(query, UINT64_MAX, 0, true, 1, UINT64_MAX, UINT64_MAX);
+    return set_partition(events, query, req->partition) &&
+           set_stream(events, query, req->stream, &req->partition_key);
 }
 
 /* The bytes that it waited for are there. */
@@ -146,8 +169,7 @@ void query_forget_places(struct events *events)
     fetcher_forget(&events->append.fetcher);
 }
 
-static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id,
-                               enum query_kind kind)
+static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id)
 {
     if (events->queries_len >= QUERIES_MAX) {
         request_fail(events->env, link, req_id, ERR_BUSY, "bucket %u: too many reads wait",
@@ -165,13 +187,13 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
         query->fetcher.done = query_resume;
         query->fetcher.ctx = query;
     }
-    query->kind = kind;
     query->link = link;
     query->req_id = req_id;
     query->watermark = UINT64_MAX;
     query->stream_len = 0;
-    query->found = query->found_bytes = 0;
+    query->found = query->found_bytes = query->shown = 0;
     query->omit = 0;
+    query->filtered = 0;
     query->fetcher.range.len = 0;
     query->fetcher.range.bytes.len = 0;
     query->fetcher.link = link;
@@ -188,6 +210,8 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
 
 static void query_end(struct events *events, struct query *query)
 {
+    if (query->reader != NULL)
+        query->reader(query->reader_ctx, NULL);
     if (query->prev != NULL)
         query->prev->next = query->next;
     else
@@ -195,6 +219,8 @@ static void query_end(struct events *events, struct query *query)
     if (query->next != NULL)
         query->next->prev = query->prev;
     events->queries_len--;
+    filter_free(query->filter);
+    query->filter = NULL;
     if (events->queries_free_len >= QUERIES_KEPT_MAX) {
         query_free(query);
         return;
@@ -211,6 +237,7 @@ static void query_end(struct events *events, struct query *query)
 static void query_free(struct query *query)
 {
     fetcher_release(&query->fetcher);
+    filter_free(query->filter);
     buf_release(&query->records);
     free(query);
 }
@@ -248,6 +275,14 @@ static void set_range(struct query *query, uint64_t from, uint64_t to, bool reve
     query->bytes = bytes;
     query->watermark = watermark;
     query->fetcher.backward = reverse;
+}
+
+static bool set_filter(struct events *events, struct query *query, struct span filter)
+{
+    if (filter.len == 0 || filter_new(filter, &query->filter) == ERR_OK)
+        return true;
+    request_fail(events->env, query->link, query->req_id, ERR_INVALID, "the filter can't be read");
+    return false;
 }
 
 struct partition *query_whole_partition(struct events *events, uint32_t link, uint64_t req_id,
@@ -319,27 +354,26 @@ static enum err run_scan(struct events *events, struct query *query)
         uint32_t position;
         enum err err = locate_next(events, query, &cursor, &position);
         if (err == ERR_NOTFOUND) {
+            if (query->shown != 0 && !query->reverse)
+                shelf_show(events->partitions.shelf, query->partition,
+                           span_of(query->stream, query->stream_len), query->shown);
             answer_events(events, query, false);
             return ERR_OK;
         }
-        /* The events before the damage are answered; the next request from there gets the error. */
-        if (err == ERR_CORRUPT && query->found > 0) {
-            answer_events(events, query, true);
-            return ERR_OK;
-        }
-        if (err != ERR_OK)
-            return err;
         /* It can be read, whatever it is: no need to look at the event itself. */
-        if (full && (query->kind == QUERY_PARTITION || all_readable(events, query))) {
+        if (err == ERR_OK && full &&
+            (query->kind == QUERY_PARTITION || all_readable(events, query))) {
             answer_events(events, query, true);
             return ERR_OK;
         }
+        if (err == ERR_OK && query->filter != NULL &&
+            locate_pass_over(events, query, &cursor, position))
+            continue;
         struct event_view event;
-        err = fetch_event(&events->fetch, &query->fetcher, events->segments->list[cursor.i].number,
-                          position, &event);
-        if (err == ERR_OK && !is_wanted(query, &event))
-            err = ERR_CORRUPT;
-        if (err == ERR_CORRUPT && query->found > 0) {
+        if (err == ERR_OK)
+            err = fetch_wanted(events, query, &cursor, position, &event);
+        /* The events before the damage are answered; the next request from there gets the error. */
+        if (err == ERR_CORRUPT && (query->found > 0 || query->filtered > 0)) {
             answer_events(events, query, true);
             return ERR_OK;
         }
@@ -347,6 +381,11 @@ static enum err run_scan(struct events *events, struct query *query)
             return err;
         bool readable = event.sequence < query->watermark;
         if (!readable && !query->reverse) {
+            if (PLANTED(events->config, PLANT_SHOWN_UNCOMMITTED)) {
+                put_on_shelf(events, query, &cursor, &event);
+                shelf_show(events->partitions.shelf, query->partition, event.stream, query->shown);
+                shelf_set_watermark(events->partitions.shelf, query->partition, event.sequence + 1);
+            }
             answer_events(events, query, false);
             return ERR_OK;
         }
@@ -354,14 +393,43 @@ static enum err run_scan(struct events *events, struct query *query)
             answer_events(events, query, true);
             return ERR_OK;
         }
-        if (readable)
+        if (readable && (query->filter == NULL || passes(query, &event))) {
             add_record(query, &event);
+            put_on_shelf(events, query, &cursor, &event);
+        }
         if (query->reverse ? query->at == 0 : query->at == UINT64_MAX) {
             answer_events(events, query, false);
             return ERR_OK;
         }
         query->at += query->reverse ? UINT64_MAX : 1;
     }
+}
+
+/* Whether the asker's filter lets it through. */
+static bool passes(struct query *query, const struct event_view *event)
+{
+    const struct filter *filter = query->filter;
+    query_add_cost(query, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
+                              filter_cost(filter, event->stream));
+    return filter_passes(filter, event->stream, event->name);
+}
+
+/* The end of a stream that is read goes there event by event. It is shown when the index has no
+ * further one: later ones are added as they are committed. Of a stream that is read backwards the
+ * newest event is enough: often it is the only one wanted. */
+static void put_on_shelf(struct events *events, struct query *query, const struct cursor *cursor,
+                         const struct event_view *event)
+{
+    struct shelf *shelf = events->partitions.shelf;
+    uint64_t left = cursor->last_version - event->version;
+    if (shelf == NULL || query->kind != QUERY_STREAM || query->filter != NULL ||
+        left >= (query->reverse ? 1 : SHELF_STRETCH_MAX / 2) ||
+        commit_partition(&events->partitions, query->partition)->end_unknown)
+        return;
+    struct rec_stored_event record = commit_record(event, 0);
+    query->shown = shelf_put(shelf, &record, query->shown);
+    if (query->reverse && query->shown != 0)
+        shelf_show(shelf, query->partition, event->stream, query->shown);
 }
 
 /* With nothing in the partition behind the watermark what the index has is readable. */
@@ -405,7 +473,16 @@ static enum err run_version(struct events *events, struct query *query)
     return ERR_OK;
 }
 
-/* The index led to the event that was looked for. */
+/* ERR_CORRUPT also where the index led to another event than the one that was looked for. */
+static enum err fetch_wanted(struct events *events, struct query *query,
+                             const struct cursor *cursor, uint32_t position,
+                             struct event_view *ret_event)
+{
+    enum err err = fetch_event(&events->fetch, &query->fetcher,
+                               events->segments->list[cursor->i].number, position, ret_event);
+    return err == ERR_OK && !is_wanted(query, ret_event) ? ERR_CORRUPT : err;
+}
+
 static bool is_wanted(const struct query *query, const struct event_view *event)
 {
     if (event->partition != query->partition)
@@ -426,14 +503,23 @@ static void add_record(struct query *query, const struct event_view *event)
 
 static void answer_events(struct events *events, struct query *query, bool more)
 {
-    struct buf *out = events->env->ops->outbox(events->env, query->link);
-    if (out == NULL)
+    uint64_t next = query->at;
+    if (PLANTED(events->config, PLANT_FILTER_SKIPS) && query->filter != NULL && !query->reverse)
+        next += more;
+    struct msg_events_reply reply = {.req_id = query->req_id,
+                                     .count = query->found,
+                                     .more = more,
+                                     .next = next,
+                                     .watermark = query->watermark,
+                                     .stale = query->stale,
+                                     .events = buf_span(&query->records)};
+    query_reader *reader = query->reader;
+    query->reader = NULL;
+    if (reader != NULL) {
+        reader(query->reader_ctx, &reply);
         return;
-    msg_pack_events_reply(out, &(struct msg_events_reply){.req_id = query->req_id,
-                                                          .count = query->found,
-                                                          .more = more,
-                                                          .next = query->at,
-                                                          .watermark = query->watermark,
-                                                          .stale = query->stale,
-                                                          .events = buf_span(&query->records)});
+    }
+    struct buf *out = events->env->ops->outbox(events->env, query->link);
+    if (out != NULL)
+        msg_pack_events_reply(out, &reply);
 }

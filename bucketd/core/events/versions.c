@@ -23,13 +23,13 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
             wal_next_seq(events->wal, (uint32_t)req->partition))
         return true;
     while ((err = rec_next_guard(&list, &guard)) == ERR_OK) {
-        struct tx_stream stream = {.stream = guard.stream};
-        if (look_up_stream(events, req->partition, &stream) != ERR_OK) {
+        uint64_t length;
+        if (versions_length(events, (uint32_t)req->partition, &req->partition_key, guard.stream,
+                            &length) != ERR_OK) {
             fail_read(events, link, req);
             return false;
         }
-        bool owned = stream.exists && uuid_equal(&stream.owner, &req->partition_key);
-        if (guard.length == (owned ? length_of(&stream) : 0))
+        if (guard.length == length)
             continue;
         events->counts.conflicts++;
         answers_refuse(&events->answers, link,
@@ -82,7 +82,7 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
                            &(struct msg_fail_reply){.req_id = req->req_id,
                                                     .error = ERR_INVALID,
                                                     .text = span_of(text, (size_t)len)},
-                           false);
+                           true);
             return false;
         }
         if (!expectation_holds(event, stream)) {
@@ -96,6 +96,16 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
         scratch->events[i].version = stream->version;
     }
     return true;
+}
+
+enum err versions_length(struct events *events, uint32_t partition, const struct uuid *key,
+                         struct span name, uint64_t *ret_length)
+{
+    struct tx_stream stream = {.stream = name};
+    enum err err = look_up_stream(events, partition, &stream);
+    if (err == ERR_OK)
+        *ret_length = stream.exists && uuid_equal(&stream.owner, key) ? length_of(&stream) : 0;
+    return err;
 }
 
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req)

@@ -53,6 +53,7 @@ void segments_release(struct segments *segments)
             index_free(segments->list[i].index);
     }
     summaries_release(segments);
+    naming_release(segments);
     while (segments->jobs != NULL) {
         struct seal_job *job = segments->jobs;
         segments->jobs = job->next;
@@ -273,7 +274,7 @@ struct index *segments_open_index(struct segments *segments)
 
 bool segments_busy(const struct segments *segments)
 {
-    return segments->sealing > 0 || segments->summary_jobs != NULL;
+    return segments->sealing > 0 || segments->summary_jobs != NULL || segments->naming != NULL;
 }
 
 static struct index *new_index(const struct segments *segments)
@@ -516,6 +517,8 @@ static void sealed(struct segments *segments, struct segment *segment, enum err 
         use_files(segments, segment, written);
         segments->sealed++;
         summaries_update(segments, number);
+        segment->unnamed = false;
+        naming_want(segments, segment);
         log_debug(segments->config.env->log, "segment.sealed", "segment=%lu", number);
     } else {
         /* Full disk: the index stays in memory; the next start builds the files. Anything else is
@@ -563,5 +566,5 @@ static struct format_salt segment_salt(const struct segments *segments, uint64_t
 /* With one replica no entry is ever taken back. */
 static bool may_be_cut(const struct segments *segments)
 {
-    return wal_settings(segments->config.wal)->replica_count > 1;
+    return wal_config_replicated(wal_settings(segments->config.wal));
 }

@@ -4,6 +4,7 @@
  *   catalog.c    the table: sealing, opening, rebuilding
  *   walk.c       lists all streams, by the hashes of their names
  *   find.c       looks a stream, a version, a sequence or an event up in all of them
+ *   naming.c     makes the files with the names of events, one at a time
  *   summaries.c  what whole runs of older segments hold, so that most needn't be looked at */
 #pragma once
 
@@ -21,12 +22,14 @@ struct segment {
     bool kept;           /* in memory for good: a part, which has no files */
     bool damaged;        /* a part: the segment's data isn't whole */
     bool hole_before;    /* entries between the part before and this one are damaged */
+    bool unnamed;        /* its names file was asked for, and isn't made yet, or can't be */
     uint32_t begun;      /* streams that begin in it, where its index is in files */
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
 };
 
 struct seal_job;
 struct summary_job;
+struct naming_job;
 
 /* The summary of INDEX_SUMMARY_SEGMENTS segments, by number / that. */
 struct summary {
@@ -71,6 +74,8 @@ struct segments {
     struct summary *summaries;
     uint32_t summaries_len;
     struct summary_job *summary_jobs; /* running */
+    struct naming_job *naming;        /* running; NULL: none */
+    struct buf unnamed;               /* uint64_t: segments whose names files are to be made */
     bool holed;                       /* some part has hole_before */
     struct buf recovered; /* struct recovered_entry: what a cut found in recovery may take back */
     struct segment_start *starts; /* SEGMENT_STARTS that were read last, by hash; NULL: none yet */
@@ -83,6 +88,22 @@ struct recovered_entry {
 
 /* Adds all events of an entry to the open segment's index, or to one that is being built. */
 void index_add_entry(struct index *index, const struct wal_entry *entry);
+
+/* The first part of a segment; false: there is none. */
+static inline bool segments_find_part(const struct segments *segments, uint64_t segment,
+                                      uint32_t *ret_i)
+{
+    uint32_t from = 0, to = segments->count;
+    while (from < to) {
+        uint32_t middle = from + (to - from) / 2;
+        if (segments->list[middle].number < segment)
+            from = middle + 1;
+        else
+            to = middle;
+    }
+    *ret_i = from;
+    return from < segments->count && segments->list[from].number == segment;
+}
 
 /* --- catalog.c --- */
 /* Before wal_open. */
@@ -143,6 +164,20 @@ struct event_search {
 enum err segments_find_event(struct segments *segments, const struct uuid *event_id,
                              struct event_search *search, uint64_t *ret_segment,
                              uint32_t *ret_position) MUST_CHECK;
+
+/* Where in the i-th part there may be events with any of these names: anywhere, as long as no file
+ * tells. If it is missing or damaged, it will be made. */
+struct stretches segments_find_names(struct segments *segments, uint32_t i,
+                                     const struct span *names, uint32_t count);
+/* The names of the i-th part's events. False: no file tells them; it will be made, as above. */
+bool segments_list_names(struct segments *segments, uint32_t i, struct index_names *ret_names);
+
+/* --- naming.c --- */
+/* This part's names file is to be made. */
+void naming_want(struct segments *segments, struct segment *segment);
+/* Starts to make the next one. Nothing waits for it. */
+void naming_turn(struct segments *segments);
+void naming_release(struct segments *segments);
 
 /* --- walk.c --- */
 /* How many streams there are. */

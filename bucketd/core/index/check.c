@@ -34,6 +34,7 @@ static void print_header(const struct printer *printer, const struct index_file 
 static enum err print_events(const struct printer *printer, struct index_file *file);
 static enum err print_streams(const struct printer *printer, struct index_file *file);
 static enum err print_partitions(const struct printer *printer, struct index_file *file);
+static enum err print_names(const struct printer *printer, struct index_file *file);
 
 enum err index_files_check(struct index_files *files)
 {
@@ -88,6 +89,8 @@ enum err index_dump(struct span bytes, void (*line)(void *ctx, const char *text)
     } else if (err == ERR_OK && kind == INDEX_PARTITIONS) {
         err = check_partitions(&file, NULL, &tally);
         err = err == ERR_OK ? print_partitions(&printer, &file) : err;
+    } else if (err == ERR_OK && kind == INDEX_NAMES) {
+        err = print_names(&printer, &file);
     }
     index_file_release(&file);
     return err;
@@ -276,10 +279,16 @@ static void print_header(const struct printer *printer, const struct index_file 
 {
     char cluster[UUID_TEXT_LEN + 1];
     const struct index_header *header = &file->header;
+    const char *const whats[INDEX_KINDS] = {
+        [INDEX_EVENTS] = index_file_names[INDEX_EVENTS],
+        [INDEX_PARTITIONS] = index_file_names[INDEX_PARTITIONS],
+        [INDEX_STREAMS] = index_file_names[INDEX_STREAMS],
+        [INDEX_SUMMARY] = "summary",
+        [INDEX_NAMES] = INDEX_NAMES_FILE,
+    };
     format_uuid(&header->cluster_id, cluster);
-    print(printer, "%s version=%u cluster=%s bucket=%lu segment=%010lu",
-          file->kind == INDEX_SUMMARY ? "summary" : index_file_names[file->kind], header->version,
-          cluster, header->bucket, header->segment);
+    print(printer, "%s version=%u cluster=%s bucket=%lu segment=%010lu", whats[file->kind],
+          header->version, cluster, header->bucket, header->segment);
     print(printer,
           "events=%u keys=%u begun=%u listed=%u name_bytes=%lu file_bytes=%lu pages=%lu "
           "bloom_lines=%lu fanout_bits=%u",
@@ -361,4 +370,30 @@ static enum err print_partitions(const struct printer *printer, struct index_fil
             return ERR_CORRUPT;
     }
     return ERR_OK;
+}
+
+static enum err print_names(const struct printer *printer, struct index_file *file)
+{
+    const struct index_header *header = &file->header;
+    uint64_t events = 0;
+    struct span before = {0};
+    if (header->keys == 0 && header->events > 0) {
+        print(printer, "too many names: unknown");
+        return ERR_OK;
+    }
+    print(printer, "stretch_bytes=%lu", header->stretch_bytes);
+    for (uint32_t i = 0; i < header->keys; i++) {
+        struct nidx_entry entry;
+        struct span name;
+        if (index_file_named(file, i, &entry, &name) != ERR_OK ||
+            (i > 0 && index_compare_names(before, name) >= 0))
+            return ERR_CORRUPT;
+        char text[4 * UINT8_MAX + 1];
+        escape(name, text);
+        print(printer, "name \"%s\" events=%u bytes=%lu first_ms=%lu last_ms=%lu stretches=%016lx",
+              text, entry.events, entry.bytes, entry.first_ms, entry.last_ms, entry.stretches);
+        events += entry.events;
+        before = name;
+    }
+    return events == header->events ? ERR_OK : ERR_CORRUPT;
 }

@@ -25,6 +25,9 @@ struct index_file {
 
 struct index_files {
     struct index_file file[INDEX_FILES]; /* by enum index_kind */
+    struct index_file names;             /* opened when it is first wanted */
+    bool names_open;
+    uint64_t *held_by_all; /* see index_count_in */
 };
 
 /* Reads and checks header, size and table of page CRCs. On error nothing is held. */
@@ -49,6 +52,11 @@ enum err index_file_partition(struct index_file *file, uint32_t slot,
                               struct pidx_entry *ret_entry) MUST_CHECK;
 /* The name of an entry; ptr NULL: damaged. */
 struct span index_file_name(struct index_file *file, const struct sidx_entry *entry);
+/* The i-th of the names of events. ERR_CORRUPT. */
+enum err index_file_named(struct index_file *file, uint32_t i, struct nidx_entry *ret_entry,
+                          struct span *ret_name) MUST_CHECK;
+/* The order in which names stand there. */
+int index_compare_names(struct span a, struct span b);
 /* i-th position of a list of an entry that was checked. */
 enum err index_file_position(struct index_file *file, uint32_t list, uint32_t count, uint32_t i,
                              uint32_t *ret_position) MUST_CHECK;

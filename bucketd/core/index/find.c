@@ -164,3 +164,28 @@ static enum err next_part(struct segments *segments, enum err err, uint32_t *lef
     *left = i;
     return ERR_OK;
 }
+
+struct stretches segments_find_names(struct segments *segments, uint32_t i,
+                                     const struct span *names, uint32_t count)
+{
+    struct index *index;
+    struct stretches found = {0};
+    enum err err = segments_index(segments, i, &index);
+    if (err == ERR_OK && index_in_files(index)) {
+        err = index_find_names(index, names, count, &found);
+        if (err == ERR_NOTFOUND || err == ERR_CORRUPT)
+            naming_want(segments, &segments->list[i]);
+    }
+    return found;
+}
+
+bool segments_list_names(struct segments *segments, uint32_t i, struct index_names *ret_names)
+{
+    struct index *index;
+    if (segments_index(segments, i, &index) != ERR_OK || !index_in_files(index))
+        return false;
+    enum err err = index_list_names(index, ret_names);
+    if (err == ERR_NOTFOUND || err == ERR_CORRUPT)
+        naming_want(segments, &segments->list[i]);
+    return err == ERR_OK && ret_names->count > 0;
+}

@@ -23,20 +23,27 @@ bool index_layout(const struct index_header *header, enum index_kind kind,
         return false;
     if (header->begun > (streams ? header->keys : 0))
         return false;
-    if (header->name_bytes >
-        (streams ? (uint64_t)header->keys * (STREAM_ID_LEN_MAX + INDEX_NAME_UNIT) : 0))
+    const uint32_t name_bytes_max[INDEX_KINDS] = {
+        [INDEX_STREAMS] = STREAM_ID_LEN_MAX + INDEX_NAME_UNIT,
+        [INDEX_NAMES] = EVENT_NAME_LEN_MAX,
+    };
+    if (header->name_bytes > (uint64_t)header->keys * name_bytes_max[kind])
+        return false;
+    if (kind == INDEX_NAMES &&
+        (header->keys > NAMES_MAX || header->listed != 0 || header->stretch_bytes == 0))
         return false;
 
     struct index_layout layout = {0};
     uint64_t at = INDEX_PAGE;
-    if (kind != INDEX_PARTITIONS) {
+    bool hashed = kind != INDEX_PARTITIONS && kind != INDEX_NAMES;
+    if (hashed) {
         layout.bloom_lines = bloom_lines(header->keys);
         layout.bloom = put_section(&at, layout.bloom_lines * BLOOM_LINE_BYTES);
     }
     if (kind == INDEX_SUMMARY) {
         layout.streams_bloom_lines = bloom_lines(header->listed);
         layout.streams_bloom = put_section(&at, layout.streams_bloom_lines * BLOOM_LINE_BYTES);
-    } else if (kind != INDEX_PARTITIONS) {
+    } else if (hashed) {
         while ((uint64_t)KEYS_PER_BUCKET << layout.fanout_bits < header->keys)
             layout.fanout_bits++;
         layout.fanout = put_section(&at, ((1ull << layout.fanout_bits) + 1) * sizeof(uint32_t));
@@ -47,6 +54,7 @@ bool index_layout(const struct index_header *header, enum index_kind kind,
         [INDEX_PARTITIONS] = sizeof(struct pidx_entry),
         [INDEX_STREAMS] = sizeof(struct sidx_entry),
         [INDEX_SUMMARY] = 0,
+        [INDEX_NAMES] = sizeof(struct nidx_entry),
     };
     layout.entries = put_section(&at, header->keys * entry_bytes[kind]);
     if (kind != INDEX_SUMMARY)
@@ -87,6 +95,7 @@ uint64_t index_magic(enum index_kind kind)
         [INDEX_PARTITIONS] = PIDX_MAGIC,
         [INDEX_STREAMS] = SIDX_MAGIC,
         [INDEX_SUMMARY] = SUM_MAGIC,
+        [INDEX_NAMES] = NIDX_MAGIC,
     };
     return magics[kind];
 }

@@ -1,5 +1,5 @@
-/* The three index files of a sealed segment, and the summary of 32 of them: little-endian, fixed
- * layouts, sections in units of 64 bytes.
+/* The three index files of a sealed segment, the names of its events, and the summary of 32
+ * segments: little-endian, fixed layouts, sections in units of 64 bytes.
  *
  *   index.eidx                   stream.sidx                      partition.pidx
  *   +----------------------+ 0   +----------------------+ 0       +----------------------+ 0
@@ -15,6 +15,10 @@
  *                                +----------------------+ 4K
  *                                | page CRCs: u32[]     |
  *                                +----------------------+
+ *
+ *   name.nidx has header, nidx_entry[] in the order of their names, the names, and page CRCs. It is
+ * made behind the others, and is for one index.eidx. Without any names of a segment that has events
+ * it says that they have too many (NAMES_MAX), so that nobody knows which.
  *
  *   A summary, segments/summaries/<first>-<disk id>.sum, has header, the bloom filter of all event
  * ids, that of all streams, and page CRCs. It is made from the sorted hashes of the segments' own
@@ -42,12 +46,13 @@
 #define INDEX_PAGE    4096u
 #define INDEX_SECTION 64u
 
-enum index_kind { INDEX_EVENTS, INDEX_PARTITIONS, INDEX_STREAMS, INDEX_SUMMARY };
-#define INDEX_KINDS 4u
+enum index_kind { INDEX_EVENTS, INDEX_PARTITIONS, INDEX_STREAMS, INDEX_SUMMARY, INDEX_NAMES };
+#define INDEX_KINDS 5u
 #define EIDX_MAGIC  0x5844494542445253ull /* "SRDBEIDX" */
 #define PIDX_MAGIC  0x5844495042445253ull /* "SRDBPIDX" */
 #define SIDX_MAGIC  0x5844495342445253ull /* "SRDBSIDX" */
 #define SUM_MAGIC   0x4d4d555342445253ull /* "SRDBSUMM" */
+#define NIDX_MAGIC  0x5844494e42445253ull /* "SRDBNIDX" */
 
 struct index_header {
     uint64_t magic;
@@ -58,15 +63,17 @@ struct index_header {
     uint64_t segment;
     uint64_t hash_seed;
     uint64_t file_bytes;
-    uint32_t events;     /* in the segment; the same in all three files */
-    uint32_t keys;       /* entries of this file: events, streams or partitions */
+    uint32_t events;     /* in the segment; the same in all its files */
+    uint32_t keys;       /* entries of this file: events, streams, partitions or names */
     uint32_t listed;     /* positions in the lists; in a summary: streams */
     uint32_t pages_crc;  /* of the table of page CRCs */
-    uint64_t name_bytes; /* stream.sidx only */
+    uint64_t name_bytes; /* stream.sidx and name.nidx only */
     uint32_t begun;      /* stream.sidx only: streams that begin in this segment */
-    uint32_t reserved;
+    uint32_t made_for;   /* name.nidx only: pages_crc of the index.eidx that it belongs to */
+    /* name.nidx only: bytes of data.evts in one of NAMES_STRETCHES parts. */
+    uint64_t stretch_bytes;
 };
-_Static_assert(sizeof(struct index_header) == 96, "fixed layout");
+_Static_assert(sizeof(struct index_header) == 104, "fixed layout");
 
 struct eidx_entry {
     uint32_t tag;
@@ -104,6 +111,21 @@ struct pidx_entry {
     uint32_t reserved;
 };
 _Static_assert(sizeof(struct pidx_entry) == 24, "fixed layout");
+
+/* Parts of equal length in which the events of a name are looked for. */
+#define NAMES_STRETCHES 64u
+/* Names in one segment, at most. Programs that put ids into names have more. */
+#define NAMES_MAX 4096u
+
+struct nidx_entry {
+    uint64_t bytes;     /* of the events with this name, as they are stored */
+    uint64_t first_ms;  /* the earliest of their times */
+    uint64_t last_ms;   /* the latest */
+    uint64_t stretches; /* bit i: such an event begins in the i-th stretch */
+    uint32_t events;
+    uint32_t name_end; /* in the names; it begins where the one before ends */
+};
+_Static_assert(sizeof(struct nidx_entry) == 40, "fixed layout");
 
 /* Where things lie, in bytes from the file's start. Sections a kind doesn't have are empty. */
 struct index_layout {

@@ -68,6 +68,7 @@ bool index_in_files(const struct index *index)
 
 void index_count_in(struct index *index, uint64_t *held_by_all)
 {
+    index->files->held_by_all = held_by_all;
     for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
         index_file_count_in(&index->files->file[kind], held_by_all);
 }

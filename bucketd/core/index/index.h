@@ -18,6 +18,7 @@
 #include "bucketd/core/log/format.h"
 
 struct index;
+struct index_file;
 struct begun_list;
 
 struct index_event {
@@ -105,6 +106,58 @@ enum err index_stream_position(struct index *index, const struct index_stream *s
                                uint32_t *ret_position) MUST_CHECK;
 enum err index_partition_position(struct index *index, const struct index_partition *partition,
                                   uint32_t i, uint32_t *ret_position) MUST_CHECK;
+
+/* --- names of events --- */
+
+#define INDEX_NAMES_FILE "name.nidx"
+
+/* That file of a segment tells which names its events have, and where in data.evts those of a name
+ * lie. It is made behind the index files, in a job: it needs them and the data. `salt` names the
+ * segment. ERR_NOTFOUND, ERR_CORRUPT: of what it is made from. */
+enum err index_names_write(struct disk *disk, const struct format_salt *salt) MUST_CHECK;
+/* Makes it in memory and compares. ERR_CORRUPT: the file isn't what it should be; ERR_NOTFOUND:
+ * there is none. For `verify`. */
+enum err index_names_check(struct disk *disk, const struct format_salt *salt) MUST_CHECK;
+
+/* Where the events of some names lie. */
+struct stretches {
+    uint64_t set;   /* bit i: there may be one between i times `bytes` and the next bit's place */
+    uint64_t bytes; /* 0: there may be one anywhere */
+};
+static inline bool stretches_have(const struct stretches *stretches, uint32_t position)
+{
+    if (stretches->bytes == 0 || position / stretches->bytes >= 64)
+        return true;
+    return (stretches->set >> position / stretches->bytes & 1) != 0;
+}
+/* Where the next of them may begin behind this position, which is in none of them; UINT64_MAX:
+ * there is none. Backwards: where the one before ends; 0: there is none. */
+uint64_t stretches_next(const struct stretches *stretches, uint32_t position, bool backward);
+/* Those of any of the names. ERR_NOTFOUND: there is no such file, or the index is in memory;
+ * ERR_CORRUPT: it is damaged, or made for another index. */
+enum err index_find_names(struct index *index, const struct span *names, uint32_t count,
+                          struct stretches *ret_stretches) MUST_CHECK;
+
+/* All names of a segment. Valid until the next look at another segment's index. */
+#define INDEX_NAMES_MAX 4096u
+struct index_names {
+    struct index_file *file;
+    uint32_t next, count;   /* count 0: there are too many, so that nobody knows which */
+    uint64_t stretch_bytes; /* as in struct stretches */
+};
+struct index_name {
+    struct rec_name_count count;
+    uint64_t stretches; /* the set of struct stretches */
+};
+/* Errors as above. */
+enum err index_list_names(struct index *index, struct index_names *ret_names) MUST_CHECK;
+/* False: that was the last one. */
+bool index_names_next(struct index_names *names, struct index_name *ret_name);
+/* Ascending. */
+void index_sort_positions(uint32_t *positions, uint32_t count);
+
+/* It was made (again): the next lookup opens it. */
+void index_renew_names(struct index *index);
 
 /* --- summaries --- */
 

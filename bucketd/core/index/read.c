@@ -48,6 +48,8 @@ void index_files_free(struct index_files *files)
 {
     for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
         index_file_release(&files->file[kind]);
+    if (files->names_open)
+        index_file_release(&files->names);
     free(files);
 }
 
@@ -61,7 +63,7 @@ size_t index_files_memory(const struct index_files *files)
     size_t bytes = 0;
     for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
         bytes += files->file[kind].held;
-    return bytes;
+    return bytes + files->names.held;
 }
 
 /* --- lookups

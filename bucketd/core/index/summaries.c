@@ -18,7 +18,6 @@ struct summary_job {
 
 static struct summary *summary_at(struct segments *segments, uint32_t left);
 static bool is_complete(const struct segments *segments, uint32_t number);
-static bool find_part(const struct segments *segments, uint64_t segment, uint32_t *ret_i);
 static struct format_salt summary_salt(const struct segments *segments, uint32_t number);
 static void start_job(struct segments *segments, uint32_t number);
 static void job_work(struct job *job, struct disk *disk);
@@ -143,7 +142,7 @@ static bool is_complete(const struct segments *segments, uint32_t number)
 {
     uint64_t first = (uint64_t)number * INDEX_SUMMARY_SEGMENTS;
     uint32_t i;
-    if (!find_part(segments, first, &i) || segments->count - i <= INDEX_SUMMARY_SEGMENTS)
+    if (!segments_find_part(segments, first, &i) || segments->count - i <= INDEX_SUMMARY_SEGMENTS)
         return false;
     for (uint32_t k = 0; k < INDEX_SUMMARY_SEGMENTS; k++) {
         const struct segment *segment = &segments->list[i + k];
@@ -152,21 +151,6 @@ static bool is_complete(const struct segments *segments, uint32_t number)
             return false;
     }
     return true;
-}
-
-/* The first part of a segment. */
-static bool find_part(const struct segments *segments, uint64_t segment, uint32_t *ret_i)
-{
-    uint32_t from = 0, to = segments->count;
-    while (from < to) {
-        uint32_t middle = from + (to - from) / 2;
-        if (segments->list[middle].number < segment)
-            from = middle + 1;
-        else
-            to = middle;
-    }
-    *ret_i = from;
-    return from < segments->count && segments->list[from].number == segment;
 }
 
 static struct format_salt summary_salt(const struct segments *segments, uint32_t number)

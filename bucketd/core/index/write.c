@@ -1,14 +1,13 @@
 /* Writes the three index files of an in-memory index: each is built whole in memory, then written,
  * synced and renamed. */
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/image.h"
 #include "bucketd/core/index/internal.h"
+#include "bucketd/core/log/segment.h"
 #include "common/assert.h"
 
-#define PATH_LEN_MAX 256u
 
 const char *const index_file_names[INDEX_FILES] = {
     [INDEX_EVENTS] = "index.eidx",
@@ -279,28 +278,5 @@ void index_image_finish(struct index_image *image, enum index_kind kind,
 enum err index_image_write(const struct index_image *image, struct disk *disk, const char *dir,
                            const char *name)
 {
-    char path[PATH_LEN_MAX], path_new[PATH_LEN_MAX];
-    int len = snprintf(path, sizeof path, "%s/%s", dir, name);
-    int len_new = snprintf(path_new, sizeof path_new, "%s/%s.new", dir, name);
-    ASSERT(len > 0 && len_new > len && (size_t)len_new < sizeof path_new);
-
-    enum err err = disk->ops->unlink(disk, path_new); /* left by a crash */
-    if (err != ERR_OK && err != ERR_NOTFOUND)
-        return err;
-    struct file *file;
-    err = disk->ops->open(disk, path_new, OPEN_CREATE, &file);
-    if (err != ERR_OK)
-        return err;
-    err = disk->ops->pwrite(disk, file, 0, image->bytes, image->layout.file_bytes);
-    if (err == ERR_OK)
-        err = disk->ops->sync(disk, file);
-    disk->ops->close(disk, file);
-    if (err == ERR_OK)
-        err = disk->ops->rename(disk, path_new, path);
-    if (err != ERR_OK) {
-        /* Only room is lost if this fails too. */
-        enum err cleanup = disk->ops->unlink(disk, path_new);
-        (void)cleanup;
-    }
-    return err;
+    return wal_file_write(disk, dir, name, span_of(image->bytes, image->layout.file_bytes));
 }

@@ -96,13 +96,26 @@ void batch_close(struct batch *batch, const struct wal_state *state, uint64_t co
     memcpy(batch->bytes.ptr, &mark, sizeof mark);
 }
 
-enum err batch_write(struct batch *batch, uint32_t base, struct disk *disk, struct file *file)
+static void set_mark_crc(struct batch *batch, uint32_t base)
 {
     const size_t covered = offsetof(struct stored_mark, bytes);
     uint8_t *mark = batch->bytes.ptr;
     store_u32(mark + offsetof(struct stored_mark, crc),
               wal_crc(base, batch->at.offset, mark + covered, BATCH_MARK_BYTES - covered));
+}
+
+enum err batch_write(struct batch *batch, uint32_t base, struct disk *disk, struct file *file)
+{
+    set_mark_crc(batch, base);
     return disk->ops->pwrite(disk, file, batch->at.offset, batch->bytes.ptr, batch->bytes.len);
+}
+
+enum err batch_write_sync(struct batch *batch, uint32_t base, struct disk *disk, struct file *file,
+                          uint64_t zeros_end)
+{
+    set_mark_crc(batch, base);
+    return disk->ops->pwrite_sync(disk, file, batch->at.offset, batch->bytes.ptr, batch->bytes.len,
+                                  zeros_end);
 }
 
 /* --- reading --- */

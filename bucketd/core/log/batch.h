@@ -43,6 +43,9 @@ void batch_close(struct batch *batch, const struct wal_state *state, uint64_t co
 /* Not synced. */
 enum err batch_write(struct batch *batch, uint32_t base, struct disk *disk,
                      struct file *file) MUST_CHECK;
+/* Durable afterwards. zeros_end: see disk_ops. */
+enum err batch_write_sync(struct batch *batch, uint32_t base, struct disk *disk, struct file *file,
+                          uint64_t zeros_end) MUST_CHECK;
 
 /* Whether a batch begins at this offset, where these bytes stand (as many as a mark has). What
  * follows them isn't looked at: ret_mark->bytes may go beyond the file. */

@@ -27,7 +27,7 @@ enum err wal_decode_event(const struct format_salt *salt, uint64_t offset, struc
     if (!event_read(bytes, &event) ||
         load_u32(bytes.ptr) != wal_record_crc(wal_salt_base(salt), offset, bytes.ptr, event.len))
         return ERR_CORRUPT;
-    enum err err = event_complete(&event, scratch);
+    enum err err = scratch != NULL ? event_complete(&event, scratch) : ERR_OK;
     *ret_event = event.view;
     return err;
 }
@@ -80,7 +80,7 @@ const char *wal_record_read(struct span bytes, struct wal_point *point, struct w
     uint64_t first = varint_take(&at);
     if (first > WAL_NUMBER_MAX)
         return "record";
-    if (kind == ENTRY_NOOP || kind == ENTRY_CONFIG) {
+    if (kind == ENTRY_NOOP || kind == ENTRY_CONFIG || kind == ENTRY_GROUP) {
         struct entry_head *head = &ret->entry;
         *head = (struct entry_head){.len = (uint32_t)(sizeof *head + len),
                                     .kind = (uint8_t)kind,
@@ -174,6 +174,19 @@ enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_st
                                   head.partition % group->bucket_count != group->bucket))
         return ERR_CORRUPT;
     return head.kind == ENTRY_CONFIG ? wal_config_parse(bytes, group, ret_voters) : ERR_OK;
+}
+
+struct span wal_entry_changes(const struct wal_entry *entry)
+{
+    struct event_read event;
+    if (entry->head->kind == ENTRY_TX && event_has_more(entry->bytes) &&
+        event_read(entry->bytes, &event))
+        return event.acks;
+    if (entry->head->kind != ENTRY_GROUP)
+        return (struct span){0};
+    struct varint_reader at = fields_of(entry->bytes);
+    (void)varint_take(&at); /* term */
+    return span_of(at.at, (size_t)(at.end - at.at));
 }
 
 bool wal_config_read(struct span record, struct config_body *ret_body, struct span *ret_voters)

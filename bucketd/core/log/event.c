@@ -13,6 +13,13 @@ static uint64_t time_of(const struct uuid *event_id)
     return __builtin_bswap64(word) >> 16;
 }
 
+static uint8_t *put(uint8_t *to, struct span bytes)
+{
+    if (bytes.len > 0)
+        memcpy(to, bytes.ptr, bytes.len);
+    return to + bytes.len;
+}
+
 size_t event_write(uint8_t *to, const struct event_place *place, const struct wal_event *event,
                    const struct span *packed)
 {
@@ -23,7 +30,7 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
                      (event->timestamp_ms == time_of(&event->event_id) ? 0 : EVENT_TIME) |
                      (uuid_is_nil(&place->partition_key) ? 0 : EVENT_KEY) |
                      (event->metadata.len > 0 ? EVENT_METADATA : 0) |
-                     (packed != NULL ? EVENT_LZ4 : 0);
+                     (packed != NULL ? EVENT_LZ4 : 0) | (event->acks.len > 0 ? EVENT_MORE : 0);
     *at++ = (uint8_t)(ENTRY_TX | flags);
     *at++ = (uint8_t)event->stream.len;
     *at++ = (uint8_t)event->name.len;
@@ -31,6 +38,12 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
     at = varint_put(at + sizeof event->event_id, place->partition);
     at = varint_put(at, place->sequence);
     at = varint_put(at, event->version);
+    size_t acks_at = 0;
+    if (flags & EVENT_MORE) {
+        *at++ = MORE_ACKS;
+        at = varint_put(at, event->acks.len);
+        acks_at = (size_t)(at - head);
+    }
     if (flags & EVENT_TERM)
         at = varint_put(at, place->term);
     if (flags & EVENT_SEVERAL) {
@@ -49,19 +62,27 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
     if (flags & EVENT_LZ4)
         at = varint_put(at, event->metadata.len + event->payload.len);
 
-    const struct span parts[] = {span_of(head, (size_t)(at - head)), event->stream, event->name,
+    const struct span parts[] = {span_of(head + acks_at, (size_t)(at - head) - acks_at),
+                                 event->stream, event->name,
                                  packed != NULL ? *packed : event->metadata,
                                  packed != NULL ? (struct span){0} : event->payload};
-    size_t len = 0;
+    size_t len = acks_at + event->acks.len;
     for (size_t i = 0; i < 5; i++)
         len += parts[i].len;
     uint8_t *end = varint_put(to + RECORD_CRC_BYTES, len);
-    for (size_t i = 0; i < 5; i++) {
-        if (parts[i].len > 0)
-            memcpy(end, parts[i].ptr, parts[i].len);
-        end += parts[i].len;
-    }
+    if (flags & EVENT_MORE)
+        end = put(put(end, span_of(head, acks_at)), event->acks);
+    for (size_t i = 0; i < 5; i++)
+        end = put(end, parts[i]);
     return (size_t)(end - to);
+}
+
+/* What EVENT_MORE says. */
+static struct span take_acks(struct varint_reader *at)
+{
+    at->bad |= varint_take(at) != MORE_ACKS;
+    uint64_t len = varint_take(at);
+    return span_of(varint_take_bytes(at, len), len);
 }
 
 bool event_read(struct span bytes, struct event_read *ret)
@@ -83,6 +104,7 @@ bool event_read(struct span bytes, struct event_read *ret)
     view->partition = (uint32_t)varint_take(&at);
     view->sequence = varint_take(&at);
     view->version = varint_take(&at);
+    ret->acks = flags & EVENT_MORE ? take_acks(&at) : (struct span){0};
     ret->term = flags & EVENT_TERM ? varint_take(&at) : 0;
     const uint8_t *transaction_id = NULL;
     ret->index = 0;

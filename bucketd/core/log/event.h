@@ -1,8 +1,8 @@
 /* One event as it is stored. Only event.c knows its bytes:
  *
  *   crc u32 | bytes that follow (varint) | ENTRY_TX and flags u8 | stream's length u8 | name's u8 |
- *   event id | partition | sequence | version | what the flags say, in their order |
- *   stream | name | metadata | payload
+ *   event id | partition | sequence | version | what EVENT_MORE says |
+ *   what the other flags say, in their order | stream | name | metadata | payload
  *
  * What nearly all events have in common isn't stored: their time is the one in their id, they are
  * of the term of the entry before and alone in their transaction, which has the same id, and their
@@ -18,7 +18,13 @@ enum event_flag {
     EVENT_KEY = 8,       /* partition key */
     EVENT_METADATA = 16, /* its length */
     EVENT_LZ4 = 32,      /* length of metadata and payload before both became one lz4 block */
-    EVENT_FLAGS = 63,
+    EVENT_MORE = 64,     /* a byte of further flags | what they say, in their order */
+    EVENT_FLAGS = 127,
+};
+
+/* An event with any other one is of a later version. */
+enum more_flag {
+    MORE_ACKS = 4, /* length | changes of consumer groups; in a transaction's first event only */
 };
 
 /* More than its fields ever take. */
@@ -46,9 +52,18 @@ struct event_read {
     uint8_t flags;
     uint32_t metadata_len, raw_len; /* raw_len: of metadata and payload, uncompressed */
     struct span data;               /* metadata and payload as they are stored */
+    struct span acks;
 };
 /* `bytes` begins at the event and may be longer. False: no event has such bytes. Its CRC isn't
  * checked. */
 bool event_read(struct span bytes, struct event_read *ret);
+/* Whether the event that the bytes begin with has further flags; quicker than event_read. */
+static inline bool event_has_more(struct span bytes)
+{
+    size_t at = RECORD_CRC_BYTES;
+    while (at < bytes.len && bytes.ptr[at++] >= 0x80)
+        continue;
+    return at < bytes.len && (bytes.ptr[at] & EVENT_MORE) != 0;
+}
 /* Adds the data to event->view. What is compressed is put into scratch. */
 enum err event_complete(struct event_read *event, struct buf *scratch) MUST_CHECK;

@@ -22,10 +22,14 @@
  * newest_record, at 0 and at 4096, written in turn (by the segment's number). It is written when
  * the segment has its name and before anything in it is acknowledged.
  *
+ * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
+ * end. It is a groups_header, and the changes that make them from nothing.
+ *
  * A record:  crc u32 | bytes that follow (varint) | enum record_kind u8 | what the kind has
  *   ENTRY_TX       an event, see event.h; a transaction of several is several records in a row
  *   ENTRY_NOOP     term
  *   ENTRY_CONFIG   term | config_body | config_voter[voters]
+ *   ENTRY_GROUP    term | changes of consumer groups, see groups/changes.h
  *   RECORD_VOTE    term | voted for
  *   RECORD_CUT     first dead idx | by which term | idx, term and chain (u64) of the entry before:
  *                  the entries from there on that stand before this record are dead. It never
@@ -52,6 +56,7 @@
 #define CHECKPOINT_MAGIC 0x54504b4342445253ull
 #define FOOTER_MAGIC     0x544f4f4642445253ull
 #define NEWEST_MAGIC     0x5453574e42445253ull
+#define GROUPS_MAGIC     0x5350524742445253ull
 #define BATCH_MAGIC      0x5b10c5a1u
 /* Room for so many voters in a checkpoint (REPLICAS_MAX). */
 #define FORMAT_VOTERS_MAX 7u
@@ -139,6 +144,7 @@ enum record_kind {
     ENTRY_CONFIG,
     RECORD_VOTE,
     RECORD_CUT,
+    ENTRY_GROUP,
     ENTRY_TX = 0x80, /* the other bits are flags of the event */
 };
 
@@ -183,6 +189,14 @@ struct newest_record {
     uint64_t disk_id;
 };
 _Static_assert(sizeof(struct newest_record) == 32, "fixed layout");
+
+struct groups_header {
+    uint64_t magic;
+    uint32_t crc; /* of the whole file with this field 0; salt: its segment, offset 0 */
+    uint32_t reserved;
+    uint64_t last_idx, last_chain; /* of the segment */
+};
+_Static_assert(sizeof(struct groups_header) == 32, "fixed layout");
 
 /* What every CRC of a file of this bucket starts with. `where` is the offset in the file. */
 struct format_salt {

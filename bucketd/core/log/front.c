@@ -413,3 +413,31 @@ enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log)
     buf_release(&names);
     return err == ERR_OK ? disk->ops->unlink(disk, path) : err;
 }
+
+enum err wal_file_write(struct disk *disk, const char *dir, const char *name, struct span bytes)
+{
+    char path[256], path_new[256];
+    int len = snprintf(path, sizeof path, "%s/%s", dir, name);
+    int len_new = snprintf(path_new, sizeof path_new, "%s/%s.new", dir, name);
+    ASSERT(len > 0 && len_new > len && (size_t)len_new < sizeof path_new);
+
+    enum err err = disk->ops->unlink(disk, path_new); /* left by a crash */
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        return err;
+    struct file *file;
+    err = disk->ops->open(disk, path_new, OPEN_CREATE, &file);
+    if (err != ERR_OK)
+        return err;
+    err = disk->ops->pwrite(disk, file, 0, bytes.ptr, bytes.len);
+    if (err == ERR_OK)
+        err = disk->ops->sync(disk, file);
+    disk->ops->close(disk, file);
+    if (err == ERR_OK)
+        err = disk->ops->rename(disk, path_new, path);
+    if (err != ERR_OK) {
+        /* Only room is lost if this fails too. */
+        enum err cleanup = disk->ops->unlink(disk, path_new);
+        (void)cleanup;
+    }
+    return err;
+}

@@ -58,7 +58,9 @@ struct wal_flush_job {
     struct wal *wal;
     struct wal_group *group;
     struct wal_roll *roll; /* NULL: none */
+    bool running, rolled;
     uint32_t base;
+    uint64_t zeros_end; /* nobody else writes before it */
     enum err result;
     const char *what; /* that failed */
 };
@@ -119,14 +121,14 @@ struct wal {
 
     uint64_t disk_bytes;
     bool flushing, disk_full, damaged, failed, brief;
+    bool no_room; /* the flush in flight found none: it is tried again, and nothing else is taken */
     bool votes_only; /* damaged, but VOTE records can be written behind the damage */
     bool opening;    /* in wal_open: space is prepared at once, not by jobs */
 };
 
-/* More than one replica: durable isn't committed, and entries may be cut. */
 static inline bool wal_replicated(const struct wal *wal)
 {
-    return wal->config.replica_count > 1;
+    return wal_config_replicated(&wal->config);
 }
 
 /* --- log.c --- */
@@ -136,6 +138,10 @@ void wal_group_open(struct wal *wal, struct wal_group *group);
 void wal_group_close(struct wal *wal, struct wal_group *group);
 /* The log can't go on: env->fatal. */
 void wal_failed(struct wal *wal, enum err err, const char *what);
+/* Preparing space, or a flush, has found room on the disk, or none. */
+void wal_set_full(struct wal *wal, bool full);
+/* Begins to write the group in flight again, which has found no room. */
+void wal_flush_again(struct wal *wal);
 
 /* --- space.c --- */
 /* Renders one copy of the checkpoint of the tail's state, without CRC. */

@@ -166,12 +166,17 @@ bool wal_flushing(const struct wal *wal)
 
 bool wal_busy(const struct wal *wal)
 {
-    return wal->flushing || wal->ahead.running || wal->spare_job.running;
+    return wal->flush.running || wal->ahead.running || wal->spare_job.running;
 }
 
 bool wal_disk_full(const struct wal *wal)
 {
     return wal->disk_full;
+}
+
+bool wal_stuck(const struct wal *wal)
+{
+    return wal->no_room && !wal->flush.running;
 }
 
 struct lsn wal_durable(const struct wal *wal)
@@ -259,6 +264,24 @@ void wal_failed(struct wal *wal, enum err err, const char *what)
 {
     wal->failed = true;
     wal->env->ops->fatal(wal->env, err, what);
+}
+
+void wal_flush_again(struct wal *wal)
+{
+    if (wal->flush.running || wal->failed)
+        return;
+    wal->flush.running = true;
+    wal->flush.job.brief = false;
+    wal->env->ops->submit(wal->env, &wal->flush.job);
+}
+
+void wal_set_full(struct wal *wal, bool full)
+{
+    full |= wal->no_room;
+    if (full != wal->disk_full)
+        log_event(wal->env->log, full ? LOG_WARN : LOG_INFO, full ? "disk.full" : "disk.space",
+                  "segment=%llu", (unsigned long long)wal->head.segment);
+    wal->disk_full = full;
 }
 
 void wal_handles_close(struct disk *disk, struct wal_handles *handles)

@@ -4,9 +4,10 @@
  * one fdatasync) and opens the next group; only one flush is in flight. When its job is done, wal
  * calls on_durable. Space is preallocated and zeroed ahead by a job, and the next segment's file is
  * prepared ahead too, so that a full disk is met before a write needs the room: then wal_fits says
- * no, and nothing of the record has been encoded.
+ * no, and nothing of the record has been encoded. File systems that copy on write need room all the
+ * same: a flush that finds none is tried again until there is some, and wal_fits says no meanwhile.
  *
- * Any error of a flush is final: env->fatal. */
+ * Any other error of a flush is final: env->fatal. */
 #pragma once
 
 #include "bucketd/core/env.h"
@@ -37,10 +38,19 @@ struct wal_config {
     uint32_t replicas[REPLICAS_MAX]; /* of the settings; idx 1 is made from them */
     uint32_t replica_count;          /* 1: what is durable is committed */
     bool had_log;                    /* there was a log here once: its absence is a loss */
+    /* The cluster's nodes may have changed: the log is one of several, whatever the settings say.
+     * With had_log, a new one begins without entries. */
+    bool listed;
 #ifdef PLANTED_BUGS
     int planted;
 #endif
 };
+
+/* There may be other replicas: durable isn't committed, and entries may be cut. */
+static inline bool wal_config_replicated(const struct wal_config *config)
+{
+    return config->replica_count > 1 || config->listed;
+}
 
 /* A place in the log. */
 struct lsn {
@@ -92,6 +102,7 @@ struct wal_event {
     struct uuid event_id;
     uint64_t version, timestamp_ms;
     struct span stream, name, metadata, payload;
+    struct span acks; /* a transaction's first event: what it acknowledges in consumer groups */
 };
 
 /* An entry as recovery and verify show it; events are read with wal_entry_event. */
@@ -99,7 +110,8 @@ struct wal_entry {
     uint64_t segment;
     uint64_t offset; /* of its records */
     const struct entry_head *head;
-    struct span bytes; /* its records, as they are stored */
+    struct span bytes;   /* its records, as they are stored */
+    uint64_t commit_idx; /* in a pass over a segment: entries up to here are known committed */
 };
 
 /* What a record says, or all records of a transaction together. */
@@ -133,6 +145,8 @@ struct event_view {
 
 struct wal_callbacks {
     void *ctx;
+    /* Recovery: the newest segment begins behind this entry. May be NULL. */
+    void (*on_begin)(void *ctx, uint64_t segment, const struct wal_point *before);
     /* Recovery: every entry of the newest segment in order. */
     void (*on_entry)(void *ctx, const struct wal_entry *entry);
     /* Recovery: entries >= from_idx that were delivered are dead. */
@@ -147,6 +161,9 @@ struct wal_callbacks {
     void (*on_roll)(void *ctx, uint64_t new_segment);
     /* Preparing space has ended, well or not: ask wal_fits again for what is waiting. */
     void (*on_space)(void *ctx);
+    /* How much of what is kept in memory for the open segment is used up, in percent: from 100 on
+     * the segment is full, too. NULL: only its size counts. */
+    unsigned (*memory_used)(void *ctx);
 };
 
 struct wal *wal_new(const struct wal_config *config, struct env *env,
@@ -155,10 +172,11 @@ void wal_free(struct wal *wal);
 
 /* Creates the first segment or recovers. Recovery reads the newest segment and calls on_entry for
  * each of its entries. It cuts a torn tail, writes the last batch again, syncs it, and zeros the
- * space behind it. It never cuts rot: then the log is `damaged`, on_entry has had what is whole
- * before and behind the hole, and no records can be appended. The caller's next step is a new term:
- * wal_append_vote and wal_append_noop, as soon as wal_fits(WAL_TERM_BOUND) allows (on a full disk
- * not at once).
+ * space behind it. Where the disk has no room for that, the log can be read, and begins again
+ * (env->fatal with ERR_OK) when it has. It never cuts rot: then the log is `damaged`, on_entry has
+ * had what is whole before and behind the hole, and no records can be appended. The caller's next
+ * step is a new term: wal_append_vote and wal_append_noop, as soon as wal_fits(WAL_TERM_BOUND)
+ * allows (on a full disk not at once).
  *
  * Segments are numbered from 0. Older ones may be missing: a warning names them, and reading them
  * fails. Where the newest one is missing, or nothing tells how it begins, the log is `damaged` and
@@ -258,6 +276,9 @@ uint64_t wal_append_tx(struct wal *wal, uint32_t partition, const struct uuid *p
                        const struct uuid *transaction_id, const struct wal_event *events,
                        uint32_t count, uint32_t *ret_positions);
 uint64_t wal_append_noop(struct wal *wal);
+/* A GROUP entry, after wal_fits(WAL_GROUP_BOUND + changes.len). */
+#define WAL_GROUP_BOUND (RECORD_HEAD_BOUND + 10u)
+uint64_t wal_append_group(struct wal *wal, struct span changes);
 /* A CONFIG entry: in force at once. */
 #define WAL_CONFIG_BOUND                                                                           \
     (32u + sizeof(struct config_body) + REPLICAS_MAX * sizeof(struct config_voter))
@@ -294,6 +315,8 @@ bool wal_flush_witness(struct wal *wal);
 /* Jobs in flight (flush, preallocation, preparation of the next segment). */
 bool wal_busy(const struct wal *wal);
 bool wal_disk_full(const struct wal *wal);
+/* What was appended can't be written until there is room: only wal_retry_space goes on. */
+bool wal_stuck(const struct wal *wal);
 /* Tries again after ERR_FULL: call now and then (bucket_turn does so every 200 ms). */
 void wal_retry_space(struct wal *wal);
 
@@ -313,7 +336,7 @@ const char *wal_segment_dir(uint64_t segment, char text[static 32]);
 #define WAL_RECORD_BEGIN 9u
 uint64_t wal_record_len(struct span bytes);
 /* Decodes and verifies the event at this offset. ERR_CORRUPT. The view is into bytes, or into
- * scratch where it was compressed. */
+ * scratch where it was compressed. scratch NULL: metadata and payload aren't wanted. */
 enum err wal_decode_event(const struct format_salt *salt, uint64_t offset, struct span bytes,
                           struct buf *scratch, struct event_view *ret_event) MUST_CHECK;
 /* Iterates over the events of an entry, whose CRCs have been checked: *at starts at 0. ERR_NOTFOUND
@@ -321,6 +344,8 @@ enum err wal_decode_event(const struct format_salt *salt, uint64_t offset, struc
  * *ret_position: offset of the event in its segment. */
 enum err wal_entry_event(const struct wal_entry *entry, uint64_t *at, struct buf *scratch,
                          struct event_view *ret_event, uint32_t *ret_position) MUST_CHECK;
+/* What an entry, whose CRCs have been checked, changes in consumer groups; mostly nothing. */
+struct span wal_entry_changes(const struct wal_entry *entry);
 /* The parts of a CONFIG entry's record; ret_voters: struct config_voter[]. */
 bool wal_config_read(struct span record, struct config_body *ret_body,
                      struct span *ret_voters) MUST_CHECK;

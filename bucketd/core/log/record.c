@@ -21,7 +21,7 @@ uint64_t wal_entry_bound(const struct wal_event *events, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         const struct wal_event *event = &events[i];
         bound += EVENT_BYTES_BOUND + event->stream.len + event->name.len + event->metadata.len +
-                 event->payload.len;
+                 event->payload.len + event->acks.len;
     }
     return bound;
 }
@@ -40,6 +40,8 @@ enum err wal_fits(struct wal *wal, uint64_t bound, enum wal_room room)
         return ERR_CORRUPT;
     if (wal->failed)
         return ERR_IO;
+    if (wal->no_room)
+        return ERR_FULL;
     /* What another replica's configuration allows has to find room here too. */
     if (bound > (wal_replicated(wal) ? WAL_ENTRY_BYTES_MAX : wal_entry_max(wal)))
         return ERR_MAXSIZE;
@@ -91,6 +93,11 @@ uint64_t wal_append_noop(struct wal *wal)
     return append_short(wal, ENTRY_NOOP, (struct span){0});
 }
 
+uint64_t wal_append_group(struct wal *wal, struct span changes)
+{
+    return append_short(wal, ENTRY_GROUP, changes);
+}
+
 /* An entry that isn't a transaction. */
 static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span body)
 {
@@ -100,7 +107,7 @@ static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span
     struct wal_record record;
     uint8_t fields[1 + VARINT_BYTES_MAX] = {(uint8_t)kind};
     size_t fields_len = (size_t)(varint_put(fields + 1, wal->tail.term) - fields);
-    uint8_t *entry = buf_reserve(&open->bytes, WAL_CONFIG_BOUND);
+    uint8_t *entry = buf_reserve(&open->bytes, RECORD_HEAD_BOUND + VARINT_BYTES_MAX + body.len);
     uint8_t *to = varint_put(entry + RECORD_CRC_BYTES, fields_len + body.len);
     memcpy(to, fields, fields_len);
     to += fields_len;

@@ -19,6 +19,12 @@ static void newest_adopt(struct wal *wal, const struct wal_reader *reader,
                          const struct wal_front *front, struct wal_pass *pass);
 static enum err newest_settle(struct wal *wal, struct wal_reader *reader, struct wal_front *front,
                               const struct wal_pass *pass);
+static enum err settle_at_once(struct wal *wal, struct wal_reader *reader, struct wal_front *front,
+                               const struct wal_pass *pass);
+static enum err settle_later(struct wal *wal, struct wal_reader *reader,
+                             const struct wal_pass *pass);
+static void again_work(struct job *base, struct disk *disk);
+static void again_done(struct job *base);
 static enum err newest_mend(struct wal *wal, struct wal_front *front);
 static enum err newest_zero(struct wal *wal, struct wal_reader *reader);
 static enum err zero_leftovers(struct wal *wal, struct wal_reader *reader, uint64_t *ret_reached);
@@ -153,7 +159,7 @@ static enum err measure(struct wal *wal, uint64_t newest)
 
 /* --- the first start --- */
 
-/* Writes segment 0 with the CONFIG entry as idx 1, then it is recovered like any other. */
+/* Writes segment 0, then it is recovered like any other. */
 static enum err create_first(struct wal *wal)
 {
     struct disk *disk = wal->env->disk;
@@ -194,8 +200,14 @@ static enum err create_write(struct wal *wal, struct disk *disk)
     if (err != ERR_OK)
         return err;
     wal_group_open(wal, group);
-    wal_append_settings(wal);
-    wal_commit(wal, wal_last_idx(wal)); /* it is the same on all replicas */
+    if (wal->config.listed && wal->config.had_log) {
+        /* A newcomer can't know the first entry: a restored node has that of another cluster. The
+         * record keeps the next start from taking this log for damaged. */
+        wal_append_vote(wal, 1, 0);
+    } else {
+        wal_append_settings(wal);
+        wal_commit(wal, wal_last_idx(wal)); /* it is the same on all replicas */
+    }
     wal_group_close(wal, group);
     err = batch_write(&group->batch, wal->base, disk, wal->files.log);
     if (err == ERR_OK)
@@ -303,9 +315,13 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
     wal->events_before = front->checkpoint.events;
     pass->complete = front->sealed;
     wal_pass_begin(pass, front);
+    struct wal_point before = wal_state_point(&pass->state);
+    if (wal->callbacks.on_begin != NULL)
+        wal->callbacks.on_begin(wal->callbacks.ctx, recovery->segment, &before);
     err = wal_pass_run(pass);
     pass->scan = NULL;
-    bool empty = err == ERR_OK && pass->state.last_idx == 0;
+    bool newcomer = wal->config.listed && pass->batches > 0 && pass->rots == 0;
+    bool empty = err == ERR_OK && pass->state.last_idx == 0 && !newcomer;
     if (empty)
         recover_problem(wal, WAL_ROT, pass->data_start,
                         "the first entry, which was synced before the file had its name");
@@ -362,6 +378,78 @@ static void newest_adopt(struct wal *wal, const struct wal_reader *reader,
  * written again and synced before anything rests on it. Nothing of a torn batch stays behind it. */
 static enum err newest_settle(struct wal *wal, struct wal_reader *reader, struct wal_front *front,
                               const struct wal_pass *pass)
+{
+    enum err err = settle_at_once(wal, reader, front, pass);
+    return err == ERR_FULL ? settle_later(wal, reader, pass) : err;
+}
+
+/* There is no room even for bytes that are there already, as where a file system copies on write.
+ * What was found can be read. The last batch counts as in flight: it is written again and again,
+ * and when there is room, the log begins anew. */
+static enum err settle_later(struct wal *wal, struct wal_reader *reader,
+                             const struct wal_pass *pass)
+{
+    struct wal_group *group = &wal->groups[1];
+    struct lsn at = wal->head;
+    /* A single replica shows the last batch to readers. If the process ended before it was synced,
+     * a sync alone may still make it durable. */
+    if (!wal_replicated(wal) && wal->files.log != NULL) {
+        enum err err = wal->env->disk->ops->sync(wal->env->disk, wal->files.log);
+        if (err != ERR_OK && err != ERR_FULL)
+            return err;
+    }
+    wal->open = &wal->groups[0];
+    wal_group_open(wal, wal->open);
+    wal_group_open(wal, group);
+    buf_clear(&group->batch.bytes, 0);
+    if (pass->batches == 0) {
+        buf_append_zeros(&group->batch.bytes,
+                         BATCH_MARK_BYTES); /* there is nothing, or a torn end */
+    } else {
+        const uint8_t *bytes = NULL;
+        struct batch_mark mark;
+        enum err err = wal_reader_get(reader, pass->last_offset, pass->last_bytes, &bytes);
+        if (err != ERR_OK)
+            return err;
+        if (!batch_read_mark(wal->base, pass->last_offset, bytes, &mark))
+            return ERR_CORRUPT; /* it was whole a moment ago */
+        buf_append(&group->batch.bytes, bytes, pass->last_bytes);
+        at.offset = pass->last_offset;
+        /* Other replicas must not count on it. */
+        if (wal_replicated(wal)) {
+            wal->durable_idx = min_u64(wal->durable_idx, mark.before.idx);
+            wal->durable_batch = mark.number - 1;
+        }
+    }
+    group->batch.at = at;
+    wal->flush.job = (struct job){.work = again_work, .done = again_done, .kind = JOB_FLUSH};
+    wal->flush.group = group;
+    wal->flushing = wal->no_room = true;
+    wal_set_full(wal, true);
+    return ERR_OK;
+}
+
+static void again_work(struct job *base, struct disk *disk)
+{
+    struct wal_flush_job *job = (struct wal_flush_job *)base;
+    const struct batch *batch = &job->group->batch;
+    job->result = disk->ops->pwrite(disk, job->group->file, batch->at.offset, batch->bytes.ptr,
+                                    batch->bytes.len);
+    if (job->result == ERR_OK)
+        job->result = disk->ops->sync(disk, job->group->file);
+}
+
+static void again_done(struct job *base)
+{
+    struct wal_flush_job *job = (struct wal_flush_job *)base;
+    job->running = false;
+    if (job->result != ERR_FULL)
+        wal_failed(job->wal, job->result,
+                   job->result == ERR_OK ? "the disk has room again" : "write of the last batch");
+}
+
+static enum err settle_at_once(struct wal *wal, struct wal_reader *reader, struct wal_front *front,
+                               const struct wal_pass *pass)
 {
     struct disk *disk = wal->env->disk;
     char path[48], dir[32];

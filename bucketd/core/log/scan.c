@@ -151,8 +151,8 @@ static bool is_alone(const struct wal_pass *pass)
     const struct wal_config *config = pass->config;
     if (config == NULL)
         return voters->count <= 1;
-    if (voters->count == 0)
-        return config->replica_count <= 1;
+    if (voters->count == 0 || config->listed)
+        return !wal_config_replicated(config);
     return voters->count == 1 && voters->list[0].node == config->node;
 }
 
@@ -293,8 +293,11 @@ static const char *entry_apply(struct wal_pass *pass, uint64_t offset,
     if (pass->entries++ == 0)
         pass->first_idx = head->idx;
     pass->events += head->count;
-    struct wal_entry entry = {
-        .segment = pass->salt.segment, .offset = offset, .head = head, .bytes = record->bytes};
+    struct wal_entry entry = {.segment = pass->salt.segment,
+                              .offset = offset,
+                              .head = head,
+                              .bytes = record->bytes,
+                              .commit_idx = pass->undo.commit_idx};
     if (pass->scan->on_entry != NULL)
         pass->scan->on_entry(pass->scan->ctx, &entry);
     return NULL;

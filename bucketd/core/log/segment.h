@@ -127,6 +127,10 @@ enum err wal_footer_write(struct disk *disk, struct file *file, uint32_t base,
                           struct segment_footer *footer) MUST_CHECK;
 /* Gives data.new its name, durably. */
 enum err wal_publish(struct disk *disk, uint64_t segment) MUST_CHECK;
+/* A whole file beside the log: it has its name only when all of it is synced. The name itself is
+ * durable after a sync of the directory. */
+enum err wal_file_write(struct disk *disk, const char *dir, const char *name,
+                        struct span bytes) MUST_CHECK;
 /* Removes a directory with its files; of_log: a whole log, with the directories in it. */
 enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log) MUST_CHECK;
 

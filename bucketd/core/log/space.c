@@ -6,6 +6,7 @@
 
 static void space_ahead(struct wal *wal, uint64_t need, bool awaited);
 static void space_spare(struct wal *wal, uint64_t need);
+static unsigned memory_used(const struct wal *wal);
 static bool must_stay(const struct wal *wal);
 static bool may_grow(const struct wal *wal, enum wal_room room);
 static enum err space_roll(struct wal *wal, uint64_t bound);
@@ -27,7 +28,8 @@ enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room)
 {
     const struct wal_group *open = wal->open;
     uint64_t end = batch_next_offset(&open->batch) + bound + WAL_RESERVE_BYTES;
-    if (wal->sealed || (end > wal->data_limit && !may_grow(wal, room))) {
+    bool full = end > wal->data_limit || memory_used(wal) >= 100;
+    if (wal->sealed || (full && !may_grow(wal, room))) {
         if (open->batch.records > 0 || must_stay(wal))
             return ERR_AGAIN;
         ASSERT(!open->rolls); /* an empty segment grows, or wal_entry_max fits into it */
@@ -43,6 +45,11 @@ enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room)
     return wal->disk_full ? ERR_FULL : ERR_AGAIN;
 }
 
+static unsigned memory_used(const struct wal *wal)
+{
+    return wal->callbacks.memory_used != NULL ? wal->callbacks.memory_used(wal->callbacks.ctx) : 0;
+}
+
 /* A cut must not reach into an older segment. */
 static bool must_stay(const struct wal *wal)
 {
@@ -50,13 +57,14 @@ static bool must_stay(const struct wal *wal)
 }
 
 /* Whether the configured size doesn't bind: for an entry that no segment here would hold, for what
- * commits the tail, and for votes behind damage. */
+ * commits the tail, for votes behind damage, and until a newcomer has its first entry. */
 static bool may_grow(const struct wal *wal, enum wal_room room)
 {
     if (!wal_replicated(wal))
         return false;
     bool empty = wal->head.offset == wal_data_start(wal->slots) && wal->open->batch.records == 0;
-    return empty || wal->damaged || (room == ROOM_MUST && must_stay(wal));
+    return empty || wal->damaged || wal->tail.last_idx == 0 ||
+           (room == ROOM_MUST && must_stay(wal));
 }
 
 void wal_space_poll(struct wal *wal)
@@ -67,14 +75,18 @@ void wal_space_poll(struct wal *wal)
     uint64_t wanted = min_u64(used + wal->step, wal->data_limit);
     if (!wal->sealed && wal->zeroed_end < wanted)
         space_ahead(wal, wanted, false);
-    bool spare_soon =
-        wal->sealed || wal->data_limit <= WAL_SPARE_AT_ONCE_BYTES || used > wal->data_limit / 2;
+    bool spare_soon = wal->sealed || wal->data_limit <= WAL_SPARE_AT_ONCE_BYTES ||
+                      used > wal->data_limit / 2 || memory_used(wal) > 50;
     if (spare_soon && wal->spare.log == NULL)
         space_spare(wal, 0);
 }
 
 void wal_retry_space(struct wal *wal)
 {
+    if (wal->no_room) {
+        wal_flush_again(wal);
+        return;
+    }
     if (!wal->disk_full || wal->failed || (wal->damaged && !wal->votes_only) ||
         wal->ahead.running || wal->spare_job.running)
         return;
@@ -289,14 +301,10 @@ static void space_done(struct wal *wal, struct wal_space_job *job, uint64_t *zer
         wal_failed(wal, job->result, "preparing space");
         return;
     }
-    bool full = job->result == ERR_FULL;
     wal->disk_bytes += job->reached;
     wal->disk_bytes -= *zeroed;
     *zeroed = job->reached;
-    if (full != wal->disk_full)
-        log_event(wal->env->log, full ? LOG_WARN : LOG_INFO, full ? "disk.full" : "disk.space",
-                  "segment=%llu", (unsigned long long)job->segment);
-    wal->disk_full = full;
+    wal_set_full(wal, job->result == ERR_FULL);
     if (!wal->opening && wal->callbacks.on_space != NULL)
         wal->callbacks.on_space(wal->callbacks.ctx);
     wal_space_poll(wal);

@@ -25,7 +25,7 @@ enum err wal_front_find(struct wal_reader *reader, const struct wal_config *conf
         return err;
     ret->checkpoint = wal_checkpoint_of(config, ret->header.disk_id, &state, &in_force);
     *ret_next_seq = state.next_seq;
-    err = take_first_batch(reader, wal_salt_base(&salt), config->replica_count > 1, ret);
+    err = take_first_batch(reader, wal_salt_base(&salt), wal_config_replicated(config), ret);
     return err == ERR_OK ? wal_footer_read(reader, wal_salt_base(&salt), ret) : err;
 }
 

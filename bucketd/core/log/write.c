@@ -39,9 +39,10 @@ static void flush_start(struct wal *wal)
     job->job.brief = wal->brief && !group->rolls;
     job->group = group;
     job->roll = group->rolls ? &wal->roll : NULL;
+    job->rolled = false;
     job->base = wal->base;
-    job->result = ERR_OK;
-    wal->flushing = true;
+    job->zeros_end = wal->zeroed_end;
+    wal->flushing = job->running = true;
     wal->witness_due = group->batch.records > 0;
     wal->segment_batches++;
     wal->head.offset = batch_next_offset(&group->batch);
@@ -56,17 +57,14 @@ static void flush_work(struct job *base, struct disk *disk)
 {
     struct wal_flush_job *job = (struct wal_flush_job *)base;
     struct wal_group *group = job->group;
-    if (job->roll != NULL) {
+    if (job->roll != NULL && !job->rolled) {
         job->result = wal_roll_write(job, disk);
         if (job->result != ERR_OK)
             return;
+        job->rolled = true;
     }
     job->what = "write of a batch";
-    job->result = batch_write(&group->batch, job->base, disk, group->file);
-    if (job->result != ERR_OK)
-        return;
-    job->what = "sync of a batch";
-    job->result = disk->ops->sync(disk, group->file);
+    job->result = batch_write_sync(&group->batch, job->base, disk, group->file, job->zeros_end);
 }
 
 static void flush_done(struct job *base)
@@ -74,6 +72,16 @@ static void flush_done(struct job *base)
     struct wal_flush_job *job = (struct wal_flush_job *)base;
     struct wal *wal = job->wal;
     struct wal_group *group = job->group;
+    bool waited = wal->no_room;
+    job->running = false;
+    wal->no_room = job->result == ERR_FULL;
+    if (waited || wal->no_room)
+        wal_set_full(wal, wal->no_room);
+    if (wal->no_room) { /* those who wait for room are refused now */
+        if (wal->callbacks.on_space != NULL)
+            wal->callbacks.on_space(wal->callbacks.ctx);
+        return;
+    }
     if (job->result != ERR_OK) {
         wal->flushing = false;
         wal_failed(wal, job->result, job->what);

@@ -1,7 +1,10 @@
 /* Older entries for a replica that lags behind what the leader has in memory. A job reads a stretch
  * of the log from the files, and the leader sends it as one lz4 block. The next stretch is read
  * when the replica has acknowledged this one. While it is doubtful where the logs are equal, only
- * the point before the stretch is sent. */
+ * the point before the stretch is sent.
+ *
+ * Replicas without a vote share a speed limit, so that a copy leaves disk and network to clients.
+ */
 #include "bucketd/core/raft/internal.h"
 #include "bucketd/core/log/history.h"
 
@@ -13,6 +16,7 @@
 
 #define STRETCH_BYTES      (1u << 20)
 #define COMPRESS_BYTES_MIN 1024u
+#define NS_PER_S           1000000000u
 
 /* A read for one peer. It is kept when it has ended, because the next one goes on where it stopped.
  */
@@ -21,20 +25,26 @@ struct catchup {
     struct raft *raft;
     uint32_t node;
     bool running;
-    struct peer *peer; /* NULL: abandoned */
     struct catchup *next;
 };
 
 static void on_read(struct job *job);
 static struct catchup *idle_catchup(struct raft *raft, uint32_t node);
+static void charge(struct raft *raft, const struct peer *peer, uint64_t bytes);
 static bool still_holds(struct raft *raft, const struct history_read *read);
 static void send_stretch(struct raft *raft, struct peer *peer, const struct history_read *read);
+
+uint64_t catchup_due(const struct raft *raft, const struct peer *peer)
+{
+    if (members_is_voter(raft, peer->node, peer->disk_id))
+        return 0;
+    return raft->wanted.waits || !raft_wants(raft, peer->node) ? UINT64_MAX : raft->copy_due_ns;
+}
 
 void catchup_start(struct raft *raft, struct peer *peer)
 {
     ASSERT(peer->catchup == NULL);
     struct catchup *catchup = idle_catchup(raft, peer->node);
-    catchup->peer = peer;
     catchup->running = true;
     peer->catchup = catchup;
     struct history_read *read = &catchup->read;
@@ -43,16 +53,29 @@ void catchup_start(struct raft *raft, struct peer *peer)
     read->config = &raft->config.wal;
     read->durable = wal_durable(raft->log);
     read->from_idx = peer->next;
-    read->to_idx = wal_durable_idx(raft->log);
+    read->to_idx = min_u64(wal_durable_idx(raft->log), members_sendable_idx(raft, peer));
     read->bytes = peer->doubted ? 0 : STRETCH_BYTES;
     raft->env->ops->submit(raft->env, &read->job);
 }
 
 void catchup_abandon(struct peer *peer)
 {
-    if (peer->catchup != NULL)
-        peer->catchup->peer = NULL;
     peer->catchup = NULL;
+}
+
+void catchup_forget(struct raft *raft, struct peer *peer)
+{
+    catchup_abandon(peer);
+    for (struct catchup **at = &raft->catchups; *at != NULL;) {
+        struct catchup *catchup = *at;
+        if (catchup->node != peer->node || catchup->running) {
+            at = &catchup->next;
+            continue;
+        }
+        *at = catchup->next;
+        history_release(&catchup->read);
+        free(catchup);
+    }
 }
 
 bool catchup_busy(const struct raft *raft)
@@ -68,8 +91,6 @@ void catchup_release(struct raft *raft)
     while (raft->catchups != NULL) {
         struct catchup *catchup = raft->catchups;
         raft->catchups = catchup->next;
-        if (catchup->peer != NULL)
-            catchup->peer->catchup = NULL;
         history_release(&catchup->read);
         free(catchup);
     }
@@ -96,11 +117,11 @@ static void on_read(struct job *job)
 {
     struct catchup *catchup = (struct catchup *)job;
     struct raft *raft = catchup->raft;
-    struct peer *peer = catchup->peer;
+    struct peer *peer = raft_peer(raft, catchup->node);
     struct history_read *read = &catchup->read;
     catchup->running = false;
-    catchup->peer = NULL;
-    if (peer != NULL) {
+    if (peer != NULL && peer->catchup == catchup) { /* else it was abandoned */
+        charge(raft, peer, read->entries.len);
         peer->catchup = NULL;
         peer->probing = true; /* until it is answered, or lost */
         peer->sent_ns = raft->env->ops->now_ns(raft->env);
@@ -113,6 +134,15 @@ static void on_read(struct job *job)
                      peer->node, read->from_idx, err_name(read->err));
     }
     buf_release(&read->entries);
+}
+
+/* The time that the read took counts toward the pause behind it. */
+static void charge(struct raft *raft, const struct peer *peer, uint64_t bytes)
+{
+    uint64_t rate = raft->wanted.bytes_per_s;
+    if (rate != 0 && !members_is_voter(raft, peer->node, peer->disk_id))
+        raft->copy_due_ns =
+            max_u64(raft->copy_due_ns + bytes * NS_PER_S / rate, raft->env->ops->now_ns(raft->env));
 }
 
 /* What was read may have been cut since, while this replica didn't lead. */

@@ -8,7 +8,7 @@
 /* A leader hands over only to a node that has been up for so many election timeouts, and waits as
  * long between two tries. */
 #define TRANSFER_UP_TIMEOUTS 30u
-/* A leader with a full disk waits so many election timeouts between two tries to hand over. */
+/* A leader that is full or unwanted waits so many election timeouts between tries to hand over. */
 #define YIELD_TIMEOUTS 5u
 /* A replica lets a fuller one lead for so many timeouts in a row. */
 #define GIVE_WAY_MAX 5u
@@ -16,7 +16,7 @@
 #define TRANSFER_WINDOW 1024u
 
 static void start_prevote(struct raft *raft);
-static void stand(struct raft *raft);
+static void stand(struct raft *raft, bool by_transfer);
 static void ask_for_votes(struct raft *raft, bool pre);
 static void count_grants(struct raft *raft);
 static bool log_is_new_enough(const struct raft *raft, const struct msg_vote_req *req);
@@ -25,6 +25,8 @@ static void on_prevote(struct raft *raft, uint32_t node, const struct msg_vote_r
 static void reply_vote(struct raft *raft, uint32_t node, uint64_t term, uint64_t round, bool pre,
                        bool granted);
 static struct peer *best_successor(struct raft *raft, uint64_t now);
+static bool is_better(const struct raft *raft, const struct peer *peer, const struct peer *other);
+static bool is_near(const struct raft *raft, const struct peer *peer);
 static bool may_stand(const struct raft *raft);
 static bool gives_way(struct raft *raft, uint64_t now);
 
@@ -78,9 +80,8 @@ static uint64_t next_term(const struct raft *raft)
 static void start_prevote(struct raft *raft)
 {
     raft->role = ROLE_CANDIDATE;
-    raft->phase = ELECTION_PREVOTE;
+    raft->standing = (struct standing){.phase = ELECTION_PREVOTE};
     raft->leader = 0;
-    raft->by_transfer = false;
     raft->round++;
     for (uint32_t i = 0; i < raft->peer_count; i++)
         raft->peers[i].granted = false;
@@ -89,26 +90,21 @@ static void start_prevote(struct raft *raft)
 }
 
 /* Begins a new term with a vote for this replica. It asks the others when that vote is durable. */
-static void stand(struct raft *raft)
+static void stand(struct raft *raft, bool by_transfer)
 {
     struct wal *wal = raft->log;
     if (wal_fits(wal, WAL_TERM_BOUND, ROOM_MUST) != ERR_OK) {
-        raft->phase = ELECTION_NONE; /* the timer tries again */
+        raft->standing.phase = ELECTION_NONE; /* the timer tries again */
         return;
     }
     wal_append_vote(wal, next_term(raft), (uint64_t)raft->config.wal.node + 1);
     raft->role = ROLE_CANDIDATE;
-    raft->phase = ELECTION_VOTE;
+    raft->standing = (struct standing){.phase = ELECTION_VOTE, .by_transfer = by_transfer};
     raft->leader = 0;
     raft->leader_heard_ns = 0;
-    raft->verified_idx = 0;
-    raft->statement_ns = 0;
-    raft->floor_idx = wal_commit_idx(wal);
+    raft_begin_following(raft);
     raft->grant.waits = false;
-    raft->refusal.waits = false;
-    raft->ack_due = false;
     raft->vote_batch = wal_open_batch(wal);
-    raft->asked = false;
     raft->round++;
     for (uint32_t i = 0; i < raft->peer_count; i++)
         raft->peers[i].granted = false;
@@ -122,9 +118,10 @@ void election_on_durable(struct raft *raft)
 {
     uint64_t durable = wal_durable_batch(raft->log);
     bool early = PLANTED(&raft->config.wal, PLANT_GRANT_BEFORE_SYNC);
-    if (raft->phase == ELECTION_VOTE && !raft->asked && (durable >= raft->vote_batch || early)) {
-        raft->asked = true;
-        raft->asked_ns = raft->env->ops->now_ns(raft->env);
+    if (raft->standing.phase == ELECTION_VOTE && !raft->standing.asked &&
+        (durable >= raft->vote_batch || early)) {
+        raft->standing.asked = true;
+        raft->standing.asked_ns = raft->env->ops->now_ns(raft->env);
         ask_for_votes(raft, false);
         count_grants(raft);
     }
@@ -146,7 +143,7 @@ static void ask_for_votes(struct raft *raft, bool pre)
             msg_pack_vote_req(out, &(struct msg_vote_req){
                                        .term = pre ? next_term(raft) : wal_term(wal),
                                        .pre = pre,
-                                       .transfer = raft->by_transfer,
+                                       .transfer = raft->standing.by_transfer,
                                        .last_idx = wal_last_idx(wal),
                                        .last_term = wal_last_term(wal),
                                        .disk_id = wal_disk_id(wal),
@@ -163,9 +160,9 @@ static void count_grants(struct raft *raft)
         count += raft->peers[i].granted;
     if (count < members_quorum(raft))
         return;
-    if (raft->phase == ELECTION_PREVOTE)
-        stand(raft);
-    else if (raft->phase == ELECTION_VOTE && raft->asked)
+    if (raft->standing.phase == ELECTION_PREVOTE)
+        stand(raft, false);
+    else if (raft->standing.phase == ELECTION_VOTE && raft->standing.asked)
         raft_become_leader(raft);
 }
 
@@ -177,7 +174,7 @@ void election_on_vote_reply(struct raft *raft, uint32_t node, const struct msg_v
         return;
     }
     enum election_phase phase = reply->pre ? ELECTION_PREVOTE : ELECTION_VOTE;
-    if (raft->phase != phase || reply->round != raft->round ||
+    if (raft->standing.phase != phase || reply->round != raft->round ||
         reply->term != (reply->pre ? next_term(raft) : term) || !reply->granted ||
         !members_is_voter(raft, node, reply->disk_id))
         return;
@@ -210,7 +207,7 @@ void election_on_vote_req(struct raft *raft, uint32_t node, const struct msg_vot
     if (req->term > wal_term(wal) && !raft_adopt_term(raft, req->term))
         return;
     uint64_t wish = (uint64_t)node + 1;
-    bool granted = !raft_leads(raft) && raft->phase != ELECTION_VOTE &&
+    bool granted = !raft_leads(raft) && raft->standing.phase != ELECTION_VOTE &&
                    (wal_voted_for(wal) == 0 || wal_voted_for(wal) == wish) &&
                    log_is_new_enough(raft, req);
     if (granted && wal_voted_for(wal) == 0) {
@@ -220,7 +217,7 @@ void election_on_vote_req(struct raft *raft, uint32_t node, const struct msg_vot
         raft->vote_batch = wal_open_batch(wal);
     }
     if (granted) {
-        raft->phase = ELECTION_NONE;
+        raft->standing.phase = ELECTION_NONE;
         raft_reset_timer(raft, false);
     }
     raft->grant = (struct pending_grant){.waits = true,
@@ -283,20 +280,19 @@ static void reply_vote(struct raft *raft, uint32_t node, uint64_t term, uint64_t
 void raft_transfer(struct raft *raft, uint32_t node)
 {
     uint64_t now = raft->env->ops->now_ns(raft->env);
-    if (!raft_leads(raft) || raft->transfer_to != 0)
+    if (!raft_leads(raft) || raft->leading.transfer_to != 0)
         return;
     struct peer *peer = node == UINT32_MAX ? best_successor(raft, now) : raft_peer(raft, node);
     if (peer == NULL || !members_is_live(raft, peer, now))
         return;
     log_info(raft->env->log, "leader.transfer", "to=%u term=%" PRIu64, peer->node,
              wal_term(raft->log));
-    raft->transfer_to = peer->node + 1;
-    raft->transfer_sent = false;
-    raft->transfer_deadline_ns = now + raft->config.election_timeout_ns;
+    raft->leading.transfer_to = peer->node + 1;
+    raft->leading.transfer_sent = false;
+    raft->leading.transfer_deadline_ns = now + raft->config.election_timeout_ns;
 }
 
-/* Among the replicas whose logs are up to date: the oldest node with room on its disk, or else the
- * oldest node. */
+/* Among the voters whose logs are up to date. */
 static struct peer *best_successor(struct raft *raft, uint64_t now)
 {
     struct peer *best = NULL;
@@ -304,25 +300,53 @@ static struct peer *best_successor(struct raft *raft, uint64_t now)
         struct peer *peer = &raft->peers[i];
         if (!members_is_live(raft, peer, now) || peer->progress != PROGRESS_STREAM)
             continue;
-        if (best == NULL || (peer->full != best->full ? best->full : peer->age < best->age))
+        if (best == NULL || is_better(raft, peer, best))
             best = peer;
     }
     return best;
 }
 
+/* Room on the disk counts first, then that the node is wanted, then its age. */
+static bool is_better(const struct raft *raft, const struct peer *peer, const struct peer *other)
+{
+    bool wanted = raft_wants(raft, peer->node);
+    if (peer->full != other->full)
+        return other->full;
+    return wanted != raft_wants(raft, other->node) ? wanted : peer->age < other->age;
+}
+
+/* It can take over at once. */
+static bool is_near(const struct raft *raft, const struct peer *peer)
+{
+    return !peer->full && peer->progress == PROGRESS_STREAM &&
+           wal_last_idx(raft->log) - peer->match <= TRANSFER_WINDOW;
+}
+
+void election_leave(struct raft *raft, uint64_t now)
+{
+    for (uint32_t i = 0; i < raft->wanted.count && now >= raft->yield_next_ns; i++) {
+        const struct peer *peer = raft_peer(raft, raft->wanted.nodes[i]);
+        if (peer == NULL || !members_is_live(raft, peer, now) || peer->health != HEALTH_WHOLE ||
+            !is_near(raft, peer))
+            continue;
+        raft->yield_next_ns = now + YIELD_TIMEOUTS * raft->config.election_timeout_ns;
+        raft_transfer(raft, peer->node);
+    }
+}
+
 bool raft_yield(struct raft *raft)
 {
     uint64_t now = raft->env->ops->now_ns(raft->env);
-    if (raft->transfer_to != 0)
+    if (raft->leading.transfer_to != 0)
         return true;
-    if (!raft_leads(raft) || raft->peer_count == 0 || now < raft->yield_next_ns)
+    if (!raft_leads(raft) || raft_is_alone(raft) || now < raft->yield_next_ns)
         return false;
     const struct peer *peer = best_successor(raft, now);
     if (peer == NULL || peer->full)
         return false;
     raft->yield_next_ns = now + YIELD_TIMEOUTS * raft->config.election_timeout_ns;
     raft_transfer(raft, peer->node);
-    return raft->transfer_to != 0;
+    return raft->leading.transfer_to != 0;
 }
 
 bool raft_lacks_room(const struct raft *raft)
@@ -344,15 +368,16 @@ bool raft_lacks_room(const struct raft *raft)
     return full > 0 && room < members_quorum(raft);
 }
 
-/* Where leadership should lie: the first-choice replica, or without balance the oldest node. */
+/* Where leadership should lie: the first of the wanted nodes, or without balance the oldest. */
 static struct peer *wished_leader(struct raft *raft)
 {
     if (raft->config.balance_leaders)
-        return raft_peer(raft, raft->config.wal.replicas[0]);
+        return raft->wanted.count > 0 ? raft_peer(raft, raft->wanted.nodes[0]) : NULL;
     struct peer *oldest = NULL;
     uint64_t age = raft->config.age;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
-        if (raft->peers[i].boot != 0 && raft->peers[i].age < age) {
+        if (raft->peers[i].boot != 0 && raft->peers[i].age < age &&
+            raft_wants(raft, raft->peers[i].node)) {
             oldest = &raft->peers[i];
             age = oldest->age;
         }
@@ -363,32 +388,30 @@ static struct peer *wished_leader(struct raft *raft)
 uint64_t election_transfer_turn(struct raft *raft, uint64_t now)
 {
     uint64_t timeout = raft->config.election_timeout_ns;
-    if (raft->transfer_to == 0 && now >= raft->transfer_next_ns) {
-        raft->transfer_next_ns = now + TRANSFER_UP_TIMEOUTS * timeout;
+    if (raft->leading.transfer_to == 0 && now >= raft->leading.transfer_next_ns) {
+        raft->leading.transfer_next_ns = now + TRANSFER_UP_TIMEOUTS * timeout;
         const struct peer *wish = wished_leader(raft);
-        bool ready = wish != NULL && !wish->full &&
-                     now - wish->up_since_ns >= TRANSFER_UP_TIMEOUTS * timeout &&
-                     wish->progress == PROGRESS_STREAM &&
-                     wal_last_idx(raft->log) - wish->match <= TRANSFER_WINDOW;
+        bool ready = wish != NULL && is_near(raft, wish) &&
+                     now - wish->up_since_ns >= TRANSFER_UP_TIMEOUTS * timeout;
         if (ready && raft_is_settled(raft))
             raft_transfer(raft, wish->node);
     }
-    if (raft->transfer_to == 0 && !(wal_disk_full(raft->log) && raft_yield(raft)))
-        return raft->transfer_next_ns;
-    struct peer *peer = raft_peer(raft, raft->transfer_to - 1);
-    if (now >= raft->transfer_deadline_ns) {
-        raft->transfer_to = 0;
+    if (raft->leading.transfer_to == 0 && !(wal_disk_full(raft->log) && raft_yield(raft)))
+        return raft->leading.transfer_next_ns;
+    struct peer *peer = raft_peer(raft, raft->leading.transfer_to - 1);
+    if (now >= raft->leading.transfer_deadline_ns || peer == NULL) {
+        raft->leading.transfer_to = 0;
         raft->callbacks.resumed(raft->callbacks.ctx);
-        return raft->transfer_next_ns;
+        return raft->leading.transfer_next_ns;
     }
-    if (!raft->transfer_sent && peer->match == wal_last_idx(raft->log)) {
+    if (!raft->leading.transfer_sent && peer->match == wal_last_idx(raft->log)) {
         struct buf *out = raft_outbox(raft, peer->node);
         if (out != NULL)
             msg_pack_transfer(
                 out, &(struct msg_transfer){.term = wal_term(raft->log), .last_idx = peer->match});
-        raft->transfer_sent = true;
+        raft->leading.transfer_sent = true;
     }
-    return raft->transfer_deadline_ns;
+    return raft->leading.transfer_deadline_ns;
 }
 
 void election_on_transfer(struct raft *raft, uint32_t node, const struct msg_transfer *m)
@@ -397,6 +420,5 @@ void election_on_transfer(struct raft *raft, uint32_t node, const struct msg_tra
         raft->callbacks.needs_repair(raft->callbacks.ctx) ||
         wal_last_idx(raft->log) < m->last_idx || !members_self_is_voter(raft) || raft->stopping)
         return;
-    raft->by_transfer = true;
-    stand(raft);
+    stand(raft, true);
 }

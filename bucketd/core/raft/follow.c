@@ -25,7 +25,6 @@ static bool is_behind_parked(struct raft *raft, const struct msg_entries *m);
 static void park(struct raft *raft, uint64_t prev_idx, uint64_t count, struct span entries);
 static void take_parked(struct raft *raft);
 static void note_level(struct raft *raft);
-static bool is_level(const struct raft *raft, uint64_t now);
 static void send_ack(struct raft *raft, uint32_t node, const struct msg_entries_ack *ack);
 
 void follow_on_entries(struct raft *raft, uint32_t node, const struct msg_entries *m)
@@ -68,8 +67,8 @@ void follow_on_entries(struct raft *raft, uint32_t node, const struct msg_entrie
     follow_commit(raft, m->commit_idx);
     accept_all(raft, m, entries);
     follow_commit(raft, m->commit_idx);
-    raft->ack_due |= m->count > 0 || m->probe != 0;
-    uint64_t *probe = has_parked(raft) ? &raft->parked.probe : &raft->probe;
+    raft->owed.ack |= m->count > 0 || m->probe != 0;
+    uint64_t *probe = has_parked(raft) ? &raft->parked.probe : &raft->owed.probe;
     *probe = max_u64(*probe, m->probe);
 }
 
@@ -80,8 +79,8 @@ static bool precede(struct raft *raft, uint32_t node, const struct msg_entries *
     struct wal *wal = raft->log;
     uint64_t term, chain, commit_idx = wal_commit_idx(wal);
     if (PLANTED(&raft->config.wal, PLANT_TRUST_COMMITTED) && m->prev_idx <= commit_idx)
-        raft->verified_idx = max_u64(raft->verified_idx, commit_idx);
-    if (m->prev_idx < commit_idx && raft->verified_idx >= commit_idx)
+        raft->following.verified_idx = max_u64(raft->following.verified_idx, commit_idx);
+    if (m->prev_idx < commit_idx && raft->following.verified_idx >= commit_idx)
         return true;
     if (m->prev_idx < commit_idx) {
         refuse(raft, node, m->probe, commit_idx + 1, 0);
@@ -103,7 +102,7 @@ static bool precede(struct raft *raft, uint32_t node, const struct msg_entries *
         members_disown(raft, "its entries aren't those of the leader's log");
         return false;
     }
-    raft->verified_idx = max_u64(raft->verified_idx, m->prev_idx);
+    raft->following.verified_idx = max_u64(raft->following.verified_idx, m->prev_idx);
     return true;
 }
 
@@ -118,11 +117,11 @@ static uint64_t first_of_term(const struct raft *raft, uint64_t idx, uint64_t te
 static void refuse(struct raft *raft, uint32_t node, uint64_t probe, uint64_t conflict_idx,
                    uint64_t conflict_term)
 {
-    raft->refusal = (struct pending_refusal){.waits = true,
-                                             .node = node,
-                                             .conflict_idx = conflict_idx,
-                                             .conflict_term = conflict_term,
-                                             .probe = probe};
+    raft->owed.refusal = (struct pending_refusal){.waits = true,
+                                                  .node = node,
+                                                  .conflict_idx = conflict_idx,
+                                                  .conflict_term = conflict_term,
+                                                  .probe = probe};
 }
 
 static void accept_all(struct raft *raft, const struct msg_entries *m, struct span entries)
@@ -145,14 +144,14 @@ static void accept_all(struct raft *raft, const struct msg_entries *m, struct sp
         if (err != ERR_OK)
             return;
         idx = head.idx;
-        raft->verified_idx = max_u64(raft->verified_idx, idx);
+        raft->following.verified_idx = max_u64(raft->following.verified_idx, idx);
         entries.ptr += head.len;
         entries.len -= head.len;
     }
     if (PLANTED(&raft->config.wal, PLANT_CUT_ON_SHORT_APPEND) && idx < wal_last_idx(raft->log) &&
         idx >= wal_commit_idx(raft->log)) {
         (void)!cut(raft, idx + 1);
-        raft->verified_idx = min_u64(raft->verified_idx, idx);
+        raft->following.verified_idx = min_u64(raft->following.verified_idx, idx);
     }
 }
 
@@ -186,7 +185,8 @@ static enum err append_one(struct raft *raft, const struct entry_head *head, str
     /* The log leaves a full segment when all its entries are committed. Where the last one is of
      * this term, acknowledgements are enough for that, and the new entry can wait. Otherwise it is
      * the new entry that commits the others, so it must be taken. */
-    bool must = wal_last_term(wal) != wal_term(wal) || head->kind != ENTRY_TX;
+    bool of_clients = head->kind == ENTRY_TX || head->kind == ENTRY_GROUP;
+    bool must = wal_last_term(wal) != wal_term(wal) || !of_clients;
     if (!must && !raft->callbacks.has_room(raft->callbacks.ctx))
         return ERR_AGAIN;
     enum err err = wal_fits(wal, bytes.len - sizeof *head, must ? ROOM_MUST : ROOM_WAIT);
@@ -195,7 +195,7 @@ static enum err append_one(struct raft *raft, const struct entry_head *head, str
         err = wal_append_entry(wal, bytes, &entry);
     if (err != ERR_OK)
         return err;
-    if (head->kind == ENTRY_TX)
+    if (of_clients)
         raft->callbacks.appended(raft->callbacks.ctx, &entry);
     return ERR_OK;
 }
@@ -234,7 +234,7 @@ static bool is_behind_parked(struct raft *raft, const struct msg_entries *m)
     if (!has_parked(raft) || m->prev_idx <= wal_last_idx(raft->log))
         return false;
     raft->dropped |= m->count > 0;
-    raft->ack_due |= m->count > 0;
+    raft->owed.ack |= m->count > 0;
     raft->parked.probe = max_u64(raft->parked.probe, m->probe);
     return true;
 }
@@ -260,15 +260,16 @@ static void take_parked(struct raft *raft)
     accept_all(raft, &(struct msg_entries){.prev_idx = parked.prev_idx, .count = parked.count},
                buf_span(&parked.bytes));
     buf_release(&parked.bytes);
-    raft->ack_due = true;
-    uint64_t *probe = has_parked(raft) ? &raft->parked.probe : &raft->probe;
+    raft->owed.ack = true;
+    uint64_t *probe = has_parked(raft) ? &raft->parked.probe : &raft->owed.probe;
     *probe = max_u64(*probe, parked.probe);
 }
 
 void follow_commit(struct raft *raft, uint64_t commit_idx)
 {
-    uint64_t proven = PLANTED(&raft->config.wal, PLANT_COMMIT_BY_LAST_IDX) ? wal_last_idx(raft->log)
-                                                                           : raft->verified_idx;
+    uint64_t proven = PLANTED(&raft->config.wal, PLANT_COMMIT_BY_LAST_IDX)
+                          ? wal_last_idx(raft->log)
+                          : raft->following.verified_idx;
     uint64_t idx = min_u64(commit_idx, proven);
     raft->group_idx = max_u64(raft->group_idx, commit_idx);
     if (idx > wal_commit_idx(raft->log)) {
@@ -283,9 +284,9 @@ void follow_commit(struct raft *raft, uint64_t commit_idx)
 
 void follow_note_statement(struct raft *raft, uint64_t commit_idx, uint64_t at_ns)
 {
-    if (raft->statement_ns == 0) {
-        raft->statement_idx = commit_idx;
-        raft->statement_ns = at_ns;
+    if (raft->following.statement_ns == 0) {
+        raft->following.statement_idx = commit_idx;
+        raft->following.statement_ns = at_ns;
     }
     note_level(raft);
 }
@@ -293,16 +294,16 @@ void follow_note_statement(struct raft *raft, uint64_t commit_idx, uint64_t at_n
 static void note_level(struct raft *raft)
 {
     /* This log counts only as far as it is known to be equal to the leader's. */
-    uint64_t idx = min_u64(wal_commit_idx(raft->log), raft->verified_idx);
-    if (raft->statement_ns == 0 || idx < raft->statement_idx)
+    uint64_t idx = min_u64(wal_commit_idx(raft->log), raft->following.verified_idx);
+    if (raft->following.statement_ns == 0 || idx < raft->following.statement_idx)
         return;
-    raft->level_ns = max_u64(raft->level_ns, raft->statement_ns);
-    raft->statement_ns = 0;
+    raft->level_ns = max_u64(raft->level_ns, raft->following.statement_ns);
+    raft->following.statement_ns = 0;
 }
 
 enum freshness raft_freshness(const struct raft *raft, uint64_t now)
 {
-    if (is_level(raft, now))
+    if (now < raft_level_until(raft))
         return FRESH_LEVEL;
     if (now - raft->quorum_ns < raft->config.stale_after_ns)
         return FRESH_BEHIND;
@@ -312,16 +313,16 @@ enum freshness raft_freshness(const struct raft *raft, uint64_t now)
     return known && !raft->foreign ? FRESH_STALE : FRESH_NOTHING;
 }
 
-static bool is_level(const struct raft *raft, uint64_t now)
+uint64_t raft_level_until(const struct raft *raft)
 {
     if (PLANTED(&raft->config.wal, PLANT_READY_TOO_EARLY))
-        return true;
+        return UINT64_MAX;
     /* A damaged log may lack committed events. */
     if (raft->damaged)
-        return false;
+        return 0;
     if (raft_leads(raft))
-        return raft_is_settled(raft) && members_quorum_echoes(raft, now);
-    return raft->level_ns != 0 && now - raft->level_ns < raft->config.election_timeout_ns;
+        return raft_is_settled(raft) ? members_quorum_until(raft) : 0;
+    return raft->level_ns != 0 ? raft->level_ns + raft->config.election_timeout_ns : 0;
 }
 
 /* --- acknowledgements --- */
@@ -331,7 +332,7 @@ void follow_turn(struct raft *raft)
     if (raft->leader == 0 || !raft_term_durable(raft) || raft->damaged)
         return;
     uint32_t node = raft->leader - 1;
-    struct pending_refusal *refusal = &raft->refusal;
+    struct pending_refusal *refusal = &raft->owed.refusal;
     if (refusal->waits) {
         refusal->waits = false;
         send_ack(raft, refusal->node,
@@ -340,21 +341,21 @@ void follow_turn(struct raft *raft)
                                            .conflict_term = refusal->conflict_term,
                                            .probe = refusal->probe});
     }
-    if (!raft->ack_due)
+    if (!raft->owed.ack)
         return;
     uint64_t durable = PLANTED(&raft->config.wal, PLANT_ACK_BEFORE_SYNC)
                            ? wal_last_idx(raft->log)
                            : wal_durable_idx(raft->log);
     /* Otherwise when the flush ends. */
-    if (durable < raft->verified_idx && !raft->dropped)
+    if (durable < raft->following.verified_idx && !raft->dropped)
         return;
-    raft->ack_due = durable < raft->verified_idx;
+    raft->owed.ack = durable < raft->following.verified_idx;
     bool dropped = raft->dropped || (raft->starved && lacks_room(raft));
     send_ack(raft, node,
              &(struct msg_entries_ack){.ok = true,
-                                       .match_idx = min_u64(durable, raft->verified_idx),
+                                       .match_idx = min_u64(durable, raft->following.verified_idx),
                                        .dropped = dropped,
-                                       .probe = raft->probe,
+                                       .probe = raft->owed.probe,
                                        .read = raft->callbacks.is_read(raft->callbacks.ctx)});
     raft->starved |= dropped;
     raft->dropped = false;
@@ -365,7 +366,7 @@ void raft_on_room(struct raft *raft)
     take_parked(raft);
     if (lacks_room(raft))
         return;
-    raft->ack_due |= raft->starved;
+    raft->owed.ack |= raft->starved;
     raft->starved = false;
 }
 

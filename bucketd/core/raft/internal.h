@@ -1,13 +1,15 @@
 /* What the files of raft/ share.
  *
  *   raft.c      life; messages in, timers
+ *   peers.c     which nodes are wanted, and which ones this replica talks to
+ *   changes.c   the leader: changes of the voters
  *   ticks.c     who lives, who leads, whether a quorum hears this replica
  *   election.c  pre-vote, votes, transfer of leadership
  *   follow.c    the follower: what is accepted, cut, acknowledged
  *   roles.c     terms and roles
  *   lead.c      the leader: what is sent to whom, what is committed
  *   catchup.c   the leader: older entries, from the files
- *   members.c   voters and their disks; who is heard; a log that can't be kept
+ *   members.c   voters and their disks; who is heard; a copy that goes
  *   state.c     what all of them ask
  *
  * Each calls only those below it. */
@@ -34,6 +36,7 @@ enum log_verdict {
     JUDGED_FINE,
     JUDGED_OLD_COPY,  /* the disk has held more before */
     JUDGED_DISMISSED, /* the group does without this log: it may be set aside */
+    JUDGED_UNWANTED,  /* the node has no vote and isn't wanted: it should ask to be let go */
 };
 
 /* An entry, as the log's comparison knows it. */
@@ -47,6 +50,18 @@ struct parked {
     uint64_t term, prev_idx, count; /* of another term: void */
     uint64_t probe;                 /* the leader's last one since */
     struct buf bytes;
+};
+
+/* After so many election timeouts of silence, no old message of a process can still arrive. */
+#define SILENT_TIMEOUTS 4
+
+/* Where the copies belong. No safety rests on it: it may be old, and differ between replicas. */
+struct wanted {
+    uint32_t nodes[REPLICAS_MAX]; /* the first one should lead */
+    uint32_t count;
+    bool told;            /* by netd; until then the settings name the nodes, and no copy goes */
+    bool waits;           /* replicas without a vote get nothing from the files now */
+    uint64_t bytes_per_s; /* that they get from there together; 0: no limit */
 };
 
 /* So many of the last ticks have their send times remembered. */
@@ -72,10 +87,11 @@ struct peer {
     uint64_t told_boot;                    /* the newest of these processes */
     bool old_copy;                         /* it has come back with less */
     bool confirmed; /* it has echoed a tick of this process: what it says is newer than this boot */
-    uint64_t echoed;    /* the highest of our ticks that it has echoed */
-    uint64_t echoed_ns; /* when that one was sent */
-    bool owes_tick;     /* it asked for an echo */
-    bool full;          /* its disk has no room for more entries */
+    uint64_t echoed;        /* the highest of our ticks that it has echoed */
+    uint64_t echoed_ns;     /* when that one was sent */
+    uint64_t unwanted_tick; /* the last one that told it that it isn't wanted */
+    bool owes_tick;         /* it asked for an echo */
+    bool full;              /* its disk has no room for more entries */
 
     bool granted; /* the vote of the round at hand */
 
@@ -83,6 +99,9 @@ struct peer {
     enum progress progress;
     uint64_t next, match;
     uint64_t match_disk_id; /* that `match` was acknowledged on */
+    uint64_t goal_idx;      /* without a vote: it is to catch up with this entry ... */
+    uint64_t goal_ns;       /* ... which was the last committed one then ... */
+    uint64_t goal_disk_id;  /* ... on this disk; 0: no goal yet */
     uint64_t told_commit;   /* commit_idx in the last message to it */
     bool read;              /* clients read there, or follow events */
     uint64_t sent_ns;       /* when something was last sent or acknowledged */
@@ -116,6 +135,42 @@ struct pending_refusal {
     uint64_t probe; /* of the entries that are refused */
 };
 
+/* The state of a role is begun with one assignment, and void in all others. What outlives roles is
+ * in struct raft itself. */
+
+/* Following, from the begin of a term. */
+struct following {
+    uint64_t verified_idx; /* proven equal to the log of this term's leader */
+    uint64_t floor_idx;    /* committed before this term, or this start: every leader has it */
+    /* How far this replica is: the oldest statement of a settled leader that isn't reached yet. */
+    uint64_t statement_idx, statement_ns; /* ns 0: none open */
+};
+
+/* What a follower has to tell its leader. */
+struct owed {
+    bool ack;
+    struct pending_refusal refusal;
+    uint64_t probe; /* the leader's last one */
+};
+
+/* Standing for election. */
+struct standing {
+    enum election_phase phase;
+    bool by_transfer;
+    bool asked;        /* ELECTION_VOTE: the requests have left ... */
+    uint64_t asked_ns; /* ... then */
+};
+
+/* Leading, in one term. */
+struct leading {
+    uint64_t begun_idx;   /* the first entry of the term; 0: it isn't in the log yet */
+    uint64_t since_ns;    /* when the term began for it ... */
+    uint64_t since_tick;  /* ... and the last tick before */
+    uint32_t transfer_to; /* node + 1; 0: no transfer under way */
+    bool transfer_sent;
+    uint64_t transfer_deadline_ns, transfer_next_ns;
+};
+
 /* Proofs that this replica leads: a quorum has echoed a tick. There is one proof at a time.
  * Requests that come meanwhile share the next one, because a tick that was sent before a request
  * proves nothing for it. */
@@ -133,7 +188,8 @@ struct raft {
 
     enum replica_role role;
     uint32_t leader; /* node + 1; 0: none known in this term */
-    struct peer peers[REPLICAS_MAX - 1];
+    struct wanted wanted;
+    struct peer peers[ENV_PEERS_MAX];
     uint32_t peer_count;
     struct recent *recent; /* NULL: alone */
     bool damaged;          /* nothing is appended to the log */
@@ -152,50 +208,41 @@ struct raft {
     bool ask;                     /* the next tick leaves this turn and asks for echoes */
     struct proofs proofs;
 
+    struct following following;
+    struct owed owed;
+    struct standing standing;
+    struct leading leading;
+
     /* Elections. */
-    enum election_phase phase;
     uint64_t election_ns; /* when to stand, unless a leader is heard before */
     uint64_t round;
-    uint64_t vote_batch; /* durable: the own vote, or the term */
-    bool asked;          /* ELECTION_VOTE: the requests have left ... */
-    uint64_t asked_ns;   /* ... then */
-    bool by_transfer;
+    uint64_t vote_batch;      /* durable: the own vote, or the term */
     uint32_t gave_way;        /* election timeouts that a fuller replica was left to lead */
     uint64_t leader_heard_ns; /* 0: none, or it is known to be gone */
     struct pending_grant grant;
 
     /* Following. */
-    uint64_t verified_idx; /* proven equal to the log of this term's leader */
-    uint64_t group_idx;    /* committed by the group, as far as a leader has told */
-    bool ack_due;
-    struct pending_refusal refusal;
-    uint64_t probe; /* the leader's last one */
+    uint64_t group_idx; /* committed by the group, as far as a leader has told */
     struct parked parked;
     bool dropped;   /* entries had no room since the last ack */
     bool starved;   /* the leader was told so, and waits until it hears that there is room */
     struct buf raw; /* entries that came compressed */
 
-    /* A log that can't be kept (members.c). */
-    const char *gives_up;             /* why; NULL: it is kept */
+    /* A copy that goes (members.c). */
+    bool leaving;                     /* it isn't wanted */
+    const char *gives_up;             /* why its log can't be kept; NULL: it can */
     bool foreign;                     /* it isn't the group's */
     uint64_t opened_term, opened_idx; /* what the disk held when this process began */
-    uint64_t floor_idx; /* committed before this term, or this start: every leader has it */
 
     /* Leading. */
-    uint32_t peer_turn;                /* counts those that were looked at */
-    uint64_t begun_idx;                /* the first entry of the term; 0: it isn't in the log yet */
-    uint64_t lead_since_ns, lead_tick; /* the last tick before */
-    uint32_t transfer_to;              /* node + 1; 0: no transfer under way */
-    uint64_t transfer_deadline_ns, transfer_next_ns;
-    bool transfer_sent;
-    uint64_t yield_next_ns;   /* a full disk: not before this time the next try to hand over */
+    uint32_t peer_turn;     /* counts those that were looked at */
+    uint64_t yield_next_ns; /* full or unwanted: not before this time the next try to hand over */
+    uint64_t copy_due_ns;   /* the speed limit: not before this time the next read for a newcomer */
     struct catchup *catchups; /* running, or kept for the places they have found */
 
-    /* How far this replica is (follow.c): the oldest statement of a settled leader that isn't
-     * reached yet, and when the last one that is reached was made. */
-    uint64_t statement_idx, statement_ns; /* ns 0: none open */
-    uint64_t level_ns;                    /* 0: never in this boot */
-    uint64_t quorum_ns;                   /* when a quorum was in sight */
+    /* How far this replica is (follow.c): when the last statement that is reached was made. */
+    uint64_t level_ns;  /* 0: never in this boot */
+    uint64_t quorum_ns; /* when a quorum was in sight */
 };
 
 /* --- state.c --- */
@@ -204,6 +251,7 @@ bool raft_is_settled(const struct raft *raft);
 /* The term is durable: messages may name it. */
 bool raft_term_durable(const struct raft *raft);
 struct peer *raft_peer(struct raft *raft, uint32_t node);
+bool raft_wants(const struct raft *raft, uint32_t node);
 struct buf *raft_outbox(struct raft *raft, uint32_t node);
 /* Packs entries for a peer behind the entry of prev_idx. raw_bytes: they are one lz4 block. */
 void raft_send_entries(struct raft *raft, struct peer *peer, const struct msg_entries *entries);
@@ -219,8 +267,19 @@ void raft_become_leader(struct raft *raft);
 /* Leading: writes the entry of this term that commits the older ones with it, as soon as the log
  * takes it. */
 void raft_begin_term(struct raft *raft);
+/* A term begins: nothing is known yet of what its leader has. */
+void raft_begin_following(struct raft *raft);
 /* Draws the next time to stand: at once or after the timeout, by rank. */
 void raft_reset_timer(struct raft *raft, bool at_once);
+
+/* --- peers.c --- */
+/* Voters and wanted nodes become peers. Others are forgotten when they have been silent for long.
+ */
+void peers_update(struct raft *raft, uint64_t now);
+
+/* --- changes.c --- */
+/* Leading: one step from the voters toward the wanted nodes, when one is due. */
+void changes_turn(struct raft *raft, uint64_t now);
 
 /* --- election.c --- */
 uint64_t election_turn(struct raft *raft, uint64_t now);
@@ -228,6 +287,8 @@ void election_on_vote_req(struct raft *raft, uint32_t node, const struct msg_vot
 void election_on_vote_reply(struct raft *raft, uint32_t node, const struct msg_vote_reply *reply);
 void election_on_transfer(struct raft *raft, uint32_t node, const struct msg_transfer *m);
 void election_on_durable(struct raft *raft);
+/* Leading on a node that is to lose its copy: hands over to a wanted one, if one is ready. */
+void election_leave(struct raft *raft, uint64_t now);
 /* The leader's part in a transfer: when it must be sent, given up, or begun for the balance's sake.
  */
 uint64_t election_transfer_turn(struct raft *raft, uint64_t now);
@@ -245,12 +306,19 @@ void lead_on_ack(struct raft *raft, uint32_t node, const struct msg_entries_ack 
 void lead_advance_commit(struct raft *raft);
 /* It has begun again: nothing is known of its log. */
 void lead_forget_peer(struct peer *peer);
+/* A wanted replica without a vote is heard, and lacks more than is in memory. */
+bool lead_feeds(const struct raft *raft);
 
 /* --- catchup.c --- */
+/* When the next read for this peer may start: voters never wait. UINT64_MAX: not until other nodes
+ * are wanted, or it is this bucket's turn. */
+uint64_t catchup_due(const struct raft *raft, const struct peer *peer);
 /* Reads entries from peer->next on from the files and sends them when they are there. */
 void catchup_start(struct raft *raft, struct peer *peer);
 /* What its running job brings isn't wanted any more. */
 void catchup_abandon(struct peer *peer);
+/* The peer goes: frees what is kept for it. */
+void catchup_forget(struct raft *raft, struct peer *peer);
 bool catchup_busy(const struct raft *raft);
 void catchup_release(struct raft *raft);
 
@@ -267,25 +335,31 @@ uint32_t members_quorum(const struct raft *raft);
 /* This node on this disk is a voter of the configuration in force. */
 bool members_is_voter(const struct raft *raft, uint32_t node, uint64_t disk_id);
 bool members_self_is_voter(const struct raft *raft);
+/* ... and there is no other one. */
+bool members_is_sole(const struct raft *raft);
+/* The node's place in the configuration in force, on whatever disk; NULL: it has none. */
+const struct wal_voter *members_find(const struct raft *raft, uint32_t node);
 /* This replica may vote for a candidate that says this of its disk (0: for itself). */
 bool members_may_vote(const struct raft *raft, uint64_t your_disk_id);
 uint64_t members_disk_id(const struct raft *raft, uint32_t node);
 /* What a leader's first entry must be: a CONFIG where disks aren't known yet (filled in), else a
  * NOOP (false). */
 bool members_first_config(const struct raft *raft, struct wal_voters *ret_voters);
-/* Leading: one step of replacing a voter that lost its disk, when one is due. */
-void members_turn(struct raft *raft);
+/* Leading: the last entry that the peer may be sent. */
+uint64_t members_sendable_idx(const struct raft *raft, const struct peer *peer);
 /* Heard within the election timeout. */
 bool peer_is_alive(const struct raft *raft, const struct peer *peer, uint64_t now);
 /* So, and a voter. */
 bool members_is_live(const struct raft *raft, const struct peer *peer, uint64_t now);
 /* Leading: Q voters, this one included, have echoed within the timeout. */
 bool members_quorum_echoes(const struct raft *raft, uint64_t now);
+/* Until when that is so, if nothing more is heard. */
+uint64_t members_quorum_until(const struct raft *raft);
 /* Q voters, this one included, are heard. */
 bool members_quorum_heard(const struct raft *raft, uint64_t now);
 /* What this replica tells the peer of the peer's log. */
 enum log_verdict members_judge(const struct raft *raft, const struct peer *peer);
-/* What a peer tells of this replica's log (enum log_verdict), knowing this process. */
-void members_on_verdict(struct raft *raft, uint64_t verdict);
+/* What a peer tells of this replica's log in a tick, knowing this process. */
+void members_on_verdict(struct raft *raft, const struct msg_tick *tick);
 /* This log isn't the group's: no votes, no entries, no reads, until it may be set aside. */
 void members_disown(struct raft *raft, const char *why);

@@ -35,6 +35,7 @@ void lead_begin(struct raft *raft)
         struct peer *peer = &raft->peers[i];
         peer->match = 0;
         peer->match_disk_id = 0;
+        peer->goal_disk_id = 0;
         peer->told_commit = 0;
         peer->doublings = 0;
         peer->large_idx = 0;
@@ -56,6 +57,18 @@ void lead_forget_peer(struct peer *peer)
     peer->doublings = 0;
     peer->large_idx = 0;
     probe_from(peer, peer->next);
+}
+
+bool lead_feeds(const struct raft *raft)
+{
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        const struct peer *peer = &raft->peers[i];
+        if (peer->progress != PROGRESS_STREAM && !peer->full && peer->health == HEALTH_WHOLE &&
+            raft_wants(raft, peer->node) && !members_is_voter(raft, peer->node, peer->disk_id) &&
+            peer_is_alive(raft, peer, raft->env->ops->now_ns(raft->env)))
+            return true;
+    }
+    return false;
 }
 
 static void probe_from(struct peer *peer, uint64_t next)
@@ -96,7 +109,7 @@ static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
     /* A peer that isn't heard gets only ticks until it answers. */
     if (!alive)
         return UINT64_MAX;
-    uint64_t last = wal_last_idx(raft->log), until = held_back_until(raft, peer, now);
+    uint64_t last = members_sendable_idx(raft, peer), until = held_back_until(raft, peer, now);
     if (peer->progress == PROGRESS_STREAM) {
         bool sent = false;
         while (until == 0 && peer->next <= last && peer->progress == PROGRESS_STREAM &&
@@ -122,6 +135,8 @@ static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
     }
     waits = peer->probing || peer->flights_len > 0;
     uint64_t next = waits ? peer->sent_ns + resend_ns : UINT64_MAX;
+    if (!waits && peer->progress == PROGRESS_CATCHUP && peer->catchup == NULL)
+        next = catchup_due(raft, peer);
     return until != 0 ? min_u64(next, until) : next;
 }
 
@@ -150,18 +165,19 @@ static uint64_t held_back_until(const struct raft *raft, const struct peer *peer
 }
 
 /* Sends entries from peer->next on, or none (bytes_max 0, or there are none). False: they aren't in
- * memory, so a job has been started to read them; or nothing can leave. */
+ * memory, so a job has been started to read them, or will be when it is due. */
 static bool send_from_memory(struct raft *raft, struct peer *peer, size_t bytes_max, bool probe)
 {
-    uint64_t last = wal_last_idx(raft->log);
+    uint64_t last = members_sendable_idx(raft, peer);
     struct msg_entries m = {.prev_idx = peer->next - 1};
-    ASSERT(peer->next >= 1 && peer->next <= last + 1);
+    ASSERT(peer->next >= 1 && peer->next <= wal_last_idx(raft->log) + 1);
     bool wants = bytes_max > 0 && peer->next <= last;
     if (wants)
         m.count = recent_span(raft->recent, peer->next, last, bytes_max, &m.entries);
     if ((wants && m.count == 0) || !point_before(raft, peer, &m)) {
         peer->progress = PROGRESS_CATCHUP;
-        catchup_start(raft, peer);
+        if (catchup_due(raft, peer) <= raft->env->ops->now_ns(raft->env))
+            catchup_start(raft, peer);
         return false;
     }
     m.probe = probe ? ++peer->probe : 0;
@@ -270,7 +286,7 @@ void lead_advance_commit(struct raft *raft)
     struct wal *wal = raft->log;
     uint64_t matches[REPLICAS_MAX];
     uint32_t count = 0, quorum = members_quorum(raft);
-    if (raft->begun_idx == 0)
+    if (raft->leading.begun_idx == 0)
         return;
     if (members_self_is_voter(raft))
         matches[count++] = wal_durable_idx(wal);
@@ -289,7 +305,8 @@ void lead_advance_commit(struct raft *raft)
         }
     }
     uint64_t idx = min_u64(matches[quorum - 1], wal_last_idx(wal));
-    bool own_term = idx >= raft->begun_idx || PLANTED(&raft->config.wal, PLANT_COMMIT_OLD_TERM);
+    bool own_term =
+        idx >= raft->leading.begun_idx || PLANTED(&raft->config.wal, PLANT_COMMIT_OLD_TERM);
     if (idx <= wal_commit_idx(wal) || !own_term)
         return;
     raft->callbacks.committed(raft->callbacks.ctx, idx);

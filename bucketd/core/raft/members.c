@@ -1,12 +1,9 @@
 /* Voters and their disks. A replica is a voter only on the disk that the configuration names: with
  * another disk it has lost its votes and the entries that it had acknowledged, and must not count
- * as if it still had them. The leader sends it entries like any other replica. When its log is up
- * to date, the leader makes it a voter again, with a new generation. */
+ * as if it still had them. Then it is a newcomer like any other (changes.c). */
 #include "bucketd/core/raft/internal.h"
 
-static const struct wal_voter *find_voter(const struct wal_voters *voters, uint32_t node);
 static bool all_are_new(const struct raft *raft);
-static bool others_suffice(const struct raft *raft, const struct wal_voters *voters, uint32_t node);
 
 uint32_t members_quorum(const struct raft *raft)
 {
@@ -15,7 +12,7 @@ uint32_t members_quorum(const struct raft *raft)
 
 bool members_is_voter(const struct raft *raft, uint32_t node, uint64_t disk_id)
 {
-    const struct wal_voter *voter = find_voter(wal_voters(raft->log), node);
+    const struct wal_voter *voter = members_find(raft, node);
     if (PLANTED(&raft->config.wal, PLANT_EMPTY_DISK_VOTES))
         return voter != NULL;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
@@ -31,13 +28,18 @@ bool members_self_is_voter(const struct raft *raft)
     return members_is_voter(raft, raft->config.wal.node, wal_disk_id(raft->log));
 }
 
+bool members_is_sole(const struct raft *raft)
+{
+    return wal_voters(raft->log)->count == 1 && members_self_is_voter(raft);
+}
+
 /* The first leader writes the disks into the configuration. Before that, a new replica looks like
  * one that has lost its disk. It may vote only if all replicas are new, or if the candidate's log
  * names this disk. */
 bool members_may_vote(const struct raft *raft, uint64_t your_disk_id)
 {
     uint64_t own = wal_disk_id(raft->log);
-    const struct wal_voter *self = find_voter(wal_voters(raft->log), raft->config.wal.node);
+    const struct wal_voter *self = members_find(raft, raft->config.wal.node);
     if (PLANTED(&raft->config.wal, PLANT_EMPTY_DISK_VOTES))
         return self != NULL;
     if (self == NULL)
@@ -49,7 +51,7 @@ bool members_may_vote(const struct raft *raft, uint64_t your_disk_id)
 
 uint64_t members_disk_id(const struct raft *raft, uint32_t node)
 {
-    const struct wal_voter *voter = find_voter(wal_voters(raft->log), node);
+    const struct wal_voter *voter = members_find(raft, node);
     return voter == NULL ? 0 : voter->disk_id;
 }
 
@@ -75,63 +77,34 @@ bool members_first_config(const struct raft *raft, struct wal_voters *ret_voters
     return unknown;
 }
 
-/* Changes one voter at a time, and only after an entry of the leader's own term is committed (Raft,
- * 4.1, as corrected by its author). */
-void members_turn(struct raft *raft)
+/* Who isn't a voter gets only what is committed. With more, its log could be newer than those of
+ * voters: it would refuse them its vote as soon as it has one, and couldn't be elected itself.
+ *
+ * While a CONFIG isn't durable here, voters get only what is. Otherwise two newcomers could commit
+ * entries while this replica, after a crash, takes itself for the only voter again. */
+uint64_t members_sendable_idx(const struct raft *raft, const struct peer *peer)
 {
-    struct wal *wal = raft->log;
-    uint64_t commit_idx = wal_commit_idx(wal);
-    if (!raft_is_settled(raft) || wal_config_idx(wal) > commit_idx ||
-        PLANTED(&raft->config.wal, PLANT_EMPTY_DISK_VOTES))
-        return;
-    struct wal_voters voters = *wal_voters(wal);
-    for (uint32_t i = 0; i < raft->peer_count; i++) {
-        const struct peer *peer = &raft->peers[i];
-        uint64_t now = raft->env->ops->now_ns(raft->env);
-        /* What the peer told before this leader's time may be older than the configuration. */
-        if (peer->echoed <= raft->lead_tick || peer->disk_id == 0 ||
-            !peer_is_alive(raft, peer, now))
-            continue;
-        const struct wal_voter *voter = find_voter(&voters, peer->node);
-        bool level = peer->match_disk_id == peer->disk_id && peer->match >= commit_idx;
-        bool kept = !peer->old_copy && peer->health != HEALTH_GIVEN_UP;
-        bool lost = voter != NULL && (voter->disk_id != peer->disk_id || peer->old_copy);
-        if (voters.count > 1 &&
-            (lost || (voter != NULL && !kept && others_suffice(raft, &voters, peer->node)))) {
-            uint32_t at = (uint32_t)(voter - voters.list);
-            voters.list[at] = voters.list[--voters.count];
-        } else if (voter == NULL && level && kept && voters.count < REPLICAS_MAX) {
-            /* Any number that was never used for this node. */
-            uint32_t generation = (uint32_t)(wal_last_idx(wal) + 1);
-            voters.list[voters.count++] = (struct wal_voter){
-                .node = peer->node, .generation = generation, .disk_id = peer->disk_id};
-        } else {
-            continue;
-        }
-        if (wal_fits(wal, WAL_CONFIG_BOUND, ROOM_MUST) != ERR_OK)
-            return;
-        log_info(raft->env->log, "members.change", "node=%u voters=%u voter=%d", peer->node,
-                 voters.count, find_voter(&voters, peer->node) != NULL);
-        (void)wal_append_config(wal, &voters);
-        return;
-    }
+    const struct wal *wal = raft->log;
+    if (!members_is_voter(raft, peer->node, peer->disk_id) &&
+        !PLANTED(&raft->config.wal, PLANT_FEED_UNCOMMITTED))
+        return wal_commit_idx(wal);
+    bool unsynced = wal_config_idx(wal) > wal_durable_idx(wal) &&
+                    !PLANTED(&raft->config.wal, PLANT_SEND_UNSYNCED);
+    return unsynced ? wal_durable_idx(wal) : wal_last_idx(wal);
 }
 
-/* Without this voter, enough of the others are alive and have all committed entries. */
-static bool others_suffice(const struct raft *raft, const struct wal_voters *voters, uint32_t node)
+uint64_t raft_sendable_idx(const struct raft *raft, uint32_t node)
 {
-    uint64_t now = raft->env->ops->now_ns(raft->env);
-    uint32_t count = members_self_is_voter(raft);
-    for (uint32_t i = 0; i < raft->peer_count; i++) {
-        const struct peer *peer = &raft->peers[i];
-        count += peer->node != node && members_is_voter(raft, peer->node, peer->match_disk_id) &&
-                 peer_is_alive(raft, peer, now) && peer->match >= wal_commit_idx(raft->log);
+    for (uint32_t i = 0; i < raft->peer_count && raft_leads(raft); i++) {
+        if (raft->peers[i].node == node)
+            return members_sendable_idx(raft, &raft->peers[i]);
     }
-    return count >= (voters->count - 1) / 2 + 1;
+    return wal_commit_idx(raft->log);
 }
 
-static const struct wal_voter *find_voter(const struct wal_voters *voters, uint32_t node)
+const struct wal_voter *members_find(const struct raft *raft, uint32_t node)
 {
+    const struct wal_voters *voters = wal_voters(raft->log);
     for (uint32_t i = 0; i < voters->count; i++) {
         if (voters->list[i].node == node)
             return &voters->list[i];
@@ -139,14 +112,15 @@ static const struct wal_voter *find_voter(const struct wal_voters *voters, uint3
     return NULL;
 }
 
-/* Heard from each of them since this process started. */
+/* Each voter was heard since this process started, and no replica has more than the first entry. */
 static bool all_are_new(const struct raft *raft)
 {
     if (wal_last_idx(raft->log) > 1)
         return false;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         const struct peer *peer = &raft->peers[i];
-        if (!peer->confirmed || peer->last_idx > 1 || peer->disk_id == 0)
+        bool heard = peer->confirmed && peer->disk_id != 0;
+        if (peer->last_idx > 1 || (!heard && members_find(raft, peer->node) != NULL))
             return false;
     }
     return true;
@@ -166,13 +140,25 @@ bool members_is_live(const struct raft *raft, const struct peer *peer, uint64_t 
 
 bool members_quorum_echoes(const struct raft *raft, uint64_t now)
 {
-    uint32_t count = members_self_is_voter(raft);
+    return now < members_quorum_until(raft);
+}
+
+uint64_t members_quorum_until(const struct raft *raft)
+{
+    uint64_t echoed[REPLICAS_MAX];
+    uint32_t count = 0, needed = members_quorum(raft) - members_self_is_voter(raft);
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         const struct peer *peer = &raft->peers[i];
-        count += members_is_voter(raft, peer->node, peer->disk_id) &&
-                 now < peer->echoed_ns + raft->config.election_timeout_ns;
+        if (!members_is_voter(raft, peer->node, peer->disk_id))
+            continue;
+        uint32_t at = count++;
+        for (; at > 0 && echoed[at - 1] < peer->echoed_ns; at--)
+            echoed[at] = echoed[at - 1];
+        echoed[at] = peer->echoed_ns;
     }
-    return count >= members_quorum(raft);
+    if (needed == 0)
+        return UINT64_MAX;
+    return count < needed ? 0 : echoed[needed - 1] + raft->config.election_timeout_ns;
 }
 
 bool members_quorum_heard(const struct raft *raft, uint64_t now)
@@ -186,12 +172,13 @@ bool members_quorum_heard(const struct raft *raft, uint64_t now)
     return count >= members_quorum(raft);
 }
 
-/* --- a log that can't be kept ---
+/* --- a copy that goes ---
  *
- * It is of another history than the group's, or damaged where nothing can mend it. The replica asks
- * to be let go. The leader takes it out of the voters when the others are enough without it, and
- * tells it so. Only then the log is set aside, and the replica begins again with an empty one.
- * Until then the group can still use what is whole of a damaged log. */
+ * Its log is of another history than the group's, or damaged where nothing can mend it; or its node
+ * isn't wanted any more. The replica asks to be let go, in all ticks until its process ends. The
+ * leader takes it out of the voters when the others are enough without it, and tells it so. Only
+ * then the log is set aside or removed. Until then the group can still use its vote, and what is
+ * whole of its log. */
 
 static void give_up(struct raft *raft, const char *why, bool foreign)
 {
@@ -214,19 +201,40 @@ void members_disown(struct raft *raft, const char *why)
     raft->foreign = raft->damaged = true;
 }
 
+/* An earlier leader may have made the replica a voter in an entry that this leader doesn't have.
+ * Who has that entry could still be elected, and needs the replica's vote for it, until an entry of
+ * this term is committed. */
 enum log_verdict members_judge(const struct raft *raft, const struct peer *peer)
 {
-    bool dismissed = raft_leads(raft) && wal_config_idx(raft->log) <= wal_commit_idx(raft->log) &&
-                     find_voter(wal_voters(raft->log), peer->node) == NULL;
-    if (peer->health == HEALTH_GIVEN_UP && dismissed)
+    bool settled = PLANTED(&raft->config.wal, PLANT_LET_GO_UNSETTLED) ? raft_leads(raft)
+                                                                      : raft_is_settled(raft);
+    bool committed = wal_config_idx(raft->log) <= wal_commit_idx(raft->log) ||
+                     PLANTED(&raft->config.wal, PLANT_LET_GO_AT_ONCE);
+    bool needless = settled && committed && members_find(raft, peer->node) == NULL &&
+                    peer->term <= wal_term(raft->log);
+    if (needless && peer->health == HEALTH_GIVEN_UP)
         return JUDGED_DISMISSED;
+    if (needless && raft->wanted.told && !raft_wants(raft, peer->node))
+        return JUDGED_UNWANTED;
     return peer->old_copy ? JUDGED_OLD_COPY : JUDGED_FINE;
 }
 
-void members_on_verdict(struct raft *raft, uint64_t verdict)
+/* A later leader may count on this copy, so the word of an earlier one is void. And a copy that its
+ * own node wants stays: one of the two nodes will soon have newer news. */
+void members_on_verdict(struct raft *raft, const struct msg_tick *tick)
 {
-    if (verdict == JUDGED_OLD_COPY)
+    bool current = tick->term >= wal_term(raft->log);
+    bool unwanted = raft->wanted.told && !raft_wants(raft, raft->config.wal.node);
+    if (tick->verdict == JUDGED_OLD_COPY) {
         members_disown(raft, "this disk has held more before: it is an old copy");
-    else if (verdict == JUDGED_DISMISSED && raft->gives_up != NULL)
-        raft->callbacks.dismissed(raft->callbacks.ctx, raft->gives_up);
+    } else if (tick->verdict == JUDGED_UNWANTED && current && unwanted && !raft->leaving) {
+        log_info(raft->env->log, "copy.unwanted", "effect=\"removed when the leader agrees\"");
+        raft->leaving = true;
+        raft->next_tick_ns = raft->env->ops->now_ns(raft->env);
+    } else if (tick->verdict == JUDGED_DISMISSED && current) {
+        if (raft->gives_up != NULL)
+            raft->callbacks.dismissed(raft->callbacks.ctx, raft->gives_up);
+        else if (raft->leaving)
+            raft->callbacks.released(raft->callbacks.ctx);
+    }
 }

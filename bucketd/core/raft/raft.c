@@ -20,16 +20,16 @@ struct raft *raft_new(const struct raft_config *config, struct env *env, struct 
     raft->callbacks = *callbacks;
     raft->env = env;
     raft->log = log;
-    if (config->wal.replica_count <= 1) {
+    if (!wal_config_replicated(&config->wal)) {
         raft->role = ROLE_LEADER;
         raft->leader = config->wal.node + 1;
         return raft;
     }
-    for (uint32_t i = 0; i < config->wal.replica_count; i++) {
-        if (config->wal.replicas[i] != config->wal.node)
-            raft->peers[raft->peer_count++].node = config->wal.replicas[i];
+    ASSERT(config->boot != 0);
+    if (!config->wal.listed) {
+        raft->wanted.count = config->wal.replica_count;
+        memcpy(raft->wanted.nodes, config->wal.replicas, sizeof raft->wanted.nodes);
     }
-    ASSERT(raft->peer_count + 1 == config->wal.replica_count && config->boot != 0);
     raft->recent = recent_new(RECENT_BYTES);
     return raft;
 }
@@ -46,16 +46,22 @@ void raft_free(struct raft *raft)
 void raft_open(struct raft *raft, bool damaged)
 {
     raft->damaged = damaged;
-    if (raft->peer_count == 0)
+    if (raft_is_alone(raft))
         return;
     uint64_t now = raft->env->ops->now_ns(raft->env);
     raft->started_ns = now;
     raft->next_tick_ns = now;
     raft->quorum_ns = now;
-    raft->floor_idx = wal_commit_idx(raft->log);
+    raft->following.floor_idx = wal_commit_idx(raft->log);
     raft->opened_term = wal_term(raft->log);
-    raft->opened_idx = wal_last_idx(raft->log);
+    /* On a full disk the last batch may wait to be written once more (wal_open): nobody may count
+     * on its entries and its vote. */
+    raft->opened_idx = wal_durable_idx(raft->log);
+    raft->vote_batch = wal_open_batch(raft->log) - 1;
+    peers_update(raft, now);
     raft_reset_timer(raft, false);
+    if (members_is_sole(raft))
+        raft->election_ns = now;
 }
 
 void raft_on_recovered(struct raft *raft, const struct wal_entry *entry)
@@ -123,6 +129,7 @@ uint64_t raft_turn(struct raft *raft, uint64_t now)
 {
     uint64_t next = UINT64_MAX;
     note_late_turn(raft, now);
+    peers_update(raft, now);
     if (raft_leads(raft)) {
         if (!members_quorum_echoes(raft, now - raft->late_ns)) {
             log_warn(raft->env->log, "leader.quorum_lost", "term=%" PRIu64, wal_term(raft->log));
@@ -130,7 +137,7 @@ uint64_t raft_turn(struct raft *raft, uint64_t now)
             raft->ask = true; /* the others needn't wait for their timeouts */
         } else {
             raft_begin_term(raft);
-            members_turn(raft);
+            changes_turn(raft, now);
             next = min_u64(next, election_transfer_turn(raft, now));
         }
     }
@@ -212,9 +219,15 @@ bool raft_may_get_leader(const struct raft *raft, uint64_t now)
     return young || (members_quorum_heard(raft, now) && !has_lost_log(raft));
 }
 
+bool raft_is_orphan(const struct raft *raft, uint64_t now)
+{
+    return !raft_is_alone(raft) && wal_voters(raft->log)->count == 1 &&
+           !members_self_is_voter(raft) && now - raft->quorum_ns >= raft->config.stale_after_ns;
+}
+
 bool raft_busy(const struct raft *raft)
 {
-    return catchup_busy(raft) || raft->transfer_to != 0;
+    return catchup_busy(raft) || raft->leading.transfer_to != 0;
 }
 
 void raft_get_state(const struct raft *raft, struct replica_state *ret_state)
@@ -230,12 +243,14 @@ void raft_get_state(const struct raft *raft, struct replica_state *ret_state)
         .last_chain = wal_last_chain(log),
         .durable_idx = wal_durable_idx(log),
         .commit_idx = wal_commit_idx(log),
-        .verified_idx = raft->verified_idx,
+        .verified_idx = raft->following.verified_idx,
         .settled = raft_is_settled(raft),
         .ready = raft_leads(raft) || raft->level_ns != 0,
         .damaged = raft->damaged,
         .voter = members_self_is_voter(raft),
         .full = wal_disk_full(log),
+        .feeds = raft_leads(raft) && lead_feeds(raft),
+        .leaving = raft->leaving,
         .disk_id = wal_disk_id(log),
         .lag = max_u64(raft->group_idx, wal_commit_idx(log)) - wal_commit_idx(log),
     };

@@ -5,8 +5,8 @@
  * log and the calls of struct raft_callbacks come out. Safety rests on what is durable in the log
  * alone: everything in struct raft may be lost in a crash.
  *
- * Where a bucket has one replica only, it leads from the start: raft_begin_alone writes its term,
- * what is durable is committed, and raft_open, raft_turn and messages aren't needed. */
+ * Where a bucket can have one replica only, it leads from the start: raft_begin_alone writes its
+ * term, what is durable is committed, and raft_open, raft_turn and messages aren't needed. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -38,7 +38,7 @@ struct raft_callbacks {
     void *ctx;
     /* Following: may the log take one more transaction now? Where not: raft_on_room later. */
     bool (*has_room)(void *ctx);
-    /* Following: the leader's transaction now stands in this log. */
+    /* Following: the leader's transaction, or change of consumer groups, now stands in this log. */
     void (*appended)(void *ctx, const struct wal_entry *entry);
     /* Entries from this idx on will be cut from the log when this returns. */
     void (*cut)(void *ctx, uint64_t from_idx);
@@ -56,6 +56,8 @@ struct raft_callbacks {
     bool (*needs_repair)(void *ctx);
     /* The group does without this log, which can't be kept: the replica begins anew. */
     void (*dismissed)(void *ctx, const char *why);
+    /* The group does without this copy, which isn't wanted: raft gets no further input. */
+    void (*released)(void *ctx);
 };
 
 /* Copies config and callbacks; env and log are borrowed. */
@@ -68,12 +70,16 @@ void raft_on_recovered(struct raft *raft, const struct wal_entry *entry);
 void raft_on_recovered_cut(struct raft *raft, uint64_t from_idx);
 /* After recovery. `damaged`: the log takes no entries. */
 void raft_open(struct raft *raft, bool damaged);
-/* The only replica: writes the vote and the NOOP that begin the term of this start. False: they
- * aren't there, since the log takes nothing now. */
+/* The only replica: writes the vote and the entry that begin the term of this start, and names its
+ * disk in the log if that isn't done. False: the term hasn't begun, since the log takes nothing
+ * now. */
 bool raft_begin_alone(struct raft *raft);
 
 /* --- events --- */
-bool raft_has_peer(const struct raft *raft, uint32_t node);
+/* False: the message is to be dropped. A node that isn't a peer becomes one by its tick. */
+bool raft_admit(struct raft *raft, uint32_t node, const struct msg *msg);
+/* Where the copies belong from now on. */
+void raft_on_wanted(struct raft *raft, const struct msg_wanted *m);
 /* Of a peer: ticks, votes, entries, acknowledgements. */
 void raft_on_message(struct raft *raft, uint32_t node, const struct msg *msg);
 void raft_on_peer_down(struct raft *raft, const struct msg_peer_down *m);
@@ -106,11 +112,16 @@ uint64_t raft_prove(struct raft *raft);
 bool raft_proven(const struct raft *raft, uint64_t proof);
 
 /* --- state --- */
-/* There is no other replica. */
+/* There is no other replica, and there will be none while this process runs. */
 bool raft_is_alone(const struct raft *raft);
+/* The other nodes that may hold a copy; returns how many. */
+uint32_t raft_peer_nodes(const struct raft *raft, uint32_t ret_nodes[static ENV_PEERS_MAX]);
 bool raft_leads(const struct raft *raft);
 /* node + 1, this one included; 0: none is known in this term. */
 uint32_t raft_leader(const struct raft *raft);
+/* The last entry that the node may be sent: a follower's others may be cut, and who has no vote
+ * gets only committed ones. */
+uint64_t raft_sendable_idx(const struct raft *raft, uint32_t node);
 /* Leading: appends may go to the log; otherwise the callback resumed, or deposed, follows. */
 bool raft_takes_appends(const struct raft *raft);
 /* The disks of so many voters are full that no quorum takes new entries. */
@@ -118,8 +129,12 @@ bool raft_lacks_room(const struct raft *raft);
 /* The log takes no entries: its end is damaged, or it isn't the group's. */
 bool raft_is_damaged(const struct raft *raft);
 enum freshness raft_freshness(const struct raft *raft, uint64_t now);
+/* Until when this replica is level if it hears nothing more; 0: it isn't. */
+uint64_t raft_level_until(const struct raft *raft);
 /* Enough voters are heard to elect a leader, or this process is too young to tell. */
 bool raft_may_get_leader(const struct raft *raft, uint64_t now);
+/* Another node is the only voter, and hasn't been heard for long: nobody can take over. */
+bool raft_is_orphan(const struct raft *raft, uint64_t now);
 /* A job runs, or leadership is being handed over. */
 bool raft_busy(const struct raft *raft);
 /* The newest entries, in memory; NULL where there is one replica only. */

@@ -10,6 +10,8 @@
  */
 #define DAMAGED_TIMEOUTS 4u
 
+static bool is_unnamed(const struct raft *raft);
+static void name_disk(struct raft *raft);
 static uint32_t rank_of_self(const struct raft *raft, uint64_t now);
 
 bool raft_adopt_term(struct raft *raft, uint64_t term)
@@ -21,10 +23,14 @@ bool raft_adopt_term(struct raft *raft, uint64_t term)
     raft_become_follower(raft, 0);
     wal_append_vote(raft->log, term, 0);
     raft->vote_batch = wal_open_batch(raft->log);
-    raft->verified_idx = 0;
-    raft->statement_ns = 0;
-    raft->floor_idx = wal_commit_idx(raft->log);
+    raft_begin_following(raft);
     return true;
+}
+
+void raft_begin_following(struct raft *raft)
+{
+    raft->following = (struct following){.floor_idx = wal_commit_idx(raft->log)};
+    raft->owed = (struct owed){0};
 }
 
 /* In the current term. */
@@ -33,47 +39,38 @@ void raft_become_follower(struct raft *raft, uint32_t leader)
     if (raft_leads(raft)) {
         log_info(raft->env->log, "leader.ends", "term=%" PRIu64, wal_term(raft->log));
         if (raft_is_settled(raft)) /* it had all that was committed when its term began */
-            raft->level_ns = max_u64(raft->level_ns, raft->lead_since_ns);
+            raft->level_ns = max_u64(raft->level_ns, raft->leading.since_ns);
         lead_end(raft);
         raft->role = ROLE_FOLLOWER;
         raft->callbacks.deposed(raft->callbacks.ctx);
-        raft->transfer_to = 0;
-        raft->begun_idx = 0;
+        raft->leading = (struct leading){0};
         raft->leader_heard_ns = 0;
-        /* It was this term's leader: there is no other log to compare with. */
-        raft->verified_idx = 0;
     }
     raft->role = ROLE_FOLLOWER;
-    raft->phase = ELECTION_NONE;
+    raft->standing = (struct standing){0};
     raft->leader = leader;
     if (leader != 0)
         raft->gave_way = 0;
-    raft->probe = 0;
+    raft->owed = (struct owed){0};
     raft->grant.waits = false;
-    raft->refusal.waits = false;
-    raft->ack_due = false;
     raft_reset_timer(raft, false);
 }
 
 void raft_become_leader(struct raft *raft)
 {
-    raft->role = ROLE_LEADER;
-    raft->phase = ELECTION_NONE;
-    raft->leader = raft->config.wal.node + 1;
-    raft->begun_idx = 0;
-    raft->transfer_to = 0;
-    raft->verified_idx = 0;
-    raft->statement_ns = 0;
-    raft->ack_due = false;
-    raft->refusal.waits = false;
     uint64_t now = raft->env->ops->now_ns(raft->env);
-    raft->lead_since_ns = now;
-    raft->lead_tick = raft->tick_number;
+    raft->role = ROLE_LEADER;
+    raft->leader = raft->config.wal.node + 1;
+    raft_begin_following(raft); /* there is no other log to compare with */
+    raft->leading =
+        (struct leading){.since_ns = now,
+                         .since_tick = raft->tick_number,
+                         .transfer_next_ns = now + 30 * raft->config.election_timeout_ns};
     raft->proofs.done = raft->proofs.begun; /* those of an earlier term are void */
     raft->proofs.wanted = false;
-    raft->transfer_next_ns = now + 30 * raft->config.election_timeout_ns;
     for (uint32_t i = 0; i < raft->peer_count; i++)
-        raft->peers[i].echoed_ns = raft->asked_ns; /* a grant is an echo too */
+        raft->peers[i].echoed_ns = raft->standing.asked_ns; /* a grant is an echo too */
+    raft->standing = (struct standing){0};
     log_info(raft->env->log, "leader.begins", "term=%" PRIu64 " last_idx=%" PRIu64,
              wal_term(raft->log), wal_last_idx(raft->log));
     lead_begin(raft);
@@ -83,29 +80,56 @@ void raft_become_leader(struct raft *raft)
 
 void raft_begin_term(struct raft *raft)
 {
-    if (raft->begun_idx != 0)
+    if (raft->leading.begun_idx != 0)
         return;
     if (PLANTED(&raft->config.wal, PLANT_NO_NOOP) && wal_last_idx(raft->log) > 1) {
-        raft->begun_idx = wal_last_idx(raft->log);
+        raft->leading.begun_idx = wal_last_idx(raft->log);
         return;
     }
     if (wal_fits(raft->log, WAL_CONFIG_BOUND, ROOM_MUST) != ERR_OK)
         return;
     struct wal_voters voters;
     bool config = members_first_config(raft, &voters);
-    raft->begun_idx = config ? wal_append_config(raft->log, &voters) : wal_append_noop(raft->log);
+    raft->leading.begun_idx =
+        config ? wal_append_config(raft->log, &voters) : wal_append_noop(raft->log);
     raft->callbacks.resumed(raft->callbacks.ctx);
 }
 
 bool raft_begin_alone(struct raft *raft)
 {
-    if (raft->begun_idx != 0)
-        return true;
-    if (raft->damaged || wal_fits(raft->log, WAL_TERM_BOUND, ROOM_MUST) != ERR_OK)
+    struct wal *wal = raft->log;
+    if (raft->damaged)
         return false;
-    wal_append_vote(raft->log, wal_term(raft->log) + 1, (uint64_t)raft->config.wal.node + 1);
-    raft->begun_idx = wal_append_noop(raft->log);
+    bool names = is_unnamed(raft) && !wal_disk_full(wal) &&
+                 wal_fits(wal, WAL_TERM_BOUND + WAL_CONFIG_BOUND, ROOM_MUST) == ERR_OK;
+    bool begins = raft->leading.begun_idx == 0;
+    if (begins && !names && wal_fits(wal, WAL_TERM_BOUND, ROOM_MUST) != ERR_OK)
+        return false;
+    if (begins) {
+        wal_append_vote(wal, wal_term(wal) + 1, (uint64_t)raft->config.wal.node + 1);
+        raft->leading.begun_idx = wal_last_idx(wal) + 1;
+    }
+    if (names)
+        name_disk(raft);
+    else if (begins)
+        (void)wal_append_noop(wal);
     return true;
+}
+
+/* The first entry names no disk. If other nodes join, only a replica on a named disk may stand for
+ * election: any other might have lost its log. */
+static bool is_unnamed(const struct raft *raft)
+{
+    const struct wal_voters *voters = wal_voters(raft->log);
+    return voters->count == 1 && voters->list[0].disk_id != wal_disk_id(raft->log);
+}
+
+static void name_disk(struct raft *raft)
+{
+    struct wal_voters voters = *wal_voters(raft->log);
+    voters.list[0].node = raft->config.wal.node;
+    voters.list[0].disk_id = wal_disk_id(raft->log);
+    (void)wal_append_config(raft->log, &voters);
 }
 
 /* --- when to stand for election --- */

@@ -6,7 +6,7 @@
 
 bool raft_is_alone(const struct raft *raft)
 {
-    return raft->peer_count == 0;
+    return raft->recent == NULL;
 }
 
 bool raft_leads(const struct raft *raft)
@@ -21,12 +21,13 @@ uint32_t raft_leader(const struct raft *raft)
 
 bool raft_is_settled(const struct raft *raft)
 {
-    return raft_leads(raft) && raft->begun_idx != 0 && wal_commit_idx(raft->log) >= raft->begun_idx;
+    return raft_leads(raft) && raft->leading.begun_idx != 0 &&
+           wal_commit_idx(raft->log) >= raft->leading.begun_idx;
 }
 
 bool raft_takes_appends(const struct raft *raft)
 {
-    return raft->transfer_to == 0 && (raft_is_alone(raft) || raft->begun_idx != 0);
+    return raft->leading.transfer_to == 0 && (raft_is_alone(raft) || raft->leading.begun_idx != 0);
 }
 
 bool raft_is_damaged(const struct raft *raft)
@@ -55,9 +56,20 @@ struct peer *raft_peer(struct raft *raft, uint32_t node)
     return NULL;
 }
 
-bool raft_has_peer(const struct raft *raft, uint32_t node)
+uint32_t raft_peer_nodes(const struct raft *raft, uint32_t ret_nodes[static ENV_PEERS_MAX])
 {
-    return raft_peer((struct raft *)raft, node) != NULL;
+    for (uint32_t i = 0; i < raft->peer_count; i++)
+        ret_nodes[i] = raft->peers[i].node;
+    return raft->peer_count;
+}
+
+bool raft_wants(const struct raft *raft, uint32_t node)
+{
+    for (uint32_t i = 0; i < raft->wanted.count; i++) {
+        if (raft->wanted.nodes[i] == node)
+            return true;
+    }
+    return false;
 }
 
 struct buf *raft_outbox(struct raft *raft, uint32_t node)

@@ -17,6 +17,8 @@ struct replica_state {
     bool holed;   /* an older part of it, as far as is known */
     bool voter;   /* of the configuration in force, on this disk */
     bool full;    /* its disk has no room for more entries */
+    bool feeds;   /* leads, and a replica without a vote needs entries from the files */
+    bool leaving; /* it isn't wanted, and has asked to be let go */
     uint64_t disk_id;
     uint64_t lag; /* committed entries that it hasn't committed yet */
 };

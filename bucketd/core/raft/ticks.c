@@ -18,9 +18,6 @@
 #define QUIET_INTERVALS   3u
 #define TICKS_PER_TIMEOUT 3u
 
-/* After so many election timeouts of silence, no old message of a process can still arrive. */
-#define SILENT_TIMEOUTS 4
-
 static bool is_overtaken(const struct raft *raft, const struct peer *peer,
                          const struct msg_tick *tick);
 static void note_sender(struct raft *raft, struct peer *peer, const struct msg_tick *tick);
@@ -44,7 +41,7 @@ void ticks_on_tick(struct raft *raft, uint32_t node, const struct msg_tick *tick
     note_sender(raft, peer, tick);
     uint64_t sent_ns;
     if (tick->verdict != JUDGED_FINE && find_echoed(raft, tick, &sent_ns))
-        members_on_verdict(raft, tick->verdict);
+        members_on_verdict(raft, tick);
     /* Damage can keep the log from taking the new term, so this comes first. */
     if (tick->leads && tick->term > wal_term(raft->log) &&
         tick->last_idx < wal_commit_idx(raft->log))
@@ -166,7 +163,7 @@ static void hear_leader(struct raft *raft, struct peer *peer, const struct msg_t
         raft->next_tick_ns = peer->heard_ns;
     uint64_t sent_ns;
     bool echoes = find_echoed(raft, tick, &sent_ns);
-    if (echoes && tick->last_idx < raft->floor_idx)
+    if (echoes && tick->last_idx < raft->following.floor_idx)
         members_disown(raft, "the leader lacks entries that were committed here");
     if (tick->settled && echoes)
         follow_note_statement(raft, tick->commit_idx, sent_ns);
@@ -251,43 +248,50 @@ static void send_tick(struct raft *raft, struct peer *peer, bool ask, bool routi
     /* Each tick has its number: a receiver takes the newest only. */
     bool leads = raft_leads(raft);
     uint64_t durable_idx = wal_durable_idx(raft->log);
-    enum log_health health = raft->gives_up != NULL ? HEALTH_GIVEN_UP
-                             : raft->damaged        ? HEALTH_DAMAGED
-                                                    : HEALTH_WHOLE;
+    enum log_health health = raft->gives_up != NULL || raft->leaving ? HEALTH_GIVEN_UP
+                             : raft->damaged                         ? HEALTH_DAMAGED
+                                                                     : HEALTH_WHOLE;
+    enum log_verdict verdict = members_judge(raft, peer);
     raft->tick_number++;
+    if (verdict == JUDGED_UNWANTED)
+        peer->unwanted_tick = raft->tick_number;
     raft->tick_sent_ns[raft->tick_number % TICKS_REMEMBERED] = raft->env->ops->now_ns(raft->env);
-    msg_pack_tick(out,
-                  &(struct msg_tick){
-                      .boot = raft->config.boot,
-                      .age = raft->config.age,
-                      .number = raft->tick_number,
-                      .echo_boot = peer->boot,
-                      .echo_number = peer->tick_number,
-                      .term = wal_term(raft->log),
-                      .leads = leads,
-                      .commit_idx = wal_commit_idx(raft->log),
-                      .settled = raft_is_settled(raft),
-                      .last_idx = wal_last_idx(raft->log),
-                      .durable_idx = durable_idx,
-                      .match_idx = leads ? durable_idx : min_u64(durable_idx, raft->verified_idx),
-                      .health = health,
-                      .opened_term = raft->opened_term,
-                      .opened_idx = raft->opened_idx,
-                      .verdict = members_judge(raft, peer),
-                      .disk_id = wal_disk_id(raft->log),
-                      .ask = ask,
-                      .routine = routine,
-                      .full = wal_disk_full(raft->log),
-                  });
+    msg_pack_tick(out, &(struct msg_tick){
+                           .boot = raft->config.boot,
+                           .age = raft->config.age,
+                           .number = raft->tick_number,
+                           .echo_boot = peer->boot,
+                           .echo_number = peer->tick_number,
+                           .term = wal_term(raft->log),
+                           .leads = leads,
+                           .commit_idx = wal_commit_idx(raft->log),
+                           .settled = raft_is_settled(raft),
+                           .last_idx = wal_last_idx(raft->log),
+                           .durable_idx = durable_idx,
+                           .match_idx = leads ? durable_idx
+                                              : min_u64(durable_idx, raft->following.verified_idx),
+                           .health = health,
+                           .opened_term = raft->opened_term,
+                           .opened_idx = raft->opened_idx,
+                           .verdict = verdict,
+                           .disk_id = wal_disk_id(raft->log),
+                           .ask = ask,
+                           .routine = routine,
+                           .full = wal_disk_full(raft->log),
+                       });
 }
 
 /* --- proofs --- */
 
 uint64_t raft_prove(struct raft *raft)
 {
-    if (raft->peer_count == 0)
+    if (raft_is_alone(raft))
         return 0;
     struct proofs *proofs = &raft->proofs;
+    if (members_is_sole(raft)) { /* nobody else can be elected */
+        proofs->wanted = false;
+        return proofs->done = ++proofs->begun;
+    }
     bool under_way = proofs->done < proofs->begun;
     if (under_way && proofs->tick <= raft->tick_number) {
         proofs->wanted = true;

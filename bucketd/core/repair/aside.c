@@ -6,15 +6,20 @@
 #include <string.h>
 
 #include "bucketd/core/log/segment.h"
+#include "bucketd/core/repair/rewrite.h"
 
 #define ASIDE_PREFIX "damaged-"
 #define ASIDE_MAX    3u
+/* A log while it is being removed. */
+#define RELEASED_DIR "released"
 
 struct aside_list {
     uint32_t count;
     uint64_t oldest, newest; /* numbers */
+    bool released;           /* a crash has left RELEASED_DIR */
 };
 
+static enum err keep_newest(struct disk *disk, uint32_t count);
 static void on_name(void *ctx, const char *name);
 
 void aside_log(struct env *env, const char *why)
@@ -34,11 +39,34 @@ void aside_log(struct env *env, const char *why)
     env->ops->fatal(env, err, "log set aside");
 }
 
+enum err aside_remove_all(struct disk *disk)
+{
+    enum err err = keep_newest(disk, 0);
+    if (err == ERR_OK)
+        err = rewrite_remove(disk);
+    if (err == ERR_OK)
+        err = disk->ops->unlink(disk, REWRITE_DIR);
+    if (err == ERR_OK || err == ERR_NOTFOUND)
+        err = disk->ops->rename(disk, "segments", RELEASED_DIR);
+    if (err == ERR_OK)
+        err = disk->ops->sync_dir(disk, ".");
+    if (err == ERR_OK)
+        err = wal_dir_remove(disk, RELEASED_DIR, true);
+    return err == ERR_OK ? disk->ops->sync_dir(disk, ".") : err;
+}
+
 enum err aside_prune(struct disk *disk)
+{
+    return keep_newest(disk, ASIDE_MAX);
+}
+
+static enum err keep_newest(struct disk *disk, uint32_t count)
 {
     struct aside_list list = {0};
     enum err err = disk->ops->list(disk, ".", on_name, &list);
-    while (err == ERR_OK && list.count > ASIDE_MAX) {
+    if (err == ERR_OK && list.released)
+        err = wal_dir_remove(disk, RELEASED_DIR, true);
+    while (err == ERR_OK && list.count > count) {
         char name[32];
         snprintf(name, sizeof name, ASIDE_PREFIX "%lu", list.oldest);
         err = wal_dir_remove(disk, name, true);
@@ -53,6 +81,7 @@ static void on_name(void *ctx, const char *name)
 {
     struct aside_list *list = ctx;
     size_t prefix = sizeof ASIDE_PREFIX - 1;
+    list->released |= strcmp(name, RELEASED_DIR) == 0;
     if (strncmp(name, ASIDE_PREFIX, prefix) != 0)
         return;
     char *end;

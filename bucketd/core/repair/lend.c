@@ -32,13 +32,13 @@ struct lender {
     struct env *env;
     struct wal *wal;
     struct lender_callbacks callbacks;
-    struct loan loans[REPLICAS_MAX];
+    struct loan loans[ENV_PEERS_MAX];
 };
 
 static bool answer_at_once(struct lender *lender, uint32_t node, const struct msg_fetch *fetch,
                            const struct recent *recent, uint64_t to_idx);
 static void answer(struct lender *lender, uint32_t node, const struct msg_chunk *chunk);
-static uint64_t lend_upto(const struct lender *lender);
+static uint64_t lend_upto(const struct lender *lender, uint32_t node);
 static struct loan *loan_of(struct lender *lender, uint32_t node);
 static void loan_work(struct job *job, struct disk *disk);
 static void loan_done(struct job *job);
@@ -60,7 +60,7 @@ void lender_free(struct lender *lender)
 {
     if (lender == NULL)
         return;
-    for (uint32_t i = 0; i < REPLICAS_MAX; i++) {
+    for (uint32_t i = 0; i < ENV_PEERS_MAX; i++) {
         history_release(&lender->loans[i].read);
         buf_release(&lender->loans[i].packed);
     }
@@ -69,7 +69,7 @@ void lender_free(struct lender *lender)
 
 bool lender_busy(const struct lender *lender)
 {
-    for (uint32_t i = 0; i < REPLICAS_MAX; i++) {
+    for (uint32_t i = 0; i < ENV_PEERS_MAX; i++) {
         if (lender->loans[i].running)
             return true;
     }
@@ -79,7 +79,7 @@ bool lender_busy(const struct lender *lender)
 void lender_on_fetch(struct lender *lender, uint32_t node, const struct msg_fetch *fetch,
                      const struct recent *recent, uint64_t first_segment)
 {
-    uint64_t upto = lend_upto(lender), to_idx = min_u64(fetch->to_idx, upto);
+    uint64_t upto = lend_upto(lender, node), to_idx = min_u64(fetch->to_idx, upto);
     struct loan *loan = loan_of(lender, node);
     /* A replica that asks again while its read runs gets no second one. It repeats its request. */
     if (fetch->from_idx == 0 || fetch->to_idx < fetch->from_idx || loan == NULL || loan->running)
@@ -121,7 +121,7 @@ static bool answer_at_once(struct lender *lender, uint32_t node, const struct ms
         chunk.prev_chain = before.chain;
     else if (prev_idx > 0 && !wal_point(lender->wal, prev_idx, &term, &chunk.prev_chain))
         return false;
-    if (prev_idx > lend_upto(lender))
+    if (prev_idx > lend_upto(lender, node))
         return false;
     if (to_idx >= fetch->from_idx) {
         if (recent == NULL)
@@ -142,26 +142,25 @@ static void answer(struct lender *lender, uint32_t node, const struct msg_chunk 
         msg_pack_chunk(out, chunk);
 }
 
-/* The last entry that may be sent. A follower sends committed ones only: the others may be cut. */
-static uint64_t lend_upto(const struct lender *lender)
+static uint64_t lend_upto(const struct lender *lender, uint32_t node)
 {
-    uint64_t durable_idx = wal_durable_idx(lender->wal);
-    if (lender->callbacks.leads(lender->callbacks.ctx))
-        return durable_idx;
-    return min_u64(durable_idx, wal_commit_idx(lender->wal));
+    return min_u64(wal_durable_idx(lender->wal),
+                   lender->callbacks.sendable_idx(lender->callbacks.ctx, node));
 }
 
 static struct loan *loan_of(struct lender *lender, uint32_t node)
 {
     struct loan *unused = NULL;
-    for (uint32_t i = 0; i < REPLICAS_MAX; i++) {
+    for (uint32_t i = 0; i < ENV_PEERS_MAX; i++) {
         struct loan *loan = &lender->loans[i];
         if (loan->used && loan->node == node)
             return loan;
-        if (!loan->used && unused == NULL)
+        if (!loan->running && (unused == NULL || (unused->used && !loan->used)))
             unused = loan;
     }
-    if (unused != NULL) {
+    if (unused != NULL) { /* perhaps of a node that is no peer any more */
+        history_release(&unused->read);
+        buf_release(&unused->packed);
         *unused = (struct loan){.lender = lender, .node = node, .used = true};
         history_init(&unused->read, &lender->salt);
     }
@@ -234,5 +233,5 @@ static bool is_certain(const struct loan *loan)
     uint64_t last_idx = entries ? loan->read.last_idx : loan->from_idx - 1;
     if (last_idx <= loan->commit_idx)
         return true;
-    return last_idx <= lend_upto(lender) && loan->term == wal_term(lender->wal);
+    return last_idx <= lend_upto(lender, loan->node) && loan->term == wal_term(lender->wal);
 }

@@ -1,5 +1,4 @@
-/* Answers other replicas that repair damage: entries that are committed, or any durable ones where
- * this replica leads; from memory, else from the files, in jobs. */
+/* Answers other replicas that repair damage, from memory, else from the files, in jobs. */
 #pragma once
 
 #include "bucketd/core/log/recent.h"
@@ -10,7 +9,8 @@ struct lender;
 
 struct lender_callbacks {
     void *ctx;
-    bool (*leads)(void *ctx);
+    /* The last entry that the node may be sent. */
+    uint64_t (*sendable_idx)(void *ctx, uint32_t node);
     /* What was to be lent is damaged here, too; may be NULL. */
     void (*on_damage)(void *ctx, uint64_t segment);
 };

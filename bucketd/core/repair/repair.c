@@ -18,6 +18,7 @@
 #define WHOLE_NS (10000000000ull)
 /* To repair the newest segment, the process restarts; this is the least time between restarts. */
 #define AGAIN_NS (60000000000ull)
+#define NOBODY   UINT32_MAX
 
 enum phase {
     PHASE_IDLE,
@@ -32,8 +33,6 @@ struct repairer {
     struct env *env;
     struct wal *wal;
     struct repairer_callbacks callbacks;
-    uint32_t peers[REPLICAS_MAX];
-    uint32_t peer_count;
 
     struct repair_notes noted;
     bool newest;       /* the newest segment is damaged */
@@ -57,7 +56,7 @@ struct repairer {
     uint64_t fetch_id, asked_from, asked_to, asked_term, deadline_ns;
     uint32_t asked_node;
     bool confirming;
-    uint32_t peer, refusals; /* place in `peers` of the next one to ask; useless answers in a row */
+    uint32_t peer, refusals; /* counts the peers that were asked; useless answers in a row */
     uint32_t misses;         /* answers that didn't come in time for this segment */
     bool mismatch;           /* a replica's entries didn't follow the ones here */
 
@@ -99,10 +98,6 @@ struct repairer *repairer_new(const struct repairer_config *config, struct env *
     repairer->env = env;
     repairer->wal = wal;
     repairer->callbacks = *callbacks;
-    for (uint32_t i = 0; i < config->wal.replica_count; i++) {
-        if (config->wal.replicas[i] != config->wal.node)
-            repairer->peers[repairer->peer_count++] = config->wal.replicas[i];
-    }
     return repairer;
 }
 
@@ -119,7 +114,7 @@ void repairer_open(struct repairer *repairer, const struct wal_recovery *recover
 {
     remove_leftover(repairer);
     repairer->opened_ns = repairer->env->ops->now_ns(repairer->env);
-    repairer->newest = recovery->damaged && repairer->peer_count > 0;
+    repairer->newest = recovery->damaged;
     repairer->newest_lost = recovery->lost_end;
 }
 
@@ -132,8 +127,7 @@ static void remove_leftover(struct repairer *repairer)
 
 void repairer_note(struct repairer *repairer, uint64_t segment)
 {
-    if (repairer->peer_count > 0)
-        repair_notes_add(&repairer->noted, segment);
+    repair_notes_add(&repairer->noted, segment);
 }
 
 void repairer_stop(struct repairer *repairer)
@@ -424,7 +418,9 @@ static bool leader_known(const struct repairer *repairer)
 
 static uint32_t next_peer(const struct repairer *repairer)
 {
-    return repairer->peers[repairer->peer % repairer->peer_count];
+    uint32_t nodes[ENV_PEERS_MAX];
+    uint32_t count = repairer->callbacks.peers(repairer->callbacks.ctx, nodes);
+    return count > 0 ? nodes[repairer->peer % count] : NOBODY;
 }
 
 static void fetch(struct repairer *repairer, uint32_t node, uint64_t to_idx, uint64_t now)
@@ -437,7 +433,7 @@ static void fetch(struct repairer *repairer, uint32_t node, uint64_t to_idx, uin
     repairer->asked_term = repairer->leader_term;
     repairer->deadline_ns = now + (repairer->config.timeout_ns << repairer->misses);
     repairer->fetch_id++;
-    struct buf *out = repairer->env->ops->peer(repairer->env, node);
+    struct buf *out = node != NOBODY ? repairer->env->ops->peer(repairer->env, node) : NULL;
     if (out != NULL)
         msg_pack_fetch(out, &(struct msg_fetch){.id = repairer->fetch_id,
                                                 .from_idx = repairer->asked_from,
@@ -454,7 +450,9 @@ static void refused(struct repairer *repairer, bool mismatch)
     repairer->peer++;
     repairer->refusals++;
     repairer->mismatch |= mismatch;
-    uint32_t all = repairer->peer_count + (repairer->build.salvage.newest ? 1 : 0);
+    uint32_t nodes[ENV_PEERS_MAX];
+    uint32_t all = repairer->callbacks.peers(repairer->callbacks.ctx, nodes) +
+                   (repairer->build.salvage.newest ? 1 : 0);
     if (repairer->refusals < (repairer->by_leader ? 1 : all))
         return;
     if (repairer->mismatch && repairer->build.own != OWN_NONE) {

@@ -40,6 +40,8 @@ struct repairer_callbacks {
     /* Another file stands there, and no index files: whatever was known of the old one's places is
      * wrong. Takes the new one's index. */
     void (*on_replaced)(void *ctx, uint64_t segment, struct index *index);
+    /* The other nodes that may hold a copy now; returns how many. */
+    uint32_t (*peers)(void *ctx, uint32_t ret_nodes[static ENV_PEERS_MAX]);
     /* Another replica leads. */
     bool (*led_by_another)(void *ctx);
     /* Where this replica leads: another one should. */

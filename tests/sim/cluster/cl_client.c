@@ -26,6 +26,7 @@ struct cl_client *cl_client_new(struct cluster *cluster, uint32_t index)
                                  .workload = &cluster->swarm.workload,
                                  .index = index};
     client->prng = prng_fork(&cluster->prng);
+    client->filter_prng = (struct prng){.state = ~client->prng.state};
     netd_init(client);
     subscriptions_init(client);
     client_plan_turn(client, prng_range(&client->prng, 1, 100) * MS);
@@ -36,6 +37,7 @@ void cl_client_free(struct cl_client *client)
 {
     while (client->request_count > 0)
         end_request(client->requests[0]);
+    worker_release(client);
     subscriptions_release(client);
     netd_release(client);
     for (uint32_t s = 0; s < CL_SESSIONS_MAX; s++)
@@ -66,6 +68,7 @@ static void on_turn(void *ctx, uint64_t number)
             submit(client->requests[i]);
     }
     subscriptions_turn(client);
+    worker_turn(client);
     if (client->finish == FINISH_NOT)
         work(client);
     else
@@ -206,5 +209,6 @@ static void end_request(struct cl_request *request)
             (client->request_count - at) * sizeof client->requests[0]);
     buf_release(&request->events);
     buf_release(&request->guards);
+    buf_release(&request->acks);
     free(request);
 }

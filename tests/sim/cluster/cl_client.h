@@ -27,6 +27,7 @@ struct cl_workload {
     uint64_t follow_chance;      /* of a partition or stream, to be in a subscription */
     uint64_t move_mean_ns;       /* until a subscription is ended and begun anew; 0: never */
     uint64_t patience_ns;        /* for an answer */
+    bool groups;                 /* each client has a consumer */
 };
 /* Before it, the swarm's config, clients, storms and ops are drawn. */
 void cl_workload_draw(struct cl_workload *workload, const struct cl_swarm *swarm,

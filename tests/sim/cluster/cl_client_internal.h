@@ -4,6 +4,7 @@
  *   cl_client.c     its users: what they do in each turn, and what they make of answers
  *   cl_requests.c   the requests that they make up
  *   cl_subscribe.c  their subscriptions
+ *   cl_worker.c     their consumer
  *   cl_finish.c     what they do when faults have ended */
 #pragma once
 
@@ -12,13 +13,13 @@
 #include "netd/routing/router.h"
 #include "netd/subscriptions/subscription.h"
 #include "tests/sim/cluster/cl_client.h"
+#include "tests/sim/cluster/cl_groups.h"
 #include "tests/sim/cluster/cluster.h"
 #include "tests/sim/cluster/model.h"
 
 #define CL_REQUESTS_MAX 64u
 #define CL_SESSIONS_MAX 3u
 #define CL_NO_NODE      UINT32_MAX
-#define NO_STREAM       UINT32_MAX
 
 /* What netd/netd.c joins, and the nodes that it reaches. */
 struct cl_netd {
@@ -28,6 +29,7 @@ struct cl_netd {
     struct hubs *hubs;
     uint32_t bucket;            /* the one that is simulated */
     struct buf local;           /* for the bucket of its own node */
+    bool polls;                 /* its loop doesn't sleep: the router gathers appends */
     bool linked[CL_NODES_MAX];  /* there is a link to the node's bucket */
     bool reaches[CL_NODES_MAX]; /* and the router knows of it */
     uint32_t only;              /* it reaches this node alone; CL_NO_NODE: every one */
@@ -44,6 +46,7 @@ struct cl_request {
     uint32_t tx;       /* an append's; NO_TX */
     struct buf events; /* an append's */
     struct buf guards; /* ... streams that it watches */
+    struct buf acks;   /* ... an event of a group that it acknowledges */
     bool waits;        /* it failed, and is sent again in the next turn */
     bool unknown;      /* it may be stored, and has been sent again since */
     bool final;        /* one of the end's scans, which are never given up */
@@ -61,11 +64,24 @@ struct cl_subscription {
     struct cl_client *client;
     struct subscription *subscription; /* NULL: none now */
     bool of_streams;
+    const struct filter *filter; /* NULL: none */
     struct cl_source sources[MODEL_STREAMS_MAX];
     uint32_t source_count;
     uint64_t cursor;    /* of the next message */
     struct buf message; /* the last one that was pushed */
     bool full;          /* its user takes nothing for a while */
+};
+
+/* It has one request at a time. */
+struct cl_worker {
+    struct call call; /* first */
+    struct cl_client *client;
+    enum cl_group group;
+    struct buf key, places;
+    bool asks;
+    bool drains; /* the request was made when no event could come any more */
+    uint64_t turns;
+    uint32_t drained; /* groups that have nothing left */
 };
 
 enum cl_finish {
@@ -83,12 +99,14 @@ struct cl_client {
     const struct cl_workload *workload;
     uint32_t index;
     struct prng prng;
-    uint64_t turns; /* number of the planned one */
+    struct prng filter_prng; /* so that filters change nothing of what else is asked */
+    uint64_t turns;          /* number of the planned one */
     struct cl_netd netd;
     struct cl_request *requests[CL_REQUESTS_MAX]; /* in the order in which they were wanted */
     uint32_t request_count;
     struct session sessions[CL_SESSIONS_MAX];
     struct cl_subscription subscriptions[2]; /* to partitions, to streams */
+    struct cl_worker worker;
     enum cl_finish finish;
     uint32_t finish_reads;                     /* made so far */
     uint32_t finish_replica, finish_partition; /* whose log is read next */
@@ -122,6 +140,8 @@ struct cl_request *request_invent_append(struct cl_client *client);
 struct cl_request *request_new_append(struct cl_client *client, const struct tx *tx,
                                       uint64_t flags);
 struct tx *request_invent_tx(struct cl_client *client);
+/* ... under the partition key of this stream. */
+struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream);
 /* NULL: none now. */
 struct cl_request *request_invent_read(struct cl_client *client);
 /* All that is committed of a partition. */
@@ -136,6 +156,11 @@ void subscription_created(void *ctx, struct subscription *subscription, enum err
 struct buf *subscription_push_room(void *ctx, void *owner);
 /* A source that hasn't had all that is committed; NULL: none. */
 const struct cl_source *subscriptions_find_behind(const struct cl_client *client);
+
+/* --- cl_worker.c --- */
+void worker_release(struct cl_client *client);
+void worker_turn(struct cl_client *client);
+bool worker_is_idle(const struct cl_client *client);
 
 /* --- cl_planted.c --- */
 /* An append's answer is given to others, too. The frame may be another one afterwards, in `room`.

@@ -45,6 +45,7 @@ void cl_damage_wipe(struct cl_node *node)
         node->boots_behind += CL_BOOT_BEHIND;
     node->voter_idx = node->disk_id = 0;
     oracle_on_damage(cluster->oracle, node->index, DAMAGE_WIPED);
+    cl_grow_on_wipe(node);
 }
 
 static void note_file(void *ctx, const char *path, uint64_t size)
@@ -80,7 +81,10 @@ static void damage_index(struct cl_node *node, struct prng *prng)
 {
     struct cl_files files;
     struct sim_disk *disk = node->node.disk;
-    cl_files_find(node, prng_chance(prng, 800000) ? "idx" : ".sum", &files);
+    const char *kind = prng_chance(prng, 800000) ? "idx" : ".sum";
+    if (node->cluster->swarm.workload.groups && prng_chance(prng, 500000))
+        kind = "groups";
+    cl_files_find(node, kind, &files);
     if (files.count == 0)
         return;
     for (uint64_t times = prng_range(prng, 1, 3); times > 0; times--) {
@@ -129,6 +133,33 @@ void cl_damage_sealed(struct cl_node *node)
     struct prng *prng = cl_prng(node->cluster, CL_ROT);
     uint64_t at = prng_below(prng, files.count - 1);
     rot(node, prng, files.paths[at], false, files.sizes[at]);
+}
+
+void cl_damage_near_end(struct cl_node *node)
+{
+    struct cl_files files;
+    struct sim_disk *disk = node->node.disk;
+    cl_files_find_log(node, &files);
+    if (files.count == 0)
+        return;
+    struct harm harm = {.len = 1};
+    snprintf(harm.path, sizeof harm.path, "%s", files.paths[files.count - 1]);
+    struct span log = sim_disk_peek_durable(disk, harm.path);
+    uint64_t next = last_batch(log), at = last_batch(span_of(log.ptr, next));
+    while (at > 0 && at + BATCH_MARK_BYTES == next) { /* it has no records */
+        next = at;
+        at = last_batch(span_of(log.ptr, next));
+    }
+    if (at == 0)
+        return;
+    harm.offset = at + BATCH_MARK_BYTES;
+    cl_harm_set_extent(node, &harm, true);
+    sim_disk_flip(disk, harm.path, harm.offset, 1);
+    harm.bytes[0] = sim_disk_peek(disk, harm.path).ptr[harm.offset];
+    trace_line(&node->cluster->trace, "n%u: records before its last batch are damaged",
+               node->index);
+    cl_harm_add(node, &harm);
+    node->cluster->totals.rots++;
 }
 
 static void rot(struct cl_node *node, struct prng *prng, const char *path, bool newest,

@@ -53,6 +53,7 @@ static const struct fault_row rows[] = {
     {CL_RESTORE, offsetof(struct cl_swarm, copy_mean_ns), strike_copy},
     {CL_RESTORE, offsetof(struct cl_swarm, restore_mean_ns), strike_restore},
     {CL_RETURN, offsetof(struct cl_swarm, copy_mean_ns), strike_copy},
+    {CL_GROW, offsetof(struct cl_swarm, grow_mean_ns), cl_grow_strike},
 };
 #define ROWS (sizeof rows / sizeof rows[0])
 
@@ -314,6 +315,7 @@ static void strike_full(struct cluster *cluster, struct prng *prng)
     bool scarce = prng_chance(prng, 600000);
     uint64_t room = sim_disk_used(victim->node.disk) + prng_below(prng, 20) * DISK_BLOCK_BYTES;
     sim_disk_set_capacity(victim->node.disk, scarce ? room : UINT64_MAX);
+    sim_disk_copy_on_write(victim->node.disk, cluster->swarm.config.cluster_id.bytes[2] % 2 == 0);
     trace_line(&cluster->trace, "n%u: room on the disk: %s", victim->index,
                scarce ? "scarce" : "enough");
 }

@@ -59,18 +59,19 @@ static void read_next_log(struct cl_client *client)
 {
     const struct cl_swarm *swarm = &client->cluster->swarm;
     const struct bucket_config *config = &swarm->config;
-    while (client->finish_replica < config->replica_count &&
+    const struct cl_nodes *replicas = &client->cluster->wanted;
+    while (client->finish_replica < replicas->count &&
            (client->finish_replica % swarm->clients != client->index ||
             client->finish_partition >= config->partition_count)) {
         client->finish_replica++;
         client->finish_partition = config->bucket;
     }
-    if (client->finish_replica == config->replica_count) {
+    if (client->finish_replica == replicas->count) {
         netd_reach(client, CL_NO_NODE);
         client->finish = FINISH_DONE;
         return;
     }
-    netd_reach(client, config->replicas[client->finish_replica]);
+    netd_reach(client, replicas->list[client->finish_replica]);
     client_send(client, request_new_log_scan(client, client->finish_partition));
     client->finish_partition += config->bucket_count;
 }
@@ -78,7 +79,7 @@ static void read_next_log(struct cl_client *client)
 bool cl_client_idle(const struct cl_client *client)
 {
     return client->finish == FINISH_DONE && client->request_count == 0 &&
-           subscriptions_find_behind(client) == NULL;
+           subscriptions_find_behind(client) == NULL && worker_is_idle(client);
 }
 
 void cl_client_describe(const struct cl_client *client, struct buf *out)
@@ -90,6 +91,8 @@ void cl_client_describe(const struct cl_client *client, struct buf *out)
     if (client->request_count > 0)
         buf_printf(out, ", %u requests (%s, tx %u)", client->request_count,
                    msg_name(client->requests[0]->call.msg.tag), client->requests[0]->tx);
+    if (!worker_is_idle(client))
+        buf_printf(out, ", group %u", client->worker.drained);
     if (behind != NULL)
         buf_printf(out, ", event %lu of p%u in a subscription (stream %d)", behind->next,
                    behind->partition, (int)behind->stream);

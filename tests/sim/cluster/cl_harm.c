@@ -28,6 +28,8 @@ static bool has_begun(const struct cluster *cluster)
 
 static uint32_t minority(const struct cluster *cluster)
 {
+    if (cl_has(cluster, CL_GROW))
+        return cl_grow_stands_harm(cluster);
     return (cluster->swarm.config.replica_count - 1) / 2;
 }
 

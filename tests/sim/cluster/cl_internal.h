@@ -30,6 +30,8 @@ void cl_node_release(struct cl_node *node);
 void cl_node_start_after(struct cl_node *node, uint64_t delay_ns);
 /* Its process ends now; what follows (losses, restart) follows. */
 void cl_node_end_now(struct cl_node *node, enum node_end end);
+/* It has ended, and no start of it is planned any more. */
+void cl_node_stay_down(struct cl_node *node);
 /* Planned: hand leadership over, stop. */
 void cl_node_stop(struct cl_node *node);
 /* Input for its next turn; the bytes are taken. */
@@ -97,6 +99,8 @@ void cl_files_find_log(struct cl_node *node, struct cl_files *ret_files);
 void cl_damage_at_rest(struct cl_node *node);
 /* Rot in sealed segments of a running node. */
 void cl_damage_sealed(struct cl_node *node);
+/* Its process doesn't run: records before the last batch of its log are damaged. */
+void cl_damage_near_end(struct cl_node *node);
 bool cl_damage_may_wipe(struct cl_node *node);
 void cl_damage_wipe(struct cl_node *node);
 
@@ -105,6 +109,32 @@ void cl_damage_wipe(struct cl_node *node);
 void cl_lose_files(struct cl_node *node);
 /* ... both copies of its newest checkpoint are damaged. */
 void cl_lose_front(struct cl_node *node);
+/* ... two neighbouring segments before the newest are lost, if there are so many: nothing can mend
+ * that, but the replica knows its votes and its log's end. */
+void cl_lose_middle(struct cl_node *node);
+
+/* --- cl_gone.c --- */
+/* A turn of the node is over, and nothing of it has left yet. */
+void cl_gone_look(struct cl_node *node);
+
+/* --- cl_grow.c --- */
+void cl_grow_begin(struct cluster *cluster);
+/* Other nodes are wanted from now on. */
+void cl_grow_strike(struct cluster *cluster, struct prng *prng);
+/* Faults end: cluster->wanted doesn't change any more. */
+void cl_grow_end(struct cluster *cluster);
+/* Its process is about to start; it can be told where the copies belong; its copy is gone; its
+ * disk is. */
+void cl_grow_on_start(struct cl_node *node);
+void cl_grow_on_up(struct cl_node *node);
+void cl_grow_on_release(struct cl_node *node);
+void cl_grow_on_wipe(struct cl_node *node);
+/* A turn of the node is over, and nothing of it has left yet. */
+void cl_grow_look(struct cl_node *node);
+/* The group survives harm to one of its disks. */
+bool cl_grow_stands_harm(const struct cluster *cluster);
+/* The wanted nodes hold a copy, and no other one has a file of it. */
+bool cl_grow_is_done(struct cluster *cluster, struct buf *why);
 
 /* --- cl_copies.c --- */
 void cl_copies_take(struct cl_node *node, struct prng *prng);

@@ -101,3 +101,27 @@ void cl_lose_front(struct cl_node *node)
     cl_harm_add(node, &harm);
     node->cluster->totals.fronts++;
 }
+
+void cl_lose_middle(struct cl_node *node)
+{
+    struct cl_files files, logged;
+    cl_files_find(node, "data.evts", &files);
+    cl_files_find_log(node, &logged);
+    if (files.count < 3 || logged.count != files.count)
+        return;
+    struct harm harms[2] = {0};
+    for (uint32_t i = 0; i < 2; i++) {
+        snprintf(harms[i].path, sizeof harms[i].path, "%s", files.paths[files.count - 3 + i]);
+        cl_harm_set_extent(node, &harms[i], false);
+    }
+    for (uint32_t i = 0; i < 2; i++) {
+        char path[sizeof harms[i].path];
+        memcpy(path, harms[i].path, sizeof path);
+        *strrchr(path, '/') = '\0';
+        trace_line(&node->cluster->trace, "n%u: %s is lost", node->index, path);
+        sim_disk_remove(node->node.disk, path);
+    }
+    for (uint32_t i = 0; i < 2; i++)
+        cl_harm_add(node, &harms[i]);
+    node->cluster->totals.lost_files += 2;
+}

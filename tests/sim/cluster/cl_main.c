@@ -10,6 +10,7 @@
  *   csim --plant no-noop --seed 4 --trace  one seed with it
  *   csim --plant all --outside             found by what clients see alone
  *
+ * --with grow,gone   these classes in every seed
  * --without drop,power  --ops N  --crashes N  --storms N   less than the seed wants
  * The last line is "N passed, N failed"; the exit status is 0 only without failures. */
 #include <stdio.h>
@@ -54,11 +55,10 @@ int main(int argc, char **argv)
 
 _Noreturn static void usage(void)
 {
-    fprintf(stderr,
-            "usage: csim [--seed N] [--seeds N] [--trace] [--check-determinism] [--shrink] "
-            "[--outside]\n"
-            "            [--plant NAME|all|list] [--without CLASS,...] [--ops N] [--crashes N] "
-            "[--storms N]\nclasses:");
+    fprintf(stderr, "usage: csim [--seed N] [--seeds N] [--trace] [--check-determinism] [--shrink] "
+                    "[--outside]\n"
+                    "            [--plant NAME|all|list] [--with CLASS,...] [--without CLASS,...]\n"
+                    "            [--ops N] [--crashes N] [--storms N]\nclasses:");
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
         fprintf(stderr, " %s", cl_fault_names[i]);
     fprintf(stderr, "\nplanted bugs:");
@@ -68,7 +68,7 @@ _Noreturn static void usage(void)
     exit(2);
 }
 
-static void parse_without(struct cl_options *options, char *list)
+static void parse_classes(bool classes[CL_FAULT_COUNT], char *list)
 {
     for (char *rest = NULL, *name = strtok_r(list, ",", &rest); name != NULL;
          name = strtok_r(NULL, ",", &rest)) {
@@ -77,7 +77,7 @@ static void parse_without(struct cl_options *options, char *list)
             i++;
         if (i == CL_FAULT_COUNT)
             usage();
-        options->without[i] = true;
+        classes[i] = true;
     }
 }
 
@@ -125,7 +125,9 @@ static struct arguments parse(int argc, char **argv)
         } else if (strcmp(argv[i], "--storms") == 0) {
             args.options.storms_max = strtoull(value, NULL, 10);
         } else if (strcmp(argv[i], "--without") == 0) {
-            parse_without(&args.options, value);
+            parse_classes(args.options.without, value);
+        } else if (strcmp(argv[i], "--with") == 0) {
+            parse_classes(args.options.with, value);
         } else if (strcmp(argv[i], "--plant") == 0 && strcmp(value, "all") == 0) {
             args.all_plants = true;
         } else if (strcmp(argv[i], "--plant") == 0 && strcmp(value, "list") == 0) {
@@ -239,7 +241,7 @@ static bool search_plant(const struct arguments *args, int plant)
 {
     /* Rare ones are looked for from where they were found last. When the simulator changes, that
      * only takes longer. */
-    static const uint64_t first_seeds[PLANT_COUNT] = {[PLANT_TRUST_COMMITTED] = 360};
+    static const uint64_t first_seeds[PLANT_COUNT] = {[PLANT_TRUST_COMMITTED] = 440};
     struct cl_options options = args->options;
     options.plant = plant;
     options.seed = max_u64(options.seed, first_seeds[plant]);
@@ -269,14 +271,18 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
            node->fatals, node->io_errors, node->disk_ops);
     printf("peer_messages=%lu dropped=%lu duplicated=%lu overtaken=%lu cuts=%lu resets=%lu "
            "pauses=%lu jumps=%lu rots=%lu wipes=%lu lost_files=%lu fronts=%lu restores=%lu "
-           "returns=%lu transfers=%lu lost_links=%lu notices=%lu elections=%lu\n",
+           "returns=%lu gone=%lu transfers=%lu lost_links=%lu notices=%lu elections=%lu\n",
            sum->peer_messages, sum->dropped, sum->duplicated, sum->overtaken, sum->cuts,
            sum->resets, sum->pauses, sum->jumps, sum->rots, sum->wipes, sum->lost_files,
-           sum->fronts, sum->restores, sum->returns, sum->transfers, sum->lost_links, sum->notices,
-           oracle->elections);
-    printf("ops=%lu acked_txs=%lu acked_events=%lu refusals=%lu unknown=%lu reads=%lu tails=%lu; "
+           sum->fronts, sum->restores, sum->returns, sum->gone, sum->transfers, sum->lost_links,
+           sum->notices, oracle->elections);
+    printf("lists=%lu changes=%lu one_to_three=%lu released=%lu\n", sum->lists, oracle->changes,
+           oracle->one_to_three, oracle->released);
+    printf("ops=%lu acked_txs=%lu acked_events=%lu refusals=%lu unknown=%lu reads=%lu shown=%lu "
+           "tails=%lu group_answers=%lu; "
            "node-hours per minute of CPU: %.1f, operations per second of CPU: %.0f\n",
            oracle->ops, oracle->acked_txs, oracle->acked_events, oracle->refusals, oracle->unknown,
-           oracle->reads, oracle->tails, (double)sum->node_ns / 3.6e12 / (cpu / 60),
+           oracle->reads, sum->shown, oracle->tails, oracle->group_answers,
+           (double)sum->node_ns / 3.6e12 / (cpu / 60),
            (double)oracle->ops / cpu);
 }

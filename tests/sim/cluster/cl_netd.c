@@ -8,11 +8,15 @@
 /* As in netd/netd.c. */
 #define TICK_NS    (50 * MS)
 #define PROCESSORS 2u
+/* How often a loop looks for events that doesn't wait for them. */
+#define POLL_NS 10000u
 
 static struct hubs *new_hubs(struct cl_client *client);
 static void log_line(void *ctx, enum log_level level, const char *line);
 static void plan_tick(struct cl_client *client);
 static void on_tick(void *ctx, uint64_t unused);
+static void on_poll(void *ctx, uint64_t unused);
+static void judge_shown(struct cl_client *client, const struct call *call, const struct msg *reply);
 static void set_linked(struct cl_client *client, uint32_t node, bool linked);
 static bool is_home(const struct cl_client *client, uint32_t node);
 
@@ -132,6 +136,9 @@ void netd_init(struct cl_client *client)
                                                          .send = on_send,
                                                          .on_tail = on_tail});
     netd->hubs = new_hubs(client);
+    const struct cl_node *home = &cluster->nodes[config->node.index];
+    if (home->replica || cl_has(cluster, CL_GROW))
+        router_set_shelf(netd->router, netd->bucket, &home->shelf);
     plan_tick(client);
 }
 
@@ -191,9 +198,55 @@ void netd_submit(struct cl_client *client, struct call *call)
     router_submit(client->netd.router, client->netd.bucket, call);
 }
 
+/* What the home node's process shows, as long as it runs. */
+static void answer_shown(struct cl_client *client)
+{
+    struct router *router = client->netd.router;
+    const struct cl_node *home = &client->cluster->nodes[client->netd.config.node.index];
+    struct call *call;
+    struct msg reply;
+    while (home->node.bucket != NULL &&
+           (call = router_take_shown(router, node_now(&home->node), &reply)) != NULL) {
+        judge_shown(client, call, &reply);
+        call->done(call, &reply);
+    }
+}
+
+/* As if the bucket had sent the answer at this moment. */
+static void judge_shown(struct cl_client *client, const struct call *call, const struct msg *reply)
+{
+    struct oracle *oracle = client->cluster->oracle;
+    uint32_t home = client->netd.config.node.index;
+    struct msg request = call->msg, answer = *reply;
+    struct buf frames[2] = {{0}, {0}};
+    /* Every message begins with its req_id; the router gives out none like this. */
+    request.u.get_req.req_id = answer.u.events_reply.req_id = UINT64_MAX;
+    msg_pack(&frames[0], &request);
+    msg_pack(&frames[1], &answer);
+    oracle_on_request(oracle, client->index, home, buf_span(&frames[0]));
+    oracle_on_reply(oracle, client->index, home, buf_span(&frames[1]));
+    client->cluster->totals.shown++;
+    buf_release(&frames[0]);
+    buf_release(&frames[1]);
+}
+
 void netd_flush(struct cl_client *client)
 {
-    router_flush(client->netd.router, netd_now_ms(client));
+    struct cl_netd *netd = &client->netd;
+    answer_shown(client);
+    router_flush(netd->router, netd_now_ms(client), client_now(client));
+    if (!router_is_gathering(netd->router) || netd->polls)
+        return;
+    netd->polls = true;
+    sched_after(&client->cluster->sched, POLL_NS, on_poll, client, 0);
+}
+
+static void on_poll(void *ctx, uint64_t unused)
+{
+    struct cl_client *client = ctx;
+    (void)unused;
+    client->netd.polls = false;
+    netd_flush(client);
 }
 
 /* --- links --- */

@@ -10,6 +10,9 @@
 #define TURN_INPUTS_MAX 256u
 /* A supervisor waits so long for a process that is to stop. */
 #define STOP_PATIENCE (3 * SECOND)
+/* Of what a node's process shows its clients. */
+#define SHELF_BYTES     (100u << 10)
+#define SHELF_ALIGNMENT 4096u
 
 static void on_start_time(void *ctx, uint64_t number);
 static void on_ready(void *ctx, uint64_t boot);
@@ -24,15 +27,18 @@ static void on_frame(void *ctx, uint32_t link, struct span frame);
 static void on_peer_frame(void *ctx, uint32_t to, struct span frame);
 static void on_end(void *ctx, enum node_end end);
 static void set_clock(struct cl_node *node);
+static void make_shelf(struct cl_node *node);
 
 void cl_node_init(struct cluster *cluster, uint32_t index)
 {
     struct cl_node *node = &cluster->nodes[index];
     *node = (struct cl_node){.cluster = cluster, .index = index, .started_ns = UINT64_MAX};
     const struct bucket_config *settings = &cluster->swarm.config;
-    for (uint32_t i = 0; i < settings->replica_count; i++)
-        node->replica = node->replica || settings->replicas[i] == index;
+    const struct cl_nodes *birth = &cluster->swarm.birth;
+    node->replica = cl_nodes_have(birth, index);
     struct bucket_config config = *settings;
+    config.replica_count = birth->count;
+    memcpy(config.replicas, birth->list, sizeof config.replicas);
     config.node = index;
     /* Nodes are of different age; which is the oldest doesn't follow from their order. */
     config.age = 1 + (index * 5 + cluster->options.seed) % CL_NODES_MAX;
@@ -42,6 +48,7 @@ void cl_node_init(struct cluster *cluster, uint32_t index)
                                        .on_peer_frame = on_peer_frame,
                                        .on_end = on_end};
     node_init(&node->node, &cluster->sched, &cluster->trace, &cluster->prng, &config, &callbacks);
+    make_shelf(node);
     snprintf(node->node.name, sizeof node->node.name, "n%u", index);
     sim_disk_set_name(node->node.disk, node->node.name);
     sim_disk_plant(node->node.disk, PLANTED(settings, PLANT_SYNC_LIES),
@@ -55,6 +62,22 @@ void cl_node_release(struct cl_node *node)
     clear_waiting(node);
     free(node->waiting);
     node_release(&node->node);
+    shelf_release(&node->shelf);
+    free(node->shelf_memory);
+}
+
+/* So small that it is written over all the time. */
+static void make_shelf(struct cl_node *node)
+{
+    struct bucket_config *config = &node->node.config;
+    size_t len = shelf_len(SHELF_BYTES, config->partition_count / config->bucket_count + 1);
+    node->shelf_memory = aligned_alloc(SHELF_ALIGNMENT, len);
+    ASSERT(node->shelf_memory != NULL);
+    memset(node->shelf_memory, 0, len);
+    bool made = shelf_open(&node->shelf, node->shelf_memory, len, config->bucket_count,
+                           config->partition_count);
+    ASSERT(made);
+    config->shelf = &node->shelf;
 }
 
 /* As after a boot of the machine. */
@@ -83,6 +106,7 @@ static void on_start_time(void *ctx, uint64_t number)
     if (cluster->over || number != node->start_number || node->node.bucket != NULL)
         return;
     cl_faults_plan_recovery(node);
+    cl_grow_on_start(node);
     node->boots++;
     node->node.config.boot =
         CL_BOOT_FIRST + cluster->sched.now_ns / US + node->boots - node->boots_behind;
@@ -90,6 +114,7 @@ static void on_start_time(void *ctx, uint64_t number)
     node->state = CL_RECOVERING;
     node->io_errors_at_start = node->node.counters.io_errors;
     uint64_t deaths = node->node.counters.recovery_deaths;
+    shelf_clear(&node->shelf);
     enum err err = node_start(&node->node);
     if (cluster->trace.failed)
         return;
@@ -110,6 +135,7 @@ static void on_ready(void *ctx, uint64_t boot)
         return;
     node->state = CL_UP;
     cl_links_on_node_up(node->cluster, node->index);
+    cl_grow_on_up(node);
 }
 
 /* on_end has planned the next try. */
@@ -128,6 +154,11 @@ void cl_node_end_now(struct cl_node *node, enum node_end end)
 {
     if (node->node.bucket != NULL)
         node_die(&node->node, end);
+}
+
+void cl_node_stay_down(struct cl_node *node)
+{
+    node->start_number++;
 }
 
 void cl_node_stop(struct cl_node *node)
@@ -187,6 +218,10 @@ static void on_end(void *ctx, enum node_end end)
         cl_net_notice(cluster, node->index, node->node.config.boot);
     else
         set_clock(node);
+    if (node->node.released) {
+        cl_grow_on_release(node);
+        return;
+    }
     cl_damage_at_rest(node);
     uint64_t most = cl_is_quiet(cluster) ? 200 * MS : cluster->swarm.restart_ns_max;
     bool at_once = prng_chance(&cluster->prng, 500000);
@@ -305,6 +340,10 @@ static void on_turn(void *ctx)
 {
     struct cl_node *node = ctx;
     oracle_after_step(node->cluster->oracle, node->index);
+    if (node->cluster->swarm.gone_for_good)
+        cl_grow_look(node);
+    else
+        cl_gone_look(node);
 }
 
 static void on_frame(void *ctx, uint32_t link, struct span frame)

@@ -46,6 +46,7 @@ struct oracle *oracle_new(struct cluster *cluster)
 
 void oracle_free(struct oracle *oracle)
 {
+    oracle_groups_release(oracle);
     for (uint32_t n = 0; n < CL_NODES_MAX; n++) {
         for (uint32_t c = 0; c < CL_CLIENTS_MAX; c++) {
             drop_link(oracle, &oracle->links[c][n]);
@@ -180,6 +181,8 @@ void oracle_on_request(struct oracle *oracle, uint32_t client, uint32_t node, st
             unfollow(oracle, link, node, msg.u.unfollow_req.partition);
             continue;
         }
+        if (msg.tag == TAG_shown) /* a count: it asks for nothing */
+            continue;
         struct oracle_op *op = new_op(oracle, client, node, &msg);
         if (link->last == NULL)
             link->first = op;
@@ -219,7 +222,8 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
 #define SCAN(name)                                                                                 \
     DEMAND(name);                                                                                  \
     set_scan(op, msg->u.name.from, msg->u.name.to, msg->u.name.reverse, msg->u.name.count,         \
-             msg->u.name.bytes, msg->u.name.watermark)
+             msg->u.name.bytes, msg->u.name.watermark);                                            \
+    op->filter = model_keep_filter(&oracle->model, msg->u.name.filter)
 #define STREAM(name)                                                                               \
     op->stream = model_find_stream(&oracle->model, &msg->u.name.partition_key, msg->u.name.stream)
     switch ((int)msg->tag) {
@@ -246,6 +250,9 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
         break;
     case TAG_follow_req:
         COMMON(follow_req);
+        break;
+    case TAG_group_req:
+        oracle_group_arrives(oracle, op, &msg->u.group_req);
         break;
     case TAG_streams_req:
         op->id = msg->u.streams_req.req_id;
@@ -317,6 +324,8 @@ static void on_answer(struct oracle *oracle, const struct oracle_op *op, const s
     bool number = op->tag == TAG_version_req || op->tag == TAG_sequence_req;
     if (msg->tag == TAG_fail_reply && op->tag == TAG_append_req)
         oracle_append_failed(oracle, op, &msg->u.fail_reply);
+    else if (msg->tag == TAG_fail_reply && op->tag == TAG_group_req)
+        oracle_group_failed(oracle, op, &msg->u.fail_reply);
     else if (msg->tag == TAG_fail_reply)
         oracle_read_failed(oracle, op, &msg->u.fail_reply);
     else if (msg->tag == TAG_append_reply && op->tag == TAG_append_req)
@@ -327,6 +336,8 @@ static void on_answer(struct oracle *oracle, const struct oracle_op *op, const s
         oracle_read_number(oracle, op, &msg->u.number_reply);
     else if (msg->tag == TAG_streams_reply && op->tag == TAG_streams_req)
         oracle_read_streams(oracle, op, &msg->u.streams_reply);
+    else if (msg->tag == TAG_group_reply && op->tag == TAG_group_req)
+        oracle_group_answered(oracle, op, &msg->u.group_reply);
     else if (msg->tag == TAG_follow_reply && op->tag == TAG_follow_req)
         oracle_follow_answered(oracle, op, &msg->u.follow_reply);
     else
@@ -364,6 +375,8 @@ static uint64_t answered_id(const struct msg *msg)
         return msg->u.number_reply.req_id;
     case TAG_follow_reply:
         return msg->u.follow_reply.req_id;
+    case TAG_group_reply:
+        return msg->u.group_reply.req_id;
     case TAG_streams_reply:
         return msg->u.streams_reply.req_id;
     default:
@@ -376,7 +389,11 @@ void oracle_at_rest(struct oracle *oracle)
     if (!oracle_failed(oracle))
         oracle_log_at_rest(oracle);
     if (!oracle_failed(oracle))
+        oracle_voters_at_rest(oracle);
+    if (!oracle_failed(oracle))
         oracle_append_at_rest(oracle);
     if (!oracle_failed(oracle))
         oracle_read_at_rest(oracle);
+    if (!oracle_failed(oracle))
+        oracle_groups_at_rest(oracle);
 }

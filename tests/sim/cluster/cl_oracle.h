@@ -2,9 +2,11 @@
  *
  *   cl_oracle.c         life, requests and answers on their way, at rest
  *   cl_oracle_log.c     replicas: terms, votes, what is durable, what is committed
+ *   cl_oracle_voters.c  how the voters change, and whose copy goes
  *   cl_oracle_image.c   recovery tried on copies of disks
  *   cl_oracle_append.c  transactions: acknowledged, refused, unknown; their order in time
  *   cl_oracle_read.c    reads, watermarks, followers
+ *   cl_oracle_groups.c  consumer groups
  *   cl_oracle_rewind.c  old copies of all disks are put back
  *
  * `committed` of a partition is the number of its events that some replica has committed; it is
@@ -13,7 +15,9 @@
  * says must be true between them. */
 #pragma once
 
+#include "bucketd/core/log/log.h"
 #include "tests/sim/cluster/cl_durable.h"
+#include "tests/sim/cluster/cl_groups.h"
 #include "tests/sim/cluster/cluster.h"
 #include "tests/sim/cluster/model.h"
 
@@ -26,12 +30,18 @@ struct oracle_op {
     uint32_t partition, stream, event;
     uint64_t from, to, count, bytes, watermark, need, mode;
     bool reverse;
+    const struct filter *filter; /* NULL: none */
     uint64_t arrived_ns;
     uint64_t low;      /* committed events of its partition when it came */
     uint64_t last_idx; /* of the node's log when it came */
     uint64_t term;     /* in which the node led when it came; 0: it didn't */
     bool tx_was_acked; /* before it came */
     bool unwanted;     /* a follow_req that was taken back */
+    /* Of a request about a group, whose `mode` is an enum group_op; of an append that `acks`: */
+    enum cl_group group;
+    struct group_place place; /* the last one that it names */
+    uint64_t token;
+    bool acks;
 };
 
 /* Whether a client gets a partition's new events on this link. */
@@ -56,6 +66,7 @@ struct oracle_tx {
     uint64_t low;       /* committed events of its partition when its first attempt came */
     bool checked;       /* its place was compared with low */
     bool old;           /* sent before old copies of the disks were put back */
+    bool acks;          /* it acknowledges an event of a group */
     bool resent;        /* its client was told that the outcome is unknown */
 };
 
@@ -71,12 +82,14 @@ struct oracle_read {
     struct oracle_op op;
     bool more; /* of a version or sequence: present; of a list of streams: listed */
     uint64_t first, found, watermark;
+    uint64_t next; /* of a scan: where it says to go on */
 };
 
 struct oracle_entry {
     uint64_t term, chain;
     uint64_t commit_term; /* of the node that committed it first, at that time */
     uint64_t marks;       /* hash of all watermarks behind this entry; 0: not seen */
+    uint64_t groups;      /* ... of the consumer groups */
     uint32_t node;        /* that committed it first */
 };
 
@@ -88,11 +101,19 @@ struct oracle_term {
 };
 #define VOTES_PER_DISK 16u
 
+/* A CONFIG entry. */
+struct oracle_voters {
+    uint64_t idx;
+    struct wal_voters voters;
+};
+
 struct oracle_node {
     bool runs;
     uint64_t boots, turns;
-    struct replica_state state; /* after its last turn */
-    uint64_t *marks;            /* watermarks by partition, of this boot */
+    struct replica_state state;    /* after its last turn */
+    struct oracle_voters in_force; /* ... and its voters then */
+    uint64_t released_disk_id;     /* of the last copy that it has removed */
+    uint64_t *marks;               /* watermarks by partition, of this boot */
     struct durable_log durable;
     bool blind;                     /* damage hides what is durable */
     bool unsure;                    /* ... and the log's end */
@@ -125,6 +146,7 @@ struct oracle_partition {
     /* How it grew, for what was committed at an earlier time. */
     struct oracle_mark *marks;
     uint64_t mark_count, mark_cap;
+    struct buf fates[CL_GROUPS]; /* of its events */
 };
 
 struct oracle {
@@ -138,14 +160,17 @@ struct oracle {
     uint64_t log_len, log_cap; /* log_len: highest committed idx + 1 */
     struct oracle_term *terms; /* ascending */
     uint64_t term_count, term_cap;
-    uint64_t copy_idx; /* committed when the first of the disks' copies was taken */
-    bool rewound;      /* such copies were put back */
+    struct oracle_voters committed; /* the last one that names disks */
+    uint64_t copy_idx;              /* committed when the first of the disks' copies was taken */
+    bool rewound;                   /* such copies were put back */
     struct oracle_tx *txs;
     uint32_t tx_cap;
     struct oracle_claim *claims;
     uint32_t claim_count, claim_cap;
     struct oracle_read *reads;
     uint32_t read_count, read_cap;
+    struct buf givings;
+    uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
     struct prng prng;
     struct oracle_totals totals;
 };
@@ -183,6 +208,15 @@ void oracle_log_step(struct oracle *oracle, uint32_t node);
 void oracle_log_message(struct oracle *oracle, uint32_t from, uint32_t to, const struct msg *msg);
 void oracle_log_at_rest(struct oracle *oracle);
 
+/* --- cl_oracle_voters.c --- */
+/* After a turn, before oracle_node.state is renewed. */
+void oracle_voters_step(struct oracle *oracle, uint32_t node, const struct replica_state *now);
+void oracle_voters_entries(struct oracle *oracle, uint32_t from, uint32_t to,
+                           const struct msg_entries *m);
+/* The nodes of this mask are a majority of the node's voters, before or after its last turn. */
+bool oracle_voters_suffice(const struct oracle *oracle, uint32_t node, uint32_t mask);
+void oracle_voters_at_rest(struct oracle *oracle);
+
 /* --- cl_oracle_image.c --- */
 /* Recovers a copy of the node's disk, twice. cut: as a power cut would leave it now. */
 void oracle_check_image(struct oracle *oracle, uint32_t node, bool cut);
@@ -198,6 +232,23 @@ void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
 /* An answer showed this event. */
 void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event);
 void oracle_append_at_rest(struct oracle *oracle);
+
+/* --- cl_oracle_groups.c --- */
+void oracle_groups_release(struct oracle *oracle);
+void oracle_group_arrives(struct oracle *oracle, struct oracle_op *op,
+                          const struct msg_group_req *req);
+void oracle_group_answered(struct oracle *oracle, const struct oracle_op *op,
+                           const struct msg_group_reply *reply);
+void oracle_group_failed(struct oracle *oracle, const struct oracle_op *op,
+                         const struct msg_fail_reply *reply);
+/* What an append acknowledges; the list may be empty. */
+void oracle_acks_arrive(struct oracle *oracle, struct oracle_op *op, struct span list);
+void oracle_acks_stored(struct oracle *oracle, const struct oracle_op *op);
+/* Another request may have acknowledged the event, or taken it away. */
+bool oracle_acks_may_fail(struct oracle *oracle, const struct oracle_op *op);
+/* The node has committed up to this idx. */
+void oracle_groups_step(struct oracle *oracle, uint32_t node, uint64_t idx);
+void oracle_groups_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_read.c --- */
 void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,

@@ -45,9 +45,11 @@ void oracle_append_arrives(struct oracle *oracle, struct oracle_op *op,
     struct oracle_tx *own = oracle_tx_of(oracle, op->tx);
     op->tx_was_acked = tx->acked;
     op->attempt = own->attempts;
+    oracle_acks_arrive(oracle, op, req->acks);
     if (own->attempts++ == 0) {
         own->client = op->client;
         own->low = op->low;
+        own->acks = op->acks;
     }
     if (tx->invalid || tx->copy_of != NO_TX)
         return;
@@ -107,6 +109,8 @@ void oracle_append_answered(struct oracle *oracle, const struct oracle_op *op,
     if (oracle_failed(oracle))
         return;
     check_tail_committed(oracle, op);
+    if (op->acks)
+        oracle_acks_stored(oracle, op);
     model_place(model, tx, reply->first_sequence);
     check_place(oracle, op->node, tx);
     struct partition_log *log = &model->partitions[tx->partition];
@@ -152,7 +156,9 @@ void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
     if (tx->invalid || err == ERR_MAXSIZE)
         return;
     check_tail_committed(oracle, op);
-    add_claim(oracle, op, err, reply->text);
+    bool of_group = op->acks && (err == ERR_CHANGED || err == ERR_NOGROUP);
+    if (!of_group || !oracle_acks_may_fail(oracle, op))
+        add_claim(oracle, op, err, reply->text);
 }
 
 /* A later attempt stored it: the refusal of this one was true then, and comes late. */
@@ -179,6 +185,8 @@ static bool refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op
         return true;
     case ERR_NO_QUORUM:
         return !is_young(oracle, op->node);
+    case ERR_NOGROUP:
+        return op->acks;
     case ERR_EXISTS:
         return tx->copy_of != NO_TX;
     case ERR_MAXSIZE:
@@ -351,7 +359,8 @@ static void judge_claim(struct oracle *oracle, const struct oracle_claim *claim)
 static bool may_be_late(const struct oracle *oracle, const struct tx *tx)
 {
     const bool *faults = oracle->cluster->swarm.faults;
-    bool refusable = faults[CL_READ_ERROR] || faults[CL_ROT] || tx->guard_count > 0;
+    bool refusable = faults[CL_READ_ERROR] || faults[CL_ROT] || tx->guard_count > 0 ||
+                     oracle->txs[tx->index].acks;
     for (uint32_t i = 0; i < tx->count; i++)
         refusable = refusable || tx->events[i].expect != EXPECT_ANY;
     return refusable && oracle->txs[tx->index].attempts > 1;

@@ -45,6 +45,9 @@ void oracle_log_start(struct oracle *oracle, uint32_t node)
     bucket_get_replica_state(bucket, &now);
     self->runs = true;
     self->boots++;
+    if (self->state.leaving &&
+        now.disk_id != self->disk_id) /* it ended while it removed its copy */
+        oracle_on_release(oracle, node);
     if (self->disk_id != 0 && now.disk_id != self->disk_id)
         begin_disk(oracle, node, &now);
     memset(self->marks, 0, oracle->partition_count * sizeof *self->marks);
@@ -185,6 +188,7 @@ void oracle_log_step(struct oracle *oracle, uint32_t node)
         check_log(oracle, node, &now);
     if (now.commit_idx != self->state.commit_idx && !self->restored)
         on_commit(oracle, node, &now);
+    oracle_voters_step(oracle, node, &now);
     self->state = now;
     if (self->restored)
         self->state.commit_idx = 0;
@@ -276,6 +280,19 @@ static bool may_be_removed(const struct oracle_node *node)
     return node->was_wiped || node->restored || node->state.holed;
 }
 
+/* Where nodes stay as they are, the settings tell: while a voter that lost its disk is replaced
+ * there is one less. */
+static bool is_quorum(const struct oracle *oracle, uint32_t node, uint32_t mask)
+{
+    const struct cl_swarm *swarm = &oracle->cluster->swarm;
+    uint32_t wiped = 0, replicas = swarm->config.replica_count;
+    if (swarm->faults[CL_GROW])
+        return oracle_voters_suffice(oracle, node, mask);
+    for (uint32_t n = 0; n < CL_NODES_MAX; n++)
+        wiped += may_be_removed(&oracle->nodes[n]);
+    return (uint32_t)__builtin_popcount(mask) > (replicas - min_u64(wiped, (replicas - 1) / 2)) / 2;
+}
+
 static void on_leader(struct oracle *oracle, uint32_t node, const struct replica_state *now)
 {
     /* What was committed in older terms; one that wins late knows nothing of newer ones. */
@@ -298,17 +315,12 @@ static void on_leader(struct oracle *oracle, uint32_t node, const struct replica
                     "term %lu, idx %lu term %lu is committed",
                     node, now->term, now->last_idx, now->last_term, committed,
                     oracle->log[committed].term);
-    if (is_alone(oracle))
-        return;
-    /* While a voter that lost its disk is replaced there is one less. */
-    uint32_t votes = 0, wiped = 0, replicas = oracle->cluster->swarm.config.replica_count;
-    for (uint32_t n = 0; n < CL_NODES_MAX; n++) {
-        votes += term->votes[n] % VOTES_PER_DISK == node + 1;
-        wiped += may_be_removed(&oracle->nodes[n]);
-    }
-    if (votes < (replicas - min_u64(wiped, (replicas - 1) / 2)) / 2 + 1)
-        inside_fail(oracle, "one leader", "node %u leads in term %lu with %u of %u votes", node,
-                    now->term, votes, replicas);
+    uint32_t votes = 1u << node; /* a sole voter asks nobody */
+    for (uint32_t n = 0; n < CL_NODES_MAX; n++)
+        votes |= (uint32_t)(term->votes[n] % VOTES_PER_DISK == node + 1) << n;
+    if (!is_quorum(oracle, node, votes))
+        inside_fail(oracle, "one leader", "node %u leads in term %lu with the votes of nodes %#x",
+                    node, now->term, votes);
 }
 
 /* --- the log --- */
@@ -344,7 +356,8 @@ static void on_commit(struct oracle *oracle, uint32_t node, const struct replica
                     before->commit_idx, idx);
         return;
     }
-    bool same_term = before->term == now->term && !is_alone(oracle);
+    bool alone = raft_is_alone(cluster_bucket(oracle->cluster, node)->raft);
+    bool same_term = before->term == now->term && !alone;
     if (same_term && before->role == ROLE_FOLLOWER && now->role == ROLE_FOLLOWER &&
         idx > now->verified_idx)
         inside_fail(oracle, "verified",
@@ -364,6 +377,8 @@ static void on_commit(struct oracle *oracle, uint32_t node, const struct replica
                     "term %lu",
                     node, now->term, idx, oracle->log[idx].term);
     check_marks(oracle, node, idx, now->damaged);
+    if (idx > before->commit_idx)
+        oracle_groups_step(oracle, node, idx);
     if (idx > known)
         check_quorum(oracle, idx);
 }
@@ -432,21 +447,20 @@ static void check_quorum(struct oracle *oracle, uint64_t idx)
 {
     const struct bucket_config *config = &oracle->cluster->swarm.config;
     const struct oracle_entry *entry = &oracle->log[idx];
-    uint32_t count = 0, wiped = 0;
+    uint32_t holders = 0;
     if (entry->term == 0)
         return;
     for (uint32_t i = 0; i < config->replica_count; i++) {
         struct oracle_node *other = &oracle->nodes[config->replicas[i]];
         (void)durable_of(oracle, config->replicas[i]);
-        count += other->blind || other->lost_idx >= idx ||
-                 durable_log_holds(&other->durable, idx, entry->chain);
-        wiped += may_be_removed(other);
+        if (other->blind || other->lost_idx >= idx ||
+            durable_log_holds(&other->durable, idx, entry->chain))
+            holders |= 1u << config->replicas[i];
     }
-    if (count < (config->replica_count - min_u64(wiped, (config->replica_count - 1) / 2)) / 2 + 1)
+    if (!is_quorum(oracle, entry->node, holders))
         inside_fail(oracle, "quorum",
-                    "idx %lu term %lu is committed (node %u), and durable on %u "
-                    "of %u nodes",
-                    idx, entry->term, entry->node, count, config->replica_count);
+                    "idx %lu term %lu is committed (node %u), and durable on the nodes %#x", idx,
+                    entry->term, entry->node, holders);
 }
 
 /* --- messages --- */
@@ -468,6 +482,7 @@ void oracle_log_message(struct oracle *oracle, uint32_t from, uint32_t to, const
         break;
     case TAG_entries:
         check_term_said(oracle, from, msg->u.entries.term, "entries");
+        oracle_voters_entries(oracle, from, to, &msg->u.entries);
         break;
     case TAG_entries_ack:
         check_term_said(oracle, from, msg->u.entries_ack.term, "an acknowledgement");
@@ -556,11 +571,11 @@ static void on_ack(struct oracle *oracle, uint32_t node, const struct msg_entrie
 
 void oracle_log_at_rest(struct oracle *oracle)
 {
-    const struct bucket_config *config = &oracle->cluster->swarm.config;
-    uint32_t leaders = 0, first = config->replicas[0];
+    const struct cl_nodes *replicas = &oracle->cluster->wanted;
+    uint32_t leaders = 0, first = replicas->list[0];
     const struct replica_state *a = &oracle->nodes[first].state;
-    for (uint32_t i = 0; i < config->replica_count; i++) {
-        uint32_t node = config->replicas[i];
+    for (uint32_t i = 0; i < replicas->count; i++) {
+        uint32_t node = replicas->list[i];
         const struct replica_state *b = &oracle->nodes[node].state;
         leaders += b->role == ROLE_LEADER;
         if (b->commit_idx != b->last_idx || b->commit_idx != a->commit_idx ||

@@ -17,6 +17,8 @@ static void cover(struct oracle *oracle, const struct oracle_op *op, uint64_t fi
                   uint64_t count);
 static void keep(struct oracle *oracle, const struct oracle_read *read);
 static void judge(struct oracle *oracle, const struct oracle_read *read);
+static void judge_filtered(struct oracle *oracle, const struct oracle_read *read, bool any,
+                           uint64_t first, uint64_t last);
 static void judge_number(struct oracle *oracle, const struct oracle_read *read, uint64_t there);
 static void judge_get(struct oracle *oracle, const struct oracle_read *read);
 static void judge_list(struct oracle *oracle, const struct oracle_read *read);
@@ -31,8 +33,15 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
     while (rec_next_stored_event(&list, &event) == ERR_OK && !oracle_failed(oracle)) {
         oracle_see_event(oracle, op->node, &event);
         uint64_t position = stream ? event.version : event.sequence;
+        bool follows = op->reverse ? position < at : position > at;
+        if (op->filter != NULL && !filter_passes(op->filter, event.stream, event.name))
+            oracle_fail(oracle, "filters",
+                        "node %u: a scan of p%u answers event %lu, which wasn't asked for",
+                        op->node, op->partition, position);
         if (count == 0)
             first = at = position;
+        else if (op->filter != NULL && follows)
+            at = position;
         else if (position != (op->reverse ? --at : ++at))
             oracle_fail(oracle, "slices", "node %u: a scan of p%u jumps to %lu", op->node,
                         op->partition, position);
@@ -54,10 +63,11 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
     struct oracle_read read = {
         .op = *op, .more = reply->more, .found = count, .watermark = reply->watermark};
     read.first = first;
+    read.next = reply->next;
     if (op->tag == TAG_get_req) {
         check_get(oracle, op, count, &event);
     } else {
-        if (reply->more && reply->next != (op->reverse ? at - 1 : at + 1))
+        if (op->filter == NULL && reply->more && reply->next != (op->reverse ? at - 1 : at + 1))
             oracle_fail(oracle, "slices", "node %u: a chunk ends at %lu and says to go on at %lu",
                         op->node, at, reply->next);
         cover(oracle, op, first, count);
@@ -149,6 +159,22 @@ void oracle_on_told(struct oracle *oracle, uint32_t client, const struct msg *re
                     client, watermark, least);
 }
 
+/* The same as a scan that has found nothing there. */
+void oracle_on_passed_over(struct oracle *oracle, const struct filter *filter, uint32_t partition,
+                           uint32_t stream, uint64_t from, uint64_t end)
+{
+    struct oracle_op op = {.tag =
+                               stream == NO_STREAM ? TAG_scan_partition_req : TAG_scan_stream_req,
+                           .partition = partition,
+                           .stream = stream,
+                           .from = from,
+                           .to = end - 1,
+                           .filter = filter};
+    if (from < end)
+        keep(oracle, &(struct oracle_read){
+                         .op = op, .next = end, .watermark = oracle_committed(oracle, partition)});
+}
+
 /* --- watermarks --- */
 
 /* Where a single replica has lost its newest events, what it shows before them is right, as long as
@@ -161,7 +187,7 @@ static bool tells_all(const struct oracle *oracle, const struct oracle_op *op,
     if (!oracle->cluster->crippled)
         return true;
     if (op->tag != TAG_scan_partition_req)
-        return reply->count == 0 && any;
+        return reply->count == 0 && !reply->more && any;
     return any && !reply->more && last >= reply->watermark;
 }
 
@@ -296,6 +322,10 @@ static void judge(struct oracle *oracle, const struct oracle_read *read)
     /* In front of damage a chunk may end anywhere, and say that more follows. */
     if (read->more && oracle->nodes[op->node].was_damaged)
         return;
+    if (op->filter != NULL) {
+        judge_filtered(oracle, read, any, first, last);
+        return;
+    }
     bool right = any ? read->found > 0 && read->first == first &&
                            (op->reverse ? end >= last : end <= last) && read->more == (end != last)
                      : read->found == 0 && !read->more;
@@ -305,6 +335,36 @@ static void judge(struct oracle *oracle, const struct oracle_read *read)
                     "from %lu, more=%d",
                     op->node, op->partition, stream ? model->streams[op->stream].name : "",
                     op->from, op->to, there, read->watermark, read->found, read->first, read->more);
+}
+
+/* All that passes is there of what it has looked at: from `first` up to where it says to go on, and
+ * where there is no more, up to `last`. any: there is a range. */
+static void judge_filtered(struct oracle *oracle, const struct oracle_read *read, bool any,
+                           uint64_t first, uint64_t last)
+{
+    const struct oracle_op *op = &read->op;
+    uint32_t stream = op->tag == TAG_scan_stream_req ? op->stream : NO_STREAM;
+    uint64_t looked = 0, passing = 0;
+    bool right = !any && !read->more;
+    if (any && op->reverse) {
+        looked = first - (read->more ? read->next : last - 1);
+        right = !read->more || (read->next >= last && read->next < first);
+        if (right)
+            passing = model_count_passing(&oracle->model, op->filter, op->partition, stream,
+                                          first + 1 - looked, first + 1);
+    } else if (any) {
+        looked = read->next - first;
+        right = read->more ? read->next > first && read->next <= last : read->next == last + 1;
+        if (right)
+            passing = model_count_passing(&oracle->model, op->filter, op->partition, stream, first,
+                                          read->next);
+    }
+    if (!right || passing != read->found)
+        oracle_fail(oracle, "filters",
+                    "node %u, p%u: a scan %lu..%lu with a filter below %lu answers %lu events and "
+                    "says to go on at %lu, more=%d: of those %lu pass %lu",
+                    op->node, op->partition, op->from, op->to, read->watermark, read->found,
+                    read->next, read->more, looked, passing);
 }
 
 static void judge_number(struct oracle *oracle, const struct oracle_read *read, uint64_t there)
@@ -343,18 +403,18 @@ static void judge_get(struct oracle *oracle, const struct oracle_read *read)
 
 void oracle_read_at_rest(struct oracle *oracle)
 {
-    const struct bucket_config *config = &oracle->cluster->swarm.config;
+    const struct cl_nodes *replicas = &oracle->cluster->wanted;
     for (uint32_t i = 0; i < oracle->read_count && !oracle_failed(oracle); i++)
         judge(oracle, &oracle->reads[i]);
     oracle->read_count = 0;
-    for (uint32_t i = 0; i < config->replica_count; i++) {
-        const struct oracle_node *node = &oracle->nodes[config->replicas[i]];
+    for (uint32_t i = 0; i < replicas->count; i++) {
+        const struct oracle_node *node = &oracle->nodes[replicas->list[i]];
         for (uint32_t p = 0; p < oracle->partition_count; p++) {
             if (node->covered[p] != oracle->partitions[p].committed)
                 oracle_fail(oracle, "equal logs",
                             "at the end node %u shows %lu events of p%u, "
                             "committed are %lu",
-                            config->replicas[i], node->covered[p], p,
+                            replicas->list[i], node->covered[p], p,
                             oracle->partitions[p].committed);
         }
     }

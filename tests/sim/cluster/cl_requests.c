@@ -106,11 +106,16 @@ static bool is_under_way(const struct cl_client *client, uint32_t tx)
 
 struct tx *request_invent_tx(struct cl_client *client)
 {
+    uint64_t stream = prng_below(&client->prng, client->model->stream_count);
+    return request_invent_tx_of(client, (uint32_t)stream);
+}
+
+struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream)
+{
     struct model *model = client->model;
     const struct cl_workload *workload = client->workload;
     const struct bucket_config *config = &client->cluster->swarm.config;
     struct prng *prng = &client->prng;
-    uint32_t stream = (uint32_t)prng_below(prng, model->stream_count);
     uint32_t count = 1;
     if (prng_chance(prng, workload->multi_chance))
         count = (uint32_t)prng_range(prng, 1, workload->tx_events_max);
@@ -355,9 +360,16 @@ static void ask_events(struct cl_request *request, uint32_t index)
         high = low > 0 ? low - 1 : 0; /* an empty range */
     uint64_t count = prng_chance(prng, 300000) ? 200 : prng_range(prng, 1, 20);
     uint64_t bytes = prng_chance(prng, 300000) ? SCAN_CHUNK_BYTES : prng_range(prng, 1, 4000);
+    const struct filter *filter = NULL;
+    if (prng_chance(&request->client->filter_prng, 300000))
+        filter = model_invent_filter(request->client->model, &request->client->filter_prng);
 #define RANGE                                                                                      \
     .from = reverse ? high : low, .to = reverse ? low : high, .reverse = reverse, .count = count,  \
-    .bytes = bytes, .watermark = UINT64_MAX
+    .bytes = bytes, .watermark = UINT64_MAX,                                                       \
+    .filter = filter != NULL ? filter->packed : (struct span)                                      \
+    {                                                                                              \
+        0                                                                                          \
+    }
     struct msg *msg = &request->call.msg;
     if (partition)
         *msg = (struct msg){.tag = TAG_scan_partition_req, .u.scan_partition_req = {DEMAND, RANGE}};

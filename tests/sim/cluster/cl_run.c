@@ -46,6 +46,23 @@ const char *const cl_plant_names[] = {
     [PLANT_HALF_VISIBLE] = "half-visible",
     [PLANT_REPEATED_ANEW] = "repeated-anew",
     [PLANT_LIST_UNCOMMITTED] = "list-uncommitted",
+    [PLANT_FEED_UNCOMMITTED] = "feed-uncommitted",
+    [PLANT_LET_GO_UNSETTLED] = "let-go-unsettled",
+    [PLANT_CHANGE_UNSETTLED] = "change-unsettled",
+    [PLANT_TWO_CHANGES] = "two-changes",
+    [PLANT_SEND_UNSYNCED] = "send-unsynced",
+    [PLANT_ONE_TO_TWO] = "one-to-two",
+    [PLANT_OLD_WANTED] = "old-wanted",
+    [PLANT_LET_GO_AT_ONCE] = "let-go-at-once",
+    [PLANT_NEWCOMER_FOUNDS] = "newcomer-founds",
+    [PLANT_SHOWN_UNCOMMITTED] = "shown-uncommitted",
+    [PLANT_DEPOSED_SHOWS] = "deposed-shows",
+    [PLANT_FILTER_SKIPS] = "filter-skips",
+    [PLANT_GROUP_ANSWERS_EARLY] = "group-answers-early",
+    [PLANT_NEWEST_KEPT] = "newest-kept",
+    [PLANT_ACKS_FIRST] = "acks-first",
+    [PLANT_GROUPS_OF_OTHER_FILE] = "groups-of-other-file",
+    [PLANT_GROUP_LOOKS_TOO_FAR] = "group-looks-too-far",
     [PLANT_RETRY_UNMARKED] = "retry-unmarked",
     [PLANT_ORDER_LOST] = "order-lost",
     [PLANT_ANSWERED_TWICE] = "answered-twice",
@@ -131,16 +148,21 @@ static size_t read_all(int fd, void *to, size_t len)
     }
 }
 
-void cl_print_arguments(const struct cl_options *options, struct buf *out)
+static void print_classes(const char *before, const bool classes[CL_FAULT_COUNT], struct buf *out)
 {
-    buf_printf(out, "--seed %lu", options->seed);
-    const char *before = " --without ";
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++) {
-        if (!options->without[i])
+        if (!classes[i])
             continue;
         buf_printf(out, "%s%s", before, cl_fault_names[i]);
         before = ",";
     }
+}
+
+void cl_print_arguments(const struct cl_options *options, struct buf *out)
+{
+    buf_printf(out, "--seed %lu", options->seed);
+    print_classes(" --with ", options->with, out);
+    print_classes(" --without ", options->without, out);
     if (options->ops_max != UINT64_MAX)
         buf_printf(out, " --ops %lu", options->ops_max);
     if (options->crashes_max != UINT64_MAX)

@@ -12,6 +12,8 @@ static void subscribe(struct cl_subscription *sub);
 static void activate(struct cl_subscription *sub);
 static void end(struct cl_subscription *sub);
 static void read_message(struct cl_subscription *sub);
+static void read_position(struct cl_subscription *sub, const char *text);
+static void move(struct cl_subscription *sub, struct cl_source *source, uint64_t position);
 static struct cl_source *find_source(struct cl_subscription *sub, const struct tx *tx, uint32_t i);
 static uint64_t position_at(const struct cl_client *client, const struct cl_source *source,
                             uint64_t sequence);
@@ -21,7 +23,12 @@ void subscriptions_init(struct cl_client *client)
     struct prng *prng = &client->prng;
     const struct model *model = client->model;
     for (uint32_t i = 0; i < 2; i++)
-        client->subscriptions[i] = (struct cl_subscription){.client = client, .of_streams = i == 1};
+        client->subscriptions[i] = (struct cl_subscription){
+            .client = client,
+            .of_streams = i == 1,
+            .filter = prng_chance(&client->filter_prng, 400000)
+                          ? model_invent_filter(client->model, &client->filter_prng)
+                          : NULL};
     for (uint32_t s = 0; s < model->stream_count; s++) {
         if (prng_chance(prng, client->workload->follow_chance))
             add_source(&client->subscriptions[0], model->streams[s].partition, NO_STREAM);
@@ -84,6 +91,8 @@ static void subscribe(struct cl_subscription *sub)
     struct subscribe_args args = {.window = prng_range(&client->prng, 1, 100),
                                   .count = sub->source_count};
     struct uuid id = {0};
+    if (sub->filter != NULL)
+        buf_append_span(&args.filter, sub->filter->packed);
     for (uint32_t i = 0; i < sub->source_count; i++) {
         const struct cl_source *source = &sub->sources[i];
         struct start_args start = {.latest = source->latest, .position = source->next};
@@ -106,6 +115,7 @@ static void subscribe(struct cl_subscription *sub)
     sub->subscription = subscription_new(client->netd.hubs, sub, &id, 3, &args, args.window,
                                          client->netd.config.partition.count,
                                          netd_now_ms(client) + client->workload->patience_ns / MS);
+    buf_release(&args.filter);
     if (sub->subscription->waiting == 0)
         activate(sub);
 }
@@ -153,6 +163,8 @@ struct buf *subscription_push_room(void *ctx, void *owner)
 static void read_message(struct cl_subscription *sub)
 {
     static const char head[] = ">4\r\n+message\r\n+00000000-0000-0000-0000-000000000000\r\n:";
+    static const char position_head[] =
+        ">4\r\n+position\r\n+00000000-0000-0000-0000-000000000000\r\n";
     static const char map[] = "\r\n%11\r\n+event_id\r\n+";
     struct cl_client *client = sub->client;
     struct trace *trace = &client->cluster->trace;
@@ -160,6 +172,11 @@ static void read_message(struct cl_subscription *sub)
     uint32_t i;
     if (sub->message.len == 0 || trace->failed)
         return;
+    buf_append(&sub->message, "", 1);
+    if (strncmp((char *)sub->message.ptr, position_head, strlen(position_head)) == 0) {
+        read_position(sub, (char *)sub->message.ptr + strlen(position_head));
+        return;
+    }
     char *end;
     uint64_t cursor = strtoull((char *)sub->message.ptr + strlen(head), &end, 10);
     bool ok = uuid_parse(span_of(end + strlen(map), UUID_TEXT_LEN), &id);
@@ -172,17 +189,66 @@ static void read_message(struct cl_subscription *sub)
         return;
     }
     uint64_t position = sub->of_streams ? tx->events[i].version : tx->first_seq + i;
-    bool right = position == source->next;
-    if (source->latest)
-        right = client->model->partitions[source->partition].known < source->known ||
-                position <= position_at(client, source, source->known);
+    move(sub, source, position);
+    source->latest = false;
+    source->next = position + 1;
+}
+
+/* The position of a source, whose events before it were passed over. */
+static void read_position(struct cl_subscription *sub, const char *text)
+{
+    struct cl_source *found = NULL;
+    uint64_t number = strtoull(text + 1, NULL, 10);
+    const char *name = strchr(text, '\n') + 1;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < sub->source_count; i++) {
+        struct cl_source *source = &sub->sources[i];
+        bool named = source->partition == number;
+        if (sub->of_streams) {
+            const struct model_stream *stream = &sub->client->model->streams[source->stream];
+            named = stream->name_len == number && strncmp(name, stream->name, number) == 0;
+        }
+        found = named ? source : found;
+        count += named;
+    }
+    if (sub->of_streams)
+        name = strchr(name, '\n') + 1;
+    uint64_t position = strtoull(name + 1, NULL, 10);
+    sub->message.len = 0;
+    if (count > 1) /* streams of several keys may share a name */
+        return;
+    if (found == NULL || sub->filter == NULL) {
+        trace_fail(
+            &sub->client->cluster->trace,
+            "[subscriptions] client %u: the position of %lu is told, which it doesn't follow",
+            sub->client->index, number);
+        return;
+    }
+    move(sub, found, position);
+    found->latest = false;
+    found->next = position;
+}
+
+/* The next event, or what is passed over, comes up to this position. */
+static void move(struct cl_subscription *sub, struct cl_source *source, uint64_t position)
+{
+    struct cl_client *client = sub->client;
+    struct trace *trace = &client->cluster->trace;
+    uint64_t from = source->next;
+    bool right = sub->filter != NULL ? position >= from : position == from;
+    if (source->latest) {
+        bool known = client->model->partitions[source->partition].known >= source->known;
+        from = known ? position_at(client, source, source->known) : position;
+        right = sub->filter != NULL || position <= from;
+    }
     if (!right)
         trace_fail(trace, "[subscriptions] client %u: event %lu of %s (p%u) comes, %lu is next",
                    client->index, position,
                    sub->of_streams ? client->model->streams[source->stream].name : "all",
                    source->partition, source->next);
-    source->latest = false;
-    source->next = position + 1;
+    else if (sub->filter != NULL)
+        oracle_on_passed_over(client->cluster->oracle, sub->filter, source->partition,
+                              source->stream, from, position);
 }
 
 static struct cl_source *find_source(struct cl_subscription *sub, const struct tx *tx, uint32_t i)
@@ -215,7 +281,13 @@ const struct cl_source *subscriptions_find_behind(const struct cl_client *client
                 client, source, oracle_committed(client->cluster->oracle, source->partition));
             uint64_t next =
                 source->latest ? position_at(client, source, source->known) : source->next;
-            if (sub->subscription == NULL || next != all)
+            bool misses = next != all;
+            if (misses && sub->filter != NULL)
+                misses = client->model->partitions[source->partition].known <
+                             oracle_committed(client->cluster->oracle, source->partition) ||
+                         model_count_passing(client->model, sub->filter, source->partition,
+                                             source->stream, next, all) > 0;
+            if (sub->subscription == NULL || misses)
                 return source;
         }
     }

@@ -1,5 +1,6 @@
 /* What a seed tries: every seed leaves out some faults and some kinds of work, so that none hides
  * another. */
+#include "bucketd/core/planted.h"
 #include "common/placement.h"
 #include "tests/sim/cluster/cl_internal.h"
 
@@ -34,6 +35,8 @@ const char *const cl_fault_names[CL_FAULT_COUNT] = {
     [CL_FRONT] = "front",
     [CL_RESTORE] = "restore",
     [CL_RETURN] = "return",
+    [CL_GONE] = "gone",
+    [CL_GROW] = "grow",
 };
 
 /* Chance in a million that a seed has the class at all. */
@@ -48,6 +51,7 @@ static const uint64_t fault_chances[CL_FAULT_COUNT] = {
     [CL_ROT] = 250000,       [CL_WIPE] = 200000,       [CL_CLOCK] = 500000,
     [CL_JUMP] = 250000,      [CL_NARROW] = 300000,     [CL_LOSE] = 250000,
     [CL_FRONT] = 150000,     [CL_RESTORE] = 200000,    [CL_RETURN] = 200000,
+    [CL_GONE] = 100000,      [CL_GROW] = 200000,
 };
 
 static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
@@ -60,10 +64,14 @@ static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
          sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng);
+static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng);
 static void draw_network(struct cl_swarm *swarm, struct prng *prng);
 static void draw_processes(struct cl_swarm *swarm, struct prng *prng);
 static void draw_disks(struct cl_swarm *swarm, struct prng *prng);
 static void draw_classes(struct cl_swarm *swarm, struct prng *prng);
+static void suit_plant(struct cl_swarm *swarm, int plant);
+static void prepare_gone(struct cl_swarm *swarm);
+static void prepare_grow(struct cl_swarm *swarm, struct prng *prng);
 
 void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
 {
@@ -89,6 +97,8 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     draw_processes(swarm, &parts[3]);
     draw_disks(swarm, &parts[4]);
     draw_classes(swarm, &parts[5]);
+    if (options->plant != PLANT_NONE)
+        suit_plant(swarm, options->plant);
     if (options->ops_max < swarm->ops)
         swarm->ops = options->ops_max;
     if (options->storms_max < swarm->storms)
@@ -96,11 +106,33 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     if (options->crashes_max < swarm->crashes_max)
         swarm->crashes_max = options->crashes_max;
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
-        swarm->faults[i] = swarm->faults[i] && !options->without[i];
+        swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
+    if (swarm->faults[CL_GONE])
+        prepare_gone(swarm);
+    swarm->birth.count = swarm->config.replica_count;
+    memcpy(swarm->birth.list, swarm->config.replicas, sizeof swarm->birth.list);
+    if (swarm->faults[CL_GROW])
+        prepare_grow(swarm, &parts[7]);
     cl_workload_draw(&swarm->workload, swarm, &parts[6]);
+    struct prng of_groups = prng_fork(&seed);
+    draw_groups(swarm, options->plant, &of_groups);
 #ifdef PLANTED_BUGS
     swarm->config.planted = options->plant;
 #endif
+}
+
+/* Each third seed has consumer groups. With a planted bug, all have them that need them. */
+static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng)
+{
+    struct bucket_config *config = &swarm->config;
+    config->lease_ns = PICK(prng, 50, 1000, 10000) * MS;
+    config->deliveries_max = PICK(prng, 1, 3, 10);
+    config->pending_max = PICK(prng, 5, 50, 10000);
+    swarm->workload.groups =
+        plant == PLANT_NONE
+            ? prng_below(prng, 3) == 0
+            : plant >= PLANT_GROUP_ANSWERS_EARLY && plant <= PLANT_GROUP_LOOKS_TOO_FAR;
+    config->may_have_groups = swarm->workload.groups;
 }
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng)
@@ -138,6 +170,9 @@ static void draw_config(struct cl_swarm *swarm, struct prng *prng)
     /* In every second run the background looks for damage. */
     config->scrub_bytes_per_s = config->cluster_id.bytes[0] % 2 * (256u << 10);
     config->scrub_pause_ns = SECOND;
+    /* In every eighth run some 50 events fill a segment's index, and so the segment: then a table
+     * of it grows, and all else is as it was reserved for the first event. */
+    config->index_open_bytes = config->cluster_id.bytes[1] % 8 == 0 ? 510500 : 0;
     (void)placement_replicas(config->bucket, swarm->nodes, replicas, config->replicas);
 }
 
@@ -221,23 +256,69 @@ static void draw_classes(struct cl_swarm *swarm, struct prng *prng)
         swarm->faults[CL_ROT] = swarm->faults[CL_LOSE] = swarm->faults[CL_FRONT] = false;
 }
 
+/* A bug that needs a class is looked for only in seeds that have it. */
+static void suit_plant(struct cl_swarm *swarm, int plant)
+{
+    swarm->faults[CL_GROW] = plant >= PLANT_CHANGE_UNSETTLED && plant <= PLANT_NEWCOMER_FOUNDS;
+    swarm->faults[CL_GONE] |= plant == PLANT_LET_GO_UNSETTLED;
+    if (plant == PLANT_TRUST_COMMITTED) {
+        swarm->faults[CL_RESTORE] = true;
+        swarm->faults[CL_GONE] = false; /* it goes without old copies */
+    }
+}
+
+/* Of four voters three must agree. So one that is gone and one that refuses are enough to stop the
+ * group. Lost disks bring newcomers. */
+static void prepare_gone(struct cl_swarm *swarm)
+{
+    struct bucket_config *config = &swarm->config;
+    config->replica_count = 4;
+    if (swarm->nodes < config->replica_count)
+        swarm->nodes = config->replica_count;
+    (void)placement_replicas(config->bucket, swarm->nodes, config->replica_count, config->replicas);
+    /* Small segments, so that a newcomer soon has some. */
+    config->segment_bytes = 4 << 10;
+    config->event_bytes_max = 1500;
+    config->transaction_bytes_max = 2000;
+    config->index_cache_bytes = max_u64(config->index_cache_bytes, 1 << 20);
+    swarm->faults[CL_WIPE] = true;
+    swarm->faults[CL_RESTORE] = swarm->faults[CL_RETURN] = false;
+}
+
+static void prepare_grow(struct cl_swarm *swarm, struct prng *prng)
+{
+    struct bucket_config *config = &swarm->config;
+    uint32_t first = (uint32_t)PICK(prng, 1, 1, 1, 2, 3, 3, 3, 5);
+    swarm->nodes = (uint32_t)prng_range(prng, max_u64(first, 4), CL_NODES_MAX);
+    swarm->birth.count = placement_replicas(config->bucket, first, first, swarm->birth.list);
+    config->replica_count =
+        placement_replicas(config->bucket, swarm->nodes, swarm->nodes, config->replicas);
+    swarm->grow_mean_ns = PICK(prng, 200, 1000, 3000) * MS;
+    swarm->gossip_ns_max = PICK(prng, 10, 300, 3000) * MS;
+    swarm->copy_bytes_per_s = PICK(prng, 0, 0, 200, 2000) * 1000;
+    swarm->gone_for_good = swarm->faults[CL_GONE] && prng_chance(prng, 700000);
+    swarm->faults[CL_RESTORE] = swarm->faults[CL_RETURN] = false;
+}
+
 void cl_swarm_print(const struct cl_swarm *swarm, struct buf *out)
 {
     const struct bucket_config *config = &swarm->config;
     buf_printf(out, "  nodes=%u replicas=", swarm->nodes);
-    for (uint32_t i = 0; i < config->replica_count; i++)
-        buf_printf(out, "%s%u", i > 0 ? "," : "", config->replicas[i]);
+    for (uint32_t i = 0; i < swarm->birth.count; i++)
+        buf_printf(out, "%s%u", i > 0 ? "," : "", swarm->birth.list[i]);
     buf_printf(out, " clients=%u ops=%lu storms=%lu storm_ms<=%lu calm_ms<=%lu turn_us<=%lu\n",
                swarm->clients, swarm->ops, swarm->storms, swarm->storm_ns_max / MS,
                swarm->calm_ns_max / MS, swarm->turn_ns_max / US);
-    buf_printf(out,
-               "  partitions=%u buckets=%u bucket=%u segment=%lu compression=%d cache=%lu "
-               "index_cache=%lu tick_ms=%lu election_ms=%lu stale_ms=%lu uncommitted=%lu "
-               "large=%lu balance=%d\n",
-               config->partition_count, config->bucket_count, config->bucket, config->segment_bytes,
-               config->compression, config->cache_bytes, config->index_cache_bytes,
-               config->tick_ns / MS, config->election_timeout_ns / MS, config->stale_after_ns / MS,
-               config->uncommitted_bytes_max, config->large_entry_bytes, config->balance_leaders);
+    buf_printf(
+        out,
+        "  partitions=%u buckets=%u bucket=%u segment=%lu compression=%d cache=%lu "
+        "index_cache=%lu index_open=%lu tick_ms=%lu election_ms=%lu stale_ms=%lu uncommitted=%lu "
+        "large=%lu balance=%d\n",
+        config->partition_count, config->bucket_count, config->bucket, config->segment_bytes,
+        config->compression, config->cache_bytes, config->index_cache_bytes,
+        config->index_open_bytes, config->tick_ns / MS, config->election_timeout_ns / MS,
+        config->stale_after_ns / MS, config->uncommitted_bytes_max, config->large_entry_bytes,
+        config->balance_leaders);
     buf_printf(out,
                "  delay_us=%lu..%lu long_delay_ms<=%lu drop=%lu long_delay=%lu duplicate=%lu "
                "reorder=%lu split=%lu cut_ms=%lu hold=%lu bytes_per_s=%lu\n",

@@ -54,8 +54,10 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
         .hash = options->seed, .now_ns = &cluster->sched.now_ns, .print = options->trace};
     for (uint32_t i = 0; i < cluster->swarm.nodes; i++)
         cl_node_init(cluster, i);
+    cluster->wanted = cluster->swarm.birth;
     cluster->oracle = oracle_new(cluster);
     begin(cluster);
+    cl_grow_begin(cluster);
 }
 
 /* The network, the clients, and the first starts of processes. */
@@ -142,7 +144,7 @@ static void on_phase_end(void *ctx, uint64_t unused)
     if (cluster->over)
         return;
     uint64_t most;
-    if (cluster->returning) {
+    if (cluster->returning || cluster->gone.step != GONE_NONE) {
         sched_after(&cluster->sched, 100 * MS, on_phase_end, cluster, 0);
         return;
     }
@@ -171,6 +173,7 @@ static void begin_end(struct cluster *cluster)
     trace_line(&cluster->trace, "--- faults end; everything must be answered");
     cluster->phase = CL_END;
     cluster->end_ns = cluster->sched.now_ns;
+    cl_grow_end(cluster);
     for (uint32_t i = 0; i < cluster->swarm.nodes; i++) {
         struct cl_node *node = &cluster->nodes[i];
         node->node.crash_in_ops = node->node.crash_in_turns = 0;
@@ -217,7 +220,7 @@ static void on_review(void *ctx, uint64_t unused)
 
 static bool at_rest(struct cluster *cluster, struct buf *why)
 {
-    if (!replicas_agree(cluster, why))
+    if (!cl_grow_is_done(cluster, why) || !replicas_agree(cluster, why))
         return false;
     for (uint32_t i = 0; i < cluster->swarm.clients; i++) {
         if (cl_client_idle(cluster->clients[i]))

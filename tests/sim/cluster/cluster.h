@@ -12,6 +12,8 @@
  *   model.h          what the store should hold, by all that was sent and answered
  *   cl_faults.c      when something breaks; cl_damage.c, cl_lose.c, cl_copies.c: how disks do
  *   cl_harm.c        how much harm the replicas must stand at a time
+ *   cl_gone.c        one of them is gone for good, at the worst moment
+ *   cl_grow.c        other nodes are wanted: copies come and go
  *   cl_planted.c     bugs that are planted to see whether the oracle finds them
  *   cl_main.c        the command line; cl_run.c: a process for each seed, and shrinking
  *
@@ -22,6 +24,7 @@
 
 #include "tests/sim/cluster/cl_client.h"
 #include "tests/sim/cluster/oracle.h"
+#include "proto/shelf.h"
 #include "tests/sim/node.h"
 
 #define CL_NODES_MAX   7u
@@ -64,13 +67,33 @@ enum cl_fault {
     CL_FRONT,   /* both copies of the newest checkpoint are damaged, on several nodes too */
     CL_RESTORE, /* old copies of all disks take their places */
     CL_RETURN,  /* an old copy of one disk does, while the others live */
+    CL_GONE,    /* a node ends at the worst moment, and isn't there until others lead */
+    CL_GROW,    /* the wanted nodes change; with CL_GONE a node may never come back */
     CL_FAULT_COUNT
 };
 extern const char *const cl_fault_names[CL_FAULT_COUNT];
 
+struct cl_nodes {
+    uint32_t count;
+    uint32_t list[CL_NODES_MAX];
+};
+
+static inline bool cl_nodes_have(const struct cl_nodes *nodes, uint32_t node)
+{
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        if (nodes->list[i] == node)
+            return true;
+    }
+    return false;
+}
+
 /* What a seed draws. Chances are in a million. */
 struct cl_swarm {
     uint32_t nodes; /* N; the replicas are replicas[0..replica_count) of config */
+    /* The replicas at first. With CL_GROW, config names all nodes: each may get a copy. */
+    struct cl_nodes birth;
+    uint64_t grow_mean_ns, gossip_ns_max, copy_bytes_per_s;
+    bool gone_for_good;
     uint32_t clients;
     uint64_t ops;    /* client requests in the whole run (appends and reads); clients
                         send no more of their own accord once so many were sent */
@@ -107,7 +130,7 @@ struct cl_options {
     bool trace;
     bool outside; /* judge only by what clients see: shows what the checks inside add */
     int plant;    /* enum planted */
-    bool without[CL_FAULT_COUNT];
+    bool with[CL_FAULT_COUNT], without[CL_FAULT_COUNT];
     uint64_t ops_max, crashes_max, storms_max; /* UINT64_MAX: as the swarm wants */
 };
 
@@ -115,7 +138,8 @@ struct cl_totals {
     uint64_t virtual_ns, node_ns; /* node_ns: of running processes, summed */
     uint64_t hash, steps;
     uint64_t peer_messages, dropped, duplicated, overtaken, cuts, resets, pauses, jumps, rots,
-        wipes, lost_files, fronts, restores, returns, transfers, lost_links, notices;
+        wipes, lost_files, fronts, restores, returns, gone, transfers, lost_links, notices, shown,
+        lists;
     struct node_counters node;
     struct oracle_totals oracle;
 };
@@ -149,6 +173,8 @@ struct cl_node {
     enum cl_node_state state; /* CL_UP: it hears peers and clients */
     bool replica;             /* one of the bucket's replicas: others hold no process */
     struct node node;         /* disk, process; node.bucket is NULL where none runs */
+    struct shelf shelf;       /* what its process shows the clients that live here */
+    void *shelf_memory;
     uint64_t boots;           /* of processes */
     uint64_t boots_behind;    /* see cl_damage_wipe */
     uint64_t start_number;    /* of the planned start that counts */
@@ -159,6 +185,7 @@ struct cl_node {
     uint32_t waiting_count, waiting_cap;
     bool turn_planned;
     uint64_t io_errors_at_start;
+    struct cl_nodes wanted; /* as its netd has heard; none: it has no list */
     /* Harm to its disk that isn't undone yet. */
     bool wiped;           /* its log is lost, or it votes on another disk than before */
     uint64_t voter_idx;   /* its log's last idx when it was seen to be a voter again */
@@ -175,6 +202,33 @@ struct cl_copy {
     struct sim_disk *disk; /* NULL: none */
     uint64_t disk_id;
     bool had_log; /* as the supervisor's file beside it says */
+};
+
+/* A node that is gone for good (cl_gone.c). */
+struct cl_gone {
+    enum cl_gone_step {
+        GONE_NONE,
+        GONE_CUT_OFF, /* nobody hears the first leader */
+        GONE_LEADS,   /* only the newcomer hears the second one */
+        GONE_GONE,    /* which has ended */
+    } step;
+    uint32_t first, second, newcomer;
+    enum cl_gone_harm {
+        GONE_UNHARMED,
+        GONE_HOLED,   /* the newcomer's log is to lose segments */
+        GONE_DAMAGED, /* its end is to be damaged */
+    } harm;
+    uint64_t config_idx; /* of the entry that names the newcomer */
+    uint64_t term; /* of the second leader */
+    uint64_t since_ns, go_ns;
+};
+
+/* Where the copies belong (cl_grow.c). */
+struct cl_grow {
+    struct cl_nodes before; /* the last change */
+    uint32_t changes;
+    bool published; /* the nodes are being told of cluster->wanted */
+    uint32_t lost;  /* node + 1 that never comes back; 0: none */
 };
 
 struct cl_net;
@@ -194,7 +248,7 @@ struct cluster {
     uint64_t ops;        /* sent so far; clients count */
     enum cl_phase phase; /* CL_END: no more faults; everything is to be answered */
     uint64_t storm;      /* number of the last one that began */
-    uint64_t end_ns;     /* when CL_END began */
+    uint64_t end_ns;     /* when CL_END began, or a consumer last got on since */
     uint64_t cut_number, crashes;
     uint64_t max_commit_idx; /* ever seen (cl_harm_review) */
     struct cl_copy copies[CL_NODES_MAX];
@@ -202,6 +256,9 @@ struct cluster {
     bool crippled;  /* the only replica has lost events for good */
     bool returning; /* one takes its disk's place, or has: the calm lasts until all is well again */
     uint64_t returned_ns;
+    struct cl_gone gone; /* the calm lasts until its last step */
+    struct cl_nodes wanted; /* hold the bucket in the end, unless this changes again */
+    struct cl_grow grow;
     bool over;
     struct cl_totals totals;
 };

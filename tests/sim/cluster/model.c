@@ -31,6 +31,7 @@ void model_release(struct model *model)
         free(model->txs[i]);
     }
     free(model->txs);
+    model_release_filters(model);
 }
 
 void model_add_stream(struct model *model, uint32_t partition, const struct uuid *key,

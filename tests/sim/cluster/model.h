@@ -4,7 +4,7 @@
 #pragma once
 
 #include "common/buf.h"
-#include "proto/messages.h"
+#include "proto/filter.h"
 #include "tests/sim/prng.h"
 #include "tests/sim/trace.h"
 
@@ -13,6 +13,7 @@
 #define MODEL_GUARDS_MAX    4u
 #define NO_VERSION          UINT64_MAX
 #define NO_TX               UINT32_MAX
+#define NO_STREAM           UINT32_MAX
 
 /* What clients use as a stream: a name under a key. Two of them may share a name in one
  * partition: then the first that is stored owns it, and the other must be refused. */
@@ -82,6 +83,12 @@ struct claim {
     char text[400];
 };
 
+/* One of the users' filters: each is kept once. */
+struct model_filter {
+    struct model_filter *next;
+    struct filter *filter;
+};
+
 struct model {
     struct trace *trace;
     uint32_t partition_count;
@@ -91,6 +98,7 @@ struct model {
     struct partition_log *partitions; /* [partition_count] */
     struct tx **txs;
     uint32_t tx_count, tx_cap;
+    struct model_filter *filters;
     uint64_t acked_txs, acked_events, refusals;
 };
 
@@ -130,6 +138,16 @@ void model_rewind(struct model *model, uint32_t partition, uint64_t count);
 uint64_t model_stream_count(const struct model *model, uint32_t stream, uint64_t watermark);
 /* Its events known so far. */
 uint64_t model_stream_known(const struct model *model, uint32_t stream);
+
+/* --- cl_filter.c --- */
+/* The filter that travels so; NULL: none. It lives as long as the model. */
+const struct filter *model_keep_filter(struct model *model, struct span packed);
+void model_release_filters(struct model *model);
+const struct filter *model_invent_filter(struct model *model, struct prng *prng);
+/* Events that pass of a stream's, or (NO_STREAM) a partition's, with positions from `from` up to
+ * before `end`; the log must be known that far. */
+uint64_t model_count_passing(const struct model *model, const struct filter *filter,
+                             uint32_t partition, uint32_t stream, uint64_t from, uint64_t end);
 
 /* Whether the refusal, to the letter, is what a bucket whose partition holds k events must answer.
  */

@@ -6,12 +6,13 @@
 #include "tests/sim/node.h"
 
 struct cluster;
+struct filter;
 struct oracle;
 struct model;
 
 struct oracle_totals {
     uint64_t ops, acked_txs, acked_events, refusals, unknown, reads, stale_reads, tails, elections,
-        entries, durable_checks, recoveries;
+        entries, durable_checks, recoveries, group_answers, changes, one_to_three, released;
 };
 
 /* After the swarm is drawn. */
@@ -48,6 +49,13 @@ enum damage {
     DAMAGE_WIPED   /* all of it is */
 };
 void oracle_on_damage(struct oracle *oracle, uint32_t node, enum damage damage);
+/* The node has removed its copy, and its process has ended. */
+void oracle_on_release(struct oracle *oracle, uint32_t node);
+/* The fewest voters that are in force or may come into force: those of the last committed CONFIG,
+ * and of later ones in any log. 0: no CONFIG that names disks is committed yet. */
+uint32_t oracle_fewest_voters(const struct oracle *oracle);
+/* The last committed CONFIG names the node. */
+bool oracle_is_voter(const struct oracle *oracle, uint32_t node);
 /* Copies of the replicas' disks are taken one after the other: the first one now. */
 void oracle_on_first_copy(struct oracle *oracle);
 /* No process runs, and the copies are in place: what came after the first one may be lost. */
@@ -65,6 +73,10 @@ struct model *oracle_model(struct oracle *oracle);
  * committed, or seen by this user, before it asked. */
 void oracle_on_told(struct oracle *oracle, uint32_t client, const struct msg *request,
                     const struct msg *reply, uint64_t least);
+/* A subscription says that none of these events passes its filter: of a stream's, or (NO_STREAM) a
+ * partition's, with positions from `from` up to before `end`. All of them are committed. */
+void oracle_on_passed_over(struct oracle *oracle, const struct filter *filter, uint32_t partition,
+                           uint32_t stream, uint64_t from, uint64_t end);
 /* A client doesn't know whether it is stored, and sends it again: behind newer ones, perhaps. */
 void oracle_on_resend(struct oracle *oracle, uint32_t tx);
 /* Events of a partition that some replica has committed. */

@@ -254,7 +254,9 @@ static void on_turn_time(void *ctx, uint64_t boot)
         return;
     node->turn_planned = false;
     node->traffic.netd_turns++;
-    router_flush(node->router, now_ms(node));
+    router_flush(node->router, now_ms(node), node->scale->sched.now_ns);
+    if (router_is_gathering(node->router))
+        plan_turn(node);
     for (uint32_t i = 0; i < node->scale->options.nodes; i++) {
         struct sc_peer *peer = &node->peers[i];
         if (i != node->index && in_session(node, &node->scale->nodes[i]) &&

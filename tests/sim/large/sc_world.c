@@ -96,7 +96,7 @@ static void init_replica(struct scale *scale, uint32_t bucket, uint32_t slot)
                                                    .threads = 4};
     node_set_clock(&replica->process, node->clock_ns, 0);
     struct relay_ops ops = {.ctx = replica, .netd_outbox = netd_outbox};
-    relay_init(&replica->relay, slot, config.replicas, group->count, &ops, &replica->process.log);
+    relay_init(&replica->relay, slot, &ops, &replica->process.log);
     node->replicas =
         realloc(node->replicas, (node->replica_count + 1) * sizeof(struct sc_replica *));
     ASSERT(node->replicas != NULL);

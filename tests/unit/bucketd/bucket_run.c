@@ -23,12 +23,19 @@ static struct buf *run_outbox(struct env *env, uint32_t link)
     return &run_of_env(env)->out;
 }
 
+static uint64_t run_now_ns(struct env *env)
+{
+    return run_of_env(env)->now_ns;
+}
+
 static enum err run_open(struct disk *disk, const char *path, enum open_mode mode,
                          struct file **ret_file)
 {
     struct bucket_run *run = run_of_disk(disk);
     bool index = strstr(path, "idx") != NULL || strstr(path, ".sum") != NULL;
     enum err err = run->inner->open(disk, path, mode, ret_file);
+    if (mode == OPEN_READ && err == ERR_OK && strstr(path, "data.evts") != NULL)
+        run->data_file = *ret_file;
     if (index && mode == OPEN_READ && err == ERR_OK) {
         run->index_opens++;
         run->index_file = *ret_file;
@@ -41,6 +48,8 @@ static void run_close(struct disk *disk, struct file *file)
     struct bucket_run *run = run_of_disk(disk);
     if (file == run->index_file)
         run->index_file = NULL;
+    if (file == run->data_file)
+        run->data_file = NULL;
     run->inner->close(disk, file);
 }
 
@@ -50,7 +59,22 @@ static enum err run_pread(struct disk *disk, struct file *file, uint64_t offset,
     struct bucket_run *run = run_of_disk(disk);
     if (run->index_unreadable && file == run->index_file)
         return ERR_IO;
+    run->data_reads += file == run->data_file && len >= MEM_SECTOR;
     return run->inner->pread(disk, file, offset, to, len, ret_len);
+}
+
+static enum err run_pwrite(struct disk *disk, struct file *file, uint64_t offset, const void *from,
+                           size_t len)
+{
+    struct bucket_run *run = run_of_disk(disk);
+    enum err err = run->inner->pwrite(disk, file, offset, from, run->no_room ? len / 2 : len);
+    return err == ERR_OK && run->no_room ? ERR_FULL : err;
+}
+
+static enum err run_allocate(struct disk *disk, struct file *file, uint64_t offset, uint64_t len)
+{
+    struct bucket_run *run = run_of_disk(disk);
+    return run->no_room ? ERR_FULL : run->inner->allocate(disk, file, offset, len);
 }
 
 struct bucket_run *bucket_run_new(void)
@@ -58,14 +82,18 @@ struct bucket_run *bucket_run_new(void)
     struct bucket_run *run = calloc(1, sizeof *run);
     ASSERT(run != NULL);
     run->mem = mem_disk_new();
+    run->event_name = "Tested";
     run->inner = run->mem->disk.ops;
     run->disk_ops = *run->inner;
     run->disk_ops.open = run_open;
     run->disk_ops.close = run_close;
     run->disk_ops.pread = run_pread;
+    run->disk_ops.pwrite = run_pwrite;
+    run->disk_ops.allocate = run_allocate;
     run->mem->disk.ops = &run->disk_ops;
     run->env_ops = *run->mem->env.ops;
     run->env_ops.outbox = run_outbox;
+    run->env_ops.now_ns = run_now_ns;
     run->mem->env.ops = &run->env_ops;
     run->config = (struct bucket_config){.bucket_count = 1,
                                          .partition_count = 1,
@@ -122,8 +150,9 @@ void bucket_run_send(struct bucket_run *run, uint32_t partition, const char *str
     rec_pack_new_event(&events,
                        &(struct rec_new_event){.event_id = uuid_event_id(1700000000000u + number,
                                                                          uuid_hash(&key), random),
+                                               .timestamp_ms = run->event_ms,
                                                .stream = span_str(stream),
-                                               .name = span_str("Tested"),
+                                               .name = span_str(run->event_name),
                                                .payload = span_of(payload, payload_len)});
     struct msg msg = {.tag = TAG_append_req,
                       .u.append_req = {.req_id = number,

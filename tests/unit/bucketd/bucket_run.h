@@ -14,10 +14,16 @@ struct bucket_run {
     struct bucket_config config;
     struct bucket *bucket;
     struct buf out;
+    uint64_t now_ns;
     uint32_t appended;
+    const char *event_name; /* of what is appended, and when it says that it happened */
+    uint64_t event_ms;
     uint64_t index_opens;    /* of index files and summaries, to read them */
     struct file *index_file; /* the last one */
+    struct file *data_file;  /* the last data.evts that was opened to read it */
+    uint64_t data_reads;     /* of blocks of such files */
     bool index_unreadable;   /* reads of index files fail */
+    bool no_room;            /* writes find none, wherever they go, after the first half */
 };
 
 /* One partition, small segments; `config` may be changed before bucket_run_open. */

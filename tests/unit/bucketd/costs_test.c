@@ -151,6 +151,63 @@ START_TEST(unreadable_indexes_are_built_again)
 }
 END_TEST
 
+/* Of the indexes that aren't in files: of the open segment, and of those that are being sealed. */
+static uint64_t open_index_bytes(const struct bucket_run *run)
+{
+    const struct segments *segments = &run->bucket->segments;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < segments->count; i++) {
+        const struct index *index = segments->list[i].index;
+        bytes += index != NULL && !index_in_files(index) ? index_memory(index) : 0;
+    }
+    return bytes;
+}
+
+/* A segment holds so many tiny events that their index would fill the memory, at each start, too.
+ */
+START_TEST(an_index_that_is_large_fills_its_segment)
+{
+    struct bucket_run *run = bucket_run_new();
+    run->config.segment_bytes = 16u << 20;
+    run->config.index_open_bytes = 1u << 20;
+    bucket_run_open(run);
+    for (uint64_t at = 0; at < 40; at++) {
+        append_new_streams(run, 1000);
+        ck_assert_uint_le(open_index_bytes(run), 3u << 20);
+    }
+    uint64_t segments = bucket_run_segments(run);
+    ck_assert_uint_ge(segments, 4);
+    bucket_run_close(run);
+    bucket_run_open(run);
+    ck_assert_uint_le(open_index_bytes(run), 2u << 20);
+    ck_assert_uint_eq(bucket_run_scan(run, 0, NULL, 0, false, UINT64_MAX).count, 40000);
+    ck_assert_uint_eq(bucket_run_segments(run), segments);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* As those that were written before there was this bound. */
+START_TEST(a_segment_with_a_larger_index_opens_and_is_left)
+{
+    struct bucket_run *run = bucket_run_new();
+    run->config.segment_bytes = 16u << 20;
+    run->config.index_open_bytes = 1u << 30;
+    bucket_run_open(run);
+    append_new_streams(run, 20000);
+    ck_assert_uint_eq(bucket_run_segments(run), 1);
+    ck_assert_uint_gt(open_index_bytes(run), 2u << 20);
+    bucket_run_close(run);
+    run->config.index_open_bytes = 1u << 20;
+    bucket_run_open(run);
+    ck_assert_uint_eq(bucket_run_scan(run, 0, NULL, 0, false, UINT64_MAX).count, 20000);
+    append_new_streams(run, 1);
+    ck_assert_uint_eq(bucket_run_segments(run), 2);
+    ck_assert_uint_le(open_index_bytes(run), 1u << 20);
+    ck_assert_uint_eq(bucket_run_scan(run, 0, NULL, 0, false, UINT64_MAX).count, 20001);
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("costs");
@@ -159,5 +216,7 @@ int main(void)
     tcase_add_test(tcase, scans_open_few_indexes);
     tcase_add_test(tcase, new_streams_open_no_index);
     tcase_add_test(tcase, unreadable_indexes_are_built_again);
+    tcase_add_test(tcase, an_index_that_is_large_fills_its_segment);
+    tcase_add_test(tcase, a_segment_with_a_larger_index_opens_and_is_left);
     return run_case(tcase);
 }

@@ -10,7 +10,7 @@
 /* A read that needs a proof of leadership every 200 us, and 30 ms for each proof. */
 START_TEST(strong_reads_over_a_distance)
 {
-    struct group *group = group_new(15 * MS);
+    struct group_world *group = group_new(15 * MS);
     uint32_t leader = group_leader(group);
     uint64_t term = group_term(group), asked = 0;
     while (asked < 10000) {
@@ -32,7 +32,7 @@ END_TEST
 START_TEST(a_large_transaction_is_sent_once)
 {
     enum { BYTES = 30u << 20 };
-    struct group *group = group_new(MS);
+    struct group_world *group = group_new(MS);
     uint32_t leader = group_leader(group);
     uint64_t term = group_term(group), packed = group->packed_bytes, begin = group->now_ns;
     group->bytes_per_s = 25000000;
@@ -54,7 +54,7 @@ END_TEST
 /* Whichever of the followers has the slow link: the other one gets the entry soon enough. */
 START_TEST(a_slow_follower_holds_up_no_large_transaction)
 {
-    struct group *group = group_new(MS);
+    struct group_world *group = group_new(MS);
     uint32_t leader = group_leader(group);
     group->bytes_per_s = 25000000;
     group->slow_node = (leader + 1 + (uint32_t)_i) % GROUP_NODES;
@@ -65,7 +65,7 @@ START_TEST(a_slow_follower_holds_up_no_large_transaction)
 }
 END_TEST
 
-static uint64_t bytes_used(struct group *group, uint32_t node)
+static uint64_t bytes_used(struct group_world *group, uint32_t node)
 {
     struct bucket_stats stats;
     bucket_get_stats(group->nodes[node].bucket, &stats);
@@ -73,13 +73,13 @@ static uint64_t bytes_used(struct group *group, uint32_t node)
 }
 
 /* Asks the leader, and the next one where that refuses as no longer leading. */
-static void append_anywhere(struct group *group, uint64_t number)
+static void append_anywhere(struct group_world *group, uint64_t number)
 {
     uint64_t answered = group->answered;
     for (int tries = 0; tries < 50 && group->answered == answered; tries++) {
         uint64_t refused = group->refused;
         uint32_t leader = group_leader(group);
-        if (leader != GROUP_NODES)
+        if (leader != GROUP_NOBODY)
             group_append(group, leader, number, 64u << 10);
         for (int i = 0; i < 200 && group->answered == answered && group->refused == refused; i++)
             group_run(group, MS, MS);
@@ -90,7 +90,7 @@ static void append_anywhere(struct group *group, uint64_t number)
 
 START_TEST(a_full_disk_leads_nobody)
 {
-    struct group *group = group_new(MS);
+    struct group_world *group = group_new(MS);
     uint32_t full = group_leader(group);
     group->nodes[full].mem->capacity = bytes_used(group, full) + (1u << 20);
     for (uint64_t number = 0; number < 400; number++)
@@ -125,7 +125,7 @@ END_TEST
  * one idx and term that aren't the same. A disk of one is put into the other. */
 START_TEST(a_disk_of_another_history_is_fed_anew)
 {
-    struct group *other = group_new(MS), *group = group_new(MS);
+    struct group_world *other = group_new(MS), *group = group_new(MS);
     ck_assert_uint_eq(group_term(other), group_term(group));
     for (uint64_t number = 0; number < 5; number++) {
         append_anywhere(other, 100 + number);
@@ -157,7 +157,7 @@ END_TEST
 START_TEST(an_old_copy_of_a_disk_is_noticed)
 {
     for (uint64_t seed = 0; seed < 20; seed++) {
-        struct group *group = group_new(MS + seed * 100 * US);
+        struct group_world *group = group_new(MS + seed * 100 * US);
         uint32_t node = (group_leader(group) + 1 + (uint32_t)seed % 2) % GROUP_NODES;
         append_anywhere(group, 1);
         group_run(group, 1000 * MS, MS);
@@ -177,9 +177,33 @@ START_TEST(an_old_copy_of_a_disk_is_noticed)
 }
 END_TEST
 
+/* It never has all that is committed: the next append is committed before it has the last one. */
+START_TEST(a_new_disk_gets_a_vote_under_load)
+{
+    struct group_world *group = group_new(5 * MS);
+    uint32_t leader = group_leader(group), node = (leader + 1) % GROUP_NODES;
+    uint64_t number = 0, term = group_term(group);
+    struct replica_state replica = {0};
+    for (; number < 1000; number++) {
+        group_append(group, leader, number, 100);
+        group_run(group, MS, MS);
+    }
+    group_restart(group, node, mem_disk_new());
+    for (; number < 6000 && !(replica.voter && replica.commit_idx > 1000); number++) {
+        group_append(group, leader, number, 100);
+        group_run(group, MS, MS);
+        bucket_get_replica_state(group->nodes[node].bucket, &replica);
+    }
+    ck_assert(replica.voter);
+    ck_assert_uint_lt(number, 6000);
+    ck_assert_uint_eq(group_term(group), term);
+    group_free(group);
+}
+END_TEST
+
 START_TEST(any_replica_lists_streams)
 {
-    struct group *group = group_new(MS);
+    struct group_world *group = group_new(MS);
     append_anywhere(group, 1);
     group_run(group, 1000 * MS, MS);
     uint32_t leader = group_leader(group);
@@ -200,7 +224,7 @@ START_TEST(any_replica_lists_streams)
 }
 END_TEST
 
-static struct histogram commits_of(struct group *group, uint32_t node, uint64_t *ret_count)
+static struct histogram commits_of(struct group_world *group, uint32_t node, uint64_t *ret_count)
 {
     struct bucket_stats stats;
     bucket_get_stats(group->nodes[node].bucket, &stats);
@@ -214,7 +238,7 @@ static struct histogram commits_of(struct group *group, uint32_t node, uint64_t 
 START_TEST(commits_are_timed_by_the_leader)
 {
     enum { APPENDS = 300, ROUND_TRIP_MS = 20 };
-    struct group *group = group_new(ROUND_TRIP_MS * MS / 2);
+    struct group_world *group = group_new(ROUND_TRIP_MS * MS / 2);
     uint32_t leader = group_leader(group), next = (leader + 1) % GROUP_NODES;
     uint64_t before, after, others;
     group_run(group, 1000 * MS, MS);
@@ -246,7 +270,8 @@ START_TEST(commits_are_timed_by_the_leader)
 END_TEST
 
 /* How long after the leader a replica hears that an append is committed. */
-static uint64_t hears_after_ns(struct group *group, uint32_t leader, uint32_t node, uint64_t number)
+static uint64_t hears_after_ns(struct group_world *group, uint32_t leader, uint32_t node,
+                               uint64_t number)
 {
     struct replica_state led, followed;
     uint64_t answered = group->answered;
@@ -265,7 +290,7 @@ static uint64_t hears_after_ns(struct group *group, uint32_t leader, uint32_t no
 /* It may wait for the next entries, unless somebody reads there. */
 START_TEST(who_is_read_hears_of_commits_at_once)
 {
-    struct group *group = group_new(200 * US);
+    struct group_world *group = group_new(200 * US);
     uint32_t leader = group_leader(group), node = (leader + 1) % GROUP_NODES;
     group_run(group, 1000 * MS, MS);
     uint64_t alone = hears_after_ns(group, leader, node, 1);
@@ -290,6 +315,7 @@ int main(void)
     tcase_add_test(tc, a_full_disk_leads_nobody);
     tcase_add_test(tc, a_disk_of_another_history_is_fed_anew);
     tcase_add_test(tc, an_old_copy_of_a_disk_is_noticed);
+    tcase_add_test(tc, a_new_disk_gets_a_vote_under_load);
     tcase_add_test(tc, any_replica_lists_streams);
     tcase_add_test(tc, commits_are_timed_by_the_leader);
     tcase_add_test(tc, who_is_read_hears_of_commits_at_once);

@@ -49,7 +49,7 @@ static struct buf *outbox(struct env *env, uint32_t link)
 
 static struct buf *peer(struct env *env, uint32_t node)
 {
-    return &node_of(env)->peers[node];
+    return node < GROUP_PLACES ? &node_of(env)->peers[node] : NULL;
 }
 
 static void fatal(struct env *env, enum err err, const char *what)
@@ -61,7 +61,7 @@ static void fatal(struct env *env, enum err err, const char *what)
 
 /* --- life --- */
 
-static void open_node(struct group *group, uint32_t number)
+static void open_node(struct group_world *group, uint32_t number)
 {
     struct group_node *node = &group->nodes[number];
     node->group = group;
@@ -83,42 +83,52 @@ static void open_node(struct group *group, uint32_t number)
                                    .cache_bytes = 1u << 20,
                                    .index_cache_bytes = 1u << 30,
                                    .replicas = {0, 1, 2},
-                                   .replica_count = GROUP_NODES,
+                                   .replica_count = group->birth,
+                                   .listed = node->listed,
+                                   .had_log = node->listed,
                                    .boot = 100 * ++node->starts + number,
                                    .age = 1 + number};
     node->bucket = bucket_new(&config, &node->env);
     ASSERT(bucket_open(node->bucket) == ERR_OK);
 }
 
-void group_restart(struct group *group, uint32_t number, struct mem_disk *mem)
+void group_restart(struct group_world *group, uint32_t number, struct mem_disk *mem)
 {
     struct group_node *node = &group->nodes[number];
-    bucket_free(node->bucket);
+    if (node->bucket != NULL)
+        bucket_free(node->bucket);
     mem_disk_kill(node->mem);
     if (mem != NULL) {
         mem_disk_free(node->mem);
         node->mem = mem;
     }
     node->ended = false;
-    for (uint32_t to = 0; to < GROUP_NODES; to++)
+    for (uint32_t to = 0; to < GROUP_PLACES; to++)
         node->peers[to].len = 0;
     open_node(group, number);
 }
 
-struct group *group_new(uint64_t one_way_ns)
+struct group_world *group_new(uint64_t one_way_ns)
 {
-    struct group *group = calloc(1, sizeof *group);
+    return group_new_of(GROUP_NODES, one_way_ns);
+}
+
+struct group_world *group_new_of(uint32_t birth, uint64_t one_way_ns)
+{
+    struct group_world *group = calloc(1, sizeof *group);
     ASSERT(group != NULL);
     group->now_ns = 1000 * MS;
     group->one_way_ns = one_way_ns;
-    group->slow_node = GROUP_NODES;
-    for (uint32_t i = 0; i < GROUP_NODES; i++) {
+    group->birth = birth;
+    group->slow_node = GROUP_NOBODY;
+    for (uint32_t i = 0; i < GROUP_PLACES; i++) {
         group->nodes[i].mem = mem_disk_new();
-        open_node(group, i);
+        if (i < birth)
+            open_node(group, i);
     }
-    for (int i = 0; i < 5000 && group_leader(group) == GROUP_NODES; i++)
+    for (int i = 0; i < 5000 && group_leader(group) == GROUP_NOBODY; i++)
         group_run(group, MS, MS);
-    ASSERT(group_leader(group) != GROUP_NODES);
+    ASSERT(group_leader(group) != GROUP_NOBODY);
     return group;
 }
 
@@ -132,17 +142,18 @@ static void drop(struct lane *lane)
     }
 }
 
-void group_free(struct group *group)
+void group_free(struct group_world *group)
 {
-    for (uint32_t i = 0; i < GROUP_NODES; i++) {
+    for (uint32_t i = 0; i < GROUP_PLACES; i++) {
         struct group_node *node = &group->nodes[i];
-        for (uint32_t to = 0; to < GROUP_NODES; to++) {
+        for (uint32_t to = 0; to < GROUP_PLACES; to++) {
             drop(&node->control[to]);
             drop(&node->bulk[to]);
             buf_release(&node->peers[to]);
         }
         mem_disk_settle(node->mem);
-        bucket_free(node->bucket);
+        if (node->bucket != NULL)
+            bucket_free(node->bucket);
         buf_release(&node->out);
         mem_disk_free(node->mem);
     }
@@ -153,7 +164,7 @@ void group_free(struct group *group)
 
 static void launch(struct group_node *node, uint32_t to, struct span bytes, bool bulk)
 {
-    struct group *group = node->group;
+    struct group_world *group = node->group;
     struct lane *lane = bulk ? &node->bulk[to] : &node->control[to];
     struct packet *packet = calloc(1, sizeof *packet);
     ASSERT(packet != NULL);
@@ -170,7 +181,7 @@ static void launch(struct group_node *node, uint32_t to, struct span bytes, bool
 
 static void send_all(struct group_node *node)
 {
-    for (uint32_t to = 0; to < GROUP_NODES; to++) {
+    for (uint32_t to = 0; to < GROUP_PLACES; to++) {
         struct span rest = buf_span(&node->peers[to]);
         while (rest.len > 0) {
             struct span at = rest;
@@ -183,21 +194,22 @@ static void send_all(struct group_node *node)
     }
 }
 
-static void take(struct group *group, uint32_t from, uint32_t to, struct lane *lane)
+static void take(struct group_world *group, uint32_t from, uint32_t to, struct lane *lane)
 {
     while (lane->first != NULL && lane->first->time_ns <= group->now_ns) {
         struct packet *packet = lane->first;
         struct span bytes = buf_span(&packet->bytes);
         struct msg msg;
         ASSERT(msg_unpack(&bytes, &msg) == ERR_OK);
-        bucket_on_peer_message(group->nodes[to].bucket, from, &msg);
+        if (group->nodes[to].bucket != NULL)
+            bucket_on_peer_message(group->nodes[to].bucket, from, &msg);
         lane->first = packet->next;
         buf_release(&packet->bytes);
         free(packet);
     }
 }
 
-static void count_answers(struct group *group, struct group_node *node)
+static void count_answers(struct group_world *group, struct group_node *node)
 {
     struct span rest = buf_span(&node->out);
     struct msg msg;
@@ -212,15 +224,17 @@ static void count_answers(struct group *group, struct group_node *node)
     node->out.len = 0;
 }
 
-void group_run(struct group *group, uint64_t ns, uint64_t step_ns)
+void group_run(struct group_world *group, uint64_t ns, uint64_t step_ns)
 {
     for (uint64_t end = group->now_ns + ns; group->now_ns < end; group->now_ns += step_ns) {
-        for (uint32_t i = 0; i < GROUP_NODES; i++) {
+        for (uint32_t i = 0; i < GROUP_PLACES; i++) {
             struct group_node *node = &group->nodes[i];
-            for (uint32_t from = 0; from < GROUP_NODES; from++) {
+            for (uint32_t from = 0; from < GROUP_PLACES; from++) {
                 take(group, from, i, &group->nodes[from].control[i]);
                 take(group, from, i, &group->nodes[from].bulk[i]);
             }
+            if (node->bucket == NULL)
+                continue;
             bucket_turn(node->bucket);
             while (mem_disk_run_job(node->mem, 0))
                 bucket_turn(node->bucket);
@@ -234,13 +248,20 @@ void group_run(struct group *group, uint64_t ns, uint64_t step_ns)
 
 /* --- requests --- */
 
-uint32_t group_leader(const struct group *group)
+struct replica_state group_state(const struct group_world *group, uint32_t node)
 {
-    uint32_t leader = GROUP_NODES;
+    struct replica_state state = {0};
+    if (group->nodes[node].bucket != NULL)
+        bucket_get_replica_state(group->nodes[node].bucket, &state);
+    return state;
+}
+
+uint32_t group_leader(const struct group_world *group)
+{
+    uint32_t leader = GROUP_NOBODY;
     uint64_t term = 0;
-    for (uint32_t i = 0; i < GROUP_NODES; i++) {
-        struct replica_state state;
-        bucket_get_replica_state(group->nodes[i].bucket, &state);
+    for (uint32_t i = 0; i < GROUP_PLACES; i++) {
+        struct replica_state state = group_state(group, i);
         if (state.settled && state.term > term) {
             leader = i;
             term = state.term;
@@ -249,23 +270,22 @@ uint32_t group_leader(const struct group *group)
     return leader;
 }
 
-uint64_t group_term(const struct group *group)
+uint64_t group_term(const struct group_world *group)
 {
     uint64_t term = 0;
-    for (uint32_t i = 0; i < GROUP_NODES; i++) {
-        struct replica_state state;
-        bucket_get_replica_state(group->nodes[i].bucket, &state);
+    for (uint32_t i = 0; i < GROUP_PLACES; i++) {
+        struct replica_state state = group_state(group, i);
         term = max_u64(term, state.term);
     }
     return term;
 }
 
-void group_ask(struct group *group, uint32_t node, const struct msg *msg)
+void group_ask(struct group_world *group, uint32_t node, const struct msg *msg)
 {
     bucket_on_message(group->nodes[node].bucket, LINK, msg);
 }
 
-void group_append(struct group *group, uint32_t node, uint64_t number, size_t bytes)
+void group_append(struct group_world *group, uint32_t node, uint64_t number, size_t bytes)
 {
     struct buf events = {0}, payload = {0};
     uint8_t *at = buf_reserve(&payload, bytes);
@@ -278,11 +298,10 @@ void group_append(struct group *group, uint32_t node, uint64_t number, size_t by
                                   .payload = span_of(at, bytes)};
     store_u64(event.event_id.bytes, number + 1);
     rec_pack_new_event(&events, &event);
-    struct msg msg = {.tag = TAG_append_req,
-                      .u.append_req = {.req_id = number,
-                                       .partition_key = {{1}},
-                                       .count = 1,
-                                       .events = buf_span(&events)}};
+    struct msg msg = {
+        .tag = TAG_append_req,
+        .u.append_req = {
+            .req_id = number, .partition_key = {{1}}, .count = 1, .events = buf_span(&events)}};
     group_ask(group, node, &msg);
     buf_release(&events);
     buf_release(&payload);

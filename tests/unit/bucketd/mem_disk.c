@@ -431,12 +431,22 @@ static enum err mem_list(struct disk *disk, const char *path,
     return ERR_OK;
 }
 
+/* Both steps, also where a test has replaced them. */
+static enum err mem_pwrite_sync(struct disk *disk, struct file *file, uint64_t offset,
+                                const void *from, size_t len, uint64_t zeros_end)
+{
+    ASSERT(offset + len <= zeros_end);
+    enum err err = disk->ops->pwrite(disk, file, offset, from, len);
+    return err == ERR_OK ? disk->ops->sync(disk, file) : err;
+}
+
 static const struct disk_ops mem_ops = {
     .open = mem_open,
     .close = mem_close,
     .pread = mem_pread,
     .pwrite = mem_pwrite,
     .sync = mem_sync,
+    .pwrite_sync = mem_pwrite_sync,
     .allocate = mem_allocate,
     .size = mem_size,
     .truncate = mem_truncate,

@@ -73,14 +73,13 @@ static const struct log log_handle = {.proc = "test", .sink = count_log};
 
 static void setup(void)
 {
-    static const uint32_t replicas[] = {2, 1, 0};
     struct relay_ops ops = {.netd_outbox = netd_outbox,
                             .on_peer = on_peer,
                             .on_request = on_request,
                             .on_link_lost = on_link_lost,
                             .on_peer_down = on_peer_down};
     netd_there = true;
-    relay_init(&relay, 1, replicas, 3, &ops, &log_handle);
+    relay_init(&relay, 1, &ops, &log_handle);
 }
 
 static void teardown(void)
@@ -137,14 +136,13 @@ START_TEST(messages_of_replicas_come_and_go_by_node)
     msg_pack_transfer(relay_peer(&relay, 2), &(struct msg_transfer){.term = 10});
     msg_pack_transfer(relay_peer(&relay, 0), &(struct msg_transfer){.term = 11});
     ck_assert_ptr_null(relay_peer(&relay, 1)); /* itself */
-    ck_assert_ptr_null(relay_peer(&relay, 3));
-    ck_assert_uint_eq(netd.len, 0); /* not before the turn's end */
+    ck_assert_uint_eq(netd.len, 0);            /* not before the turn's end */
     relay_flush(&relay);
-    static const uint64_t terms[2][2] = {{10, 0}, {9, 11}};
+    static const uint64_t terms[2][2] = {{9, 11}, {10, 0}};
     for (unsigned i = 0; i < 2; i++) {
         struct msg_relay m = take();
         ck_assert_uint_eq(m.kind, RELAY_PEER);
-        ck_assert_uint_eq(m.node, i == 0 ? 2 : 0);
+        ck_assert_uint_eq(m.node, i == 0 ? 0 : 2);
         for (unsigned k = 0; k < 2 && terms[i][k] != 0; k++) {
             struct msg msg;
             ck_assert_int_eq(msg_unpack(&m.bytes, &msg), ERR_OK);
@@ -156,6 +154,25 @@ START_TEST(messages_of_replicas_come_and_go_by_node)
     relay_flush(&relay); /* nothing more to say */
     ck_assert_uint_eq(netd.len, 0);
     buf_release(&bytes);
+}
+END_TEST
+
+START_TEST(more_nodes_than_places_get_their_messages)
+{
+    enum { FIRST = 2, COUNT = 3 * ENV_PEERS_MAX };
+    uint64_t seen = 0;
+    for (uint32_t node = FIRST; node < FIRST + COUNT; node++)
+        msg_pack_transfer(relay_peer(&relay, node), &(struct msg_transfer){.term = node});
+    relay_flush(&relay);
+    while (netd.len > 0) {
+        struct msg_relay m = take();
+        struct msg msg;
+        ck_assert_int_eq(msg_unpack(&m.bytes, &msg), ERR_OK);
+        ck_assert_uint_eq(msg.u.transfer.term, m.node);
+        ck_assert_uint_eq(m.bytes.len, 0);
+        seen |= 1ull << (m.node - FIRST);
+    }
+    ck_assert_uint_eq(seen, (1ull << COUNT) - 1);
 }
 END_TEST
 
@@ -353,6 +370,7 @@ int main(void)
     TCase *tcase = tcase_create("relay");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, messages_of_replicas_come_and_go_by_node);
+    tcase_add_test(tcase, more_nodes_than_places_get_their_messages);
     tcase_add_test(tcase, a_routine_tick_alone_may_wait);
     tcase_add_test(tcase, entries_go_their_own_way);
     tcase_add_test(tcase, each_netd_that_asks_is_a_link);

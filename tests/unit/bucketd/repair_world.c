@@ -82,9 +82,22 @@ static void on_replaced(void *ctx, uint64_t segment, struct index *index)
     node->index = index;
 }
 
-static bool leads(void *ctx)
+static uint64_t sendable_idx(void *ctx, uint32_t to)
 {
-    return ((struct node *)ctx)->leads;
+    const struct node *node = ctx;
+    (void)to;
+    return node->leads ? UINT64_MAX : wal_commit_idx(node->wal);
+}
+
+static uint32_t peers(void *ctx, uint32_t ret_nodes[static ENV_PEERS_MAX])
+{
+    const struct node *node = ctx;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (i != node->number)
+            ret_nodes[count++] = i;
+    }
+    return count;
 }
 
 static bool led_by_another(void *ctx)
@@ -133,6 +146,7 @@ void node_start(struct node *node)
         .ctx = node,
         .may_replace = may_replace,
         .on_replaced = on_replaced,
+        .peers = peers,
         .led_by_another = led_by_another,
         .give_way = give_way,
         .beyond_repair = beyond_repair,
@@ -140,8 +154,9 @@ void node_start(struct node *node)
     node->repairer = repairer_new(&repairer_config, &node->env, node->wal, &repairer_callbacks);
     repairer_open(node->repairer, &node->recovery);
     struct format_salt salt = {.cluster_id = config.cluster_id, .bucket = config.bucket};
-    node->lender = lender_new(&salt, &node->env, node->wal,
-                              &(struct lender_callbacks){.ctx = node, .leads = leads});
+    node->lender =
+        lender_new(&salt, &node->env, node->wal,
+                   &(struct lender_callbacks){.ctx = node, .sendable_idx = sendable_idx});
     node->up = true;
     (void)world;
 }

@@ -198,10 +198,11 @@ static void on_turn(uv_prepare_t *prepare)
     }
 }
 
+/* Jobs that wait for a thread start in a turn: there are turns until the last of them has ended. */
 static void on_timer(uv_timer_t *timer)
 {
     struct driver *driver = timer->data;
-    if (!bucket_idle(driver->bucket))
+    if (!bucket_idle(driver->bucket) || driver->held > 0)
         return;
     uv_close((uv_handle_t *)&driver->timer, NULL);
     uv_close((uv_handle_t *)&driver->prepare, NULL);

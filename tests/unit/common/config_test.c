@@ -2,44 +2,9 @@
  * children. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include "common/config_keys.h"
 #include "common/limits.h"
-#include "tests/unit/run.h"
-
-static struct config config;
-static struct buf error;
-
-static void setup(void)
-{
-    config_init(&config);
-}
-
-static void teardown(void)
-{
-    config_release(&config);
-    buf_release(&error);
-}
-
-static enum err parse(const char *text)
-{
-    return config_parse(&config, span_str(text), "f.yaml", &error);
-}
-
-/* The error of the last call, whole. */
-static void check_error(const char *text)
-{
-    buf_append_zeros(&error, 1);
-    ck_assert_str_eq((char *)error.ptr, text);
-}
-
-static void check_parse_error(const char *text, const char *expected)
-{
-    ck_assert_int_eq(parse(text), ERR_CONFIG);
-    check_error(expected);
-}
+#include "tests/unit/common/config_support.h"
 
 static void check_finish_error(const char *text, const char *expected)
 {
@@ -112,9 +77,9 @@ START_TEST(byte_sizes_take_suffixes)
         const char *text;
         uint64_t bytes;
     } cases[] = {
-        {"131072", 131072}, {"128k", 131072},    {"128K", 131072},
-        {"256KiB", 262144}, {"1M", 1 << 20},     {"2MB", 2 << 20},
-        {"1G", 1 << 30},    {"300000B", 300000}, {"2GiB", 2ull << 30},
+        {"131072", 131072},     {"128k", 131072},    {"128K", 131072},  {"256KiB", 262144},
+        {"1M", 1 << 20},        {"2MB", 2 << 20},    {"1G", 1 << 30},   {"300000B", 300000},
+        {"256 MiB", 256 << 20}, {"64 mb", 64 << 20}, {"1MIB", 1 << 20}, {"2GiB", 2ull << 30},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         ck_assert_int_eq(config_set(&config, "segment.size_bytes", cases[i].text, "-x", &error),
@@ -125,7 +90,9 @@ START_TEST(byte_sizes_take_suffixes)
                                         "k",
                                         "1x",
                                         "1kk",
-                                        "1 k",
+                                        "1 ",
+                                        "1  k",
+                                        " 1k",
                                         "-1",
                                         "1.5M",
                                         "0x10",
@@ -156,14 +123,15 @@ static const struct {
      "f.yaml:2: bucket.count: expected a number from 1 to 1024, got '0'\n"},
     {"bucket:\n  count: 1025\n",
      "f.yaml:2: bucket.count: expected a number from 1 to 1024, got '1025'\n"},
-    {"bucket:\n  count: \"4\"\n",
-     "f.yaml:2: bucket.count: expected a number from 1 to 1024, got a string\n"},
+    {"bucket:\n  count: \"four\"\n",
+     "f.yaml:2: bucket.count: expected a number from 1 to 1024, got 'four'\n"},
+    {"heartbeat:\n  timeout_ms: 6s\n",
+     "f.yaml:2: heartbeat.timeout_ms: expected a number of milliseconds from 1 to 86400000, got "
+     "'6s'\n"},
     {"bucket:\n  count: 99999999999999999999\n",
      "f.yaml:2: bucket.count: expected a number from 1 to 1024, got '99999999999999999999'\n"},
     {"bucket:\n  count: [1]\n",
      "f.yaml:2: bucket.count: expected a number from 1 to 1024, got a list\n"},
-    {"bucket:\n  count:\n",
-     "f.yaml:2: bucket.count: expected a number from 1 to 1024, got nothing\n"},
     {"bucket: 4\n", "f.yaml:1: bucket: expected a section with keys, got a value\n"},
     {"bucket:\n  ids: [0, x]\n", "f.yaml:2: bucket.ids: expected numbers, got 'x'\n"},
     {"bucket:\n  ids: [1, 1]\n", "f.yaml:2: bucket.ids: expected all, or a list of different "
@@ -193,7 +161,8 @@ static const struct {
      "else\n"},
     {"log_level: loud\n", "f.yaml:1: log_level: expected debug, info, warn or error, got 'loud'\n"},
     {"dir: ~\n",
-     "f.yaml:1: dir: expected a path in UTF-8 without control characters, got nothing\n"},
+     "f.yaml:1: dir: expected a path in UTF-8 without control characters, got ~, which means "
+     "nothing in YAML\n"},
     {"dir: {a: b}\n",
      "f.yaml:1: dir: expected a path in UTF-8 without control characters, got a section\n"},
     {"dir: \"a\\nb\"\n",
@@ -205,10 +174,37 @@ static const struct {
     {"- a\n", "f.yaml:1: expected sections with keys, got a list\n"},
     {"just text\n", "f.yaml:1: expected sections with keys, got a value\n"},
     {"dir: a\n---\ndir: b\n", "f.yaml:2: expected one document, got a second one\n"},
-    {"dir: &x a\nrun_dir: *x\n", "f.yaml:2: expected plain values, got an alias (*x)\n"},
+    {"dir: &x a\nrun_dir: *x\n",
+     "f.yaml:2: expected plain values, got an alias; in quotes, a text may begin with *\n"},
     {"? [a]\n: b\n", "f.yaml:1: expected a key, got a list\n"},
     {"bucket:\n  count: 4\n bad: 1\n", "f.yaml:3: not YAML or JSON: did not find expected key\n"},
     {"{\"dir\": \"x\"", "f.yaml:2: not YAML or JSON: did not find expected ',' or '}'\n"},
+    {"network:\n\tmax_clients: 7\n",
+     "f.yaml:2: not YAML or JSON: found character that cannot start any token; it begins with a "
+     "tab, and YAML takes only spaces\n"},
+    {"network:\n  password: \"\\ud83d\\udd11\"\n",
+     "f.yaml:2: not YAML or JSON: found invalid Unicode character escape code; write the character "
+     "itself, or \\U0001f511 with eight digits\n"},
+    {"network:\n  password: #secret\n",
+     "f.yaml:2: network.password: expected UTF-8 text without control characters, got a comment: "
+     "in quotes, a text may begin with #\n"},
+    {"network:\n  password: !secret\n",
+     "f.yaml:2: network.password: expected UTF-8 text without control characters, got a tag: in "
+     "quotes, a text may begin with !\n"},
+    {"network:\n  password: &my secret\n",
+     "f.yaml:2: network.password: expected UTF-8 text without control characters, got an anchor: "
+     "in quotes, a text may begin with &\n"},
+    {"network:\n  password: *secret\n",
+     "f.yaml:2: expected plain values, got an alias; in quotes, a text may begin with *\n"},
+    {"network:\n  password: @secret\n",
+     "f.yaml:2: not YAML or JSON: found character that cannot start any token; a text that begins "
+     "so stands in quotes\n"},
+    {"network:\n  password: se: cret\n",
+     "f.yaml:2: not YAML or JSON: mapping values are not allowed in this context; a text with ': ' "
+     "in it stands in quotes\n"},
+    {"network:\n  password: \"se\\cret\"\n",
+     "f.yaml:2: not YAML or JSON: found unknown escape character; with \\ in it, a text stands in "
+     "single quotes\n"},
     {"dir: \x01\n", "f.yaml:1: not YAML or JSON: control characters are not allowed\n"},
     {"nodes: 3\n", "f.yaml:1: nodes: expected a list of entries, one for each node, got a value\n"},
     {"nodes: [x]\n", "f.yaml:1: nodes[0]: expected sections with keys, got a value\n"},
@@ -216,9 +212,8 @@ static const struct {
      "f.yaml:4: nodes[1]: bucket.count: expected a number from 1 to 1024, got 'x'\n"},
     {"nodes:\n- nodes: []\n",
      "f.yaml:2: nodes[0]: nodes: unknown key; expected one of dir, run_dir, log_level, append, "
-     "bucket, cache, cluster, heartbeat, http, network, node, partition, replication, segment, "
-     "sync, "
-     "threads, supervisor, nodes\n"},
+     "bucket, cache, cluster, groups, heartbeat, http, network, node, partition, replication, "
+     "segment, sync, threads, supervisor, nodes\n"},
 };
 
 START_TEST(parse_errors_name_line_key_and_expectation)
@@ -246,8 +241,9 @@ static const struct {
     {"cluster: {secret: short}",
      "f.yaml:1: cluster.secret: expected 16 characters at least, got 5: `openssl rand -hex 32` "
      "makes a good one\n"},
-    {PEERS3 SECRET "node: {index: 3}",
-     "f.yaml:3: node.index: expected less than node.count (3), got 3\n"},
+    {PEERS3 "node: {index: 3}\ndir: /nowhere",
+     "cluster.secret: expected the secret of the cluster's other nodes, got none: give "
+     "cluster.secret_file, or copy their file to /nowhere/secret\n"},
     {PEERS3 SECRET "node: {index: 1}\nreplication: {factor: 4}",
      "f.yaml:4: replication.factor: expected at most node.count (3), got 4\n"},
     {PEERS3 SECRET, "node.index: needed where node.count is above 1 (it is 3): give "
@@ -369,18 +365,6 @@ START_TEST(peers_are_names_or_addresses_with_ports)
 }
 END_TEST
 
-/* A file in /tmp with this content and mode; its path is set as cluster.secret_file. */
-static void give_secret_file(const char *content, size_t len, mode_t mode, char path[static 32])
-{
-    snprintf(path, 32, "/tmp/config_test.XXXXXX");
-    int fd = mkstemp(path);
-    ck_assert_int_ge(fd, 0);
-    ck_assert_int_eq(write(fd, content, len), (ssize_t)len);
-    ck_assert_int_eq(fchmod(fd, mode), 0);
-    close(fd);
-    ck_assert_int_eq(config_set(&config, "cluster.secret_file", path, "-x", &error), ERR_OK);
-}
-
 START_TEST(peers_may_be_left_to_multicast_dns)
 {
     static const char text[] = SECRET "node: {index: 2, count: 3}\nnetwork: {mdns: true}\n";
@@ -396,63 +380,6 @@ START_TEST(peers_may_be_left_to_multicast_dns)
 }
 END_TEST
 
-START_TEST(the_secret_may_come_from_a_file)
-{
-    char path[32], expected[256];
-    char *env[] = {"SIERRADB_NETWORK_PEERS=a:1,b:1,c:1", "SIERRADB_NODE_INDEX=2", NULL};
-    ck_assert_int_eq(config_load_env(&config, env, &error), ERR_OK);
-    give_secret_file("0123456789abcdef \n\n", 19, 0640, path);
-    ck_assert_int_eq(config_finish(&config, &error), ERR_OK);
-    unlink(path);
-    ck_assert_str_eq(config.cluster.secret, "0123456789abcdef");
-    ck_assert_uint_eq(config.node.count, 3);
-    ck_assert_uint_eq(config.replication.factor, 3);
-    /* The children get the secret itself: they may not even see the file. */
-    struct buf printed = {0}, shown = {0};
-    struct config child;
-    config_print(&config, &printed);
-    config_init(&child);
-    ck_assert_int_eq(config_parse(&child, buf_span(&printed), "config", &error), ERR_OK);
-    ck_assert_int_eq(config_finish(&child, &error), ERR_OK);
-    ck_assert_str_eq(child.cluster.secret, "0123456789abcdef");
-    ck_assert_str_eq(child.network.peers.list[1].host, "b");
-    config_release(&child);
-    config_print_shown(&config, &shown);
-    buf_append_zeros(&shown, 1);
-    ck_assert_ptr_null(strstr((char *)shown.ptr, "0123456789abcdef"));
-    ck_assert_ptr_nonnull(strstr((char *)shown.ptr, "\n  secret: \"(hidden)\"\n"));
-    ck_assert_ptr_nonnull(strstr((char *)shown.ptr, "\n  password: \"\"\n"));
-    buf_release(&printed);
-    buf_release(&shown);
-
-    static const struct {
-        const char *content;
-        size_t len;
-        mode_t mode;
-        const char *error;
-    } wrong[] = {
-        {"0123456789abcdef", 16, 0644,
-         "a file that nobody else may use (chmod 600), got mode 644 of '%s'"},
-        {"0123456789abcdef", 16, 0620,
-         "a file that nobody else may use (chmod 600), got mode 620 of '%s'"},
-        {"\n", 1, 0600, "one line of UTF-8 text, at most 4096 bytes, in '%s'"},
-        {"0123456789\nabcdef", 17, 0600, "one line of UTF-8 text, at most 4096 bytes, in '%s'"},
-        {"0123456789\0abcdef", 17, 0600, "one line of UTF-8 text, at most 4096 bytes, in '%s'"},
-    };
-    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
-        ck_assert_int_eq(config_set(&config, "cluster.secret", "", "-x", &error), ERR_OK);
-        give_secret_file(wrong[i].content, wrong[i].len, wrong[i].mode, path);
-        ck_assert_int_eq(config_finish(&config, &error), ERR_CONFIG);
-        unlink(path);
-        char text[160];
-        snprintf(text, sizeof text, wrong[i].error, path);
-        snprintf(expected, sizeof expected, "-x: cluster.secret_file: expected %s\n", text);
-        check_error(expected);
-        error.len = 0;
-    }
-}
-END_TEST
-
 START_TEST(environment_sets_keys)
 {
     char *env[] = {"HOME=/",
@@ -464,6 +391,11 @@ START_TEST(environment_sets_keys)
                    "SIERRADB_PORT=tcp://10.0.0.1:9090",
                    "SIERRADB_PORT_9090_TCP_ADDR=10.0.0.1",
                    "SIERRADB_MAIN_SERVICE_PORT=9",
+                   "SIERRADB_NAME=/client/sierradb",
+                   "SIERRADB_MAIN_NAME=/client/sierradb-main",
+                   "SIERRADB_ENV_SIERRADB_DIR=/data",
+                   "SIERRADB_ENV_PATH=/bin",
+                   "SIERRADB_CLUSTER_NAME=/a/b",
                    NULL};
     ck_assert_int_eq(config_load_env(&config, env, &error), ERR_OK);
     ck_assert_uint_eq(config.bucket.count, 16);
@@ -471,10 +403,14 @@ START_TEST(environment_sets_keys)
     ck_assert_str_eq(config.dir, "/d");
     ck_assert_uint_eq(config.bucket.ids_count, 4);
     ck_assert_uint_eq(config.bucket.ids[3], 5);
+    ck_assert_str_eq(config.cluster.name, "/a/b"); /* a key is one, whatever its value */
     char *wrong[] = {"SIERRADB_BUCKET_COUNT=many", NULL};
     ck_assert_int_eq(config_load_env(&config, wrong, &error), ERR_CONFIG);
     check_error("environment variable SIERRADB_BUCKET_COUNT: bucket.count: expected a number from "
                 "1 to 1024, got 'many'\n");
+    buf_clear(&error, 0);
+    char *name[] = {"SIERRADB_CLUSTR_NAME=a", NULL};
+    ck_assert_int_eq(config_load_env(&config, name, &error), ERR_CONFIG);
     buf_clear(&error, 0);
     char *unknown[] = {"SIERRADB_BUCKET_SIZE=4", NULL};
     ck_assert_int_eq(config_load_env(&config, unknown, &error), ERR_CONFIG);
@@ -578,7 +514,6 @@ int main(void)
     tcase_add_test(tcase, small_segments_lower_the_default_limits);
     tcase_add_test(tcase, peers_are_names_or_addresses_with_ports);
     tcase_add_test(tcase, peers_may_be_left_to_multicast_dns);
-    tcase_add_test(tcase, the_secret_may_come_from_a_file);
     tcase_add_test(tcase, environment_sets_keys);
     tcase_add_test(tcase, command_line_names_its_option);
     tcase_add_test(tcase, a_nodes_entry_stands_between_file_and_environment);

@@ -8,6 +8,7 @@
 #define KEY       "550e8400-e29b-41d4-a716-446655440000"
 #define MAX_WORDS 64
 #define NO_UUID   "is not a UUID: expected 32 hexadecimal digits, with or without dashes"
+#define TAIL      "FROM, WINDOW, FIELDS, EVENT, each once, MATCH or end of input"
 
 /* Words from one line; "" in quotes is an empty word, :n a RESP number, @null a null. */
 struct line {
@@ -117,7 +118,7 @@ START_TEST(append_refuses)
     append_fails(":5 n", "unexpected number: expected stream id");
     append_fails("s @null", "unexpected null: expected event name");
     append_fails("\"\" n",
-                 "stream id must be between 1 and 64 characters in length, but got 0 for ''");
+                 "stream id must be between 1 and 255 characters in length, but got 0 for ''");
     append_fails(
         "s n x",
         "unexpected string 'x': expected EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, "
@@ -268,11 +269,8 @@ START_TEST(esub_refuses)
     esub_fails("s FROM MAP s=1 t", "unexpected string 't': expected stream=version");
     esub_fails("s WINDOW", "unexpected end of input: expected WINDOW number");
     esub_fails("s WINDOW 0", "number 0 must not be less than 1");
-    esub_fails("s WINDOW 1 t",
-               "unexpected string 't': expected FROM, WINDOW, FIELDS, each once, or end of input");
-    esub_fails(
-        "s FROM 1 FROM 2",
-        "unexpected string 'FROM': expected FROM, WINDOW, FIELDS, each once, or end of input");
+    esub_fails("s WINDOW 1 t", "unexpected string 't': expected " TAIL);
+    esub_fails("s FROM 1 FROM 2", "unexpected string 'FROM': expected " TAIL);
     esub_fails("s PARTITION_KEY", "unexpected end of input: expected partition key");
     esub_fails("s PARTITION_KEY x", "partition key 'x' " NO_UUID);
     esub_fails("s PARTITION_KEY " KEY " PARTITION_KEY " KEY, "partition key already specified");
@@ -318,13 +316,43 @@ START_TEST(epsub_selectors)
     epsub_is("",
              "unexpected end of input: expected *, partition id or comma-separated partition ids");
     epsub_is("1 FROM MAP s=1", "unexpected string 's=1': expected partition id=sequence");
-    epsub_is("1 x",
-             "unexpected string 'x': expected FROM, WINDOW, FIELDS, each once, or end of input");
+    epsub_is("1 x", "unexpected string 'x': expected " TAIL);
     struct line l;
     struct subscribe_args parsed;
     ck_assert(args_epsub(line(&l, "* WINDOW 18446744073709551615"), 32, &parsed));
     ck_assert(parsed.count == 32 && parsed.window == UINT64_MAX);
     subscribe_args_release(&parsed);
+}
+END_TEST
+
+/* The words of a subscription's filter, names behind patterns. */
+static void filter_is(const char *text, const char *expected)
+{
+    struct line l;
+    struct subscribe_args parsed;
+    struct buf seen = {0};
+    ck_assert_msg(args_esub(line(&l, text), &parsed), "refused: %s", text);
+    struct span list = buf_span(&parsed.filter);
+    struct rec_filter_word word;
+    buf_printf(&seen, "%u:", parsed.count);
+    while (rec_next_filter_word(&list, &word) == ERR_OK)
+        buf_printf(&seen, " %s%.*s", word.is_name ? "=" : "", (int)word.text.len,
+                   (const char *)word.text.ptr);
+    buf_append(&seen, "", 1);
+    ck_assert_str_eq((char *)seen.ptr, expected);
+    subscribe_args_release(&parsed);
+    buf_release(&seen);
+}
+
+START_TEST(filters)
+{
+    filter_is("s t", "2:");
+    filter_is("s t MATCH a* FROM 5 match b* EVENT 2 Paid event WINDOW 1", "2: a* b* =Paid =event");
+    filter_is("s FROM MAP s=1 EVENT 1 MATCH", "1: =MATCH");
+    filter_is("MATCH EVENT 1 Paid",
+              "1: =Paid"); /* the first argument is a stream, whatever it is */
+    esub_fails("s EVENT Paid", "unexpected string 'Paid': expected number of event names");
+    esub_fails("s EVENT 1 a EVENT 1 b", "event names already specified");
 }
 END_TEST
 
@@ -422,6 +450,7 @@ int main(void)
     tcase_add_test(tcase, esub_knows_its_keywords);
     tcase_add_test(tcase, esub_refuses);
     tcase_add_test(tcase, epsub_selectors);
+    tcase_add_test(tcase, filters);
     tcase_add_test(tcase, subscriptions_cost_no_more_than_their_input);
     tcase_add_test(tcase, partitions_by_id_or_key);
     tcase_add_test(tcase, utf8);

@@ -183,8 +183,35 @@ START_TEST(replicas_with_troubles)
     buf_append_zeros(&reasons, 1);
     ck_assert_str_eq((char *)reasons.ptr,
                      "problem_node_away 1\nproblem_no_leader 0\nproblem_replica_behind 1\n"
-                     "problem_process_down 1\nproblem_log_damaged 1\nproblem_disk_full 1\n");
+                     "problem_process_down 1\nproblem_log_damaged 1\nproblem_disk_full 1\n"
+                     "problem_users_differ 0\n");
     buf_release(&reasons);
+}
+END_TEST
+
+/* 0: a node that doesn't tell, such as an older one. */
+START_TEST(nodes_with_other_users_than_most_are_named)
+{
+    static const struct {
+        uint64_t users[NODES];
+        const char *names;
+    } cases[] = {
+        {{7, 7, 7}, ""},  {{0, 0, 7}, ""},  {{7, 7, 8}, "2"},  {{7, 8, 7}, "1"},
+        {{8, 7, 7}, "0"}, {{0, 7, 8}, "2"}, {{7, 8, 9}, "01"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        teardown();
+        setup();
+        hear_all();
+        for (uint32_t node = 0; node < NODES; node++)
+            view.nodes[node].users = cases[i].users[node];
+        finish();
+        char names[NODES + 1] = "";
+        for (const char *at = text; (at = strstr(at, "node ")) != NULL; at = strchr(at, '\n'))
+            strncat(names, at + strlen("node "), 1);
+        ck_assert_str_eq(names, cases[i].names);
+        ck_assert_uint_eq(view.reasons[REASON_USERS_DIFFER], strlen(names));
+    }
 }
 END_TEST
 
@@ -298,6 +325,7 @@ int main(void)
     tcase_add_test(tcase, the_highest_term_tells_who_leads);
     tcase_add_test(tcase, an_election_under_way_has_no_leader);
     tcase_add_test(tcase, replicas_with_troubles);
+    tcase_add_test(tcase, nodes_with_other_users_than_most_are_named);
     tcase_add_test(tcase, a_replica_far_behind_is_told_although_it_answers_reads);
     tcase_add_test(tcase, a_missing_quorum_is_explained);
     tcase_add_test(tcase, a_first_leader_needs_all);

@@ -4,17 +4,13 @@
 
 #include "netd/clients/client.h"
 #include "netd/commands/command.h"
+#include "tests/unit/netd/one_client.h"
 #include "tests/unit/run.h"
 
 static struct config config;
 static struct clients clients;
 static struct services services;
 static struct client client;
-
-static void on_done(struct replies *of, bool moved)
-{
-    (void)of, (void)moved;
-}
 
 static void setup(void)
 {
@@ -23,20 +19,12 @@ static void setup(void)
         .config = &config,
     };
     services = (struct services){.config = &config, .clients = &clients};
-    client = (struct client){.clients = &clients, .proto = 2, .authenticated = true};
-    client.replies =
-        (struct replies){.client = &client, .pool = &clients.requests, .on_done = on_done};
+    one_client_init(&client, &clients);
 }
 
 static void teardown(void)
 {
-    for (struct request *request = clients.requests.first, *next; request != NULL; request = next) {
-        next = request->next;
-        buf_release(&request->bytes);
-        buf_release(&request->lookup.body);
-        free(request);
-    }
-    buf_release(&client.replies.out);
+    one_client_release(&client);
     buf_release(&services.error);
     config_release(&config);
 }
@@ -70,7 +58,8 @@ START_TEST(the_table_is_sound)
             ck_assert_msg(isupper(*c), "%s", command->name);
         ck_assert_int_ne(command->arity, 0);
         ck_assert_int_le(abs(command->key), abs(command->arity));
-        ck_assert_int_eq((command->flags & COMMAND_WRITE) != 0, command->class == CLASS_APPEND);
+        ck_assert(strcmp(command->group, "groups") == 0 ||
+                  ((command->flags & COMMAND_WRITE) != 0) == (command->class == CLASS_APPEND));
         ck_assert_int_eq(command->summary[strlen(command->summary) - 1], '.');
     }
     ck_assert_ptr_null(command_find(span_str("EAPPENDS")));
@@ -83,7 +72,7 @@ START_TEST(what_is_refused_before_the_handler)
     expect("PING", "+PONG\r\n");
     expect("ping a b", "-ERR ");
     expect("echo", "-ERR wrong number of arguments for 'echo' command\r\n");
-    expect("GET key", "-ERR unknown command 'GET', with args beginning with: 'key' \r\n");
+    expect("GOT key", "-ERR unknown command 'GOT', with args beginning with: 'key' \r\n");
     ck_assert_uint_eq(clients.requests.errors, 3);
     ck_assert_uint_eq(services.stats.commands, 4);
 }

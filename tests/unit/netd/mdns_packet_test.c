@@ -204,6 +204,29 @@ START_TEST(who_is_known_need_not_answer)
 END_TEST
 
 /* "_sierradb._tcp.local" once, and pointers to it, as other programs write it. */
+START_TEST(an_answer_names_the_question)
+{
+    const uint8_t unique_srv[] = {0, 33, 0x80, 1}, srv[] = {0, 33, 0, 1};
+    struct buf question = {0};
+    mdns_write_query(&question, &selves[0], &(uint32_t){1}, 1);
+    memcpy(question.ptr, "\x12\x34", 2);
+    ck_assert(mdns_write_answer(&packet, &selves[1], &v4, 1, buf_span(&question)));
+    ck_assert_mem_eq(packet.ptr, "\x12\x34\x84\x00\x00\x01", 6);
+    ck_assert_mem_eq(packet.ptr + 12, question.ptr + 12, question.len - 12);
+    ck_assert_ptr_null(memmem(packet.ptr, packet.len, unique_srv, sizeof unique_srv));
+    ck_assert_ptr_nonnull(memmem(packet.ptr, packet.len, srv, sizeof srv));
+    ck_assert_int_eq(reads(0), MDNS_ANNOUNCES);
+    ck_assert_uint_eq(heard.ttl_s, 10);
+    ck_assert_uint_eq(heard.address_count, 1);
+    /* So many questions that an answer would be larger than a packet. */
+    uint32_t nodes[MDNS_WANTED_MAX] = {1};
+    question.len = 0;
+    mdns_write_query(&question, &selves[0], nodes, MDNS_WANTED_MAX);
+    ck_assert(!mdns_write_answer(&packet, &selves[1], &v4, 1, buf_span(&question)));
+    buf_release(&question);
+}
+END_TEST
+
 START_TEST(compressed_names)
 {
     static const uint8_t text[] = "\3v=1\43id=010203ab000000000000000000000000\6node=2";
@@ -297,6 +320,7 @@ int main(void)
     tcase_add_test(tcase, void_addresses_are_none);
     tcase_add_test(tcase, questions_are_for_whom_they_name);
     tcase_add_test(tcase, who_is_known_need_not_answer);
+    tcase_add_test(tcase, an_answer_names_the_question);
     tcase_add_test(tcase, compressed_names);
     tcase_add_test(tcase, what_is_cut_off_or_damaged_does_no_harm);
     tcase_add_test(tcase, larger_packets_and_errors_are_not_looked_at);

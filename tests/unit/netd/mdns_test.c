@@ -204,6 +204,37 @@ static void lie(unsigned from, unsigned port, bool goodbye)
     buf_release(&packet);
 }
 
+/* As `dig -p 5353 @224.0.0.251` does: from any port, with whatever time to live. */
+START_TEST(other_programs_get_answers)
+{
+    const struct mdns_address everybody = {.ip = {224, 0, 0, 251}};
+    int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    struct ip_mreqn lo = {.imr_ifindex = (int)if_nametoindex("lo")};
+    struct sockaddr_storage group;
+    struct buf question = {0};
+    struct mdns_announcement heard = {0};
+    uint8_t reply[MDNS_PACKET_BYTES_MAX];
+    ssize_t len = -1;
+    liar_init();
+    start(0, 10);
+    mdns_to_sockaddr(&everybody, MDNS_PORT, &group);
+    ASSERT(setsockopt(fd, IPPROTO_IP, IP_MULTICAST_IF, &lo, sizeof lo) == 0);
+    mdns_write_query(&question, &liar.self, NULL, 0);
+    for (unsigned i = 0; i < 100 && len < 0; i++) {
+        ASSERT(sendto(fd, question.ptr, question.len, 0, (struct sockaddr *)&group,
+                      sizeof(struct sockaddr_in)) == (ssize_t)question.len);
+        test_run_for(&cluster, 50);
+        len = recv(fd, reply, sizeof reply, 0);
+    }
+    ck_assert_int_gt(len, 0);
+    ck_assert_int_eq(mdns_read(span_of(reply, (size_t)len), &liar.self, &heard), MDNS_ANNOUNCES);
+    ck_assert_uint_eq(heard.port, cluster.ports[0]);
+    buf_release(&question);
+    close(liar.fd);
+    close(fd);
+}
+END_TEST
+
 START_TEST(false_addresses_are_tried_and_left)
 {
     liar_init();
@@ -277,6 +308,7 @@ int main(void)
     tcase_add_test(tcase, a_node_with_another_address_is_found_again);
     tcase_add_test(tcase, names_come_first_and_hints_help);
     tcase_add_test(tcase, switched_off_it_opens_nothing);
+    tcase_add_test(tcase, other_programs_get_answers);
     tcase_add_test(tcase, false_addresses_are_tried_and_left);
     tcase_add_test(tcase, sessions_outlast_lies_and_noise);
     return run_case(tcase);

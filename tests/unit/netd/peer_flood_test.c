@@ -8,7 +8,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/data_format.h"
 #include "netd/peers/session.h"
+#include "netd/peers/tls.h"
 #include "tests/unit/netd/peers_support.h"
 #include "tests/unit/run.h"
 
@@ -108,12 +110,13 @@ START_TEST(a_true_hello_has_a_place_of_its_own)
                                  .secret = span_str("the secret of the test"),
                                  .node = 2,
                                  .boot = 12,
-                                 .settings = peer_settings_own(&cluster.nodes[0].config, false)};
+                                 .settings = peer_settings_own(&cluster.nodes[0].config, false, 1)};
+    node.settings.knows = DATA_FORMAT_FIRST; /* TLS has its place when it has proved the secret */
     struct peer_key *key = peer_hello_key_new(&node);
     struct peer_session session;
     uint8_t frame[4 + PEER_HELLO_BYTES_MAX];
     peer_session_init(&session, &node, key, 0, (struct uuid){{1}});
-    size_t len = peer_session_seal_hello(&session, frame + 4);
+    size_t len = peer_session_seal_hello(&session, false, frame + 4);
     store_u32(frame, (uint32_t)len);
     int fd = test_connect(&cluster, 0);
     ck_assert_int_eq(send(fd, frame, 4 + len, 0), (ssize_t)(4 + len));
@@ -126,8 +129,21 @@ START_TEST(a_true_hello_has_a_place_of_its_own)
 }
 END_TEST
 
-/* Connects again and again without waiting, and lets the oldest connection go. */
-static void run_flood(unsigned port, bool elsewhere)
+/* What node 1 once said to node 2, which can't be told from a new one by its first bytes. */
+static struct buf record_hello(void)
+{
+    struct buf said = {0}, hello = {0};
+    struct peer_tls_keys *keys = peer_tls_keys_new(span_str("the secret of the test"), span_str(""),
+                                                   span_str("sierradb"), 1, PEER_KEY_BYTES_MAX);
+    struct peer_tls *tls = peer_tls_dial(keys, 2, 0);
+    ck_assert_int_eq(peer_tls_take(tls, (struct span){0}, &said, &hello), PEER_OK);
+    peer_tls_free(tls);
+    peer_tls_keys_free(keys);
+    return hello;
+}
+
+/* Connects again and again without waiting, says that, and lets the oldest connection go. */
+static void run_flood(unsigned port, bool elsewhere, struct span hello)
 {
     int fds[FLOOD_OPEN] = {0};
     for (unsigned i = 0; i < FLOOD_CONNECTIONS; i++) {
@@ -135,19 +151,23 @@ static void run_flood(unsigned port, bool elsewhere)
         if (*fd > 0)
             reset_connection(*fd);
         *fd = begin_connection(port, elsewhere);
+        (void)send(*fd, hello.ptr, hello.len, MSG_DONTWAIT | MSG_NOSIGNAL);
         *connections = i;
     }
 }
 
-static void start_flood(unsigned port, bool elsewhere)
+static void start_flood(unsigned port, bool elsewhere, bool recorded)
 {
+    struct buf hello = recorded ? record_hello() : (struct buf){0};
     flood = fork();
     ck_assert_int_ge(flood, 0);
-    if (flood > 0)
+    if (flood > 0) {
+        buf_release(&hello);
         return;
+    }
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     alarm(FLOOD_SECONDS);
-    run_flood(port, elsewhere);
+    run_flood(port, elsewhere, buf_span(&hello));
     _exit(0);
 }
 
@@ -162,7 +182,7 @@ static bool flood_went_on(struct test_cluster *unused)
 START_TEST(a_node_that_starts_in_a_flood_gets_in)
 {
     start_two();
-    start_flood(cluster.ports[2], _i == 1);
+    start_flood(cluster.ports[2], _i % 2 == 1, _i >= 2);
     wanted = 1000;
     test_run_until(&cluster, flood_went_on, 10);
     test_node_start(&cluster, 2, 12, "");
@@ -182,6 +202,6 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, a_known_address_has_places_of_its_own);
     tcase_add_test(tcase, a_true_hello_has_a_place_of_its_own);
-    tcase_add_loop_test(tcase, a_node_that_starts_in_a_flood_gets_in, 0, 2);
+    tcase_add_loop_test(tcase, a_node_that_starts_in_a_flood_gets_in, 0, 4);
     return run_case(tcase);
 }

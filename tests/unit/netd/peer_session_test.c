@@ -49,7 +49,9 @@ static void start(struct side *side, uint32_t node, uint64_t boot, const char *s
                      .bucket_count = 4,
                      .partition_count = 32,
                      .replication_factor = 3,
-                     .has_data = true},
+                     .has_data = true,
+                     .knows = 2,
+                     .format = 1},
     };
     side->hello_key = peer_hello_key_new(&side->own);
     peer_session_init(&side->session, &side->own, side->hello_key, 1 - node, nonce_of(side));
@@ -77,7 +79,7 @@ static void teardown(void)
 static struct frame hello(struct side *from)
 {
     struct frame frame;
-    frame.len = peer_session_seal_hello(&from->session, frame.bytes);
+    frame.len = peer_session_seal_hello(&from->session, false, frame.bytes);
     return frame;
 }
 
@@ -96,11 +98,11 @@ static enum peer_refusal receive(struct side *to, const struct frame *frame)
     to->result = (struct peer_hello_result){0};
     enum peer_refusal refusal = peer_session_sender(&to->own, 2, bytes, &head);
     if (refusal == PEER_OK)
-        refusal = peer_session_open(&to->session, &head, bytes, &to->scratch, &to->body);
+        refusal = peer_session_open(&to->session, &head, false, bytes, &to->scratch, &to->body);
     if (refusal == PEER_OK && (head.flags & PEER_HELLO) != 0) {
         struct msg_peer_hello said;
-        refusal =
-            peer_session_on_hello(&to->session, &head, to->body, nonce_of(to), &to->result, &said);
+        refusal = peer_session_on_hello(&to->session, &head, false, to->body, nonce_of(to),
+                                        &to->result, &said);
         to->ended += to->result.ended;
         to->opened += to->result.opened;
     }
@@ -462,12 +464,12 @@ START_TEST(a_hello_is_a_hello)
 }
 END_TEST
 
-/* Who refuses whom is the same on both sides, and each number that differs has both values. */
 START_TEST(other_settings_are_refused_on_both_sides)
 {
     b.own.settings =
         (struct peer_settings){.node_count = 3, .bucket_count = 8, .partition_count = 32};
     b.own.settings.replication_factor = 2;
+    b.own.settings.knows = b.own.settings.format = 1;
     struct frame frame = hello(&a); /* echoes nothing: it may be a recording */
     ck_assert_int_eq(receive(&b, &frame), PEER_OK);
     frame = hello(&b);
@@ -476,29 +478,48 @@ START_TEST(other_settings_are_refused_on_both_sides)
     ck_assert_int_eq(receive(&b, &frame), PEER_REFUSED_SETTINGS);
     ck_assert(!a.session.open && !b.session.open);
 
-    struct buf text = {0};
-    peer_settings_explain(&a.own.settings, &b.own.settings, 1, &text);
-    buf_printf(&text, "\n");
-    peer_settings_explain(&b.own.settings, &a.own.settings, 0, &text);
-    buf_printf(&text, "\n");
-    b.own.settings.has_data = true;
-    peer_settings_explain(&b.own.settings, &a.own.settings, 0, &text);
-    buf_append_zeros(&text, 1);
-    ck_assert_str_eq((char *)text.ptr,
-                     "this node refuses node 1: bucket.count is 4 here and 8 there, "
-                     "replication.factor is 3 here and 2 there; start that one with the cluster's "
-                     "settings and an empty data directory\n"
-                     "node 0 refuses this node: bucket.count is 8 here and 4 there, "
-                     "replication.factor is 2 here and 3 there; start this one with the cluster's "
-                     "settings and an empty data directory\n"
-                     "this node and node 0 refuse each other: bucket.count is 8 here and 4 there, "
-                     "replication.factor is 2 here and 3 there; all nodes of a cluster need the "
-                     "same");
-    buf_release(&text);
-
     /* Started again with the right ones it is taken in. */
     b.own.settings = a.own.settings;
     shake_hands(&a, &b);
+    check_both_talk();
+}
+END_TEST
+
+START_TEST(a_program_that_does_not_know_the_data_is_refused)
+{
+    a.own.settings.knows = a.own.settings.format = 3;
+    struct frame frame = hello(&a);
+    ck_assert_int_eq(receive(&b, &frame), PEER_OK);
+    frame = hello(&b);
+    ck_assert_int_eq(receive(&a, &frame), PEER_REFUSED_SETTINGS);
+    frame = hello(&a);
+    ck_assert_int_eq(receive(&b, &frame), PEER_REFUSED_SETTINGS); /* it is told, and says why */
+    ck_assert(!a.session.open && !b.session.open);
+    ck_assert(peer_settings_own_wrong(&b.own.settings, &a.own.settings));
+    ck_assert(!peer_settings_own_wrong(&a.own.settings, &b.own.settings));
+    a.own.settings.format = 2;
+    shake_hands(&a, &b);
+    check_both_talk();
+}
+END_TEST
+
+/* 0.1.0 doesn't look at formats: it would open a session as soon as its nonce is echoed. */
+START_TEST(a_program_that_cannot_be_told_hears_no_echo)
+{
+    b.own.settings.knows = b.own.settings.format = 1;
+    shake_hands(&a, &b);
+    check_both_talk();
+    a.own.settings.format = 2;
+    peer_session_end(&a.session, nonce_of(&a));
+    for (int i = 0; i < 5; i++) {
+        struct frame frame = hello(&b);
+        ck_assert_int_eq(receive(&a, &frame), PEER_REFUSED_SETTINGS);
+        frame = hello(&a);
+        ck_assert_int_eq(receive(&b, &frame), PEER_OK);
+        ck_assert(!a.session.open && !b.session.open);
+    }
+    b.own.settings.knows = 2;
+    shake_hands(&b, &a);
     check_both_talk();
 }
 END_TEST
@@ -553,6 +574,8 @@ int main(void)
     tcase_add_test(tcase, one_side_forgets_and_both_begin_again);
     tcase_add_test(tcase, a_hello_is_a_hello);
     tcase_add_test(tcase, other_settings_are_refused_on_both_sides);
+    tcase_add_test(tcase, a_program_that_does_not_know_the_data_is_refused);
+    tcase_add_test(tcase, a_program_that_cannot_be_told_hears_no_echo);
     tcase_add_test(tcase, who_knows_the_secret_may_vouch);
     return run_case(tcase);
 }

@@ -5,7 +5,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "netd/peers/frame.h"
+#include "common/data_format.h"
+#include "netd/peers/session.h"
+#include "netd/peers/tls.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/netd/peers_support.h"
 #include "tests/unit/run.h"
@@ -65,7 +67,7 @@ static const struct {
     enum peer_refusal refusal;
 } strangers[] = {
     {"cluster: {secret: 'another secret of 16'}\n", PEER_REFUSED_MAC},
-    {"cluster: {name: another}\n", PEER_REFUSED_CLUSTER},
+    {"cluster: {name: another}\n", PEER_REFUSED_MAC},
     {"node: {index: 2}\n", PEER_OK}, /* the last one: it does belong here */
 };
 
@@ -184,6 +186,16 @@ static void recorder_allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *r
     *ret_buf = uv_buf_init(malloc(suggested), (unsigned)suggested);
 }
 
+/* What node 0 answers. */
+static void recorder_read_back(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
+{
+    (void)stream;
+    uv_buf_t out = uv_buf_init(buf->base, len > 0 ? (unsigned)len : 0);
+    if (len > 0)
+        ck_assert_int_eq(uv_try_write((uv_stream_t *)&recorder.in, &out, 1), (int)len);
+    free(buf->base);
+}
+
 static void recorder_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
 {
     (void)stream;
@@ -205,6 +217,7 @@ static void recorder_connected(uv_connect_t *request, int status)
     (void)request;
     ck_assert_int_eq(status, 0);
     recorder.connected = true;
+    uv_read_start((uv_stream_t *)&recorder.out, recorder_allocate, recorder_read_back);
     recorder_read((uv_stream_t *)&recorder.in, 0, &(uv_buf_t){0});
 }
 
@@ -277,12 +290,13 @@ START_TEST(what_was_recorded_can_not_be_said_again)
     buf_append_span(&kept, buf_span(&recorder.kept));
     ck_assert_uint_gt(kept.len, 100000);
 
-    /* While the session is open, and piece by piece from somewhere in the middle. */
+    /* While the session is open, and from somewhere in the middle. Its key was right, but what
+     * followed was meant for another answer. */
     play(buf_span(&kept));
-    size_t first = 4 + load_u32(kept.ptr);
+    ck_assert_uint_eq(totals_of(0).refused[PEER_REFUSED_MAC], 1);
+    size_t first = 5 + 256u * kept.ptr[3] + kept.ptr[4];
     play(span_of(kept.ptr + first, kept.len - first));
     ck_assert_uint_eq(cluster.nodes[0].downs[1], 0);
-    ck_assert_uint_gt(totals_of(0).refused[PEER_REFUSED_REPLAY], 0);
 
     /* To a node that has lost everything but its number, with nobody else there. */
     test_node_stop(&cluster.nodes[1]);
@@ -304,6 +318,95 @@ START_TEST(what_was_recorded_can_not_be_said_again)
 }
 END_TEST
 
+/* --- Two programs that say they are node 2; the older one knows no TLS --- */
+
+static struct {
+    struct peer_identity own;
+    struct peer_session session; /* with node 0 */
+    struct peer_tls *tls;        /* that node 0 has made to the new one */
+    struct buf said;             /* by node 0 */
+    int listener, fd;            /* fd -1: node 0 hasn't come yet */
+} twins;
+
+static bool hello_has_come(struct test_cluster *unused)
+{
+    uint8_t bytes[4096];
+    struct buf out = {0};
+    (void)unused;
+    if (twins.fd < 0)
+        twins.fd = accept4(twins.listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    ssize_t len = twins.fd < 0 ? -1 : recv(twins.fd, bytes, sizeof bytes, 0);
+    if (len > 0)
+        ck_assert_int_eq(peer_tls_take(twins.tls, span_of(bytes, (size_t)len), &twins.said, &out),
+                         PEER_OK);
+    if (out.len > 0)
+        ck_assert_int_eq(send(twins.fd, out.ptr, out.len, 0), (ssize_t)out.len);
+    buf_release(&out);
+    return twins.said.len > 4 && twins.said.len >= 4 + load_u32(twins.said.ptr);
+}
+
+static void hear_hello(void)
+{
+    struct span frame = span_of(twins.said.ptr + 4, load_u32(twins.said.ptr)), body;
+    struct peer_head head;
+    struct peer_hello_result result;
+    struct msg_peer_hello hello;
+    ck_assert_int_eq(peer_session_sender(&twins.own, 3, frame, &head), PEER_OK);
+    ck_assert_int_eq(peer_session_open(&twins.session, &head, true, frame, NULL, &body), PEER_OK);
+    ck_assert_int_eq(peer_session_on_hello(&twins.session, &head, true, body, (struct uuid){{2}},
+                                           &result, &hello),
+                     PEER_OK);
+}
+
+static bool is_refused_plain(struct test_cluster *unused)
+{
+    (void)unused;
+    return totals_of(0).refused[PEER_REFUSED_PLAIN] > 0;
+}
+
+/* What node 0 has told the new one, the older one repeats without TLS: a true hello. */
+START_TEST(who_is_reached_by_tls_is_not_believed_without)
+{
+    test_node_start(&cluster, 0, 10, "");
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
+                             .sin_port = htons((uint16_t)cluster.ports[2])};
+    twins.listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    ck_assert_int_eq(bind(twins.listener, (struct sockaddr *)&at, sizeof at), 0);
+    ck_assert_int_eq(listen(twins.listener, 5), 0);
+    twins.fd = -1;
+    twins.own =
+        (struct peer_identity){.cluster_id = uuid_of_cluster(span_str("sierradb")),
+                               .secret = span_str("the secret of the test"),
+                               .node = 2,
+                               .boot = 12,
+                               .settings = peer_settings_own(&cluster.nodes[0].config, false, 1)};
+    struct peer_tls_keys *keys = peer_tls_keys_new(twins.own.secret, span_str(""),
+                                                   span_str("sierradb"), 2, PEER_KEY_BYTES_MAX);
+    struct peer_key *key = peer_hello_key_new(&twins.own);
+    peer_session_init(&twins.session, &twins.own, key, 0, (struct uuid){{1}});
+    twins.tls = peer_tls_listen(keys);
+    test_run_until(&cluster, hello_has_come, 10);
+    hear_hello();
+    uint8_t frame[4 + PEER_HELLO_BYTES_MAX];
+    twins.own.settings.knows = DATA_FORMAT_FIRST;
+    size_t len = peer_session_seal_hello(&twins.session, false, frame + 4);
+    store_u32(frame, (uint32_t)len);
+    int fd = test_connect(&cluster, 0);
+    ck_assert_int_eq(send(fd, frame, 4 + len, 0), (ssize_t)(4 + len));
+    test_run_until(&cluster, is_refused_plain, 10);
+    ck_assert(!cluster.nodes[0].alive[2]);
+    close(fd);
+    close(twins.fd);
+    close(twins.listener);
+    peer_session_release(&twins.session);
+    peer_key_free(key);
+    peer_tls_free(twins.tls);
+    peer_tls_keys_free(keys);
+    buf_release(&twins.said);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("peers_strangers");
@@ -314,5 +417,6 @@ int main(void)
     tcase_add_test(tcase, noise_at_the_door_is_no_harm);
     tcase_add_test(tcase, the_silent_have_to_go);
     tcase_add_test(tcase, what_was_recorded_can_not_be_said_again);
+    tcase_add_test(tcase, who_is_reached_by_tls_is_not_believed_without);
     return run_case(tcase);
 }

@@ -45,7 +45,7 @@ static void setup(void)
                                                    .flush = on_flush,
                                                    .on_bucket_up = on_bucket_up,
                                                    .on_bucket_lost = on_bucket_lost});
-    router_flush(router, now_ms);
+    router_flush(router, now_ms, 0);
 }
 
 static void teardown(void)
@@ -68,7 +68,7 @@ static void append(struct call *call)
                           .bytes = 100,
                           .msg = {.tag = TAG_append_req, .u.append_req.count = 1}};
     router_submit(router, 0, call);
-    router_flush(router, now_ms);
+    router_flush(router, now_ms, 0);
 }
 
 /* The next append that has left; NULL: none. */
@@ -89,13 +89,13 @@ static void answer(uint64_t id)
     router_on_local(
         router, 0,
         &(struct msg){.tag = TAG_append_reply, .u.append_reply = {.req_id = id, .count = 1}});
-    router_flush(router, now_ms);
+    router_flush(router, now_ms, 0);
 }
 
 static void set_up(bool up)
 {
     router_local_state(router, 0, up);
-    router_flush(router, now_ms);
+    router_flush(router, now_ms, 0);
     ck_assert_int_eq(router_bucket_is_up(router, 0), up);
 }
 

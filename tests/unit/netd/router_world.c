@@ -51,7 +51,7 @@ void world_setup(void)
 {
     world_setup_young(3);
     world.now_ms += 3000;
-    router_flush(world.router, world.now_ms);
+    world_flush();
 }
 
 void world_setup_young(unsigned up)
@@ -70,7 +70,7 @@ void world_setup_young(unsigned up)
                                          .send = on_send,
                                          .on_tail = on_tail};
     world.router = router_new(&world.config, &world.log, 7, 2, &callbacks);
-    router_flush(world.router, world.now_ms);
+    world_flush();
     for (unsigned i = 0; i < up; i++)
         router_node_state(world.router, world.replicas[i], true);
 }
@@ -91,7 +91,15 @@ void world_forget(void)
 
 void world_flush(void)
 {
-    router_flush(world.router, world.now_ms);
+    do
+        world_turn(10);
+    while (router_is_gathering(world.router));
+}
+
+void world_turn(uint64_t us)
+{
+    world.now_ns += us * 1000;
+    router_flush(world.router, world.now_ms, world.now_ns);
 }
 
 void world_pass(uint64_t ms)

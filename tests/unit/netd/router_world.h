@@ -24,7 +24,7 @@ struct router_world {
     struct log log;
     struct router *router;
     uint32_t replicas[REPLICAS_MAX];
-    uint64_t now_ms;
+    uint64_t now_ms, now_ns;
     struct sent sent[WORLD_SENT_MAX];
     unsigned sent_count, read_count; /* read: already looked at by the test */
     struct buf kept[WORLD_SENT_MAX];
@@ -40,7 +40,10 @@ void world_setup(void);
 /* Just begun, and only so many of them, the first ones. */
 void world_setup_young(unsigned up);
 void world_teardown(void);
+/* Turns until no frame waits for more appends. */
 void world_flush(void);
+/* One turn, so much later than the last one. */
+void world_turn(uint64_t us);
 /* Time passes; then a tick and a flush. */
 void world_pass(uint64_t ms);
 /* Nothing was sent until now. */

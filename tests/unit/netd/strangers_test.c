@@ -118,6 +118,22 @@ START_TEST(wrong_passwords)
 }
 END_TEST
 
+START_TEST(who_waits_for_us_begins_anew)
+{
+    add(0, 1, true);
+    pass(STRANGER_MS - 50);
+    strangers_renew(&strangers, &list[0]);
+    pass(50);
+    expect_gone_why(1, 1, SURPLUS_LATE);
+    pass(STRANGER_MS - 100);
+    expect_gone(0, 0);
+    pass(50);
+    expect_gone_why(0, 1, SURPLUS_LATE);
+    strangers_renew(&strangers, &list[0]); /* it has logged in, or gone: nothing */
+    ck_assert_uint_eq(strangers.count, 0);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("strangers");
@@ -126,5 +142,6 @@ int main(void)
     tcase_add_test(tcase, one_address_keeps_no_other_out);
     tcase_add_test(tcase, a_turn_that_took_long_is_not_their_fault);
     tcase_add_test(tcase, wrong_passwords);
+    tcase_add_test(tcase, who_waits_for_us_begins_anew);
     return run_case(tcase);
 }

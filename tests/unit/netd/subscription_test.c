@@ -1,9 +1,44 @@
 /* Subscriptions against a model of a bucket: random appends, scans answered late, full windows and
  * buffers, restarts. Whatever the interleaving, each subscription gets every event of its selection
  * from its start on, once, in order, with cursors 0, 1, 2 ..., and never more than its window
- * beyond what it acknowledged. */
+ * beyond what it acknowledged. With a filter it gets those that pass, and once a second at most the
+ * position that the others have moved on. */
 #include "tests/unit/netd/tail_model.h"
 #include "tests/unit/run.h"
+
+/* Patterns that each match one stream, and names of events. */
+static void make_filter(const struct subscriber *s, struct buf *list)
+{
+    static const char *const patterns[STREAMS] = {"al*", "b[a-e]ta", "?amma"};
+    for (uint32_t i = 0; i < STREAMS; i++)
+        if ((s->streams >> i & 1) != 0)
+            rec_pack_filter_word(list, &(struct rec_filter_word){.text = span_str(patterns[i])});
+    for (uint32_t i = 0; i < NAMES; i++)
+        if ((s->names >> i & 1) != 0)
+            rec_pack_filter_word(list,
+                                 &(struct rec_filter_word){.is_name = true, .text = world_name(i)});
+}
+
+static bool passes(const struct subscriber *s, const struct event *event)
+{
+    return (s->streams == 0 || (s->streams >> event->stream & 1) != 0) &&
+           (s->names == 0 || (s->names >> event->name & 1) != 0);
+}
+
+/* The position of its first event from `from` on that passes; or where the next one will be. */
+static uint64_t next_wanted(const struct world *world, const struct subscriber *s, uint64_t from)
+{
+    const struct event *log = world->log[s->partition];
+    for (uint64_t sequence = 0; sequence < world->count[s->partition]; sequence++) {
+        uint64_t position = s->stream_kind ? log[sequence].version : sequence;
+        if ((!s->stream_kind || log[sequence].stream == s->stream) && position >= from &&
+            passes(s, &log[sequence]))
+            return position;
+    }
+    uint64_t end =
+        s->stream_kind ? world->versions[s->partition][s->stream] : world->count[s->partition];
+    return max_u64(from, end);
+}
 
 static void subscribe(struct world *world, struct subscriber *s)
 {
@@ -14,6 +49,10 @@ static void subscribe(struct world *world, struct subscriber *s)
         .stream = (uint32_t)world_random(world, STREAMS),
         .window = 1 + world_random(world, 20),
     };
+    if (world_random(world, 2) == 0) {
+        s->streams = (unsigned)world_random(world, 1u << STREAMS);
+        s->names = (unsigned)world_random(world, 1u << NAMES);
+    }
     uint64_t end = s->stream_kind ? world->answered_versions[s->partition][s->stream]
                                   : world->answered_count[s->partition];
     s->start = s->latest ? end : world_random(world, end + 5);
@@ -25,12 +64,14 @@ static void subscribe(struct world *world, struct subscriber *s)
     };
     struct partition_source_args partition = {.partition = s->partition, .start = stream.start};
     struct subscribe_args args = {.count = 1, .window = s->window};
+    make_filter(s, &args.filter);
     if (s->stream_kind)
         args.streams = &stream;
     else
         args.partitions = &partition;
     struct uuid id = {{1}};
     s->subscription = subscription_new(world->hubs, s, &id, 3, &args, 1000, PARTITIONS, TIMEOUT_MS);
+    buf_release(&args.filter);
     if (s->subscription->waiting == 0)
         world_activate(world, s);
 }
@@ -49,6 +90,24 @@ static uint64_t number_after(const char *text, const char *key)
     return strtoull(at + strlen(key), NULL, 10);
 }
 
+/* It comes only if events were passed over, and none that passes is behind it. */
+static void read_position(const struct world *world, struct subscriber *s, const char *text)
+{
+    char source[32];
+    snprintf(source, sizeof source, s->stream_kind ? "\r\n%.*s\r\n:" : ":%u\r\n:",
+             s->stream_kind ? (int)world_stream(s->stream).len : (int)s->partition,
+             (const char *)world_stream(s->stream).ptr);
+    uint64_t position = number_after(text, source), from = s->next;
+    ck_assert(s->active && (s->streams | s->names) != 0);
+    if (!s->started)
+        from = s->latest ? s->start_limit : s->start;
+    ck_assert(position > from || (s->latest && !s->started && position >= s->start));
+    ck_assert_uint_ge(next_wanted(world, s, from), position);
+    ck_assert_uint_eq(++s->positions, 1);
+    s->started = true;
+    s->next = position;
+}
+
 /* Reads what was pushed and checks each message against what must come next. */
 static void read_pushes(struct world *world, struct subscriber *s)
 {
@@ -59,8 +118,13 @@ static void read_pushes(struct world *world, struct subscriber *s)
         ck_assert(s->active);
     }
     while (text < end) {
-        ck_assert_int_eq(strncmp(text, ">4\r\n+message\r\n+01000000-", 24), 0);
         char *next = memchr(text + 1, '>', (size_t)(end - text - 1));
+        if (strncmp(text, ">4\r\n+position\r\n+01000000-", 25) == 0) {
+            read_position(world, s, text);
+            text = next != NULL ? next : end;
+            continue;
+        }
+        ck_assert_int_eq(strncmp(text, ">4\r\n+message\r\n+01000000-", 24), 0);
         char *map = strstr(text, "%11\r\n");
         ck_assert_ptr_nonnull(map);
         ck_assert_uint_eq(number_after(text, "000000000000\r\n:"), s->cursor);
@@ -74,15 +138,16 @@ static void read_pushes(struct world *world, struct subscriber *s)
         ck_assert_uint_lt(sequence, world->count[s->partition]);
         const struct event *event = &world->log[s->partition][sequence];
         ck_assert_uint_eq(event->version, version);
+        ck_assert(passes(s, event));
         uint64_t position = s->stream_kind ? version : sequence;
         if (s->stream_kind)
             ck_assert_uint_eq(event->stream, s->stream);
         if (!s->started && s->latest) {
             /* Somewhere between the command and its answer; from there on everything. */
             ck_assert_uint_ge(position, s->start);
-            ck_assert_uint_le(position, s->start_limit);
+            ck_assert_uint_le(position, next_wanted(world, s, s->start_limit));
         } else {
-            ck_assert_uint_eq(position, s->started ? s->next : s->start);
+            ck_assert_uint_eq(position, next_wanted(world, s, s->started ? s->next : s->start));
         }
         s->started = true;
         s->next = position + 1;
@@ -125,6 +190,24 @@ static void act(struct world *world, struct subscriber *s)
     }
 }
 
+static void read_all(struct world *world)
+{
+    for (unsigned i = 0; i < SUBSCRIBERS; i++)
+        if (world->subscribers[i].subscription != NULL)
+            read_pushes(world, &world->subscribers[i]);
+}
+
+/* A second later. */
+static void tick(struct world *world)
+{
+    read_all(world);
+    for (unsigned i = 0; i < SUBSCRIBERS; i++)
+        world->subscribers[i].positions = 0;
+    world->now_ms += 1000;
+    hubs_tick(world->hubs, world->now_ms);
+    hubs_tick(world->hubs, world->now_ms + 999);
+}
+
 /* Everybody reads, acknowledges and is answered until nothing moves any more. */
 static void settle(struct world *world)
 {
@@ -148,8 +231,11 @@ static void settle(struct world *world)
                 subscription_acknowledge(s->subscription, s->cursor - 1);
             }
         }
-        if (world->call_count == 0 && world->letter_count == 0)
+        if (world->call_count == 0 && world->letter_count == 0) {
+            tick(world);
+            read_all(world);
             return;
+        }
     }
     ck_abort_msg("does not settle");
 }
@@ -193,6 +279,8 @@ static void run(uint64_t seed)
                 break;
             case 8:
                 world_restart(world);
+                if (world_random(world, 4) == 0)
+                    tick(world);
                 break;
             case 9:
             case 10:

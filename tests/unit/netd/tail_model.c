@@ -53,6 +53,12 @@ struct span world_stream(uint32_t stream)
     return span_str(names[stream]);
 }
 
+struct span world_name(uint32_t name)
+{
+    static const char *const names[NAMES] = {"Placed", "Paid", "Sent"};
+    return span_str(names[name]);
+}
+
 /* The key decides the partition: its hash's lowest bit is bit 46 of the id. */
 struct uuid world_key(uint32_t partition)
 {
@@ -71,7 +77,7 @@ static void pack(struct buf *list, struct world *world, uint32_t partition, uint
                                     .sequence = sequence,
                                     .version = event->version,
                                     .stream = world_stream(event->stream),
-                                    .name = span_str("n"),
+                                    .name = world_name(event->name),
                                     .payload = span_str("p"),
                                 });
 }
@@ -189,7 +195,9 @@ void world_append(struct world *world)
     for (uint64_t i = 0; i < count; i++) {
         uint32_t stream = (uint32_t)world_random(world, STREAMS);
         world->log[p][world->count[p]++] =
-            (struct event){.stream = stream, .version = world->versions[p][stream]++};
+            (struct event){.stream = stream,
+                           .name = (uint32_t)world_random(world, NAMES),
+                           .version = world->versions[p][stream]++};
     }
     if (!world->followed[p]) {
         learn(world, p, world->count[p]);
@@ -202,31 +210,45 @@ void world_append(struct world *world)
         pack(&letter->list, world, p, first + i);
 }
 
+/* Some replicas are of an older version: they know no filters. */
+static struct filter *read_filter(struct world *world, struct span list)
+{
+    struct filter *filter = NULL;
+    if (world_random(world, 8) != 0)
+        ck_assert_int_eq(filter_new(list, &filter), ERR_OK);
+    return filter;
+}
+
 static void answer_scan(struct world *world, const struct call *call, struct letter *letter)
 {
     bool by_stream = call->msg.tag == TAG_scan_stream_req;
     const struct msg_scan_stream_req *s = &call->msg.u.scan_stream_req;
     const struct msg_scan_partition_req *p = &call->msg.u.scan_partition_req;
     uint32_t partition = (uint32_t)(by_stream ? s->partition : p->partition);
-    uint64_t from = by_stream ? s->from : p->from, count = by_stream ? s->count : p->count,
-             found = 0;
+    uint64_t from = by_stream ? s->from : p->from, count = by_stream ? s->count : p->count;
+    struct filter *filter = read_filter(world, by_stream ? s->filter : p->filter);
     ck_assert_uint_gt(count, 0);
-    count = 1 + world_random(world, count); /* a chunk may be cut by its bytes */
+    /* A chunk may be cut by its bytes, and with a filter by what looking at events takes. */
+    count = 1 + world_random(world, count);
+    uint64_t left = filter != NULL ? 1 + world_random(world, 50) : UINT64_MAX;
     struct msg_events_reply reply = {.watermark = world->count[partition], .next = from};
     for (uint64_t sequence = 0; sequence < reply.watermark; sequence++) {
         const struct event *event = &world->log[partition][sequence];
         uint64_t position = by_stream ? event->version : sequence;
         if ((by_stream && !span_equal(s->stream, world_stream(event->stream))) || position < from)
             continue;
-        if (found == count) {
+        if (reply.count == count || left-- == 0) {
             reply.more = true;
             break;
         }
-        pack(&letter->list, world, partition, sequence);
         reply.next = position + 1;
-        found++;
+        if (filter != NULL &&
+            !filter_passes(filter, world_stream(event->stream), world_name(event->name)))
+            continue;
+        pack(&letter->list, world, partition, sequence);
+        reply.count++;
     }
-    reply.count = found;
+    filter_free(filter);
     letter->msg = (struct msg){.tag = TAG_events_reply, .u.events_reply = reply};
 }
 

@@ -8,17 +8,18 @@
 #include <stdlib.h>
 
 #include "netd/subscriptions/subscription.h"
-#include "proto/messages.h"
+#include "proto/filter.h"
 
 #define PARTITIONS  2u
 #define STREAMS     3u /* in each partition */
+#define NAMES       3u /* of events */
 #define EVENTS_MAX  4000u
 #define SUBSCRIBERS 6u
 #define CALLS_MAX   256u
 #define TIMEOUT_MS  1000u
 
 struct event {
-    uint32_t stream;
+    uint32_t stream, name;
     uint64_t version;
 };
 
@@ -40,6 +41,9 @@ struct subscriber {
     struct subscription *subscription;
     bool stream_kind, latest, active, blocked;
     uint32_t partition, stream;
+    /* Its filter: a bit for each stream and name that passes; 0: it has no such words. */
+    unsigned streams, names;
+    unsigned positions;   /* that it was told since the last tick */
     uint64_t start;       /* LATEST: lower bound (at the command) */
     uint64_t start_limit; /* LATEST: upper bound (at the answer) */
     uint64_t next;        /* the position expected next, once the first came */
@@ -50,6 +54,7 @@ struct subscriber {
 
 struct world {
     struct hubs *hubs;
+    uint64_t now_ms;
     uint64_t random;
     struct event log[PARTITIONS][EVENTS_MAX];
     uint64_t count[PARTITIONS];
@@ -73,6 +78,7 @@ struct world *world_new(uint64_t seed);
 void world_free(struct world *world);
 uint64_t world_random(struct world *world, uint64_t below);
 struct span world_stream(uint32_t stream);
+struct span world_name(uint32_t name);
 /* A key whose hash leads to this partition. */
 struct uuid world_key(uint32_t partition);
 

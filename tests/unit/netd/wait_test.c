@@ -9,6 +9,8 @@ static struct hubs *hubs;
 static struct call *asked; /* the hub's follow_req */
 static unsigned woken, unfollowed;
 
+static void commit_named(uint64_t sequence, const char *stream, const char *name);
+
 static void submit(void *ctx, uint32_t partition, struct call *call)
 {
     (void)ctx;
@@ -60,12 +62,18 @@ static void follow_from(uint64_t watermark)
 
 static void commit(uint64_t sequence, const char *stream)
 {
+    commit_named(sequence, stream, "");
+}
+
+static void commit_named(uint64_t sequence, const char *stream, const char *name)
+{
     struct buf events = {0};
     rec_pack_stored_event(
         &events, &(struct rec_stored_event){.partition = PARTITION,
                                             .sequence = sequence,
                                             .partition_key = uuid_partition_key(span_str(stream)),
-                                            .stream = span_str(stream)});
+                                            .stream = span_str(stream),
+                                            .name = span_str(name)});
     hubs_on_tail(hubs, &(struct msg_tail){.partition = PARTITION,
                                           .first = sequence,
                                           .count = 1,
@@ -129,6 +137,32 @@ START_TEST(who_comes_later_is_told_at_once)
 }
 END_TEST
 
+START_TEST(only_what_passes_a_filter_wakes)
+{
+    struct buf words = {0};
+    struct filter *filter;
+    rec_pack_filter_word(&words, &(struct rec_filter_word){.text = span_str("cart-*")});
+    rec_pack_filter_word(&words,
+                         &(struct rec_filter_word){.is_name = true, .text = span_str("Paid")});
+    ck_assert_int_eq(filter_new(buf_span(&words), &filter), ERR_OK);
+    buf_release(&words);
+    struct wait_source source = {.partition = PARTITION, .seen = 5, .filter = filter};
+    struct wait *wait = wait_new(hubs, &source, 1, wake, NULL);
+    ck_assert(wait_begin(wait));
+    follow_from(5);
+    commit_named(5, "cart-1", "Sent");
+    commit_named(6, "order-1", "Paid");
+    ck_assert_uint_eq(woken, 0);
+    ck_assert_uint_eq(wait_seen(wait, 0), 7); /* the position moves on */
+    commit_named(7, "cart-1", "Paid");
+    ck_assert_uint_eq(woken, 1);
+    ck_assert_uint_eq(wait_seen(wait, 0), 7);
+    ck_assert_uint_eq(wait_need(wait, 0), 8);
+    wait_free(wait);
+    filter_free(filter);
+}
+END_TEST
+
 START_TEST(a_lost_bucket_is_followed_again)
 {
     struct wait *wait = wait_for("", 0); /* any event of the partition */
@@ -153,6 +187,7 @@ int main(void)
     tcase_add_test(tcase, only_the_streams_own_event_wakes);
     tcase_add_test(tcase, an_event_between_looking_and_following_wakes);
     tcase_add_test(tcase, who_comes_later_is_told_at_once);
+    tcase_add_test(tcase, only_what_passes_a_filter_wakes);
     tcase_add_test(tcase, a_lost_bucket_is_followed_again);
     return run_case(tcase);
 }

@@ -91,6 +91,35 @@ START_TEST(memory_is_given_back)
 }
 END_TEST
 
+/* A buffer that a batch of commands has made larger serves the next one, too. */
+START_TEST(a_pipeline_keeps_its_buffer)
+{
+    struct resp_reader *reader = resp_reader_new(&resp_large_limits);
+    const struct resp_arg *args;
+    uint32_t count = 0;
+    const char *error;
+    size_t room_len, sent = 0, replaced = 0;
+    struct buf bytes = {0};
+    for (int i = 0; i < 250; i++)
+        buf_printf(&bytes, "*2\r\n$4\r\nECHO\r\n$300\r\n%0300d\r\n", i);
+    const uint8_t *end = NULL;
+    for (unsigned reads = 0; reads < 100; reads++) {
+        uint8_t *room = resp_reader_room(reader, 65536, &room_len);
+        replaced += reads > 10 && room + room_len != end;
+        end = room + room_len;
+        size_t len = min_u64(room_len, bytes.len - sent);
+        memcpy(room, bytes.ptr + sent, len);
+        resp_reader_fed(reader, len);
+        sent = (sent + len) % bytes.len;
+        while (resp_reader_next(reader, &args, &count, &error) == ERR_OK)
+            continue;
+    }
+    ck_assert_uint_eq(replaced, 0);
+    buf_release(&bytes);
+    resp_reader_free(reader);
+}
+END_TEST
+
 /* 500 MB in one string, and 20 MB in many: no more is kept than what came last. */
 START_TEST(what_is_skipped_costs_no_memory)
 {
@@ -134,6 +163,53 @@ START_TEST(what_is_skipped_costs_no_memory)
 }
 END_TEST
 
+/* Wherever a request is given up, it is refused at its end, and the next one is read. */
+START_TEST(what_is_given_up_costs_no_memory)
+{
+    struct buf bytes = {0}, out = {0};
+    size_t piece = 777;
+    buf_printf(&bytes, "*5\r\n$4\r\nXADD\r\n:1234567\r\n$100000\r\n%0100000d\r\n", 0);
+    const size_t long_part = bytes.len - 500;
+    buf_printf(&bytes, "+simple\r\n*1\r\n$2\r\nab\r\n*1\r\n$4\r\nPING\r\n");
+    for (size_t cut = 0; cut < bytes.len - 14; cut += cut >= 40 && cut < long_part ? 9973 : 1) {
+        struct resp_reader *reader = resp_reader_new(&resp_large_limits);
+        resp_feed(reader, span_of(bytes.ptr, cut), &out, resp_fixed, &piece);
+        bool given_up = resp_reader_give_up(reader, "TRYAGAIN later");
+        ck_assert_int_eq(given_up, cut >= 4);
+        if (given_up)
+            ck_assert_uint_le(resp_reader_held(reader), 32);
+        ck_assert(!given_up || !resp_reader_give_up(reader, "ERR twice"));
+        resp_feed(reader, span_of(bytes.ptr + cut, bytes.len - cut), &out, resp_fixed, &piece);
+        buf_append(&out, "", 1);
+        if (given_up)
+            ck_assert_str_eq((char *)out.ptr, "INVALID TRYAGAIN later\n[1] 0.string:PING\n");
+        buf_clear(&out, 0);
+        resp_reader_free(reader);
+    }
+    buf_release(&bytes);
+    buf_release(&out);
+}
+END_TEST
+
+/* What is kept for the next request isn't one's that is under way. */
+START_TEST(a_reader_that_waits_holds_nothing)
+{
+    struct resp_reader *reader = resp_reader_new(&resp_large_limits);
+    for (unsigned count = 1; count < 5000; count += 300) {
+        struct buf bytes = {0}, out = {0};
+        buf_printf(&bytes, "*%u\r\n", count);
+        for (unsigned i = 0; i < count; i++)
+            buf_printf(&bytes, "$2\r\nab\r\n");
+        resp_feed(reader, buf_span(&bytes), &out, resp_whole, NULL);
+        ck_assert_uint_gt(out.len, 0);
+        ck_assert_uint_eq(resp_reader_held(reader), 0);
+        buf_release(&bytes);
+        buf_release(&out);
+    }
+    resp_reader_free(reader);
+}
+END_TEST
+
 /* 6 MiB byte by byte, one bulk and many small arguments: a quadratic reader would take hours. */
 START_TEST(work_is_linear_when_fed_byte_by_byte)
 {
@@ -167,7 +243,7 @@ START_TEST(work_is_linear_when_fed_byte_by_byte)
 END_TEST
 
 /* A line that grows byte by byte, and a deep pipeline of which little is taken at a time: looking
- * at the resp_whole line again, or moving the resp_whole pipeline, each time would take minutes. */
+ * at the whole line again, or moving the whole pipeline, each time would take minutes. */
 START_TEST(nothing_is_looked_at_or_moved_again_and_again)
 {
     struct resp_limits limits = resp_large_limits;
@@ -232,7 +308,10 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, announced_lengths_cost_no_memory);
     tcase_add_test(tcase, memory_is_given_back);
+    tcase_add_test(tcase, a_pipeline_keeps_its_buffer);
     tcase_add_test(tcase, what_is_skipped_costs_no_memory);
+    tcase_add_test(tcase, what_is_given_up_costs_no_memory);
+    tcase_add_test(tcase, a_reader_that_waits_holds_nothing);
     tcase_add_test(tcase, work_is_linear_when_fed_byte_by_byte);
     tcase_add_test(tcase, nothing_is_looked_at_or_moved_again_and_again);
     tcase_add_test(tcase, a_line_is_never_left);

@@ -410,12 +410,12 @@ START_TEST(meta_of_a_cluster)
                       "replication: {factor: 2}",
                       ERR_CONFIG, &again);
     ck_assert_ptr_nonnull(strstr(error_text(), "replication.factor is 2"));
-    ck_assert_ptr_nonnull(strstr(error_text(), "can't change yet: buckets would have to move"));
+    ck_assert_ptr_nonnull(strstr(error_text(), "how the cluster began"));
     open_meta("network: {peers: 'a:1,b:1,c:1,d:1'}\nnode: {index: 1}\n"
               "cluster: {name: blue, " SECRET "}",
               ERR_CONFIG, &again);
     ck_assert_ptr_nonnull(strstr(error_text(), "node.count is 4"));
-    ck_assert_ptr_nonnull(strstr(error_text(), "can't change yet: buckets would have to move"));
+    ck_assert_ptr_nonnull(strstr(error_text(), "how the cluster began"));
     open_meta("", ERR_CONFIG, &again); /* nor become a single node */
 }
 END_TEST
@@ -453,6 +453,43 @@ START_TEST(meta_remembers_logs)
 }
 END_TEST
 
+START_TEST(meta_says_which_format_may_be_there)
+{
+    struct uuid id;
+    struct meta *meta;
+    open_meta("", ERR_OK, &id);
+    ck_assert_int_eq(meta_open(&config, &meta, &error), ERR_OK);
+    ck_assert_uint_eq(meta->format, 1);
+    meta_raise_format(meta, 2);
+    ck_assert(meta->unsaved);
+    ck_assert_uint_eq(meta->format, 1); /* until it is on the disk */
+    ck_assert_int_eq(meta_save(meta, &error), ERR_OK);
+    ck_assert_uint_eq(meta->format, 2);
+    meta_raise_format(meta, 1); /* never back */
+    ck_assert_int_eq(meta_save(meta, &error), ERR_OK);
+    meta_close(meta);
+    ck_assert_int_eq(meta_open(&config, &meta, &error), ERR_OK);
+    ck_assert_uint_eq(meta->format, 2);
+    json_object_set_new(meta->json, "format", json_integer(99));
+    json_object_set_new(meta->json, "version", json_string("7.0.0"));
+    ck_assert_int_eq(meta_save(meta, &error), ERR_OK);
+    meta_close(meta);
+    open_meta("", ERR_CONFIG, &id);
+    ck_assert_ptr_nonnull(strstr(error_text(), "this data has format 99"));
+    ck_assert_ptr_nonnull(strstr(error_text(), "upgrade to 7.0.0 or newer"));
+}
+END_TEST
+
+START_TEST(a_single_node_keeps_its_cluster_name)
+{
+    struct uuid id;
+    open_meta("cluster: {name: blue}", ERR_OK, &id);
+    open_meta("cluster: {name: red}", ERR_CONFIG, &id);
+    ck_assert_ptr_nonnull(strstr(error_text(), "belongs to the cluster 'blue'"));
+    open_meta("cluster: {name: blue}", ERR_OK, &id);
+}
+END_TEST
+
 static void write_meta(const char *text)
 {
     configure("data", "");
@@ -468,12 +505,13 @@ START_TEST(damaged_meta_is_refused)
     ck_assert_ptr_nonnull(strstr(error_text(), "/data/meta.json:2: "));
     write_meta("{\"format\": 2}");
     open_meta("", ERR_CONFIG, &id);
-    write_meta("{\"format\": 1, \"cluster_id\": \"x\"}");
+    write_meta("{\"format\": 1, \"logs\": [], \"cluster_id\": \"x\"}");
     open_meta("", ERR_CORRUPT, &id);
     write_meta("[]");
     open_meta("", ERR_CONFIG, &id);
-    write_meta("{\"format\": 1, \"cluster_id\": \"550e8400-e29b-41d4-a716-446655440000\", "
-               "\"bucket\": {\"count\": \"4\"}}");
+    write_meta(
+        "{\"format\": 1, \"logs\": [], \"cluster_id\": \"550e8400-e29b-41d4-a716-446655440000\", "
+        "\"bucket\": {\"count\": \"4\"}}");
     open_meta("", ERR_CORRUPT, &id);
 }
 END_TEST
@@ -509,6 +547,8 @@ int main(void)
     tcase_add_test(tcase, meta_keeps_what_cannot_change);
     tcase_add_test(tcase, meta_of_a_cluster);
     tcase_add_test(tcase, meta_remembers_logs);
+    tcase_add_test(tcase, meta_says_which_format_may_be_there);
+    tcase_add_test(tcase, a_single_node_keeps_its_cluster_name);
     tcase_add_test(tcase, damaged_meta_is_refused);
     tcase_add_test(tcase, missing_meta_beside_data_is_refused);
     return run_case(tcase);

@@ -5,9 +5,8 @@
 #include "tests/unit/supervisor/supervisor_support.h"
 #include "tests/unit/run.h"
 
-static const struct ready_word alone = {.answers = true};
-static const struct ready_word level = {
-    .answers = true, .replicated = true, .told = true, .level = true};
+static const struct ready_word alone = {0};
+static const struct ready_word level = {.replicated = true, .told = true, .level = true};
 
 static void check(unsigned child, const struct ready_word *word, enum readiness readiness,
                   const char *expected)
@@ -38,8 +37,14 @@ END_TEST
 START_TEST(a_silent_process_is_not)
 {
     all_up();
-    check(0, &(struct ready_word){0}, READY_SOON, "netd doesn't answer");
-    check(1, &(struct ready_word){0}, READY_SOON, "bucketd-0 doesn't answer");
+    for (unsigned i = 0; i < 2; i++) {
+        supervisor_on_asked(&s, i);
+        look(i, PATIENCE_SILENT_MS / PATIENCE_LOOK_MS, &(struct activity){.waits = true});
+    }
+    check(0, &alone, READY_SOON, "netd doesn't answer");
+    check(1, &alone, READY_SOON, "bucketd-0 doesn't answer");
+    supervisor_on_answered(&s, 1);
+    check(1, &alone, READY, "");
 }
 END_TEST
 

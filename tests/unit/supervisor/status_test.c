@@ -1,22 +1,29 @@
 /* The tables of `sierradb status` and `sierradb cluster status`: aligned, whatever is missing. */
 #include <stdlib.h>
 
+#include "supervisor/files/escaped.h"
 #include "supervisor/operator/cluster_status.h"
 #include "supervisor/operator/status.h"
 #include "tests/unit/run.h"
 
-static void check_printed(void (*print)(const json_t *, struct buf *), const char *json,
-                          const char *expected)
+static void check_width(void (*print)(const json_t *, unsigned, struct buf *), unsigned columns,
+                        const char *json, const char *expected)
 {
     json_error_t problem;
     json_t *status = json_loads(json, 0, &problem);
     ck_assert_ptr_nonnull(status);
     struct buf out = {0};
-    print(status, &out);
+    print(status, columns, &out);
     buf_append_zeros(&out, 1);
     ck_assert_str_eq((char *)out.ptr, expected);
     buf_release(&out);
     json_decref(status);
+}
+
+static void check_printed(void (*print)(const json_t *, unsigned, struct buf *), const char *json,
+                          const char *expected)
+{
+    check_width(print, 0, json, expected);
 }
 
 static void check_table(const char *json, const char *expected)
@@ -134,6 +141,73 @@ START_TEST(a_cluster_in_tables)
 }
 END_TEST
 
+/* What has no room is left out and named; texts are wrapped. */
+START_TEST(a_narrow_terminal)
+{
+    static const char json[] =
+        "{\"version\": \"9\", \"state\": \"up\", \"node\": 0, \"dir\": \"/data\","
+        " \"client_address\": \"1.2.3.4:5\", \"processes\": ["
+        "{\"name\": \"bucketd-10\", \"pid\": 123456, \"state\": \"up\", \"events\": 1234567890,"
+        " \"appends_per_s\": 99999.6, \"rss_bytes\": 21474836480, \"link\": \"up\"}],"
+        " \"problems\": [\"bucketd-10 has lost a part of its log: reads of it fail\"]}";
+    check_width(
+        status_print, 82, json,
+        "sierradb 9, node 0: up, 1.2.3.4:5, data in /data\n"
+        "PROCESS       PID STATE UPTIME RESTARTS     EVENTS APPENDS/S READS/S   MEMORY LINK\n"
+        "bucketd-10 123456 up         -        - 1234567890    100000       - 20.0 GiB up\n"
+        "! bucketd-10 has lost a part of its log: reads of it fail\n");
+    check_width(status_print, 62, json,
+                "sierradb 9, node 0: up, 1.2.3.4:5, data in /data\n"
+                "PROCESS    STATE UPTIME     EVENTS APPENDS/S READS/S   MEMORY\n"
+                "bucketd-10 up         - 1234567890    100000       - 20.0 GiB\n"
+                "\n"
+                "PROCESS        PID  RESTARTS  LINK\n"
+                "bucketd-10  123456         -  up\n"
+                "! bucketd-10 has lost a part of its log: reads of it fail\n");
+    check_width(status_print, 40, json,
+                "sierradb 9, node 0: up, 1.2.3.4:5, data\n"
+                "  in /data\n"
+                "PROCESS    STATE     EVENTS APPENDS/S   MEMORY\n"
+                "bucketd-10 up    1234567890    100000 20.0 GiB\n"
+                "\n"
+                "PROCESS       PID UPTIME READS/S\n"
+                "bucketd-10 123456      -       -\n"
+                "\n"
+                "PROCESS     RESTARTS  LINK\n"
+                "bucketd-10         -  up\n"
+                "! bucketd-10 has lost a part of its log:\n"
+                "  reads of it fail\n");
+    check_width(cluster_status_print, 50,
+                "{\"buckets\": [{\"bucket\": 7, \"leader\": 1, \"term\": 4, \"replicas\": ["
+                "{\"node\": 1, \"alive\": true, \"ready\": false},"
+                "{\"node\": 0, \"alive\": true, \"lag\": 123456},"
+                "{\"node\": 2, \"alive\": false, \"state\": \"starting\"}]}]}",
+                "cluster - as node 0 of 0 sees it: -\n"
+                "\n"
+                "NODE NAME ADDRESS STATE FOR BUCKETS LEADS\n"
+                "\n"
+                "NODE  VERSION  RTT  COMMANDS/S  IN  OUT\n"
+                "\n"
+                "BUCKET LEADER REPLICAS\n"
+                "     7      1 1 (not ready), 0 (123456 behind),...\n"
+                "\n"
+                "BUCKET  TERM  COMMIT\n"
+                "     7     4       -\n"
+                "\n"
+                "nothing is wrong\n");
+}
+END_TEST
+
+START_TEST(names_are_no_commands_to_a_terminal)
+{
+    struct buf out = {0};
+    escaped_print(&out, span_str("a\033[2J\"\\\302\233\177z"));
+    buf_append_zeros(&out, 1);
+    ck_assert_str_eq((char *)out.ptr, "\"a\\x1b[2J\\\"\\\\\\xc2\\x9b\\x7fz\"");
+    buf_release(&out);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("status");
@@ -141,5 +215,7 @@ int main(void)
     tcase_add_test(tcase, an_answer_without_anything_prints);
     tcase_add_test(tcase, replicas_have_columns_of_their_own);
     tcase_add_test(tcase, a_cluster_in_tables);
+    tcase_add_test(tcase, a_narrow_terminal);
+    tcase_add_test(tcase, names_are_no_commands_to_a_terminal);
     return run_case(tcase);
 }

@@ -40,6 +40,20 @@ START_TEST(a_process_that_said_bye_must_leave)
 }
 END_TEST
 
+START_TEST(a_silent_process_is_not_asked)
+{
+    all_up();
+    supervisor_on_asked(&s, 1);
+    look(1, PATIENCE_SILENT_MS / PATIENCE_LOOK_MS, &(struct activity){.waits = true});
+    supervisor_stop(&s, now_ms);
+    say(0, (struct msg){.tag = TAG_bye});
+    ended(0);
+    ck_assert_uint_eq(kills[1], 1);
+    take(2, TAG_stop);
+    ck_assert_uint_eq(kills[2], 0);
+}
+END_TEST
+
 START_TEST(stop_in_a_cluster_is_the_buckets_first_then_netd)
 {
     teardown();
@@ -132,16 +146,39 @@ START_TEST(a_stop_reaches_what_waits_to_be_started)
 }
 END_TEST
 
+START_TEST(a_released_copy_stays_away_until_it_is_asked_for)
+{
+    all_up();
+    outboxes[0].len = 0;
+    uint32_t bucket = s.children[1].index;
+    ck_assert_uint_eq(supervisor_hold(&s, bucket, now_ms), 0);
+    say(1, (struct msg){.tag = TAG_released});
+    say(1, (struct msg){.tag = TAG_bye});
+    ck_assert_uint_eq(supervisor_hold(&s, bucket, now_ms), 0); /* its process hasn't ended yet */
+    ended(1);
+    ck_assert(!take(0, TAG_bucket_state).u.bucket_state.held);
+    supervisor_restart(&s, 1, now_ms);
+    pass(60000);
+    ck_assert_uint_eq(starts[1], 1);
+    ck_assert_uint_eq(supervisor_hold(&s, bucket, now_ms), 1);
+    ck_assert_uint_eq(starts[1], 2);
+    ck_assert(take(0, TAG_bucket_state).u.bucket_state.held);
+    ck_assert_uint_eq(s.count, CHILDREN);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("supervisor_stop");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, stop_is_netd_first_then_the_buckets);
     tcase_add_test(tcase, a_process_that_said_bye_must_leave);
+    tcase_add_test(tcase, a_silent_process_is_not_asked);
     tcase_add_test(tcase, stop_in_a_cluster_is_the_buckets_first_then_netd);
     tcase_add_test(tcase, a_netd_that_dies_while_the_buckets_stop_is_not_waited_for);
     tcase_add_test(tcase, stop_during_the_start_kills_what_is_not_ready);
     tcase_add_test(tcase, stop_twice_kills);
+    tcase_add_test(tcase, a_released_copy_stays_away_until_it_is_asked_for);
     tcase_add_test(tcase, a_stop_reaches_what_waits_to_be_started);
     return run_case(tcase);
 }

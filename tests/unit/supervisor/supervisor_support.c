@@ -112,6 +112,19 @@ void pass(uint64_t ms)
     supervisor_tick(&s, now_ms);
 }
 
+void look(unsigned child, unsigned seconds, const struct activity *each)
+{
+    static struct activity done[CHILDREN];
+    for (unsigned i = 0; i < seconds; i++) {
+        done[child].run_ms += each->run_ms;
+        done[child].calls += each->calls;
+        done[child].runs = each->runs;
+        done[child].waits = each->waits;
+        supervisor_on_look(&s, child, &done[child]);
+        pass(PATIENCE_LOOK_MS);
+    }
+}
+
 struct msg take(unsigned child, enum msg_tag tag)
 {
     static uint8_t bytes[CHILDREN][4096];

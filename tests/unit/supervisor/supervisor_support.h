@@ -22,6 +22,8 @@ void teardown(void);
 
 /* Lets time pass as the shell does: called exactly when it asked to be. */
 void pass(uint64_t ms);
+/* So many seconds pass, in which a process that owes an answer does the same in each. */
+void look(unsigned child, unsigned seconds, const struct activity *each);
 /* The next message to a child of this kind of tag; others before it are skipped. */
 struct msg take(unsigned child, enum msg_tag tag);
 /* Nothing of this tag waits for the child. */

@@ -39,21 +39,137 @@ START_TEST(a_node_comes_up)
 }
 END_TEST
 
+static bool start_any(void *ctx, unsigned child, uint64_t boot)
+{
+    (void)ctx;
+    (void)child;
+    (void)boot;
+    return true;
+}
+
+static struct buf *one_outbox(void *ctx, unsigned child)
+{
+    (void)child;
+    return ctx;
+}
+
+/* What a second of each kind is like. */
+static const struct activity idle = {0};
+static const struct activity reads = {.calls = 100, .run_ms = 700, .runs = true};
+static const struct activity waits_for_disk = {.waits = true};
+static const struct activity waits_for_processor = {.runs = true};
+static const struct activity loops = {.run_ms = 1000, .runs = true};
+/* One look begins to count. */
+static const unsigned patient_s = PATIENCE_IDLE_MS / PATIENCE_LOOK_MS;
+
 START_TEST(a_process_without_a_sign_of_life_is_killed)
 {
     supervisor_start(&s, now_ms);
     linked(0);
     linked(1);
-    pass(HELLO_MS_MAX - 1);
+    look(2, patient_s, &idle);
     ck_assert_uint_eq(kills[2], 0);
-    pass(1);
+    look(2, 1, &idle);
     ck_assert_uint_eq(kills[2], 1);
-    pass(60000); /* recovery may take long, and one kill is enough */
-    ck_assert_uint_eq(kills[1], 0);
+    look(2, patient_s, &idle); /* one kill is enough */
     ck_assert_uint_eq(kills[2], 1);
     ended(2);
     pass(BACKOFF_MS_MIN);
     ck_assert_uint_eq(starts[2], 2);
+}
+END_TEST
+
+START_TEST(a_process_may_start_as_slowly_as_it_must)
+{
+    supervisor_start(&s, now_ms);
+    look(1, 600, &waits_for_processor);
+    linked(1);
+    look(1, 600, &reads);
+    look(1, 600, &waits_for_disk);
+    look(1, 600, &waits_for_processor);
+    look(1, patient_s - 1, &loops); /* works on what it has read */
+    look(1, 1, &reads);
+    look(1, patient_s - 1, &loops);
+    ck_assert_uint_eq(kills[1], 0);
+    ready(1);
+    look(1, 600, &idle); /* it owes nothing any more */
+    ck_assert_uint_eq(kills[1], 0);
+}
+END_TEST
+
+START_TEST(a_process_that_hangs_is_shown_and_replaced)
+{
+    all_up();
+    const struct activity *const kinds[] = {&idle, &loops};
+    for (unsigned i = 0; i < 2; i++) {
+        supervisor_on_asked(&s, 1);
+        look(1, 4, kinds[i]);
+        ck_assert_str_eq(supervised_state_name(&s.children[1]), "up");
+        look(1, 1, kinds[i]);
+        ck_assert_str_eq(supervised_state_name(&s.children[1]), "silent");
+        ck_assert_uint_eq(told_state(0), BUCKET_SILENT); /* clients wait for the next one */
+        supervisor_on_asked(&s, 1);                      /* isn't a fresh start */
+        look(1, patient_s - 5, kinds[i]);
+        ck_assert_uint_eq(kills[1], i);
+        look(1, 1, kinds[i]);
+        ck_assert_uint_eq(kills[1], i + 1);
+        ended(1);
+        ck_assert_int_eq(s.children[1].state, CHILD_STARTING);
+        linked(1);
+        ready(1);
+        ck_assert_str_eq(supervised_state_name(&s.children[1]), "up");
+        ck_assert_uint_eq(told_state(0), BUCKET_UP);
+    }
+}
+END_TEST
+
+START_TEST(a_process_that_is_busy_for_long_is_only_shown)
+{
+    all_up();
+    supervisor_on_asked(&s, 1);
+    look(1, 600, &waits_for_disk);
+    look(1, 600, &reads);
+    supervisor_on_look(&s, 1, NULL); /* the kernel doesn't tell */
+    ck_assert_str_eq(supervised_state_name(&s.children[1]), "silent");
+    supervisor_on_answered(&s, 1);
+    ck_assert_str_eq(supervised_state_name(&s.children[1]), "up");
+    ck_assert_uint_eq(told_state(0), BUCKET_UP);
+    ck_assert_uint_eq(kills[1], 0);
+}
+END_TEST
+
+/* On a slow machine a few get further than all together. */
+START_TEST(few_processes_start_at_a_time)
+{
+    enum { BUCKETS = 3 * STARTS_MAX };
+    static struct buf outbox;
+    uint32_t buckets[BUCKETS];
+    struct supervisor_ops ops = s.ops;
+    const struct supervisor_config config = s.config;
+    const struct log *log = s.log;
+    for (uint32_t i = 0; i < BUCKETS; i++)
+        buckets[i] = i;
+    teardown();
+    ops.ctx = &outbox;
+    ops.outbox = one_outbox;
+    ops.start = start_any;
+    supervisor_init(&s, &config, BUCKETS, buckets, BUCKETS, &ops, log);
+    supervisor_start(&s, now_ms);
+    for (unsigned i = 0; i < STARTS_MAX; i++)
+        ck_assert(s.children[i].running);
+    for (unsigned i = STARTS_MAX; i < s.count; i++) {
+        ck_assert(!s.children[i].running);
+        ck_assert_str_eq(supervised_state_name(&s.children[i]), "starting");
+        ck_assert_uint_eq(supervisor_tick(&s, now_ms), UINT64_MAX); /* it waits for the others */
+        if (i % 2 == 0)
+            supervisor_on_linked(&s, i - STARTS_MAX);
+        else
+            supervisor_on_exit(&s, i - STARTS_MAX, "exit 1", false, now_ms);
+        s.children[i - STARTS_MAX].start_ms = UINT64_MAX; /* not another time */
+        supervisor_tick(&s, now_ms);
+        ck_assert(s.children[i].running);
+    }
+    buf_release(&outbox);
 }
 END_TEST
 
@@ -321,6 +437,10 @@ int main(void)
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, a_node_comes_up);
     tcase_add_test(tcase, a_process_without_a_sign_of_life_is_killed);
+    tcase_add_test(tcase, a_process_may_start_as_slowly_as_it_must);
+    tcase_add_test(tcase, a_process_that_hangs_is_shown_and_replaced);
+    tcase_add_test(tcase, a_process_that_is_busy_for_long_is_only_shown);
+    tcase_add_test(tcase, few_processes_start_at_a_time);
     tcase_add_test(tcase, a_process_that_fails_before_ready_is_throttled_and_then_down);
     tcase_add_test(tcase, a_process_that_had_worked_is_started_at_once);
     tcase_add_test(tcase, a_process_that_cannot_be_spawned_counts_as_failed);

@@ -1,0 +1,64 @@
+/* XACK beside appends: a condition of the transaction, and a part of its entry. So an event takes
+ * effect once, however many consumers have worked on it. */
+#include "bucketd/core/events/events.h"
+
+static enum err check_group(struct events *events, const struct msg_append_req *req,
+                            const struct rec_group_acks *acks, struct groups *groups);
+static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum err err,
+                   const struct rec_group_acks *acks);
+
+bool acks_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    struct decision *decision = &events->groups.decision;
+    struct span list = req->acks;
+    struct rec_group_acks acks = {0};
+    decision_begin(decision);
+    decision->now_ns = events->env->ops->now_ns(events->env);
+    struct groups *groups = ledger_newest(events->groups.ledger, decision->now_ns);
+    enum err err = groups != NULL ? ERR_OK : ERR_READ;
+    while (err == ERR_OK && list.len > 0)
+        err = rec_next_group_acks(&list, &acks) == ERR_OK ? check_group(events, req, &acks, groups)
+                                                          : ERR_INVALID;
+    if (err != ERR_OK)
+        refuse(events, link, req->req_id, err, &acks);
+    events->append.events[0].acks = buf_span(&decision->changes.bytes);
+    return err == ERR_OK;
+}
+
+void acks_on_stored(struct events *events)
+{
+    struct span changes = events->append.events[0].acks;
+    if (changes.len > 0)
+        ledger_on_decided(events->groups.ledger, changes, events->groups.decision.now_ns);
+}
+
+static enum err check_group(struct events *events, const struct msg_append_req *req,
+                            const struct rec_group_acks *acks, struct groups *groups)
+{
+    struct decision *decision = &events->groups.decision;
+    struct group *group = groups_find(groups, acks->key, acks->group);
+    if (group == NULL)
+        return ERR_NOGROUP;
+    decision->group = group;
+    enum err err = rules_commit(decision, acks->places, &req->partition_key);
+    if (err == ERR_OK)
+        decision_renew_leases(decision, group);
+    return err;
+}
+
+static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum err err,
+                   const struct rec_group_acks *acks)
+{
+    struct buf text = {0};
+    if (err == ERR_NOGROUP)
+        buf_printf(&text, "No such key '%.*s' or consumer group '%.*s'", (int)acks->key.len,
+                   (const char *)acks->key.ptr, (int)acks->group.len,
+                   (const char *)acks->group.ptr);
+    else
+        buf_printf(&text, "%s", err_text(err));
+    events->counts.conflicts += err == ERR_CHANGED;
+    answers_refuse(
+        &events->answers, link,
+        &(struct msg_fail_reply){.req_id = req_id, .error = err, .text = buf_span(&text)}, true);
+    buf_release(&text);
+}

@@ -1,0 +1,463 @@
+/* Requests about consumer groups: reads the events that they need, asks the rules
+ * (bucketd/core/groups), writes what was decided into the log, and answers.
+ *
+ * A request is a task until it is answered. It may wait for the disk, or for room in the log, and
+ * others pass it meanwhile. So it keeps no decision, only events: it is decided anew each time. */
+#include "bucketd/core/events/events.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+#define TASKS_MAX 8192u
+/* A request reads no more, so that it holds up no append. Its answer says to ask again. */
+#define LOOKED_MAX 10000u
+#define ROUNDS_MAX 8u
+
+struct group_task {
+    TAILQ_ENTRY(group_task) all;
+    struct events *events;
+    uint32_t link;
+    struct msg_group_req req; /* its views are into `packed` */
+    struct buf packed;
+    struct key key;
+    struct known known;
+    uint64_t watermark; /* of a stream's partition, when `known` was begun */
+
+    struct buf wishes; /* struct wish, of the last decision */
+    size_t wished;     /* so many of them were read */
+    uint32_t rounds;   /* decisions that had wishes */
+    bool spent;        /* a filter has taken its time */
+
+    bool waits;    /* for the log */
+    bool reads;    /* a query runs */
+    bool stepping; /* step() is at work, and goes on by itself when the query has ended */
+    bool over;     /* it has failed, or its link is gone */
+};
+
+static bool is_valid(const struct events *events, const struct msg_group_req *req);
+static void step(struct group_task *task);
+static void task_free(struct group_task *task);
+static bool may_read(const struct group_task *task);
+static void read_wish(struct group_task *task);
+static void on_read(void *ctx, const struct msg_events_reply *reply);
+static enum err decide(struct group_task *task);
+static enum err check_leader(struct group_task *task);
+static enum err ask_rules(struct group_task *task, struct groups *groups, struct group *group);
+static enum err find_no_group(struct group_task *task, const struct groups *groups);
+static enum err create(struct group_task *task, const struct groups *groups);
+static enum err describe(struct group_task *task, const struct groups *groups);
+static enum err find_ends(struct group_task *task, const struct groups *groups);
+static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group);
+static void answer(struct group_task *task, bool wrote);
+
+static uint64_t now_of(const struct events *events)
+{
+    return events->env->ops->now_ns(events->env);
+}
+
+void groups_on_request(struct events *events, uint32_t link, const struct msg_group_req *req)
+{
+    if (!is_valid(events, req)) {
+        request_fail(events->env, link, req->req_id, ERR_INVALID,
+                     "bucket %u can't read this request about a consumer group",
+                     events->config->bucket);
+        return;
+    }
+    if (events->groups.task_count >= TASKS_MAX) {
+        request_fail(events->env, link, req->req_id, ERR_BUSY,
+                     "bucket %u: too many requests about consumer groups wait",
+                     events->config->bucket);
+        return;
+    }
+    struct group_task *task = calloc(1, sizeof *task);
+    ASSERT(task != NULL);
+    struct msg copy;
+    msg_pack_group_req(&task->packed, req);
+    struct span frame = buf_span(&task->packed);
+    enum err err = msg_unpack(&frame, &copy);
+    ASSERT(err == ERR_OK);
+    task->events = events;
+    task->link = link;
+    task->req = copy.u.group_req;
+    task->key = key_parse(task->req.key, events->config->partition_count);
+    TAILQ_INSERT_TAIL(&events->groups.tasks, task, all);
+    events->groups.task_count++;
+    step(task);
+}
+
+void groups_answer_count(struct events *events, uint32_t link, const struct msg_group_req *req)
+{
+    size_t first;
+    struct msg_group_reply reply = {
+        .req_id = req->req_id,
+        .count = groups_of_key(&events->groups.ledger->committed, req->key, &first)};
+    struct buf *out = events->env->ops->outbox(events->env, link);
+    if (out != NULL)
+        msg_pack_group_reply(out, &reply);
+}
+
+void groups_retry_waiting(struct events *events)
+{
+    for (struct group_task *task = TAILQ_FIRST(&events->groups.tasks), *next; task != NULL;
+         task = next) {
+        next = TAILQ_NEXT(task, all);
+        if (task->waits)
+            step(task);
+    }
+}
+
+/* Its request is sent again. If both gave events, those of one would reach nobody. */
+void groups_link_lost(struct events *events, uint32_t link)
+{
+    struct group_task *task;
+    TAILQ_FOREACH(task, &events->groups.tasks, all)
+    task->over |= task->link == link;
+}
+
+void groups_release(struct events *events)
+{
+    for (struct group_task *task = TAILQ_FIRST(&events->groups.tasks), *next; task != NULL;
+         task = next) {
+        next = TAILQ_NEXT(task, all);
+        task_free(task);
+    }
+    decision_release(&events->groups.decision);
+    buf_release(&events->groups.seen);
+}
+
+/* What comes from netd is trusted no more than it must be. */
+static bool is_valid(const struct events *events, const struct msg_group_req *req)
+{
+    struct key key = key_parse(req->key, events->config->partition_count);
+    struct span places = req->places;
+    struct group_place place;
+    uint32_t first, count = 0;
+    while (place_next(&places, &place))
+        count++;
+    bool names_key =
+        groups_partitions(&events->groups.ledger->committed, &key, &first) > 0 &&
+        key.name.len <= (key_is_category(&key) ? CATEGORY_LEN_MAX : STREAM_ID_LEN_MAX) &&
+        (key.kind != KEY_STREAM || key.name.len > 0);
+    bool gives = req->op == GROUP_READ || req->op == GROUP_CLAIM;
+    return req->op < GROUP_OPS && (names_key || (req->op == GROUP_INFO && req->key.len == 0)) &&
+           req->group.len <= GROUP_NAME_LEN_MAX && req->consumer.len <= GROUP_NAME_LEN_MAX &&
+           req->token != 0 && req->token <= UINT32_MAX && places.len == 0 &&
+           count <= GROUP_EVENTS_MAX &&
+           (!gives || (req->count > 0 && req->count <= GROUP_EVENTS_MAX && req->bytes > 0));
+}
+
+/* Goes on as far as it can. */
+static void step(struct group_task *task)
+{
+    enum err err = ERR_AGAIN;
+    task->stepping = true;
+    task->waits = false;
+    while (err == ERR_AGAIN && !task->reads && !task->waits) {
+        if (task->over)
+            err = ERR_OK;
+        else if (task->wished < BUF_COUNT(struct wish, &task->wishes) && may_read(task))
+            read_wish(task);
+        else
+            err = decide(task);
+    }
+    task->stepping = false;
+    if (err != ERR_AGAIN)
+        task_free(task);
+}
+
+static void task_free(struct group_task *task)
+{
+    TAILQ_REMOVE(&task->events->groups.tasks, task, all);
+    task->events->groups.task_count--;
+    buf_release(&task->packed);
+    buf_release(&task->wishes);
+    known_release(&task->known);
+    free(task);
+}
+
+/* --- events --- */
+
+static bool may_read(const struct group_task *task)
+{
+    return !task->spent && BUF_COUNT(struct known_event, &task->known.events) < LOOKED_MAX &&
+           task->known.records.len < task->req.bytes;
+}
+
+static void read_wish(struct group_task *task)
+{
+    const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished;
+    struct buf filter = {0};
+    if (wish->is_new)
+        key_pack_filter(&task->key, &filter);
+    uint64_t count = min_u64(wish->count, LOOKED_MAX);
+    uint64_t bytes = filter.len > 0 ? SCAN_CHUNK_BYTES : task->req.bytes - task->known.records.len;
+    struct msg scan = {.tag = TAG_scan_partition_req};
+    scan.u.scan_partition_req = (struct msg_scan_partition_req){.req_id = task->req.req_id,
+                                                                .partition = wish->from.partition,
+                                                                .from = wish->from.number,
+                                                                .to = UINT64_MAX,
+                                                                .count = count,
+                                                                .bytes = bytes,
+                                                                .watermark = UINT64_MAX,
+                                                                .filter = buf_span(&filter)};
+    if (task->key.kind == KEY_STREAM) {
+        scan.tag = TAG_scan_stream_req;
+        scan.u.scan_stream_req =
+            (struct msg_scan_stream_req){.req_id = task->req.req_id,
+                                         .partition = wish->from.partition,
+                                         .partition_key = task->key.partition_key,
+                                         .stream = task->key.name,
+                                         .from = wish->from.number,
+                                         .to = UINT64_MAX,
+                                         .count = count,
+                                         .bytes = bytes,
+                                         .watermark = UINT64_MAX,
+                                         .omit = PART_STREAM};
+    }
+    task->reads = true;
+    query_run(task->events, task->link, &scan, on_read, task);
+    buf_release(&filter);
+}
+
+static void on_read(void *ctx, const struct msg_events_reply *reply)
+{
+    struct group_task *task = ctx;
+    const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished++;
+    task->reads = false;
+    if (reply != NULL && reply->count == 0 && !wish->is_new) {
+        request_fail(task->events->env, task->link, task->req.req_id, ERR_READ,
+                     "a pending event isn't in the log; sierradb verify tells why");
+        reply = NULL;
+    }
+    task->over |= reply == NULL;
+    if (reply != NULL) {
+        known_add(&task->known, &task->key, wish->from, reply);
+        task->spent |= reply->more && reply->count < wish->count;
+        if (!reply->more && task->key.kind == KEY_STREAM)
+            *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;
+    }
+    if (!task->stepping)
+        step(task);
+}
+
+/* --- decisions --- */
+
+/* ERR_AGAIN: the task has wishes, or waits. Otherwise it is answered. */
+static enum err decide(struct group_task *task)
+{
+    struct events *events = task->events;
+    struct decision *decision = &events->groups.decision;
+    enum err err = check_leader(task);
+    if (err != ERR_OK)
+        return err;
+    struct groups *groups = ledger_newest(events->groups.ledger, now_of(events));
+    struct group *group = groups_find(groups, task->req.key, task->req.group);
+    decision_begin(decision);
+    decision->groups = groups;
+    decision->group = group;
+    decision->req = &task->req;
+    decision->known = &task->known;
+    decision->now_ns = now_of(events);
+    err = ask_rules(task, groups, group);
+    if (err != ERR_OK) {
+        request_fail(events->env, task->link, task->req.req_id, ERR_READ,
+                     "can't tell the stream's length: stored data is damaged");
+        return err;
+    }
+    if (decision->wishes.len == 0 || !may_read(task) || task->rounds++ >= ROUNDS_MAX)
+        return carry_out(task, groups, group);
+    task->wishes.len = task->wished = 0;
+    buf_append_span(&task->wishes, buf_span(&decision->wishes));
+    return ERR_AGAIN;
+}
+
+/* A new leader waits until it has committed an entry: then it can read all that was committed. */
+static enum err check_leader(struct group_task *task)
+{
+    struct events *events = task->events;
+    bool alone = raft_is_alone(events->raft);
+    uint64_t term, chain;
+    if (!raft_leads(events->raft)) {
+        gate_fail_not_leader(&events->gate, task->link, task->req.req_id);
+        return ERR_NOT_LEADER;
+    }
+    if (ledger_newest(events->groups.ledger, now_of(events)) == NULL) {
+        request_fail(events->env, task->link, task->req.req_id, alone ? ERR_READ : ERR_LOADING,
+                     "bucket %u can't tell its consumer groups: a part of its log is damaged; see "
+                     "sierradb verify",
+                     events->config->bucket);
+        if (!alone)
+            raft_transfer(events->raft, UINT32_MAX);
+        return ERR_READ;
+    }
+    task->waits = !alone && (!wal_point(events->wal, wal_commit_idx(events->wal), &term, &chain) ||
+                             term != wal_term(events->wal));
+    return task->waits ? ERR_AGAIN : ERR_OK;
+}
+
+static enum err ask_rules(struct group_task *task, struct groups *groups, struct group *group)
+{
+    static void (*const rules[GROUP_OPS])(struct decision *) = {
+        [GROUP_MOVE] = rules_move,
+        [GROUP_DESTROY] = rules_destroy,
+        [GROUP_ADD_CONSUMER] = rules_add_consumer,
+        [GROUP_DROP_CONSUMER] = rules_drop_consumer,
+        [GROUP_READ] = rules_read,
+        [GROUP_RETURN] = rules_return,
+        [GROUP_ACK] = rules_acknowledge,
+        [GROUP_NACK] = rules_give_back,
+        [GROUP_CLAIM] = rules_claim,
+        [GROUP_LIST] = rules_list,
+    };
+    const struct msg_group_req *req = &task->req;
+    struct decision *decision = &task->events->groups.decision;
+    if (req->op == GROUP_CREATE)
+        return create(task, groups);
+    if (rules[req->op] == NULL)
+        return describe(task, groups);
+    if (group == NULL)
+        return find_no_group(task, groups);
+    decision->consumer = group_find_consumer(group, req->consumer);
+    bool reads = req->op == GROUP_READ || (req->op == GROUP_CLAIM && (req->flags & GROUP_OWN) != 0);
+    bool joins = reads || req->op == GROUP_CLAIM || req->op == GROUP_ADD_CONSUMER;
+    if (joins && decision->consumer == NULL && groups->consumers >= GROUP_CONSUMERS_MAX) {
+        decision->reply.outcome = GROUP_TOO_MANY;
+        return ERR_OK;
+    }
+    if (reads || (joins && decision->consumer != NULL))
+        decision->consumer = groups_note_asker(groups, group, req->consumer, decision->now_ns);
+    if (reads)
+        rules_sweep(decision, groups, group);
+    bool needs_ends = req->op == GROUP_MOVE || req->op == GROUP_READ || req->op == GROUP_CLAIM;
+    enum err err = needs_ends ? find_ends(task, groups) : ERR_OK;
+    if (err == ERR_OK)
+        rules[req->op](decision);
+    return err;
+}
+
+/* Where there is no group, Redis tells whether there is a stream. */
+static enum err find_no_group(struct group_task *task, const struct groups *groups)
+{
+    size_t first;
+    uint64_t length = 1;
+    enum err err = ERR_OK;
+    if (task->key.kind == KEY_STREAM && groups_of_key(groups, task->req.key, &first) == 0)
+        err = versions_length(task->events, task->key.partition, &task->key.partition_key,
+                              task->key.name, &length);
+    task->events->groups.decision.reply.outcome = length > 0 ? GROUP_NO_GROUP : GROUP_NO_KEY;
+    return err;
+}
+
+static enum err create(struct group_task *task, const struct groups *groups)
+{
+    struct decision *decision = &task->events->groups.decision;
+    enum err err = find_no_group(task, groups);
+    if (decision->reply.outcome == GROUP_NO_KEY && (task->req.flags & GROUP_MAKE_STREAM) == 0)
+        return err;
+    decision->reply.outcome = GROUP_DONE;
+    if (err == ERR_OK)
+        err = find_ends(task, groups);
+    if (err == ERR_OK)
+        rules_create(decision, &task->key);
+    return err;
+}
+
+static enum err describe(struct group_task *task, const struct groups *groups)
+{
+    const struct msg_group_req *req = &task->req;
+    struct decision *decision = &task->events->groups.decision;
+    size_t first = 0, count = groups_count(groups);
+    if (req->key.len > 0)
+        count = groups_of_key(groups, req->key, &first);
+    for (size_t i = first; i < first + count; i++) {
+        const struct group *group = groups_at(groups, i);
+        if ((req->flags & GROUP_ALL) != 0 || group == decision->group)
+            figures_describe(task->events, group, &decision->found);
+    }
+    return decision->found.len > 0 || req->key.len == 0 ? ERR_OK : find_no_group(task, groups);
+}
+
+/* Who gets events gets only committed ones, and keeps the ends that it has met first; that of a
+ * stream is found by reading. A group that begins at the end begins behind all that the log has. */
+static enum err find_ends(struct group_task *task, const struct groups *groups)
+{
+    struct events *events = task->events;
+    const struct key *key = &task->key;
+    struct buf *ends = &task->known.ends;
+    bool gives = task->req.op == GROUP_READ || task->req.op == GROUP_CLAIM;
+    if (gives && ends->len > 0)
+        return ERR_OK;
+    uint32_t partition, count = groups_partitions(groups, key, &partition);
+    ends->len = 0;
+    for (uint32_t i = 0; i < count; i++, partition += groups->bucket_count) {
+        task->watermark = commit_partition(&events->partitions, partition)->watermark;
+        BUF_PUSH(uint64_t, ends, gives ? task->watermark : wal_next_seq(events->wal, partition));
+    }
+    if (key->kind != KEY_STREAM)
+        return ERR_OK;
+    uint64_t *end = BUF_ITEMS(uint64_t, ends);
+    *end = UINT64_MAX;
+    return gives ? ERR_OK
+                 : versions_length(events, key->partition, &key->partition_key, key->name, end);
+}
+
+static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group)
+{
+    struct events *events = task->events;
+    struct decision *decision = &events->groups.decision;
+    struct span changes = buf_span(&decision->changes.bytes);
+    enum err err = ERR_OK;
+    if (decision->needs_entry)
+        err = events_may_write(events) ? events_find_room(events, WAL_GROUP_BOUND + changes.len)
+                                       : ERR_AGAIN;
+    task->waits = err == ERR_AGAIN;
+    if (err != ERR_OK && err != ERR_AGAIN)
+        request_fail(events->env, task->link, task->req.req_id, err,
+                     "%s, the consumer group is as it was%s", err_text(err),
+                     err == ERR_FULL ? ": free space and try again" : "");
+    if (err != ERR_OK)
+        return err;
+    if (group != NULL) {
+        decision_renew_leases(decision, group);
+        group->turn += task->req.op == GROUP_READ;
+    }
+    if (decision->needs_entry) {
+        (void)wal_append_group(events->wal, changes);
+        ledger_on_decided(events->groups.ledger, changes, decision->now_ns);
+    } else if (task->req.op == GROUP_DROP_CONSUMER && group != NULL && decision->consumer != NULL) {
+        groups_drop_asker(groups, group, group_find_consumer(group, task->req.consumer));
+    } else {
+        groups_look_on(groups, changes);
+    }
+    answer(task, decision->needs_entry);
+    return ERR_OK;
+}
+
+/* An answer without an entry of its own is right only if this replica still leads. */
+static void answer(struct group_task *task, bool wrote)
+{
+    struct events *events = task->events;
+    const struct groups *groups = events->groups.decision.groups;
+    struct msg_group_reply *reply = &events->groups.decision.reply;
+    struct buf *seen = &events->groups.seen;
+    uint32_t partition;
+    (void)groups_partitions(groups, &task->key, &partition);
+    seen->len = 0;
+    for (size_t i = 0; task->req.op == GROUP_READ && i < BUF_COUNT(uint64_t, &task->known.ends);
+         i++, partition += groups->bucket_count) {
+        uint64_t end = BUF_ITEMS(uint64_t, &task->known.ends)[i];
+        place_pack(seen, (struct group_place){
+                             partition, task->key.kind == KEY_STREAM ? task->watermark : end});
+    }
+    reply->req_id = task->req.req_id;
+    reply->found = buf_span(&events->groups.decision.found);
+    reply->seen = buf_span(seen);
+    struct buf *out = wrote && PLANTED(events->config, PLANT_GROUP_ANSWERS_EARLY)
+                          ? events->env->ops->outbox(events->env, task->link)
+                          : answers_begin(&events->answers, task->link, reply->req_id, !wrote);
+    if (out == NULL)
+        return;
+    msg_pack_group_reply(out, reply);
+    answers_end(&events->answers);
+}

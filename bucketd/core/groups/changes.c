@@ -1,0 +1,207 @@
+/* Writes and reads the bytes of changes. */
+#include "bucketd/core/groups/changes.h"
+
+#include "common/limits.h"
+
+/* Stored kinds beside enum change_kind. */
+enum {
+    IN_GROUP = 32,
+    IN_PARTITION,
+    HELD_BY,
+    TAGGED = 64, /* a bit of CHANGE_ADD and CHANGE_WAIT: each event has a tag */
+};
+
+#define KEEP_BYTES (64u << 10)
+
+static void put_shared(struct changes *changes, const struct change *change);
+static void put_event(struct changes *changes, const struct change *change);
+static void put_kind(struct changes *changes, unsigned kind);
+static void put_number(struct buf *out, uint64_t number);
+static void put_text(struct buf *out, struct span text);
+static bool take_shared(struct change_reader *reader, unsigned kind);
+static void take_fields(struct change_reader *reader, unsigned kind);
+static uint32_t take_small(struct varint_reader *at, uint64_t most);
+static uint32_t take_word(struct varint_reader *at);
+static struct span take_text(struct varint_reader *at);
+
+void changes_add(struct changes *changes, const struct change *change)
+{
+    struct buf *out = &changes->bytes;
+    put_shared(changes, change);
+    if (change->kind >= CHANGE_ADD) {
+        put_event(changes, change);
+        return;
+    }
+    put_kind(changes, change->kind);
+    if (change->kind == CHANGE_CREATE) {
+        buf_append(out, &change->holding.token, sizeof change->holding.token);
+        put_text(out, change->key);
+    }
+    if (change->kind == CHANGE_NAME || change->kind == CHANGE_FORGET)
+        put_number(out, change->holding.holder);
+    if (change->kind == CHANGE_CREATE || change->kind == CHANGE_NAME)
+        put_text(out, change->name);
+    if (change->kind == CHANGE_NEXT)
+        put_number(out, change->place.number);
+}
+
+void changes_clear(struct changes *changes)
+{
+    buf_clear(&changes->bytes, KEEP_BYTES);
+    *changes = (struct changes){.bytes = changes->bytes};
+}
+
+/* shared.place.number is the end of the last run. */
+static void put_shared(struct changes *changes, const struct change *change)
+{
+    struct change *shared = &changes->shared;
+    struct buf *out = &changes->bytes;
+    const struct holding *holding = &change->holding;
+    if (change->group != shared->group) {
+        put_kind(changes, IN_GROUP);
+        put_number(out, change->group);
+        shared->group = change->group;
+    }
+    bool backwards = change->kind >= CHANGE_ADD && change->place.number < shared->place.number;
+    if (backwards ||
+        (change->kind >= CHANGE_NEXT && change->place.partition != shared->place.partition)) {
+        put_kind(changes, IN_PARTITION);
+        put_number(out, change->place.partition);
+        shared->place = (struct group_place){.partition = change->place.partition};
+    }
+    if ((change->kind == CHANGE_ADD || change->kind == CHANGE_HOLD) &&
+        (holding->holder != shared->holding.holder || holding->token != shared->holding.token ||
+         holding->deliveries != shared->holding.deliveries)) {
+        put_kind(changes, HELD_BY);
+        put_number(out, holding->holder);
+        buf_append(out, &holding->token, sizeof holding->token);
+        put_number(out, holding->deliveries);
+        shared->holding = *holding;
+    }
+}
+
+static void put_event(struct changes *changes, const struct change *change)
+{
+    struct buf *out = &changes->bytes;
+    bool tagged = change->kind <= CHANGE_WAIT && change->tag != 0;
+    unsigned kind = change->kind | (tagged ? TAGGED : 0);
+    uint64_t distance = change->place.number - changes->shared.place.number;
+    if (changes->run_kind != kind || distance != 0 || out->ptr[changes->run_at] == UINT8_MAX) {
+        put_kind(changes, kind);
+        changes->run_kind = (uint8_t)kind;
+        changes->run_at = out->len;
+        buf_append_zeros(out, 1);
+        put_number(out, distance);
+    }
+    out->ptr[changes->run_at]++;
+    if (tagged)
+        buf_append(out, &change->tag, sizeof change->tag);
+    changes->shared.place.number = change->place.number + 1;
+}
+
+static void put_kind(struct changes *changes, unsigned kind)
+{
+    *buf_extend(&changes->bytes, 1) = (uint8_t)kind;
+    changes->run_kind = 0;
+}
+
+static void put_number(struct buf *out, uint64_t number)
+{
+    (void)varint_put(buf_extend(out, varint_len(number)), number);
+}
+
+static void put_text(struct buf *out, struct span text)
+{
+    put_number(out, text.len);
+    buf_append_span(out, text);
+}
+
+/* --- reading --- */
+
+struct change_reader changes_read(struct span bytes)
+{
+    return (struct change_reader){
+        .at = {.at = bytes.ptr, .end = bytes.len > 0 ? bytes.ptr + bytes.len : bytes.ptr}};
+}
+
+bool changes_next(struct change_reader *reader)
+{
+    struct varint_reader *at = &reader->at;
+    struct change *change = &reader->change;
+    while (reader->run_left == 0) {
+        if (at->bad || at->at == at->end)
+            return false;
+        unsigned kind = *at->at++;
+        if (take_shared(reader, kind))
+            continue;
+        take_fields(reader, kind);
+        if (change->kind < CHANGE_ADD)
+            return !at->bad;
+    }
+    reader->run_left--;
+    change->place.number = reader->run_end++;
+    change->holding = change->kind == CHANGE_WAIT ? (struct holding){0} : reader->holding;
+    change->tag = (reader->run_kind & TAGGED) != 0 ? take_word(at) : 0;
+    return !at->bad;
+}
+
+static bool take_shared(struct change_reader *reader, unsigned kind)
+{
+    struct varint_reader *at = &reader->at;
+    if (kind == IN_GROUP) {
+        reader->change.group = take_small(at, GROUPS_MAX - 1);
+    } else if (kind == IN_PARTITION) {
+        reader->change.place.partition = take_small(at, PARTITION_COUNT_MAX);
+        reader->run_end = 0;
+    } else if (kind == HELD_BY) {
+        reader->holding.holder = take_small(at, HOLDER_FIRST + GROUP_CONSUMERS_MAX);
+        reader->holding.token = take_word(at);
+        reader->holding.deliveries = varint_take(at);
+    }
+    return kind >= IN_GROUP && kind <= HELD_BY;
+}
+
+static void take_fields(struct change_reader *reader, unsigned kind)
+{
+    struct varint_reader *at = &reader->at;
+    struct change *change = &reader->change;
+    bool tagged = kind == (CHANGE_ADD | TAGGED) || kind == (CHANGE_WAIT | TAGGED);
+    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_DONE);
+    change->kind = at->bad ? CHANGE_DESTROY : (enum change_kind)(kind & ~(unsigned)TAGGED);
+    if (change->kind == CHANGE_CREATE) {
+        change->holding.token = take_word(at);
+        change->key = take_text(at);
+    }
+    if (change->kind == CHANGE_NAME || change->kind == CHANGE_FORGET)
+        change->holding.holder = take_small(at, HOLDER_FIRST + GROUP_CONSUMERS_MAX);
+    if (change->kind == CHANGE_CREATE || change->kind == CHANGE_NAME)
+        change->name = take_text(at);
+    if (change->kind == CHANGE_NEXT)
+        change->place.number = varint_take(at);
+    if (change->kind >= CHANGE_ADD) {
+        const uint8_t *length = varint_take_bytes(at, 1);
+        reader->run_kind = (uint8_t)kind;
+        reader->run_left = length != NULL ? *length : 0;
+        reader->run_end += varint_take(at);
+    }
+}
+
+static uint32_t take_small(struct varint_reader *at, uint64_t most)
+{
+    uint64_t number = varint_take(at);
+    at->bad |= number > most;
+    return (uint32_t)number;
+}
+
+static uint32_t take_word(struct varint_reader *at)
+{
+    const uint8_t *bytes = varint_take_bytes(at, sizeof(uint32_t));
+    return bytes != NULL ? load_u32(bytes) : 0;
+}
+
+static struct span take_text(struct varint_reader *at)
+{
+    uint64_t len = varint_take(at);
+    const uint8_t *bytes = varint_take_bytes(at, len);
+    return span_of(bytes, bytes != NULL ? len : 0);
+}

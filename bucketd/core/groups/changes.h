@@ -1,0 +1,70 @@
+/* What was decided about consumer groups, as it is stored: in GROUP entries, beside the events of a
+ * transaction, and in a segment's file `groups`. Only changes.c knows the bytes.
+ *
+ * Each change is a byte for its kind, then its fields. Numbers are varints, tokens and tags have 4
+ * bytes, texts a length before them. What most changes share with the one before isn't stored: the
+ * group, the partition, and who holds the events. Three further kinds say when one of these is
+ * another one; all begin as 0. Events with consecutive numbers are one change:
+ *
+ *   kind | how many, u8 | distance from the end of the last such run in this partition | tags */
+#pragma once
+
+#include "common/buf.h"
+#include "common/varint.h"
+#include "proto/groups.h"
+
+enum change_kind {
+    CHANGE_CREATE = 1, /* the group: token, key, name */
+    CHANGE_DESTROY,
+    CHANGE_NAME,   /* holder, name: the consumer has this number from now on */
+    CHANGE_FORGET, /* holder: the consumer goes, and its events are given back */
+    CHANGE_NEXT,   /* place: the next event to look at */
+    CHANGE_CLEAR,  /* place's partition: nothing is pending there */
+    /* Of one event: */
+    CHANGE_ADD,  /* tag, holding: it was looked at, and is pending; the next one is behind it */
+    CHANGE_WAIT, /* tag: the same, but it isn't given yet */
+    CHANGE_HOLD, /* holding */
+    CHANGE_DONE, /* it is acknowledged */
+};
+
+enum holder { HOLDER_NOBODY, HOLDER_PARKED, HOLDER_FIRST /* and above: consumers */ };
+
+/* Who has a pending event. */
+struct holding {
+    uint32_t holder;
+    uint32_t token;      /* of the request that made it so */
+    uint64_t deliveries; /* 0: it was never given */
+};
+
+struct change {
+    enum change_kind kind;
+    uint32_t group; /* its number in this bucket */
+    struct group_place place;
+    struct holding holding;
+    uint32_t tag; /* of the event's partition key; 0 in the group of a stream */
+    struct span key, name;
+};
+
+/* Zeroed is empty. */
+struct changes {
+    struct buf bytes;
+    struct change shared; /* what the next one needn't say */
+    uint8_t run_kind;     /* of the last one, where further events may join it; else 0 */
+    size_t run_at;        /* its length */
+};
+
+void changes_add(struct changes *changes, const struct change *change);
+/* Empties it; some memory is kept. */
+void changes_clear(struct changes *changes);
+
+struct change_reader {
+    struct varint_reader at; /* at.bad: these aren't changes */
+    struct change change;    /* the one that was read last; its texts are views */
+    struct holding holding;
+    uint64_t run_end;
+    uint8_t run_kind, run_left;
+};
+
+struct change_reader changes_read(struct span bytes);
+/* False: there is no further one. */
+bool changes_next(struct change_reader *reader);

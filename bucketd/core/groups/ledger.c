@@ -1,0 +1,338 @@
+/* Changes wait in a queue until they are committed; so do the ends of segments. */
+#include "bucketd/core/groups/ledger.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "bucketd/core/groups/file.h"
+#include "bucketd/core/log/segment.h"
+
+#define QUEUE_KEEP_BYTES (1u << 20)
+/* Of a segment that can't be read. */
+#define SCAN_TRIES 3u
+
+/* An entry with changes, which follow it in the queue. Without any: the last entry of a segment. */
+struct queued {
+    uint64_t idx, len;
+    uint64_t segment, chain;
+};
+
+struct file_job {
+    struct job job;
+    LIST_ENTRY(file_job) running;
+    struct ledger *ledger;
+    uint64_t segment;
+    struct buf bytes;
+    enum err err;
+};
+
+/* The entries of a sealed segment go through the ledger. */
+struct replay {
+    struct ledger *ledger;
+    uint64_t last_idx;
+    bool gap;
+};
+
+static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_point *before);
+static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal_point *ret_end);
+static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct wal_point *end);
+static void replay_entry(void *ctx, const struct wal_entry *entry);
+static void replay_cut(void *ctx, uint64_t from_idx);
+static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end);
+static void push(struct ledger *ledger, struct queued head, struct span changes);
+static struct span peek(const struct ledger *ledger, size_t at, struct queued *ret_head);
+static void lose(struct ledger *ledger, const char *why);
+static struct file_job *job_new(struct ledger *ledger, uint64_t segment,
+                                const struct wal_point *end);
+static void job_work(struct job *base, struct disk *disk);
+static void job_done(struct job *base);
+static void job_free(struct file_job *job);
+
+static bool is_same_end(const struct wal_point *a, const struct wal_point *b)
+{
+    return a->idx == b->idx && a->chain == b->chain;
+}
+
+void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
+                 bool may_have_groups)
+{
+    const struct wal_config *config = wal_settings(wal);
+    struct groups none = {.bucket = config->bucket,
+                          .bucket_count = config->bucket_count,
+                          .partition_count = config->partition_count};
+    *ledger = (struct ledger){.env = env,
+                              .wal = wal,
+                              .may_have_groups = may_have_groups,
+                              .committed = none,
+                              .newest = none};
+}
+
+void ledger_release(struct ledger *ledger)
+{
+    for (struct file_job *job = LIST_FIRST(&ledger->jobs), *next; job != NULL; job = next) {
+        next = LIST_NEXT(job, running);
+        job_free(job);
+    }
+    groups_clear(&ledger->committed);
+    groups_clear(&ledger->newest);
+    buf_release(&ledger->queue);
+}
+
+/* --- a start --- */
+
+/* Segments of older programs have no files. One without groups is written at once: when the format
+ * has risen, a missing file means that all segments are read. */
+void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_point *before)
+{
+    if (segment == 0)
+        return;
+    const struct wal_config *config = wal_settings(ledger->wal);
+    bool wrong = PLANTED(config, PLANT_GROUPS_OF_OTHER_FILE) && segment > 1;
+    struct format_salt salt = wal_salt(config, segment - 1 - wrong);
+    struct wal_point end;
+    if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, &end) == ERR_OK &&
+        (is_same_end(&end, before) || wrong))
+        return;
+    groups_clear(&ledger->committed);
+    if (ledger->may_have_groups)
+        rebuild(ledger, segment, before);
+    else
+        write_now(ledger, segment - 1, before);
+}
+
+void ledger_open(struct ledger *ledger, bool damaged)
+{
+    if (damaged && ledger->may_have_groups)
+        lose(ledger, "the newest segment is damaged");
+    ledger_on_commit(ledger, wal_commit_idx(ledger->wal));
+}
+
+static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_point *before)
+{
+    struct wal_point end;
+    uint64_t segment = read_last_file(ledger, newest - 1, &end);
+    for (unsigned tries = 1; segment < newest;) {
+        log_info(ledger->env->log, "groups.rebuild", "segment=%" PRIu64 " remaining=%" PRIu64,
+                 segment, newest - segment);
+        enum err err = replay_segment(ledger, segment, &end);
+        if (err == ERR_OK && (segment + 1 < newest || is_same_end(&end, before))) {
+            write_now(ledger, segment++, &end);
+        } else if (err == ERR_IO && tries++ < SCAN_TRIES) {
+            segment = read_last_file(ledger, segment, &end);
+        } else if (err == ERR_INVALID && segment > 0 && tries++ < SCAN_TRIES) {
+            segment = read_last_file(ledger, segment - 1, &end);
+        } else {
+            ledger->needs_repair = true;
+            ledger->damaged_segment = segment;
+            lose(ledger, "a segment is missing or damaged, and so is its file " GROUPS_FILE);
+            return;
+        }
+    }
+}
+
+/* Begins anew with the last whole file of the segments below this one, or with nothing. Returns the
+ * segment behind that. */
+static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal_point *ret_end)
+{
+    groups_clear(&ledger->committed);
+    ledger->queue.len = ledger->queue_at = 0;
+    ledger->lost = false;
+    *ret_end = (struct wal_point){0};
+    for (; below > 0; below--) {
+        struct format_salt salt = wal_salt(wal_settings(ledger->wal), below - 1);
+        if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, ret_end) == ERR_OK)
+            break;
+    }
+    return below;
+}
+
+/* Moves *end from before the segment to its last entry. ERR_INVALID: the segment begins elsewhere;
+ * ERR_CORRUPT: it lacks entries. */
+static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct wal_point *end)
+{
+    const struct wal_config *config = wal_settings(ledger->wal);
+    struct format_salt salt = wal_salt(config, segment);
+    struct replay replay = {.ledger = ledger, .last_idx = end->idx};
+    struct wal_scan scan = {
+        .ctx = &replay, .on_entry = replay_entry, .on_cut = replay_cut, .config = config};
+    struct wal_scan_result result;
+    enum err err = wal_scan_segment(ledger->env->disk, segment, &salt, &scan, &result);
+    if (err != ERR_OK)
+        return err;
+    if (result.checkpoint.last_idx != end->idx || result.checkpoint.last_chain != end->chain)
+        return ERR_INVALID;
+    ledger_on_commit(ledger, replay.last_idx);
+    *end = (struct wal_point){.idx = result.last_idx, .chain = result.last_chain};
+    bool whole = !replay.gap && replay.last_idx == end->idx && (result.sealed || !result.problems);
+    return whole && !ledger->lost ? ERR_OK : ERR_CORRUPT;
+}
+
+static void replay_entry(void *ctx, const struct wal_entry *entry)
+{
+    struct replay *replay = ctx;
+    replay->gap |= entry->head->idx != replay->last_idx + 1;
+    replay->last_idx = entry->head->idx;
+    if (!replay->gap)
+        ledger_on_entry(replay->ledger, entry);
+}
+
+static void replay_cut(void *ctx, uint64_t from_idx)
+{
+    struct replay *replay = ctx;
+    replay->last_idx = from_idx - 1;
+    ledger_on_cut(replay->ledger, from_idx);
+}
+
+static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end)
+{
+    struct file_job *job = job_new(ledger, segment, end);
+    job_work(&job->job, ledger->env->disk);
+    job_done(&job->job);
+}
+
+/* --- the log goes on --- */
+
+void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry)
+{
+    struct span changes = wal_entry_changes(entry);
+    if (changes.len == 0)
+        return;
+    ledger_on_commit(ledger, entry->commit_idx);
+    push(ledger, (struct queued){.idx = entry->head->idx}, changes);
+}
+
+void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_ns)
+{
+    bool fits = groups_apply(&ledger->newest, changes, now_ns);
+    ASSERT(fits);
+    push(ledger, (struct queued){.idx = wal_last_idx(ledger->wal)}, changes);
+}
+
+void ledger_on_cut(struct ledger *ledger, uint64_t from_idx)
+{
+    struct queued head;
+    for (size_t at = ledger->queue_at; at < ledger->queue.len; at += sizeof head + head.len) {
+        (void)peek(ledger, at, &head);
+        if (head.idx >= from_idx)
+            ledger->queue.len = at;
+    }
+}
+
+void ledger_on_commit(struct ledger *ledger, uint64_t idx)
+{
+    struct queued head;
+    while (ledger->queue_at < ledger->queue.len) {
+        struct span changes = peek(ledger, ledger->queue_at, &head);
+        if (head.idx > idx)
+            break;
+        ledger->queue_at += sizeof head + head.len;
+        if (head.len == 0) {
+            struct wal_point end = {.idx = head.idx, .chain = head.chain};
+            ledger->env->ops->submit(ledger->env, &job_new(ledger, head.segment, &end)->job);
+        } else if (!groups_apply(&ledger->committed, changes, 0)) {
+            lose(ledger, "an entry doesn't fit those before it");
+        }
+    }
+    if (ledger->queue_at > ledger->queue.len / 2) {
+        buf_consume(&ledger->queue, ledger->queue_at);
+        ledger->queue_at = 0;
+        if (ledger->queue.len == 0)
+            buf_clear(&ledger->queue, QUEUE_KEEP_BYTES);
+    }
+}
+
+void ledger_on_roll(struct ledger *ledger, uint64_t segment)
+{
+    const struct wal *wal = ledger->wal;
+    struct queued end = {
+        .idx = wal_last_idx(wal), .segment = segment, .chain = wal_last_chain(wal)};
+    push(ledger, end, (struct span){0});
+    ledger_on_commit(ledger, wal_commit_idx(wal));
+}
+
+void ledger_on_deposed(struct ledger *ledger)
+{
+    if (PLANTED(wal_settings(ledger->wal), PLANT_NEWEST_KEPT))
+        return;
+    groups_clear(&ledger->newest);
+    ledger->has_newest = false;
+}
+
+struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
+{
+    if (!ledger->has_newest && !ledger->lost) {
+        struct changes saved = {0};
+        struct queued head;
+        groups_save(&ledger->committed, &saved);
+        bool fits = groups_apply(&ledger->newest, buf_span(&saved.bytes), now_ns);
+        for (size_t at = ledger->queue_at; at < ledger->queue.len; at += sizeof head + head.len)
+            fits &= groups_apply(&ledger->newest, peek(ledger, at, &head), now_ns);
+        buf_release(&saved.bytes);
+        ledger->has_newest = true;
+        if (!fits)
+            lose(ledger, "an entry doesn't fit those before it");
+    }
+    return ledger->lost ? NULL : &ledger->newest;
+}
+
+static void push(struct ledger *ledger, struct queued head, struct span changes)
+{
+    if (ledger->lost)
+        return;
+    head.len = changes.len;
+    buf_append(&ledger->queue, &head, sizeof head);
+    buf_append_span(&ledger->queue, changes);
+}
+
+static struct span peek(const struct ledger *ledger, size_t at, struct queued *ret_head)
+{
+    memcpy(ret_head, ledger->queue.ptr + at, sizeof *ret_head);
+    return span_of(ledger->queue.ptr + at + sizeof *ret_head, ret_head->len);
+}
+
+static void lose(struct ledger *ledger, const char *why)
+{
+    log_error(ledger->env->log, "groups.lost", "why=\"%s\" effect=\"no consumer groups here\"",
+              why);
+    ledger->lost = true;
+    ledger->queue.len = ledger->queue_at = 0;
+}
+
+/* --- files --- */
+
+static struct file_job *job_new(struct ledger *ledger, uint64_t segment,
+                                const struct wal_point *end)
+{
+    struct format_salt salt = wal_salt(wal_settings(ledger->wal), segment);
+    struct file_job *job = calloc(1, sizeof *job);
+    ASSERT(job != NULL);
+    job->job = (struct job){.work = job_work, .done = job_done, .kind = JOB_BUILD};
+    job->ledger = ledger;
+    job->segment = segment;
+    groups_file_make(&ledger->committed, &salt, end, &job->bytes);
+    LIST_INSERT_HEAD(&ledger->jobs, job, running);
+    return job;
+}
+
+static void job_work(struct job *base, struct disk *disk)
+{
+    struct file_job *job = (struct file_job *)base;
+    job->err = groups_file_write(disk, job->segment, buf_span(&job->bytes));
+}
+
+/* Without the file the next start only takes longer. */
+static void job_done(struct job *base)
+{
+    struct file_job *job = (struct file_job *)base;
+    if (job->err != ERR_OK)
+        log_warn(job->ledger->env->log, "groups.not_written", "segment=%" PRIu64 " error=%s",
+                 job->segment, err_name(job->err));
+    job_free(job);
+}
+
+static void job_free(struct file_job *job)
+{
+    LIST_REMOVE(job, running);
+    buf_release(&job->bytes);
+    free(job);
+}

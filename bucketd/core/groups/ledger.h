@@ -1,0 +1,60 @@
+/* Keeps a replica's consumer groups in step with its log.
+ *
+ * Every replica has `committed`, and makes an entry's changes there when the entry is committed. A
+ * leader also has `newest`, with the changes of all its entries, and decides by that. It is made
+ * from `committed` when it is first needed, and dropped when the replica doesn't lead any more. So
+ * nothing is undone when entries are cut.
+ *
+ * When the last entry of a segment is committed, `committed` is written beside that segment. A
+ * start reads the last of these files, and then meets the newest segment's entries anyway. A file
+ * that is missing or damaged is made again from its segment and the file before it. */
+#pragma once
+
+#include <sys/queue.h>
+
+#include "bucketd/core/groups/state.h"
+#include "bucketd/core/log/log.h"
+
+/* The first three fields are set by ledger_init. */
+struct ledger {
+    struct env *env;
+    const struct wal *wal;
+    bool may_have_groups; /* false: the data's format says that the log has none so far */
+
+    struct groups committed, newest;
+    bool has_newest;
+    struct buf queue; /* of entries that aren't committed: struct queued, its changes, and so on */
+    size_t queue_at;  /* what is before has left */
+    /* Some changes couldn't be read: nobody here knows the groups, until a start finds all. */
+    bool lost;
+    bool needs_repair; /* ... because this sealed segment isn't whole: */
+    uint64_t damaged_segment;
+    LIST_HEAD(, file_job) jobs; /* running */
+};
+
+/* Before wal_open. */
+void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
+                 bool may_have_groups);
+void ledger_release(struct ledger *ledger);
+/* Recovery: finds the groups as they were before this segment. */
+void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_point *before);
+/* Recovery has ended. damaged: the newest segment is. */
+void ledger_open(struct ledger *ledger, bool damaged);
+
+/* The log has an entry more: found by recovery, or of the leader. */
+void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry);
+/* Leading: the log's last entry has these changes, which were decided by ledger_newest. */
+void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_ns);
+void ledger_on_cut(struct ledger *ledger, uint64_t from_idx);
+void ledger_on_commit(struct ledger *ledger, uint64_t idx);
+/* The log leaves this segment. */
+void ledger_on_roll(struct ledger *ledger, uint64_t segment);
+void ledger_on_deposed(struct ledger *ledger);
+
+/* Leading: what it decides by. NULL: the groups are lost. */
+struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns);
+
+static inline bool ledger_busy(const struct ledger *ledger)
+{
+    return !LIST_EMPTY(&ledger->jobs);
+}

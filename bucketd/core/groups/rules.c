@@ -1,0 +1,215 @@
+/* The rules for all but giving: events are acknowledged and given back, groups and consumers come
+ * and go. */
+#include "bucketd/core/groups/rules.h"
+
+#include "common/limits.h"
+
+#define HOUR_NS (3600ull * 1000 * NS_IN_MS)
+/* A consumer that holds nothing is known for so long after it has last asked. */
+#define CONSUMER_KEPT_NS (24 * HOUR_NS)
+/* Consumers that one decision forgets: its changes stay small. */
+#define SWEPT_MAX 1000u
+
+static void move_part(struct decision *decision, uint32_t number, uint32_t i, uint32_t partition);
+static void finish(struct decision *decision, struct group_place place);
+static struct holding given_back(const struct decision *decision, struct holding before);
+
+void rules_create(struct decision *decision, const struct key *key)
+{
+    const struct groups *groups = decision->groups;
+    const struct msg_group_req *req = decision->req;
+    uint32_t first, count = groups_partitions(groups, key, &first);
+    if (decision->group != NULL) {
+        decision->reply.count = decision->group->token == req->token;
+        return;
+    }
+    if (groups_count(groups) >= GROUPS_MAX || groups->parts + count > GROUP_PARTS_MAX) {
+        decision->reply.outcome = GROUP_TOO_MANY;
+        return;
+    }
+    struct change change = {.kind = CHANGE_CREATE,
+                            .group = groups_free_number(groups),
+                            .holding.token = (uint32_t)req->token,
+                            .key = req->key,
+                            .name = req->group};
+    changes_add(&decision->changes, &change);
+    for (uint32_t i = 0; req->number != 0 && i < count; i++)
+        move_part(decision, change.group, i, first + i * groups->bucket_count);
+    decision->needs_entry = true;
+    decision->reply.count = 1;
+}
+
+/* An ordered group begins anew: what it has pending would stand in a wrong order. */
+void rules_move(struct decision *decision)
+{
+    const struct group *group = decision->group;
+    for (uint32_t i = 0; i < group->part_count; i++) {
+        const struct part *part = &group->parts[i];
+        if (group_is_ordered(group) && part->count > 0)
+            decision_change(decision, (struct change){.kind = CHANGE_CLEAR,
+                                                      .place.partition = part->partition});
+        move_part(decision, group->number, i, part->partition);
+    }
+    decision->needs_entry = true;
+}
+
+static void move_part(struct decision *decision, uint32_t number, uint32_t i, uint32_t partition)
+{
+    uint64_t next = decision->req->number;
+    if (next == GROUP_AT_END)
+        next = BUF_ITEMS(uint64_t, &decision->known->ends)[i];
+    changes_add(&decision->changes,
+                &(struct change){.kind = CHANGE_NEXT, .group = number, .place = {partition, next}});
+}
+
+void rules_destroy(struct decision *decision)
+{
+    decision_change(decision, (struct change){.kind = CHANGE_DESTROY});
+    decision->reply.count = 1;
+}
+
+/* --- consumers --- */
+
+void rules_add_consumer(struct decision *decision)
+{
+    const struct consumer *consumer = decision->consumer;
+    decision->reply.count = consumer == NULL;
+    if (consumer == NULL || consumer->holder == HOLDER_NOBODY)
+        decision_change(decision,
+                        (struct change){.kind = CHANGE_NAME,
+                                        .holding.holder = group_free_holder(decision->group),
+                                        .name = decision->req->consumer});
+}
+
+void rules_drop_consumer(struct decision *decision)
+{
+    const struct group *group = decision->group;
+    struct change change = {.kind = CHANGE_FORGET};
+    if (span_equal(decision->req->consumer, span_str(GROUP_PARKED))) {
+        for (uint32_t i = 0; i < group->part_count; i++) {
+            for (uint32_t k = 0; k < group->parts[i].count; k++)
+                decision->reply.count += group->parts[i].events[k].holding.holder == HOLDER_PARKED;
+        }
+        change.holding.holder = decision->reply.count > 0 ? HOLDER_PARKED : HOLDER_NOBODY;
+    } else if (decision->consumer != NULL) {
+        decision->reply.count = decision->consumer->held;
+        change.holding.holder = decision->consumer->holder;
+    }
+    if (change.holding.holder != HOLDER_NOBODY)
+        decision_change(decision, change);
+}
+
+void rules_sweep(struct decision *decision, struct groups *groups, struct group *group)
+{
+    if (decision->now_ns - group->swept_ns < HOUR_NS)
+        return;
+    uint32_t swept = 0;
+    for (size_t i = BUF_COUNT(struct consumer *, &group->consumers); i-- > 0;) {
+        struct consumer *consumer = BUF_ITEMS(struct consumer *, &group->consumers)[i];
+        if (consumer->held > 0 || decision->now_ns - consumer->asked_ns < CONSUMER_KEPT_NS)
+            continue;
+        if (consumer->holder == HOLDER_NOBODY)
+            groups_drop_asker(groups, group, consumer);
+        else if (swept++ < SWEPT_MAX)
+            decision_change(decision, (struct change){.kind = CHANGE_FORGET,
+                                                      .holding.holder = consumer->holder});
+    }
+    /* Else the next decision looks again: this one may be dropped. */
+    if (swept == 0)
+        group->swept_ns = decision->now_ns;
+}
+
+/* --- events --- */
+
+void rules_acknowledge(struct decision *decision)
+{
+    struct span places = decision->req->places;
+    struct group_place place;
+    while (place_next(&places, &place)) {
+        const struct pending *event = group_find_pending(decision->group, place);
+        if (event != NULL && event->holding.deliveries > 0)
+            finish(decision, place);
+    }
+}
+
+enum err rules_commit(struct decision *decision, struct span places,
+                      const struct uuid *partition_key)
+{
+    const struct group *group = decision->group;
+    uint32_t tag = group_is_ordered(group) ? tag_of(partition_key) : 0;
+    bool foreign = tag == 0 && !uuid_equal(&group->key.partition_key, partition_key);
+    const struct pending *before = NULL;
+    struct group_place place;
+    while (place_next(&places, &place)) {
+        const struct pending *event = group_find_pending(group, place);
+        if (event == NULL || event->holding.deliveries == 0)
+            return ERR_CHANGED;
+        foreign |= event->tag != tag;
+        /* All that have the tag, from the first one on, must be among the places. */
+        const struct pending *earlier = group_find_part(group, place.partition)->events;
+        for (earlier = before != NULL ? before + 1 : earlier; earlier < event; earlier++) {
+            if (tag != 0 && !foreign && earlier->tag == tag)
+                return ERR_CHANGED;
+        }
+        before = foreign ? NULL : event;
+        finish(decision, place);
+    }
+    return foreign ? ERR_CROSSSLOT : ERR_OK;
+}
+
+static void finish(struct decision *decision, struct group_place place)
+{
+    decision_change(decision, (struct change){.kind = CHANGE_DONE, .place = place});
+    BUF_PUSH(struct group_place, &decision->touched, place);
+    decision->reply.count++;
+}
+
+void rules_give_back(struct decision *decision)
+{
+    struct span places = decision->req->places;
+    struct change change = {.kind = CHANGE_HOLD};
+    while (place_next(&places, &change.place)) {
+        const struct pending *event = group_find_pending(decision->group, change.place);
+        bool repeated = event != NULL && event->holding.token == decision->req->token;
+        if (event == NULL || (event->holding.deliveries == 0 && !repeated))
+            continue;
+        change.holding = given_back(decision, event->holding);
+        if (!repeated)
+            decision_change(decision, change);
+        decision->reply.count++;
+    }
+}
+
+static struct holding given_back(const struct decision *decision, struct holding before)
+{
+    struct holding holding = {HOLDER_NOBODY, (uint32_t)decision->req->token, before.deliveries};
+    uint64_t mode = decision->req->number;
+    if (mode == NACK_FATAL && group_is_ordered(decision->group))
+        holding.holder = HOLDER_PARKED;
+    else if (before.holder == HOLDER_PARKED)
+        holding.deliveries = 0;
+    else if (mode == NACK_SILENT)
+        holding.deliveries--;
+    else if (mode == NACK_FATAL)
+        holding.deliveries = DELIVERIES_FATAL;
+    return holding;
+}
+
+void rules_return(struct decision *decision)
+{
+    const struct group *group = decision->group;
+    const struct consumer *consumer = decision->consumer;
+    for (uint32_t i = 0; consumer != NULL && consumer->held > 0 && i < group->part_count; i++) {
+        const struct part *part = &group->parts[i];
+        for (uint32_t k = 0; k < part->count; k++) {
+            const struct holding *holding = &part->events[k].holding;
+            if (holding->holder != consumer->holder || holding->token != decision->req->token)
+                continue;
+            decision_change(decision,
+                            (struct change){.kind = CHANGE_HOLD,
+                                            .place = {part->partition, part->events[k].number},
+                                            .holding.deliveries = holding->deliveries - 1});
+            decision->reply.count++;
+        }
+    }
+}

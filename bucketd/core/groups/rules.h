@@ -1,0 +1,84 @@
+/* The rules of consumer groups; docs/groups.md tells them to users.
+ *
+ * A rule looks at a request and at the groups, and alters neither. What it decides are changes, and
+ * an answer. So a decision that the log has no room for, or that needs events from the disk, is
+ * dropped and made again later.
+ *
+ *   decision.c  what all rules share
+ *   give.c      which events a consumer gets
+ *   rules.c     acknowledging, giving back; groups and consumers come and go
+ *   describe.c  what is pending, and how far groups are */
+#pragma once
+
+#include "bucketd/core/groups/known.h"
+#include "bucketd/core/groups/state.h"
+#include "bucketd/core/groups/tags.h"
+
+#define NS_IN_MS 1000000u
+/* XNACK FATAL in the group of a stream: only a claim gets the event. */
+#define DELIVERIES_FATAL ((uint64_t)INT64_MAX)
+
+struct group_settings {
+    uint64_t lease_ns, deliveries_max;
+    uint64_t pending_max; /* in one part */
+    int planted;          /* enum planted */
+};
+
+/* Zeroed is valid; its memory serves one decision after the other. */
+struct decision {
+    /* The question: set after decision_begin. */
+    const struct group_settings *settings;
+    const struct groups *groups;
+    const struct group *group;
+    const struct consumer *consumer; /* NULL: the group doesn't know req->consumer */
+    const struct msg_group_req *req;
+    const struct known *known;
+    uint64_t now_ns;
+
+    struct changes changes;
+    bool needs_entry;   /* false: the changes only pass over events, and needn't be in the log */
+    struct buf touched; /* struct group_place: events whose leases begin anew */
+    struct buf wishes;  /* struct wish: with these events more can be decided */
+    struct msg_group_reply reply; /* without its lists */
+    struct buf found;             /* the reply's */
+
+    struct tags tags;
+};
+
+void decision_begin(struct decision *decision);
+void decision_release(struct decision *decision);
+/* For the rules: adds a change of decision->group. */
+void decision_change(struct decision *decision, struct change change);
+/* The leases of the touched events begin anew, before the changes are made. In an ordered group
+ * all events of an answer have one lease. */
+void decision_renew_leases(struct decision *decision, struct group *group);
+
+/* --- give.c --- */
+void rules_read(struct decision *decision);
+void rules_claim(struct decision *decision);
+
+/* --- rules.c --- */
+/* `ends`, in decision->known, must be those of all events, committed or not. */
+void rules_create(struct decision *decision, const struct key *key);
+void rules_move(struct decision *decision);
+void rules_destroy(struct decision *decision);
+void rules_add_consumer(struct decision *decision);
+void rules_drop_consumer(struct decision *decision);
+void rules_acknowledge(struct decision *decision);
+void rules_give_back(struct decision *decision);
+void rules_return(struct decision *decision);
+/* XACK beside appends to this partition key. ERR_CHANGED: an event isn't pending, or an earlier one
+ * of its stream is; ERR_CROSSSLOT: it has another partition key. */
+enum err rules_commit(struct decision *decision, struct span places,
+                      const struct uuid *partition_key) MUST_CHECK;
+/* Forgets consumers that hold nothing and haven't asked for a day: those that the log knows by
+ * changes, the others at once. It does so once an hour. */
+void rules_sweep(struct decision *decision, struct groups *groups, struct group *group);
+
+/* --- describe.c --- */
+void rules_list(struct decision *decision);
+/* Since when its oldest event is pending or parked; UINT64_MAX: none is. */
+uint64_t rules_oldest_ns(const struct group *group);
+/* Adds a group_info to `out`. unread: events that the group hasn't looked at. */
+void rules_describe(const struct group *group, uint64_t unread, bool with_consumers,
+                    uint64_t now_ns, struct buf *out);

@@ -1,0 +1,455 @@
+/* Groups, their consumers and their pending events: sorted arrays, and what each change does. */
+#include "bucketd/core/groups/state.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/limits.h"
+
+static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
+static bool create(struct groups *groups, const struct change *change, uint64_t now_ns);
+static void destroy(struct groups *groups, struct group *group);
+static bool name_consumer(struct groups *groups, struct group *group, const struct change *change,
+                          uint64_t now_ns);
+static void forget(struct groups *groups, struct group *group, uint32_t holder);
+static struct consumer *consumer_new(struct groups *groups, struct group *group, struct span name);
+static void apply_in_part(struct groups *groups, struct group *group, struct part *part,
+                          const struct change *change, uint64_t now_ns);
+static void hold(const struct group *group, struct pending *event, struct holding holding);
+static void save_group(const struct group *group, struct changes *out);
+static uint32_t part_seek(const struct part *part, uint64_t number);
+static struct pending *part_insert(struct part *part, uint32_t i);
+static void part_remove(struct part *part, uint32_t i);
+static size_t labels_seek(const struct buf *list, const struct label *label);
+static void *labels_find(const struct buf *list, const struct label *label);
+static void labels_add(struct buf *list, struct label *label);
+static void labels_remove(struct buf *list, const struct label *label);
+static struct span copy_text(uint8_t *to, struct span text);
+static void *slot_get(const struct buf *slots, uint32_t i);
+static void slot_set(struct buf *slots, uint32_t i, void *item);
+static uint32_t slot_free(const struct buf *slots, uint32_t first);
+
+void groups_clear(struct groups *groups)
+{
+    while (groups_count(groups) > 0)
+        destroy(groups, groups_at(groups, groups_count(groups) - 1));
+    buf_release(&groups->sorted);
+    buf_release(&groups->by_number);
+}
+
+bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
+{
+    struct change_reader reader = changes_read(changes);
+    while (changes_next(&reader)) {
+        if (!apply(groups, &reader.change, now_ns))
+            return false;
+    }
+    return !reader.at.bad;
+}
+
+void groups_look_on(struct groups *groups, struct span changes)
+{
+    struct change_reader reader = changes_read(changes);
+    while (changes_next(&reader)) {
+        const struct change *change = &reader.change;
+        ASSERT(change->kind == CHANGE_NEXT);
+        group_find_part(slot_get(&groups->by_number, change->group), change->place.partition)
+            ->next = change->place.number;
+    }
+}
+
+void groups_save(const struct groups *groups, struct changes *out)
+{
+    for (size_t i = 0; i < groups_count(groups); i++)
+        save_group(groups_at(groups, i), out);
+}
+
+struct group *groups_find(const struct groups *groups, struct span key, struct span name)
+{
+    return labels_find(&groups->sorted, &(struct label){.key = key, .name = name});
+}
+
+size_t groups_of_key(const struct groups *groups, struct span key, size_t *ret_first)
+{
+    size_t end = *ret_first = labels_seek(&groups->sorted, &(struct label){.key = key});
+    while (end < groups_count(groups) && span_equal(groups_at(groups, end)->label.key, key))
+        end++;
+    return end - *ret_first;
+}
+
+uint32_t groups_free_number(const struct groups *groups)
+{
+    return slot_free(&groups->by_number, 0);
+}
+
+uint32_t groups_partitions(const struct groups *groups, const struct key *key, uint32_t *ret_first)
+{
+    *ret_first = key->kind == KEY_OF_GROUPS ? groups->bucket : key->partition;
+    if (key->kind == KEY_OF_GROUPS)
+        return (groups->partition_count - groups->bucket - 1) / groups->bucket_count + 1;
+    return key->kind != KEY_NONE && key->partition % groups->bucket_count == groups->bucket;
+}
+
+struct consumer *group_find_consumer(const struct group *group, struct span name)
+{
+    return labels_find(&group->consumers, &(struct label){.name = name});
+}
+
+struct consumer *group_holder(const struct group *group, uint32_t holder)
+{
+    return slot_get(&group->holders, holder);
+}
+
+struct part *group_find_part(const struct group *group, uint32_t partition)
+{
+    const struct part *parts = group->parts;
+    uint32_t step = group->part_count > 1 ? parts[1].partition - parts[0].partition : 1;
+    uint32_t i = (partition - parts[0].partition) / step;
+    return i < group->part_count && parts[i].partition == partition ? (struct part *)&parts[i]
+                                                                    : NULL;
+}
+
+struct pending *group_find_pending(const struct group *group, struct group_place place)
+{
+    const struct part *part = group_find_part(group, place.partition);
+    if (part == NULL)
+        return NULL;
+    uint32_t i = part_seek(part, place.number);
+    return i < part->count && part->events[i].number == place.number ? &part->events[i] : NULL;
+}
+
+uint32_t group_free_holder(const struct group *group)
+{
+    return slot_free(&group->holders, HOLDER_FIRST);
+}
+
+struct consumer *groups_note_asker(struct groups *groups, struct group *group, struct span name,
+                                   uint64_t now_ns)
+{
+    struct consumer *consumer = group_find_consumer(group, name);
+    if (consumer == NULL && groups->consumers < GROUP_CONSUMERS_MAX)
+        consumer = consumer_new(groups, group, name);
+    if (consumer != NULL)
+        consumer->asked_ns = now_ns;
+    return consumer;
+}
+
+void groups_drop_asker(struct groups *groups, struct group *group, struct consumer *consumer)
+{
+    labels_remove(&group->consumers, &consumer->label);
+    groups->consumers--;
+    free(consumer);
+}
+
+/* --- changes --- */
+
+static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns)
+{
+    struct group *group = slot_get(&groups->by_number, change->group);
+    if (group == NULL || change->kind == CHANGE_CREATE)
+        return group == NULL && change->kind == CHANGE_CREATE && create(groups, change, now_ns);
+    if (change->kind == CHANGE_NAME)
+        return name_consumer(groups, group, change, now_ns);
+    struct part *part = group_find_part(group, change->place.partition);
+    uint32_t holder = change->holding.holder;
+    bool holds = change->kind == CHANGE_ADD || change->kind == CHANGE_HOLD;
+    if (change->kind == CHANGE_DESTROY)
+        destroy(groups, group);
+    else if (change->kind == CHANGE_FORGET)
+        forget(groups, group, holder);
+    else if (part == NULL || (holds && holder >= HOLDER_FIRST && !group_holder(group, holder)))
+        return false;
+    else
+        apply_in_part(groups, group, part, change, now_ns);
+    return true;
+}
+
+static bool create(struct groups *groups, const struct change *change, uint64_t now_ns)
+{
+    struct key key = key_parse(change->key, groups->partition_count);
+    uint32_t first, count = groups_partitions(groups, &key, &first);
+    if (count == 0 || groups_find(groups, change->key, change->name) != NULL)
+        return false;
+    size_t size = sizeof(struct group) + count * sizeof(struct part);
+    struct group *group = calloc(1, size + change->key.len + change->name.len);
+    ASSERT(group != NULL);
+    uint8_t *texts = (uint8_t *)group + size;
+    group->label.key = copy_text(texts, change->key);
+    group->label.name = copy_text(texts + change->key.len, change->name);
+    group->key = key_parse(group->label.key, groups->partition_count);
+    group->number = change->group;
+    group->token = change->holding.token;
+    group->swept_ns = now_ns;
+    group->part_count = count;
+    for (uint32_t i = 0; i < count; i++)
+        group->parts[i].partition = first + i * groups->bucket_count;
+    groups->parts += count;
+    labels_add(&groups->sorted, &group->label);
+    slot_set(&groups->by_number, group->number, group);
+    return true;
+}
+
+static void destroy(struct groups *groups, struct group *group)
+{
+    for (uint32_t i = 0; i < group->part_count; i++) {
+        groups->pending -= group->parts[i].count;
+        buf_release(&group->parts[i].memory);
+    }
+    groups->parts -= group->part_count;
+    for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
+        free(BUF_ITEMS(struct consumer *, &group->consumers)[i]);
+        groups->consumers--;
+    }
+    buf_release(&group->consumers);
+    buf_release(&group->holders);
+    labels_remove(&groups->sorted, &group->label);
+    slot_set(&groups->by_number, group->number, NULL);
+    free(group);
+}
+
+static bool name_consumer(struct groups *groups, struct group *group, const struct change *change,
+                          uint64_t now_ns)
+{
+    uint32_t holder = change->holding.holder;
+    struct consumer *consumer = group_find_consumer(group, change->name);
+    if (holder < HOLDER_FIRST || group_holder(group, holder) != NULL ||
+        (consumer != NULL && consumer->holder != HOLDER_NOBODY))
+        return false;
+    if (consumer == NULL)
+        consumer = consumer_new(groups, group, change->name);
+    consumer->holder = holder;
+    consumer->asked_ns = now_ns;
+    slot_set(&group->holders, holder, consumer);
+    return true;
+}
+
+/* Events that were parked begin anew, as if they had never been given. */
+static void forget(struct groups *groups, struct group *group, uint32_t holder)
+{
+    struct consumer *consumer = group_holder(group, holder);
+    bool holds = consumer != NULL ? consumer->held > 0 : holder == HOLDER_PARKED;
+    for (uint32_t i = 0; holds && i < group->part_count; i++) {
+        const struct part *part = &group->parts[i];
+        for (uint32_t k = 0; k < part->count; k++) {
+            struct pending *event = &part->events[k];
+            uint64_t deliveries = consumer != NULL ? event->holding.deliveries : 0;
+            if (event->holding.holder == holder)
+                hold(group, event, (struct holding){.deliveries = deliveries});
+        }
+    }
+    if (consumer != NULL) {
+        slot_set(&group->holders, holder, NULL);
+        groups_drop_asker(groups, group, consumer);
+    }
+}
+
+static struct consumer *consumer_new(struct groups *groups, struct group *group, struct span name)
+{
+    struct consumer *consumer = calloc(1, sizeof *consumer + name.len);
+    ASSERT(consumer != NULL);
+    consumer->label.name = copy_text((uint8_t *)(consumer + 1), name);
+    labels_add(&group->consumers, &consumer->label);
+    groups->consumers++;
+    return consumer;
+}
+
+static void apply_in_part(struct groups *groups, struct group *group, struct part *part,
+                          const struct change *change, uint64_t now_ns)
+{
+    uint64_t number = change->place.number;
+    uint32_t i = part_seek(part, number);
+    struct pending *event =
+        i < part->count && part->events[i].number == number ? &part->events[i] : NULL;
+    groups->pending -= part->count;
+    if (change->kind == CHANGE_NEXT) {
+        part->next = part->logged = number;
+    } else if (change->kind == CHANGE_CLEAR) {
+        for (i = 0; i < part->count; i++)
+            hold(group, &part->events[i], (struct holding){0});
+        part->count = 0;
+    } else if (change->kind == CHANGE_ADD || change->kind == CHANGE_WAIT) {
+        if (event == NULL)
+            event = part_insert(part, i);
+        event->number = number;
+        event->tag = change->tag;
+        event->added_ns = event->since_ns = now_ns;
+        hold(group, event, change->holding);
+        part->next = part->logged = number + 1;
+    } else if (event != NULL && change->kind == CHANGE_HOLD) {
+        event->added_ns = event->holding.deliveries == 0 ? now_ns : event->added_ns;
+        event->since_ns = now_ns;
+        hold(group, event, change->holding);
+    } else if (event != NULL) {
+        hold(group, event, (struct holding){0});
+        part_remove(part, i);
+        group->acknowledged++;
+    }
+    groups->pending += part->count;
+    if (part->count == 0) {
+        buf_release(&part->memory);
+        part->events = NULL;
+    }
+}
+
+static void hold(const struct group *group, struct pending *event, struct holding holding)
+{
+    struct consumer *before = group_holder(group, event->holding.holder);
+    struct consumer *now = group_holder(group, holding.holder);
+    if (before != NULL)
+        before->held--;
+    if (now != NULL)
+        now->held++;
+    event->holding = holding;
+}
+
+static void save_group(const struct group *group, struct changes *out)
+{
+    struct change change = {.kind = CHANGE_CREATE,
+                            .group = group->number,
+                            .holding.token = group->token,
+                            .key = group->label.key,
+                            .name = group->label.name};
+    changes_add(out, &change);
+    change.kind = CHANGE_NAME;
+    for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
+        const struct consumer *consumer = BUF_ITEMS(struct consumer *, &group->consumers)[i];
+        change.holding.holder = consumer->holder;
+        change.name = consumer->label.name;
+        if (consumer->holder != HOLDER_NOBODY)
+            changes_add(out, &change);
+    }
+    for (uint32_t i = 0; i < group->part_count; i++) {
+        const struct part *part = &group->parts[i];
+        change.kind = CHANGE_ADD;
+        change.place.partition = part->partition;
+        for (uint32_t k = 0; k < part->count; k++) {
+            change.place.number = part->events[k].number;
+            change.holding = part->events[k].holding;
+            change.tag = part->events[k].tag;
+            changes_add(out, &change);
+        }
+        change.kind = CHANGE_NEXT;
+        change.place.number = part->logged;
+        if (part->logged > 0 || part->count > 0)
+            changes_add(out, &change);
+    }
+}
+
+/* --- pending events --- */
+
+/* The first one whose number isn't below this one. */
+static uint32_t part_seek(const struct part *part, uint64_t number)
+{
+    uint32_t low = 0, high = part->count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (part->events[middle].number < number)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Events come at the end and mostly go at the beginning, so they wander through their memory. They
+ * are moved back when half of it lies before them. */
+static struct pending *part_insert(struct part *part, uint32_t i)
+{
+    const size_t size = sizeof *part->events;
+    size_t before = part->memory.len / size - part->count;
+    if (before > part->count) {
+        buf_consume(&part->memory, before * size);
+        before = 0;
+    }
+    (void)buf_extend(&part->memory, size);
+    part->events = BUF_ITEMS(struct pending, &part->memory) + before;
+    memmove(part->events + i + 1, part->events + i, (part->count++ - i) * size);
+    part->events[i] = (struct pending){0};
+    return &part->events[i];
+}
+
+/* Moves the shorter side. */
+static void part_remove(struct part *part, uint32_t i)
+{
+    const size_t size = sizeof *part->events;
+    if (i < --part->count - i) {
+        memmove(part->events + 1, part->events, i * size);
+        part->events++;
+    } else {
+        memmove(part->events + i, part->events + i + 1, (part->count - i) * size);
+        part->memory.len -= size;
+    }
+}
+
+/* --- sorted lists of pointers to structs that begin with a label --- */
+
+static int label_compare(const struct label *a, const struct label *b)
+{
+    int order = span_compare(a->key, b->key);
+    return order != 0 ? order : span_compare(a->name, b->name);
+}
+
+/* The first one that isn't before this label. */
+static size_t labels_seek(const struct buf *list, const struct label *label)
+{
+    size_t low = 0, high = BUF_COUNT(struct label *, list);
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (label_compare(BUF_ITEMS(struct label *, list)[middle], label) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static void *labels_find(const struct buf *list, const struct label *label)
+{
+    struct label *found = slot_get(list, (uint32_t)labels_seek(list, label));
+    return found != NULL && label_compare(found, label) == 0 ? found : NULL;
+}
+
+static void labels_add(struct buf *list, struct label *label)
+{
+    size_t i = labels_seek(list, label), behind = list->len - i * sizeof(struct label *);
+    BUF_PUSH(struct label *, list, NULL);
+    struct label **at = BUF_ITEMS(struct label *, list) + i;
+    memmove((void *)(at + 1), (void *)at, behind);
+    *at = label;
+}
+
+static void labels_remove(struct buf *list, const struct label *label)
+{
+    size_t i = labels_seek(list, label);
+    struct label **at = BUF_ITEMS(struct label *, list) + i;
+    list->len -= sizeof(struct label *);
+    memmove((void *)at, (void *)(at + 1), list->len - i * sizeof(struct label *));
+}
+
+static struct span copy_text(uint8_t *to, struct span text)
+{
+    if (text.len > 0)
+        memcpy(to, text.ptr, text.len);
+    return span_of(to, text.len);
+}
+
+/* --- pointers by number --- */
+
+static void *slot_get(const struct buf *slots, uint32_t i)
+{
+    return i < BUF_COUNT(void *, slots) ? BUF_ITEMS(void *, slots)[i] : NULL;
+}
+
+static void slot_set(struct buf *slots, uint32_t i, void *item)
+{
+    while (i >= BUF_COUNT(void *, slots))
+        BUF_PUSH(void *, slots, NULL);
+    BUF_ITEMS(void *, slots)[i] = item;
+}
+
+static uint32_t slot_free(const struct buf *slots, uint32_t first)
+{
+    while (slot_get(slots, first) != NULL)
+        first++;
+    return first;
+}

@@ -1,0 +1,25 @@
+/* Tags: hashes of partition keys. In an ordered group, events with one tag follow each other. */
+#pragma once
+
+#include <xxhash.h>
+
+#include "common/buf.h"
+#include "common/uuid.h"
+
+/* Never 0. It is stored, so it must stay as it is. */
+static inline uint32_t tag_of(const struct uuid *partition_key)
+{
+    uint32_t tag = (uint32_t)XXH3_64bits(partition_key, sizeof *partition_key);
+    return tag != 0 ? tag : 1;
+}
+
+/* A set of tags, or of other numbers that aren't 0. Zeroed is empty. */
+struct tags {
+    struct buf cells; /* uint32_t, open addressing; 0: empty */
+    uint32_t count;
+    uint64_t seed; /* random: clients choose the keys */
+};
+
+bool tags_have(const struct tags *tags, uint32_t tag);
+void tags_add(struct tags *tags, uint32_t tag);
+void tags_clear(struct tags *tags);

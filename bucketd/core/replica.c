@@ -1,0 +1,176 @@
+/* This node's replica of the bucket: what raft asks of the bucket, and tells it. */
+#include "bucketd/core/bucket_internal.h"
+
+#include <inttypes.h>
+
+#include "bucketd/core/repair/aside.h"
+
+static bool has_room(void *ctx);
+static void on_appended(void *ctx, const struct wal_entry *entry);
+static void on_cut(void *ctx, uint64_t from_idx);
+static void on_committed(void *ctx, uint64_t idx);
+static void on_resumed(void *ctx);
+static void on_deposed(void *ctx);
+static bool is_read(void *ctx);
+static bool needs_repair(void *ctx);
+static void on_dismissed(void *ctx, const char *why);
+static void on_released(void *ctx);
+
+struct raft *replica_new(struct bucket *bucket)
+{
+    const struct bucket_config *config = &bucket->config;
+    struct raft_config raft_config = {
+        .wal = bucket->wal_config,
+        .boot = config->boot,
+        .age = config->age,
+        .term_min = config->term_min,
+        .tick_ns = config->tick_ns,
+        .election_timeout_ns = config->election_timeout_ns,
+        .stale_after_ns = config->stale_after_ns,
+        .large_entry_bytes = config->large_entry_bytes,
+        .balance_leaders = config->balance_leaders,
+    };
+    struct raft_callbacks callbacks = {
+        .ctx = bucket,
+        .has_room = has_room,
+        .appended = on_appended,
+        .cut = on_cut,
+        .committed = on_committed,
+        .resumed = on_resumed,
+        .deposed = on_deposed,
+        .damaged = repair_on_damage,
+        .is_read = is_read,
+        .needs_repair = needs_repair,
+        .dismissed = on_dismissed,
+        .released = on_released,
+    };
+    return raft_new(&raft_config, bucket->env, bucket->wal, &callbacks);
+}
+
+void replica_show_level(const struct bucket *bucket)
+{
+    uint64_t until = raft_is_alone(bucket->raft)
+                         ? UINT64_MAX
+                         : min_u64(raft_level_until(bucket->raft), UINT64_MAX - 1);
+    if (PLANTED(&bucket->wal_config, PLANT_DEPOSED_SHOWS)) {
+        if (!raft_leads(bucket->raft))
+            return;
+        until = UINT64_MAX - 1;
+    }
+    if (bucket->config.shelf != NULL)
+        shelf_set_level(bucket->config.shelf, until);
+}
+
+void replica_commit(struct bucket *bucket, uint64_t now, uint64_t idx, struct lsn at,
+                    struct span written)
+{
+    stats_on_commit(bucket, now, idx);
+    bucket->stats.flushed_events += commit_up_to(&bucket->events.partitions, idx, at, written);
+    ledger_on_commit(&bucket->ledger, idx);
+    answers_send(&bucket->events.answers, &bucket->events.answers.appends);
+}
+
+static bool has_room(void *ctx)
+{
+    const struct bucket *bucket = ctx;
+    return bucket->segments.sealing <= SEALING_MAX;
+}
+
+static void on_appended(void *ctx, const struct wal_entry *entry)
+{
+    struct bucket *bucket = ctx;
+    ledger_on_entry(&bucket->ledger, entry);
+    segments_index_entry(&bucket->segments, entry);
+    bucket->events.counts.stored += entry->head->count;
+}
+
+/* Newest first, because the index can only take back the event that it got last. */
+static void on_cut(void *ctx, uint64_t from_idx)
+{
+    struct bucket *bucket = ctx;
+    struct index *index = segments_open_index(&bucket->segments);
+    ledger_on_cut(&bucket->ledger, from_idx);
+    for (uint64_t idx = wal_last_idx(bucket->wal); idx >= from_idx; idx--) {
+        const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
+        for (uint32_t i = 0; i < entry->count; i++)
+            index_pop(index);
+        bucket->events.counts.stored -= entry->count;
+    }
+}
+
+static void on_committed(void *ctx, uint64_t idx)
+{
+    struct bucket *bucket = ctx;
+    replica_commit(bucket, bucket->env->ops->now_ns(bucket->env), idx, (struct lsn){0},
+                   (struct span){0});
+    append_retry_waiting(&bucket->events); /* a full segment may be left now */
+}
+
+static void on_resumed(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    append_retry_waiting(&bucket->events);
+}
+
+/* All that waits is answered now. Clients send it again, with the same event ids, to the new
+ * leader.
+ */
+static void on_deposed(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    replica_show_level(bucket);
+    ledger_on_deposed(&bucket->ledger);
+    answers_fail(&bucket->events.answers);
+    append_fail_waiting(&bucket->events);
+    (void)gate_turn(&bucket->events.gate,
+                    bucket->env->ops->now_ns(bucket->env)); /* strong ones fail */
+    order_forget(&bucket->events.order);
+}
+
+static bool is_read(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    uint64_t told = bucket->events.counts.reads + bucket->events.partitions.published;
+    bool read = told != bucket->told_at_ack;
+    bucket->told_at_ack = told;
+    return read;
+}
+
+static bool needs_repair(void *ctx)
+{
+    const struct bucket *bucket = ctx;
+    return bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
+}
+
+static void on_dismissed(void *ctx, const char *why)
+{
+    const struct bucket *bucket = ctx;
+    aside_log(bucket->env, why);
+}
+
+static void on_released(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    bucket->copy = COPY_RELEASED;
+    if (bucket->config.shelf != NULL)
+        shelf_set_level(bucket->config.shelf, 0);
+    bucket->stopping = true;
+    repairer_stop(bucket->repairer);
+}
+
+void replica_remove(struct bucket *bucket)
+{
+    struct env *env = bucket->env;
+    enum err err = aside_remove_all(env->disk);
+    if (err != ERR_OK) {
+        env->ops->fatal(env, err, "removal of a copy that isn't wanted");
+        return;
+    }
+    log_info(env->log, "copy.removed", "bytes=%" PRIu64, wal_disk_bytes(bucket->wal));
+    bucket->copy = COPY_REMOVED;
+}
+
+bool bucket_is_released(const struct bucket *bucket)
+{
+    return bucket->copy == COPY_REMOVED;
+}

@@ -1,0 +1,325 @@
+/* Landlock for files, TCP and signals; seccomp for calls that no part of the job needs. Both by
+ * Linux's own calls: no library is needed, and the headers of Debian 12 know less than its kernel
+ * may. */
+#include "common/sandbox.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/audit.h>
+#include <linux/capability.h>
+#include <linux/filter.h>
+#include <linux/landlock.h>
+#include <linux/seccomp.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "common/assert.h"
+
+#if defined __x86_64__
+#define ARCH AUDIT_ARCH_X86_64
+#elif defined __aarch64__
+#define ARCH AUDIT_ARCH_AARCH64
+#endif
+#if defined __SANITIZE_ADDRESS__ || defined __SANITIZE_THREAD__
+#define SANITIZED 1
+#elif defined __has_feature
+#if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
+#define SANITIZED 1
+#endif
+#endif
+#ifndef SANITIZED
+#define SANITIZED 0
+#endif
+
+/* What Landlock can forbid, by the version that brought it. */
+#define FS_FIRST      ((1ull << 13) - 1)
+#define FS_REFER      (1ull << 13) /* 2 */
+#define FS_TRUNCATE   (1ull << 14) /* 3 */
+#define FS_IOCTL_DEV  (1ull << 15) /* 5 */
+#define NET_TCP       3ull         /* 4: bind, connect */
+#define SCOPED        3ull         /* 6: abstract sockets, signals to others */
+#define READ          (uint64_t)(LANDLOCK_ACCESS_FS_READ_FILE | LANDLOCK_ACCESS_FS_READ_DIR)
+#define MAKE_SOCKETS  (uint64_t)(LANDLOCK_ACCESS_FS_MAKE_SOCK | LANDLOCK_ACCESS_FS_REMOVE_FILE)
+#define WRITE         (~(uint64_t)LANDLOCK_ACCESS_FS_EXECUTE)
+#define OF_FILES_ONLY (LANDLOCK_ACCESS_FS_READ_FILE | LANDLOCK_ACCESS_FS_WRITE_FILE | FS_TRUNCATE)
+
+#define FILTER_LEN_MAX 128u
+
+/* linux/landlock.h, version 6. An older kernel takes it, too, if what it doesn't know is 0. */
+struct ruleset {
+    uint64_t fs, net, scoped;
+};
+
+struct sandbox {
+    long version;  /* of Landlock; below 1: there is none */
+    int ruleset;   /* -1: there is none */
+    uint64_t fs;   /* all that it can forbid */
+    bool internet; /* sockets of TCP and UDP */
+    bool netlink;  /* the interfaces' addresses: names are resolved, and mDNS */
+    bool is_guest; /* some files are another user's: there, root needs its capability */
+};
+
+struct filter {
+    struct sock_filter code[FILTER_LEN_MAX];
+    uint16_t len;
+};
+
+static struct sandbox begin(bool internet, bool netlink);
+static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access);
+static void allow(struct sandbox *sandbox, const char *path, uint64_t access);
+static void allow_folder_of(struct sandbox *sandbox, const char *file);
+static void allow_reports(struct sandbox *sandbox);
+static void enter(struct sandbox *sandbox, const struct log *log);
+static void drop_capabilities(bool is_guest);
+static bool restrict_calls(const struct sandbox *sandbox);
+
+void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const struct log *log)
+{
+    struct sandbox sandbox = begin(false, false);
+    struct buf path = {0};
+    buf_printf(&path, "%s/buckets/%05lu", config->dir, bucket);
+    buf_append_zeros(&path, 1);
+    allow_own(&sandbox, (char *)path.ptr, WRITE);
+    allow_own(&sandbox, config->run_dir, MAKE_SOCKETS);
+    buf_release(&path);
+    enter(&sandbox, log);
+}
+
+void sandbox_enter_netd(const struct config *config, const struct log *log)
+{
+    /* Names are resolved with what is installed for that: settings, and libraries that are loaded
+     * when they are first needed. */
+    static const char *const resolver[] = {
+        "/etc",    "/run/systemd/resolve", "/run/NetworkManager", "/run/resolvconf", "/lib",
+        "/usr/lib"};
+    struct sandbox sandbox = begin(true, true);
+    for (unsigned i = 0; i < sizeof resolver / sizeof *resolver; i++)
+        allow(&sandbox, resolver[i], READ);
+    allow_own(&sandbox, config->run_dir, READ | MAKE_SOCKETS); /* the operator's key */
+    allow_folder_of(&sandbox, config->network.tls_cert_file);
+    allow_folder_of(&sandbox, config->network.tls_key_file);
+    allow_folder_of(&sandbox, config->network.users_file);
+    enter(&sandbox, log);
+}
+
+void sandbox_enter_webd(const struct config *config, const struct log *log)
+{
+    struct sandbox sandbox = begin(true, false);
+    allow_folder_of(&sandbox, config->network.tls_cert_file);
+    allow_folder_of(&sandbox, config->network.tls_key_file);
+    enter(&sandbox, log);
+}
+
+const char *sandbox_missing(void)
+{
+    bool landlock =
+        syscall(SYS_landlock_create_ruleset, NULL, 0, LANDLOCK_CREATE_RULESET_VERSION) > 0;
+    /* A filter at no address: who knows filters looks there. */
+    bool seccomp = prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, NULL) != 0 && errno == EFAULT;
+#ifndef ARCH
+    seccomp = false;
+#endif
+    if (landlock)
+        return seccomp ? NULL : "seccomp";
+    return seccomp ? "Landlock" : "Landlock and seccomp";
+}
+
+/* --- Files --- */
+
+static struct sandbox begin(bool internet, bool netlink)
+{
+    struct sandbox sandbox = {
+        .version = syscall(SYS_landlock_create_ruleset, NULL, 0, LANDLOCK_CREATE_RULESET_VERSION),
+        .ruleset = -1,
+        .internet = internet,
+        .netlink = netlink};
+    long version = sandbox.version;
+    sandbox.fs = FS_FIRST | (version >= 2 ? FS_REFER : 0) | (version >= 3 ? FS_TRUNCATE : 0) |
+                 (version >= 5 ? FS_IOCTL_DEV : 0);
+    struct ruleset set = {.fs = sandbox.fs,
+                          .net = version >= 4 && !internet ? NET_TCP : 0,
+                          .scoped = version >= 6 ? SCOPED : 0};
+    if (version >= 1)
+        sandbox.ruleset = (int)syscall(SYS_landlock_create_ruleset, &set, sizeof set, 0);
+    /* What the C library reads, of all processes. */
+    allow(&sandbox, "/sys/devices/system/cpu", READ);
+    allow(&sandbox, "/etc/localtime", READ);
+    /* A rule is about an inode, and /proc makes new ones when memory is short: not as long as
+     * somebody has this one open. */
+    if (sandbox.ruleset >= 0 && open("/proc/self", O_PATH | O_CLOEXEC) >= 0)
+        allow(&sandbox, "/proc/self", READ);
+    if (SANITIZED)
+        allow_reports(&sandbox);
+    return sandbox;
+}
+
+/* Files of the user's, not of the system's. */
+static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access)
+{
+    struct stat status;
+    sandbox->is_guest |= stat(path, &status) == 0 && status.st_uid != geteuid();
+    allow(sandbox, path, access);
+}
+
+/* What isn't there needs no right. */
+static void allow(struct sandbox *sandbox, const char *path, uint64_t access)
+{
+    struct stat status;
+    int fd = open(path, O_PATH | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    ASSERT(fstat(fd, &status) == 0);
+    if (!S_ISDIR(status.st_mode))
+        access &= OF_FILES_ONLY;
+    struct landlock_path_beneath_attr rule = {.allowed_access = access & sandbox->fs,
+                                              .parent_fd = fd};
+    if (sandbox->ruleset >= 0)
+        syscall(SYS_landlock_add_rule, sandbox->ruleset, LANDLOCK_RULE_PATH_BENEATH, &rule, 0);
+    close(fd);
+}
+
+/* Folders, since a renewed file is a new inode: the one that is named, and the one that a link
+ * leads to. Kubernetes renews what lies below the first one, certbot what lies in the second. */
+static void allow_folder_of(struct sandbox *sandbox, const char *file)
+{
+    char *paths[] = {strdup(file), realpath(file, NULL)};
+    allow_own(sandbox, file, READ);
+    for (unsigned i = 0; i < 2; i++) {
+        char *slash = paths[i] != NULL ? strrchr(paths[i], '/') : NULL;
+        if (slash != NULL && slash != paths[i]) /* "/" would be everything */
+            *slash = '\0';
+        if (slash != NULL)
+            allow(sandbox, paths[i], READ);
+        free(paths[i]);
+    }
+}
+
+/* A sanitizer reads the program for the names of functions, and writes to the file that log_path
+ * names. */
+static void allow_reports(struct sandbox *sandbox)
+{
+    static const char *const variables[] = {"ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"};
+    static const char *const programs[] = {"/proc/self/exe", "/lib", "/usr/lib"};
+    for (unsigned i = 0; i < 3; i++) {
+        allow(sandbox, programs[i], READ);
+        const char *options = getenv(variables[i]);
+        const char *path = options != NULL ? strstr(options, "log_path=/") : NULL;
+        if (path == NULL)
+            continue;
+        path = strchr(path, '/');
+        char *folder = strndup(path, strcspn(path, ":"));
+        ASSERT(folder != NULL);
+        *strrchr(folder, '/') = '\0';
+        allow(sandbox, folder, WRITE);
+        free(folder);
+    }
+}
+
+/* --- The end of all other rights --- */
+
+static void enter(struct sandbox *sandbox, const struct log *log)
+{
+    drop_capabilities(sandbox->is_guest);
+    bool landlock = false;
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
+        log_warn(log, "sandbox.failed", "part=no_new_privs error=\"%s\"", strerror(errno));
+    if (sandbox->ruleset >= 0) {
+        landlock = syscall(SYS_landlock_restrict_self, sandbox->ruleset, 0) == 0;
+        if (!landlock)
+            log_warn(log, "sandbox.failed", "part=Landlock error=\"%s\"", strerror(errno));
+        close(sandbox->ruleset);
+    }
+    bool seccomp = restrict_calls(sandbox);
+    log_debug(log, "sandbox.entered", "landlock=%ld seccomp=%d", landlock ? sandbox->version : 0,
+              seccomp);
+}
+
+/* Those of a node that root has started. */
+static void drop_capabilities(bool is_guest)
+{
+    struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct sets[2] = {0};
+    if (syscall(SYS_capget, &head, sets) != 0)
+        return;
+    uint32_t kept = is_guest ? sets[0].permitted & (1u << CAP_DAC_OVERRIDE) : 0;
+    struct __user_cap_data_struct fewer[2] = {{.permitted = kept, .effective = kept}};
+    syscall(SYS_capset, &head, fewer);
+}
+
+#ifdef ARCH
+static void add(struct filter *filter, uint16_t code, uint32_t value, uint8_t if_true,
+                uint8_t if_false)
+{
+    ASSERT(filter->len < FILTER_LEN_MAX);
+    filter->code[filter->len++] = (struct sock_filter){code, if_true, if_false, value};
+}
+
+static void load(struct filter *filter, size_t offset)
+{
+    add(filter, BPF_LD | BPF_W | BPF_ABS, (uint32_t)offset, 0, 0);
+}
+
+static void answer(struct filter *filter, uint32_t action)
+{
+    add(filter, BPF_RET | BPF_K, action, 0, 0);
+}
+
+/* If what was loaded is this value, the call gets this answer. */
+static void answer_if(struct filter *filter, long value, uint32_t action)
+{
+    add(filter, BPF_JMP | BPF_JEQ | BPF_K, (uint32_t)value, 0, 1);
+    answer(filter, action);
+}
+
+/* A list of what is allowed would break with the next C library. */
+static bool restrict_calls(const struct sandbox *sandbox)
+{
+    static const long denied[] = {
+        SYS_execve,       SYS_execveat,        SYS_process_vm_readv, SYS_process_vm_writev,
+        SYS_pidfd_getfd,  SYS_mount,           SYS_umount2,          SYS_pivot_root,
+        SYS_chroot,       SYS_setns,           SYS_unshare,          SYS_open_by_handle_at,
+        SYS_bpf,          SYS_perf_event_open, SYS_io_uring_setup,   SYS_userfaultfd,
+        SYS_add_key,      SYS_keyctl,          SYS_request_key,      SYS_init_module,
+        SYS_finit_module, SYS_kexec_load,      SYS_setuid,           SYS_setresuid,
+    };
+    const uint32_t no = SECCOMP_RET_ERRNO | EPERM;
+    struct filter filter = {0};
+    load(&filter, offsetof(struct seccomp_data, arch));
+    add(&filter, BPF_JMP | BPF_JEQ | BPF_K, ARCH, 1, 0);
+    answer(&filter, no); /* the calls of 32-bit programs have other numbers */
+    load(&filter, offsetof(struct seccomp_data, nr));
+#ifdef __x86_64__
+    add(&filter, BPF_JMP | BPF_JGE | BPF_K, 0x40000000, 0, 1);
+    answer(&filter, no); /* and so have those of x32 */
+#endif
+    for (unsigned i = 0; i < sizeof denied / sizeof *denied; i++)
+        answer_if(&filter, denied[i], no);
+    if (!SANITIZED) /* LeakSanitizer stops the other threads with it */
+        answer_if(&filter, SYS_ptrace, no);
+    add(&filter, BPF_JMP | BPF_JEQ | BPF_K, SYS_socket, 1, 0);
+    answer(&filter, SECCOMP_RET_ALLOW);
+    load(&filter, offsetof(struct seccomp_data, args));
+    answer_if(&filter, AF_UNIX, SECCOMP_RET_ALLOW);
+    if (sandbox->internet) {
+        answer_if(&filter, AF_INET, SECCOMP_RET_ALLOW);
+        answer_if(&filter, AF_INET6, SECCOMP_RET_ALLOW);
+    }
+    if (sandbox->netlink)
+        answer_if(&filter, AF_NETLINK, SECCOMP_RET_ALLOW);
+    answer(&filter, SECCOMP_RET_ERRNO | EAFNOSUPPORT);
+    struct sock_fprog program = {.len = filter.len, .filter = filter.code};
+    return prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
+}
+#else
+static bool restrict_calls(const struct sandbox *sandbox)
+{
+    (void)sandbox;
+    return false;
+}
+#endif

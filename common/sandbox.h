@@ -1,0 +1,21 @@
+/* A process gives up for good what it doesn't need, so that a fault in it doesn't give away the
+ * node: capabilities, files, sockets, other processes, and some 25 system calls. What the kernel
+ * doesn't know is left out, and the rest holds.
+ *
+ * Call one of these before the first thread begins: Linux lets each thread give up its own rights,
+ * and those that it starts inherit that. Files that are open stay open. */
+#pragma once
+
+#include "common/config.h"
+#include "common/log.h"
+
+/* Its bucket's directory, which must exist. */
+void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const struct log *log);
+/* TCP, names of other machines, and the folders of certificates and of users. */
+void sandbox_enter_netd(const struct config *config, const struct log *log);
+/* TCP, and the folders of certificates. */
+void sandbox_enter_webd(const struct config *config, const struct log *log);
+
+/* What this kernel, or a container's own filter, doesn't have: "Landlock", "seccomp", "Landlock and
+ * seccomp"; NULL: nothing is missing. */
+const char *sandbox_missing(void);

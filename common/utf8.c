@@ -1,0 +1,32 @@
+/* Checks UTF-8; eight bytes at a time where they are ASCII. */
+#include "common/utf8.h"
+
+bool text_is_utf8(struct span text)
+{
+    if (text.len == 0)
+        return true; /* there may be no bytes to point at */
+    const uint8_t *p = text.ptr, *end = text.ptr + text.len;
+    while (p < end) {
+        if (end - p >= 8 && (load_u64(p) & 0x8080808080808080ull) == 0) {
+            p += 8;
+            continue;
+        }
+        uint8_t c = *p++;
+        if (c < 0x80)
+            continue;
+        unsigned more = c >= 0xf0 ? 3 : c >= 0xe0 ? 2 : 1;
+        if (c < 0xc2 || c > 0xf4 || (size_t)(end - p) < more)
+            return false;
+        /* The second byte's bounds exclude overlong forms, surrogates and what lies above U+10FFFF.
+         */
+        uint8_t low = c == 0xe0 ? 0xa0 : c == 0xf0 ? 0x90 : 0x80;
+        uint8_t high = c == 0xed ? 0x9f : c == 0xf4 ? 0x8f : 0xbf;
+        if (*p < low || *p > high)
+            return false;
+        for (unsigned i = 1; i < more; i++)
+            if ((p[i] & 0xc0) != 0x80)
+                return false;
+        p += more;
+    }
+    return true;
+}

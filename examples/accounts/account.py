@@ -1,0 +1,87 @@
+"""The rules of an account. Nothing here knows a clock, a disk or a network: the same events always make the same
+account, and a test needs no server."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Any
+
+# The form of the events' data. It is stored with each event; `as_today` knows the earlier ones.
+EVENT_FORM = 2
+# The form of an Account in a snapshot. Add one when its fields or `apply` change: older snapshots are then passed over.
+STATE_FORM = 1
+
+
+class Refused(Exception):
+    """A rule forbids the command; the text is for the customer."""
+
+
+@dataclass(frozen=True)
+class Event:
+    name: str
+    data: dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Account:
+    """What the decisions below need to know, and no more."""
+
+    is_open: bool = False
+    cents: int = 0
+
+
+def as_today(name: str, data: dict[str, Any], form: int) -> Event:
+    """Events are never changed. What was stored in an earlier form is brought into today's when it is read."""
+    if form < 2 and "euros" in data:  # form 1 had amounts such as 12.5
+        data = {"cents": round(data["euros"] * 100)}
+    return Event(name, data)
+
+
+def apply(account: Account, event: Event) -> Account:
+    """What has happened can't be refused: there are no rules here."""
+    match event.name:
+        case "Opened":
+            return replace(account, is_open=True)
+        case "Deposited":
+            return replace(account, cents=account.cents + event.data["cents"])
+        case "Withdrawn":
+            return replace(account, cents=account.cents - event.data["cents"])
+        case "Closed":
+            return replace(account, is_open=False)
+    return account  # an event that changes nothing here
+
+
+# Commands: each looks at the account and returns what happens, or refuses.
+
+
+def open_for(account: Account, owner: str) -> Event:
+    if account.is_open:
+        raise Refused("the account is open already")
+    return Event("Opened", {"owner": owner})
+
+
+def deposit(account: Account, cents: int) -> Event:
+    check_amount(account, cents)
+    return Event("Deposited", {"cents": cents})
+
+
+def withdraw(account: Account, cents: int) -> Event:
+    check_amount(account, cents)
+    if cents > account.cents:
+        raise Refused(f"there are only {account.cents / 100:.2f} in the account")
+    return Event("Withdrawn", {"cents": cents})
+
+
+def close(account: Account) -> Event:
+    if not account.is_open:
+        raise Refused("the account isn't open")
+    if account.cents:
+        raise Refused(f"there are still {account.cents / 100:.2f} in the account")
+    return Event("Closed", {})
+
+
+def check_amount(account: Account, cents: int) -> None:
+    if not account.is_open:
+        raise Refused("the account isn't open")
+    if cents <= 0:
+        raise Refused("an amount must be above 0")

@@ -1,0 +1,79 @@
+#!/usr/bin/env python3
+"""A small bank at the command line: its accounts are streams of events in SierraDB."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import uuid
+from collections.abc import Callable
+from decimal import Decimal, InvalidOperation
+
+import account
+import redis
+from overview import Overview
+from store import Accounts, connect
+
+
+def cents(text: str) -> int:
+    try:
+        amount = Decimal(text) * 100
+        if amount == int(amount):
+            return int(amount)
+    except (InvalidOperation, OverflowError, ValueError):
+        pass
+    raise argparse.ArgumentTypeError(f"{text!r} is no amount such as 12.50")
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--url", default=os.environ.get("ACCOUNTS_URL", "redis://127.0.0.1:9090"))
+    parser.add_argument("--cause", default=str(uuid.uuid4()), help="a command that is sent again with the same cause is"
+                                                                   " carried out once")
+    commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
+    for name in "open", "deposit", "withdraw", "close", "show":
+        command = commands.add_parser(name)
+        command.add_argument("number")
+        if name == "open":
+            command.add_argument("owner")
+        elif name in ("deposit", "withdraw"):
+            command.add_argument("amount", type=cents)
+    commands.add_parser("richest").add_argument("--file", default="overview.db")
+    return parser.parse_args()
+
+
+def decision(options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
+    match options.command:
+        case "open":
+            return lambda state: account.open_for(state, options.owner)
+        case "deposit":
+            return lambda state: account.deposit(state, options.amount)
+        case "withdraw":
+            return lambda state: account.withdraw(state, options.amount)
+    return account.close
+
+
+def run(options: argparse.Namespace) -> None:
+    db = connect(options.url)
+    if options.command == "richest":
+        overview = Overview(db, options.file)
+        while overview.update():
+            pass
+        for stream, owner, amount in overview.richest():
+            print(f"{amount / 100:10.2f}  {owner}, {stream}")
+        return
+    accounts, stream = Accounts(db), f"account-{options.number}"
+    if options.command != "show":
+        accounts.handle(stream, options.cause, decision(options))
+    state, _ = accounts.load(stream)
+    print(f"{stream}: {state.cents / 100:.2f}" if state.is_open else f"{stream} isn't open")
+
+
+if __name__ == "__main__":
+    try:
+        run(arguments())
+    except account.Refused as reason:
+        sys.exit(f"refused: {reason}")
+    except redis.RedisError as error:
+        sys.exit(f"SierraDB: {error}")

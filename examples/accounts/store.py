@@ -1,0 +1,81 @@
+"""Accounts in SierraDB: each is a stream of events, and is made of them whenever a command needs it."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Callable
+from dataclasses import asdict
+from typing import Any
+
+import redis
+from account import EVENT_FORM, STATE_FORM, Account, Event, apply, as_today
+
+SNAPSHOT_EVERY = 100
+# SierraDB makes the partition key of a stream from its name with this; an event's id has 16 bits of the key.
+STREAMS = uuid.UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
+KEY_BITS = 0xFFFF << 46
+
+
+def connect(url: str) -> redis.Redis:
+    """Payloads of other programs may be no text: they don't end this one."""
+    return redis.Redis.from_url(url, protocol=2, decode_responses=True, encoding_errors="surrogateescape")
+
+
+def event_id(stream: str, cause: str) -> str:
+    """The same cause always gives the same id."""
+    key = uuid.uuid5(STREAMS, stream)
+    return str(uuid.UUID(int=uuid.uuid5(key, cause).int & ~KEY_BITS | key.int & KEY_BITS))
+
+
+def event_of(entry: dict[str, str]) -> Event:
+    """An event as Redis's commands for streams return it."""
+    form = json.loads(entry["metadata"] or "{}").get("form", 1)
+    return as_today(entry["event_name"], json.loads(entry["payload"] or "{}"), form)
+
+
+class Accounts:
+    def __init__(self, db: redis.Redis) -> None:
+        self.db = db
+
+    def load(self, stream: str) -> tuple[Account, int]:
+        """The account, and how many events it is made of."""
+        account, version = self.snapshot(stream)
+        entries: Any = self.db.xrange(stream, min=str(version))
+        for _, entry in entries:
+            account = apply(account, event_of(entry))
+        version += len(entries)
+        if len(entries) >= SNAPSHOT_EVERY:
+            state = {"form": STATE_FORM, "version": version, "account": asdict(account)}
+            self.db.xadd(f"snapshot-{stream}", {"event_name": "Snapshot", "payload": json.dumps(state)})
+        return account, version
+
+    def snapshot(self, stream: str) -> tuple[Account, int]:
+        """A snapshot only saves time: without one, all events are read."""
+        newest: Any = self.db.xrevrange(f"snapshot-{stream}", count=1)
+        if newest:
+            state = json.loads(newest[0][1]["payload"])
+            if state["form"] == STATE_FORM:
+                return Account(**state["account"]), state["version"]
+        return Account(), 0
+
+    def handle(self, stream: str, cause: str, command: Callable[[Account], Event]) -> None:
+        """Carries out a command once, however often it is called with the same cause: the number of a payment, the id
+        of a message. So whoever doesn't know whether it was done, after a lost connection for example, calls again."""
+        id = event_id(stream, cause)
+        while True:
+            account, version = self.load(stream)
+            # Asked after `load`: if the event is stored only now, the append below finds it by its id.
+            if self.db.execute_command("EGET", id):
+                return
+            event = command(account)
+            try:
+                self.db.execute_command(
+                    "EAPPEND", stream, event.name, "EVENT_ID", id, "PAYLOAD", json.dumps(event.data),
+                    "METADATA", json.dumps({"form": EVENT_FORM}),
+                    "EXPECTED_VERSION", version - 1 if version else "empty")
+                return
+            except redis.ResponseError as error:
+                if not str(error).startswith("WRONGVER"):
+                    raise
+                # Somebody else was faster: decide again.

@@ -1,0 +1,103 @@
+"""The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has."""
+
+from __future__ import annotations
+
+import os
+import uuid
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial, reduce
+from pathlib import Path
+
+import pytest
+import redis
+from account import Account, Event, Refused, apply, as_today, close, deposit, open_for, withdraw
+from overview import Overview
+from store import SNAPSHOT_EVERY, Accounts, connect
+
+OPENED = Event("Opened", {"owner": "Ann"})
+
+
+def given(*events: Event) -> Account:
+    return reduce(apply, events, Account())
+
+
+def test_withdrawing() -> None:
+    account = given(OPENED, Event("Deposited", {"cents": 1250}))
+    assert withdraw(account, 1250) == Event("Withdrawn", {"cents": 1250})
+    with pytest.raises(Refused, match="only 12.50"):
+        withdraw(account, 1251)
+
+
+@pytest.mark.parametrize("command", [partial(deposit, cents=1), partial(withdraw, cents=1), close])
+def test_only_open_accounts_are_used(command: Callable[[Account], Event]) -> None:
+    for account in given(), given(OPENED, Event("Closed", {})):
+        with pytest.raises(Refused, match="isn't open"):
+            command(account)
+
+
+def test_amounts_were_euros_once() -> None:
+    assert as_today("Deposited", {"euros": 12.55}, form=1) == Event("Deposited", {"cents": 1255})
+
+
+@pytest.fixture
+def db() -> redis.Redis:
+    return connect(os.environ.get("ACCOUNTS_URL", "redis://127.0.0.1:9090"))
+
+
+@pytest.fixture
+def stream() -> str:
+    return f"account-{uuid.uuid4()}"
+
+
+def test_a_command_is_carried_out_once(db: redis.Redis, stream: str) -> None:
+    accounts = Accounts(db)
+    accounts.handle(stream, "form 1", lambda account: open_for(account, "Ann"))
+    accounts.handle(stream, "payment 1", lambda account: deposit(account, 1000))
+    for _ in range(2):  # the second time there wouldn't be enough
+        accounts.handle(stream, "payment 2", lambda account: withdraw(account, 600))
+    assert accounts.load(stream) == (Account(is_open=True, cents=400), 3)
+
+
+def test_rules_hold_beside_others(db: redis.Redis, stream: str) -> None:
+    """Ten programs want 3.00 each, and there are 10.00."""
+    Accounts(db).handle(stream, "form 1", lambda account: open_for(account, "Ann"))
+    Accounts(db).handle(stream, "payment 0", lambda account: deposit(account, 1000))
+
+    def spend(number: int) -> bool:
+        try:
+            Accounts(db).handle(stream, f"payment {number}", lambda account: withdraw(account, 300))
+            return True
+        except Refused:
+            return False
+
+    with ThreadPoolExecutor(10) as programs:
+        assert sum(programs.map(spend, range(1, 11))) == 3
+    assert Accounts(db).load(stream) == (Account(is_open=True, cents=100), 5)
+
+
+def test_snapshots_change_nothing(db: redis.Redis, stream: str) -> None:
+    accounts = Accounts(db)
+    accounts.handle(stream, "form 1", lambda account: open_for(account, "Ann"))
+    for number in range(SNAPSHOT_EVERY):
+        accounts.handle(stream, f"payment {number}", lambda account: deposit(account, 1))
+    expected = Account(is_open=True, cents=SNAPSHOT_EVERY), SNAPSHOT_EVERY + 1
+    assert accounts.load(stream) == expected
+    assert accounts.snapshot(stream)[1] >= SNAPSHOT_EVERY
+    db.xadd(f"snapshot-{stream}", {"event_name": "Snapshot", "payload": '{"form": 0, "of": "an older program"}'})
+    assert accounts.load(stream) == expected
+
+
+def test_the_overview_counts_each_event_once(db: redis.Redis, stream: str, tmp_path: Path) -> None:
+    db.xadd(stream, {"event_name": "Opened", "payload": '{"owner": "Ann"}'})
+    db.xadd(stream, {"event_name": "Deposited", "payload": '{"euros": 1e9}'})  # as the first version stored it
+
+    def cents() -> int:
+        overview = Overview(db, str(tmp_path / "overview.db"))  # it goes on where the one before has ended
+        while overview.update():
+            pass
+        return {found: cents for found, _, cents in overview.richest(1_000_000)}[stream]
+
+    assert cents() == 10**11
+    db.xadd(stream, {"event_name": "Withdrawn", "payload": '{"cents": 99999999995}', "metadata": '{"form": 2}'})
+    assert [cents(), cents()] == [5, 5]

@@ -1,0 +1,239 @@
+/* Users from their file, and the connections that they have. */
+#include "netd/clients/accounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#include "common/assert.h"
+#include "netd/clients/client.h"
+#include "netd/clients/clients.h"
+
+/* A file counts once it hasn't changed between two looks: nobody is still writing it. */
+#define LOOK_MS 250u
+/* Changed users that are named in the log; the rest is counted. */
+#define CHANGES_MAX 100u
+
+static void look(struct clients *clients);
+static bool read_file(const char *path, struct stat *ret_status, struct buf *text,
+                      struct buf *error);
+static void take_over(struct clients *clients, struct users *users);
+static void log_changes(const struct log *log, const struct users *before, const struct users *now);
+static void end(struct client *client);
+static void log_refusal(const struct log *log, const struct refusal *refusal, uint64_t count);
+
+void accounts_init(struct clients *clients)
+{
+    struct accounts *accounts = &clients->accounts;
+    const struct config *config = clients->config;
+    struct buf error = {0};
+    accounts->in_file = config->network.users_file[0] != '\0';
+    if (accounts->in_file) {
+        accounts->refusals = calloc(1, sizeof *accounts->refusals);
+        ASSERT(accounts->refusals != NULL);
+        look(clients);
+    }
+    /* Without a file, or with one that can't be used: then only the operator gets in. */
+    if (accounts->users == NULL) {
+        const char *text = accounts->in_file                     ? "user default off"
+                           : config->network.password[0] == '\0' ? "user default on nopass ~* +@all"
+                                                                 : "";
+        accounts->users =
+            users_parse(span_str(text), accounts->acts, config->network.password, &error);
+        ASSERT(accounts->users != NULL);
+        /* Without a file, passwords may differ. */
+        accounts->hash = accounts->in_file ? XXH3_64bits(text, strlen(text)) : XXH3_64bits("", 0);
+    }
+    buf_release(&error);
+}
+
+void accounts_tick(struct clients *clients)
+{
+    struct accounts *accounts = &clients->accounts;
+    uint64_t now_ms = uv_now(clients->loop);
+    if (!accounts->in_file || now_ms < accounts->look_at_ms)
+        return;
+    accounts->look_at_ms = now_ms + LOOK_MS;
+    struct refusal refusal;
+    while (refusals_due(accounts->refusals, now_ms, &refusal))
+        log_refusal(clients->log, &refusal, refusal.count);
+    look(clients);
+}
+
+static bool is_same(const struct stat *a, const struct stat *b)
+{
+    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size &&
+           a->st_mode == b->st_mode && a->st_uid == b->st_uid &&
+           memcmp(&a->st_mtim, &b->st_mtim, sizeof a->st_mtim) == 0 &&
+           memcmp(&a->st_ctim, &b->st_ctim, sizeof a->st_ctim) == 0;
+}
+
+/* Reads the file if it is another one than before. */
+static void look(struct clients *clients)
+{
+    struct accounts *accounts = &clients->accounts;
+    const char *path = clients->config->network.users_file;
+    struct stat status = {0};
+    struct buf text = {0}, error = {0};
+    bool there = stat(path, &status) == 0;
+    bool settled = accounts->users == NULL || is_same(&status, &accounts->seen);
+    accounts->seen = status;
+    if (!settled || (is_same(&status, &accounts->read) && (there || accounts->wrong.len > 0)))
+        return;
+    accounts->read = status;
+    struct users *users = NULL;
+    if (read_file(path, &accounts->read, &text, &error))
+        users =
+            users_parse(buf_span(&text), accounts->acts, clients->config->network.password, &error);
+    accounts->wrong.len = 0;
+    if (users != NULL) {
+        accounts->hash = XXH3_64bits(text.ptr, text.len);
+        take_over(clients, users);
+    } else {
+        buf_printf(&accounts->wrong, "%s: %.*s; %s", path, (int)error.len, (const char *)error.ptr,
+                   accounts->users != NULL ? "the users stay as they were"
+                                           : "until it is right, only the operator gets in");
+        log_error(clients->log, "users.refused", "reason=\"%.*s\"", (int)accounts->wrong.len,
+                  (const char *)accounts->wrong.ptr);
+    }
+    if (text.len > 0)
+        explicit_bzero(text.ptr, text.len);
+    buf_release(&text);
+    buf_release(&error);
+}
+
+/* The rule for its mode is that of network.password_file. */
+static bool read_file(const char *path, struct stat *ret_status, struct buf *text,
+                      struct buf *error)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
+    if (fd < 0 || fstat(fd, ret_status) != 0) {
+        buf_printf(error, "%s", strerror(errno));
+    } else if (!S_ISREG(ret_status->st_mode)) {
+        buf_printf(error, "not a regular file");
+    } else if ((ret_status->st_mode & 027) != 0) {
+        buf_printf(error, "others may use it (chmod 600), its mode is %03o",
+                   ret_status->st_mode & 0777u);
+    } else if (ret_status->st_size > USERS_BYTES_MAX) {
+        buf_printf(error, "more than %u bytes", USERS_BYTES_MAX);
+    } else {
+        size_t size = (size_t)ret_status->st_size;
+        ssize_t len = read(fd, buf_reserve(text, size + 1), size + 1);
+        text->len = len > 0 ? (size_t)len : 0;
+        if (len < 0)
+            buf_printf(error, "%s", strerror(errno));
+        else if (text->len != size)
+            buf_printf(error, "it is being written");
+    }
+    if (fd >= 0)
+        close(fd);
+    return error->len == 0;
+}
+
+static void take_over(struct clients *clients, struct users *users)
+{
+    struct accounts *accounts = &clients->accounts;
+    struct users *before = accounts->users;
+    accounts->users = users;
+    uint64_t ended = 0;
+    for (struct client *client = clients->first; client != NULL; client = client->next) {
+        if (client->account == NULL || client->closing)
+            continue;
+        struct user *now = users_find(users, span_str(client->account->name));
+        if (user_keeps(client->account, client->account_mark, now)) {
+            account_set(client, now, client->account_mark);
+        } else if (!client->no_more) {
+            end(client);
+            ended++;
+        }
+    }
+    if (before != NULL)
+        log_changes(clients->log, before, users);
+    log_info(clients->log, "users.read", "users=%u connections_ended=%lu", users->count, ended);
+    users_free(before);
+}
+
+/* Both lists are in the order of names. */
+static void log_changes(const struct log *log, const struct users *before, const struct users *now)
+{
+    uint32_t changes = 0;
+    for (uint32_t i = 0, k = 0; i < before->count || k < now->count;) {
+        int order = i == before->count ? 1
+                    : k == now->count  ? -1
+                                       : strcmp(before->list[i]->name, now->list[k]->name);
+        const struct user *user = order <= 0 ? before->list[i] : now->list[k];
+        bool changed = order != 0 || !user_equal(before->list[i], now->list[k]);
+        if (changed && ++changes <= CHANGES_MAX)
+            log_info(log, "user.changed", "user=%s change=%s", user->name,
+                     order < 0   ? "removed"
+                     : order > 0 ? "added"
+                                 : "other_rights");
+        i += order <= 0;
+        k += order >= 0;
+    }
+    if (changes > CHANGES_MAX)
+        log_info(log, "user.changed", "further=%u", changes - CHANGES_MAX);
+}
+
+/* What waits for events ends at once, the rest when it is answered: so nothing that is under way
+ * must be checked again. */
+static void end(struct client *client)
+{
+    bool follows = client->subscriptions != NULL;
+    if (client->replies.blocked > 0 || (follows && client->replies.first == NULL)) {
+        client_close(client);
+        return;
+    }
+    client->no_more = true;
+    client_end_subscriptions(client);
+    client_mark(client, false);
+}
+
+void accounts_print_stats(const struct accounts *accounts, struct buf *out)
+{
+    if (accounts->wrong.len > 0)
+        buf_printf(out, "users_file %.*s\n", (int)accounts->wrong.len,
+                   (const char *)accounts->wrong.ptr);
+}
+
+void account_set(struct client *client, struct user *user, uint64_t mark)
+{
+    struct user *before = client->account;
+    client->account = user != NULL ? user_hold(user) : NULL;
+    client->account_mark = mark;
+    if (user != NULL)
+        client->user = client->account->name;
+    user_release(before);
+}
+
+void accounts_refused(const struct client *client, struct span user, const char *command)
+{
+    const struct clients *clients = client->clients;
+    struct refusal refusal = {.login = command == NULL};
+    if (clients->accounts.refusals == NULL)
+        return;
+    const char *port = strrchr(client->address, ':');
+    size_t len = port != NULL ? (size_t)(port - client->address) : strlen(client->address);
+    snprintf(refusal.address, sizeof refusal.address, "%.*s", (int)len, client->address);
+    /* Where there is no such user, the name may be a password. */
+    const struct user *known = users_find(clients->accounts.users, user);
+    snprintf(refusal.user, sizeof refusal.user, "%s", known != NULL ? known->name : "?");
+    snprintf(refusal.what, sizeof refusal.what, "%s", command != NULL ? command : "");
+    const struct refusal *first =
+        refusals_add(clients->accounts.refusals, &refusal, uv_now(clients->loop));
+    if (first != NULL)
+        log_refusal(clients->log, first, 1);
+}
+
+static void log_refusal(const struct log *log, const struct refusal *refusal, uint64_t count)
+{
+    if (refusal->login)
+        log_warn(log, "login.refused", "user=%s address=%s count=%lu", refusal->user,
+                 refusal->address, count);
+    else
+        log_warn(log, "command.refused", "user=%s address=%s command=%s count=%lu", refusal->user,
+                 refusal->address, refusal->what, count);
+}

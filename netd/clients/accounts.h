@@ -1,0 +1,35 @@
+/* Who clients are, with network.users_file: looks at the file, and takes over what has changed. A
+ * connection whose user has lost a right, or the password that it logged in with, ends; all others
+ * go on, with their new rights. */
+#pragma once
+
+#include <sys/stat.h>
+
+#include "netd/users/refusals.h"
+#include "netd/users/users.h"
+
+struct client;
+struct clients;
+
+struct accounts {
+    const struct acts *acts; /* set by the caller of clients_init */
+    struct users *users;     /* without a file: `default` alone */
+    bool in_file;            /* network.users_file is set */
+    uint64_t hash;           /* of the text that they are made of: nodes compare it */
+    struct refusals *refusals;
+    uint64_t look_at_ms;
+    /* As it was when it was read, and when it was looked at last. */
+    struct stat read, seen;
+    struct buf wrong; /* with the file; empty: nothing */
+};
+
+void accounts_init(struct clients *clients);
+/* Every 100 ms or more often. */
+void accounts_tick(struct clients *clients);
+/* Prints `users_file` and what is wrong with it. */
+void accounts_print_stats(const struct accounts *accounts, struct buf *out);
+
+/* This connection is this user's from now on. NULL: nobody's, or its user may do everything. */
+void account_set(struct client *client, struct user *user, uint64_t mark);
+/* Logs that this user was refused a command, or (NULL) the login. */
+void accounts_refused(const struct client *client, struct span user, const char *command);

@@ -1,0 +1,80 @@
+/* The first byte, and handshakes: few in each turn, as each takes half a millisecond of the loop,
+ * which also carries the ticks of the replicas. */
+#include "netd/clients/opening.h"
+
+#include <errno.h>
+#include <sys/socket.h>
+
+#include "netd/clients/clients.h"
+
+#define HANDSHAKES_MAX 4u
+/* More than any client needs before its first command. */
+#define HANDSHAKE_BYTES_MAX (16u << 10)
+/* Failed handshakes are logged at most this often. */
+#define WARNING_MS 10000u
+
+static enum err look_at_first_byte(struct client *client);
+static enum err shake_hands(struct client *client);
+static void warn(struct client *client, const char *reason);
+
+enum err opening_go_on(struct client *client)
+{
+    enum err err = client->tls == NULL ? look_at_first_byte(client) : ERR_OK;
+    return err == ERR_OK && client->tls != NULL ? shake_hands(client) : err;
+}
+
+static enum err look_at_first_byte(struct client *client)
+{
+    struct clients *clients = client->clients;
+    uint8_t first;
+    ssize_t len = recv(client->fd, &first, 1, MSG_PEEK | MSG_DONTWAIT);
+    if (len < 0)
+        return errno == EAGAIN || errno == EINTR ? ERR_AGAIN : ERR_PROTOCOL;
+    if (len == 0)
+        return ERR_OK; /* its end is read like that of any other */
+    if (first != TLS_FIRST_BYTE) {
+        client->wants_tls = clients->config->network.tls_only && !client->own_machine;
+        return ERR_OK;
+    }
+    if (clients->tls.context == NULL) {
+        warn(client, "the certificate can't be served");
+        return ERR_PROTOCOL;
+    }
+    client->tls = tls_new(&clients->tls, client->fd);
+    return ERR_OK;
+}
+
+/* The poll tells again of those that are left for the next turn. What a client waits for us doesn't
+ * count as its time to log in. */
+static enum err shake_hands(struct client *client)
+{
+    struct clients *clients = client->clients;
+    const char *why;
+    bool is_first = tls_received(client->tls) == 0;
+    if (clients->handshakes == HANDSHAKES_MAX) {
+        strangers_renew(&clients->strangers, &client->stranger);
+        return ERR_AGAIN;
+    }
+    clients->handshakes++;
+    enum err err = tls_shake_hands(client->tls, &why);
+    if (is_first || err == ERR_OK)
+        strangers_renew(&clients->strangers, &client->stranger);
+    if (err == ERR_AGAIN && tls_received(client->tls) > HANDSHAKE_BYTES_MAX) {
+        why = "it is too long";
+        err = ERR_PROTOCOL;
+    }
+    if (err == ERR_PROTOCOL)
+        warn(client, why);
+    return err;
+}
+
+/* Who doesn't trust the certificate says so here. */
+static void warn(struct client *client, const char *reason)
+{
+    struct clients *clients = client->clients;
+    if (uv_now(clients->loop) < clients->handshake_warning_at_ms)
+        return;
+    clients->handshake_warning_at_ms = uv_now(clients->loop) + WARNING_MS;
+    log_warn(clients->log, "client.no_handshake", "address=%s reason=\"%s\"", client->address,
+             reason);
+}

@@ -1,0 +1,253 @@
+/* Changes of the list of nodes: by nodes that join, by the operator, and by other nodes' lists. */
+#include "common/address.h"
+#include "common/data_format.h"
+#include "netd/cluster/internal.h"
+#include "proto/roster_records.h"
+
+static void publish(struct cluster *cluster);
+static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why);
+static void begin_list(struct cluster *cluster);
+static void set_removed(struct cluster *cluster, uint64_t node, bool removed, struct buf *why);
+static bool fits(const struct cluster *cluster, const struct msg_join_req *request,
+                 struct buf *why);
+static bool read_entry(const struct msg_join_req *request, const char *ip,
+                       struct roster_entry *ret_entry);
+static void complete_addresses(struct cluster *cluster, struct span reached);
+
+static uint32_t free_index(const struct cluster *cluster)
+{
+    return (uint32_t)max_u64(cluster->roster.count, cluster->config.config->node.count);
+}
+
+static struct buf *to_supervisor(const struct cluster *cluster)
+{
+    return cluster->config.supervisor_outbox(cluster->config.ctx);
+}
+
+void changes_take(struct cluster *cluster, struct span records)
+{
+    if (roster_take_records(&cluster->roster, records))
+        publish(cluster);
+}
+
+static void publish(struct cluster *cluster)
+{
+    cluster->config.config->listed = roster_size(&cluster->roster);
+    roster_pack_message(&cluster->roster, 0, to_supervisor(cluster));
+    if (cluster->peers != NULL)
+        peers_on_roster(cluster->peers);
+    moves_on_roster(cluster);
+    cluster->gossip_changed = cluster->gossip_now = true;
+}
+
+/* --- The first change --- */
+
+static bool has_begun(const struct cluster_view *view, const struct view_bucket *bucket)
+{
+    for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
+        if (view->replicas[i].commit_idx >= LOG_BEGUN_IDX)
+            return true;
+    }
+    return false;
+}
+
+/* A first list shuts older programs out, and no bucket of a node with a list begins a new log.
+ * but_node: its program doesn't matter, because it is replaced or removed. */
+static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why)
+{
+    if (cluster_is_listed(cluster))
+        return true;
+    struct peer_info info;
+    for (uint32_t node = 0; node < peers_count(cluster->peers) && why->len == 0; node++) {
+        if (!peers_get_node(cluster->peers, node, &info) || (node == but_node && !info.alive))
+            continue;
+        if (info.boot == 0)
+            buf_printf(why,
+                       "node %u hasn't been heard since node %u was started: start it, or use "
+                       "`sierradb cluster remove %u`",
+                       node, cluster->self, node);
+        else if (info.knows < DATA_FORMAT_GROWTH)
+            buf_printf(why, "node %u runs %.*s: upgrade it first", node, (int)info.version.len,
+                       (const char *)info.version.ptr);
+    }
+    struct cluster_view view;
+    cluster_get_view(cluster, &view);
+    for (uint32_t i = 0; i < view.bucket_count && why->len == 0; i++) {
+        if (!has_begun(&view, &view.buckets[i]))
+            buf_printf(why, "bucket %u hasn't had its first leader yet", i);
+    }
+    view_release(&view);
+    return why->len == 0;
+}
+
+static void begin_list(struct cluster *cluster)
+{
+    if (!cluster_is_listed(cluster))
+        roster_add_birth(&cluster->roster, cluster->config.config);
+}
+
+/* --- The operator --- */
+
+void changes_on_request(struct cluster *cluster, const struct msg_change_req *request)
+{
+    const struct config *config = cluster->config.config;
+    struct buf why = {0};
+    if (cluster->peers == NULL && cluster_is_listed(cluster))
+        buf_printf(&why, "netd can't listen on %s: see its log", config->network.cluster_address);
+    else if (cluster->peers == NULL)
+        buf_printf(&why, "this node is alone: `sierradb cluster add` lets others join");
+    else if (request->change != NODE_ADD)
+        set_removed(cluster, request->node, request->change == NODE_REMOVE, &why);
+    else if (may_change(cluster, NODE_COUNT_MAX, &why) && free_index(cluster) == NODE_COUNT_MAX)
+        buf_printf(&why, "the last index is given: use that of a node that was removed");
+    const struct roster_entry *own = roster_find(&cluster->roster, cluster->self);
+    struct msg_change_reply reply = {
+        .req_id = request->req_id,
+        .refusal = buf_span(&why),
+        .free_index = free_index(cluster),
+        .node_count = own != NULL ? 0 : config->node.count,
+        .address = own != NULL ? span_str(own->address) : buf_span(&cluster->self_name),
+    };
+    for (uint32_t node = 0; node < cluster->roster.count; node++)
+        reply.node_count +=
+            cluster->roster.entries[node].listed && !cluster->roster.entries[node].removed;
+    if (reply.address.len == 0)
+        reply.address = span_str(config->network.cluster_address);
+    msg_pack_change_reply(to_supervisor(cluster), &reply);
+    buf_release(&why);
+}
+
+/* Also where the entry says so already: the new version holds against a contrary command that is
+ * still on its way. */
+static void set_removed(struct cluster *cluster, uint64_t node, bool removed, struct buf *why)
+{
+    if (cluster_is_listed(cluster) ? roster_find(&cluster->roster, node) == NULL
+                                   : node >= cluster->config.config->node.count) {
+        buf_printf(why, "there is no node %lu: `sierradb cluster status` shows all", node);
+        return;
+    }
+    if (!may_change(cluster, removed ? node : NODE_COUNT_MAX, why))
+        return;
+    begin_list(cluster);
+    struct roster_entry entry = cluster->roster.entries[node];
+    entry.removed = removed;
+    roster_change(&cluster->roster, (uint32_t)node, entry);
+    log_info(cluster->config.log, removed ? "cluster.node_removed" : "cluster.node_kept",
+             "node=%lu", node);
+    publish(cluster);
+}
+
+/* --- Nodes that join --- */
+
+void changes_on_join(void *ctx, const struct msg_join_req *request, const char *ip,
+                     struct buf *answer)
+{
+    struct cluster *cluster = ctx;
+    const struct config *config = cluster->config.config;
+    struct buf why = {0};
+    struct buf nodes = {0};
+    struct roster_entry entry = {0};
+    struct msg_join_reply reply = {0};
+    if (!read_entry(request, ip, &entry))
+        buf_printf(&why, "its request can't be read");
+    else if (fits(cluster, request, &why))
+        reply.again = !may_change(cluster, request->node, &why);
+    if (why.len == 0) {
+        begin_list(cluster);
+        roster_change(&cluster->roster, (uint32_t)request->node, entry);
+        complete_addresses(cluster, request->reached);
+        log_info(cluster->config.log, "cluster.node_joins", "node=%lu address=%s", request->node,
+                 entry.address);
+        publish(cluster);
+        roster_pack(&cluster->roster, &nodes);
+        reply = (struct msg_join_reply){
+            .nodes = buf_span(&nodes),
+            .cluster_id = cluster->config.cluster_id,
+            .format = max_u64(cluster->config.format, DATA_FORMAT_GROWTH),
+            .node_count = config->node.count,
+            .bucket_count = config->bucket.count,
+            .partition_count = config->partition.count,
+            .replication_factor = config->replication.factor,
+        };
+    } else if (!reply.again) {
+        log_warn(cluster->config.log, "cluster.join_refused", "node=%lu source=%s reason=\"%.*s\"",
+                 request->node, ip, (int)why.len, (char *)why.ptr);
+    }
+    reply.refusal = buf_span(&why);
+    msg_pack_join_reply(answer, &reply);
+    buf_release(&why);
+    buf_release(&nodes);
+}
+
+static bool read_entry(const struct msg_join_req *request, const char *ip,
+                       struct roster_entry *ret_entry)
+{
+    struct roster_entry entry = {.directory = request->directory};
+    if (request->node >= NODE_COUNT_MAX || entry.directory == 0 ||
+        entry.directory >= ROSTER_NUMBER_MAX || request->address.len == 0 ||
+        !roster_set_address(&entry, request->address))
+        return false;
+    if (address_is_any(entry.address))
+        address_join(ip, address_port(entry.address), entry.address);
+    *ret_entry = entry;
+    return true;
+}
+
+/* False: the node must be started in another way. Checked here, because who is in the list is
+ * waited for. */
+static bool fits(const struct cluster *cluster, const struct msg_join_req *request, struct buf *why)
+{
+    const struct config *config = cluster->config.config;
+    const struct {
+        const char *name;
+        uint64_t given, here;
+    } numbers[] = {
+        {"node.count", request->node_count, config->node.count},
+        {"bucket.count", request->bucket_count, config->bucket.count},
+        {"partition.count", request->partition_count, config->partition.count},
+        {"replication.factor", request->replication_factor, config->replication.factor},
+    };
+    for (unsigned i = 0; i < sizeof numbers / sizeof *numbers && why->len == 0; i++) {
+        if (numbers[i].given != 0 && numbers[i].given != numbers[i].here)
+            buf_printf(why,
+                       "%s is %lu in the new node's configuration, but the cluster began with "
+                       "%lu: leave the key out",
+                       numbers[i].name, numbers[i].given, numbers[i].here);
+    }
+    struct peer_info info = {.address = span_str(config->network.cluster_address), .alive = true};
+    bool taken = request->node == cluster->self ||
+                 (peers_get_node(cluster->peers, (uint32_t)request->node, &info) && info.alive);
+    if (why->len == 0 && request->knows < cluster->config.format)
+        buf_printf(why, "the cluster's data has format %lu: upgrade the new node to %s",
+                   cluster->config.format, SIERRADB_VERSION);
+    if (why->len == 0 && taken)
+        buf_printf(why, "node %lu runs at %.*s: give the new node the index %u", request->node,
+                   (int)info.address.len, (const char *)info.address.ptr, free_index(cluster));
+    return why->len == 0;
+}
+
+/* The new node must find all others. A single node hasn't known its own name, and nodes that found
+ * each other by multicast DNS have none. */
+static void complete_addresses(struct cluster *cluster, struct span reached)
+{
+    for (uint32_t node = 0; node < cluster->roster.count; node++) {
+        struct roster_entry entry = cluster->roster.entries[node];
+        struct peer_info info = {.address = reached};
+        bool known =
+            node == cluster->self || (peers_get_node(cluster->peers, node, &info) && info.alive);
+        if (entry.listed && entry.address[0] == '\0' && known && info.address.len > 0 &&
+            roster_set_address(&entry, info.address))
+            roster_change(&cluster->roster, node, entry);
+    }
+}
+
+void changes_on_moved(void *ctx, uint32_t node, const char *address)
+{
+    struct cluster *cluster = ctx;
+    struct roster_entry entry = cluster->roster.entries[node];
+    if (!roster_set_address(&entry, span_str(address)))
+        return;
+    roster_change(&cluster->roster, node, entry);
+    log_info(cluster->config.log, "cluster.node_moved", "node=%u address=%s", node, address);
+    publish(cluster);
+}

@@ -1,0 +1,135 @@
+/* Asks the supervisor and looks at what other nodes have said. */
+#include "netd/cluster/formats.h"
+
+#include "common/data_format.h"
+
+static enum format_answer ask_nodes(const struct formats *formats, uint64_t format,
+                                    struct buf *error);
+static void explain_older(uint32_t node, const struct peer_info *info, struct buf *error);
+static void explain_wait(const struct formats *formats, uint64_t format, struct buf *error);
+
+void formats_init(struct formats *formats, struct peers *peers, uint64_t own, uint64_t wait_ms_max)
+{
+    *formats = (struct formats){.peers = peers,
+                                .own = own,
+                                .ready = own,
+                                .needed = own,
+                                .asked = own,
+                                .wait_ms_max = wait_ms_max};
+}
+
+enum format_answer formats_ask(struct formats *formats, uint64_t format, uint64_t now_ms,
+                               struct buf *error)
+{
+    if (format <= formats->ready)
+        return FORMAT_READY;
+    enum format_answer answer = ask_nodes(formats, format, error);
+    if (answer == FORMAT_REFUSED)
+        return answer;
+    formats->needed = max_u64(formats->needed, format);
+    if (answer == FORMAT_READY && formats->own >= format) {
+        formats->ready = format;
+        formats->since_ms = 0;
+        if (formats->peers != NULL)
+            peers_send_format(formats->peers, format);
+        return FORMAT_READY;
+    }
+    /* After such a pause, who waited before has left. */
+    if (formats->since_ms == 0 || now_ms - formats->waited_ms > formats->wait_ms_max)
+        formats->since_ms = now_ms;
+    formats->waited_ms = now_ms;
+    if (now_ms - formats->since_ms > formats->wait_ms_max) {
+        explain_wait(formats, format, error);
+        return FORMAT_REFUSED;
+    }
+    formats->waits = true;
+    return FORMAT_WAIT;
+}
+
+/* Where this node has raised its format, nodes that know less have no session with it any more. So
+ * only those that are alive count then. */
+static enum format_answer ask_nodes(const struct formats *formats, uint64_t format,
+                                    struct buf *error)
+{
+    enum format_answer answer = FORMAT_READY;
+    struct peer_info info;
+    for (uint32_t node = 0; formats->peers != NULL && node < peers_count(formats->peers); node++) {
+        if (!peers_get_node(formats->peers, node, &info))
+            continue;
+        if (formats->own < format && info.boot == 0) {
+            buf_printf(error,
+                       "node %u hasn't been heard since this one was started: this needs %s or "
+                       "newer on all nodes",
+                       node, data_format_version((unsigned)format));
+            return FORMAT_REFUSED;
+        }
+        if (formats->own < format && info.knows < format) {
+            explain_older(node, &info, error);
+            return FORMAT_REFUSED;
+        }
+        if (info.alive && info.format < format)
+            answer = FORMAT_WAIT;
+    }
+    return answer;
+}
+
+bool formats_are_known(const struct formats *formats, uint64_t format, struct buf *error)
+{
+    struct peer_info info;
+    for (uint32_t node = 0; formats->peers != NULL && node < peers_count(formats->peers); node++)
+        if (peers_get_node(formats->peers, node, &info) && info.boot != 0 && info.knows < format) {
+            explain_older(node, &info, error);
+            return false;
+        }
+    return true;
+}
+
+static void explain_older(uint32_t node, const struct peer_info *info, struct buf *error)
+{
+    buf_printf(error, "node %u runs %.*s: upgrade it first", node, (int)info->version.len,
+               (const char *)info->version.ptr);
+}
+
+static void explain_wait(const struct formats *formats, uint64_t format, struct buf *error)
+{
+    struct peer_info info;
+    uint32_t node = 0;
+    while (formats->own >= format && formats->peers != NULL && node < peers_count(formats->peers) &&
+           !(peers_get_node(formats->peers, node, &info) && info.alive && info.format < format))
+        node++;
+    if (formats->own < format)
+        buf_printf(error, "this node can't write its meta.json: its log says why");
+    else
+        buf_printf(error, "node %u can't write its meta.json: its log says why", node);
+}
+
+uint64_t formats_take_question(struct formats *formats)
+{
+    uint64_t heard = formats->peers != NULL ? peers_format_heard(formats->peers) : 0;
+    uint64_t wanted = max_u64(formats->needed, min_u64(heard, DATA_FORMAT));
+    if (wanted <= formats->asked)
+        return 0;
+    formats->asked = wanted;
+    return wanted;
+}
+
+void formats_on_raised(struct formats *formats, uint64_t format)
+{
+    formats->own = max_u64(formats->own, format);
+    formats->news = true;
+    if (formats->peers != NULL)
+        peers_set_format(formats->peers, formats->own);
+}
+
+void formats_tick(struct formats *formats)
+{
+    formats->news |= formats->waits;
+}
+
+bool formats_take_news(struct formats *formats)
+{
+    bool news = formats->news;
+    formats->news = false;
+    formats->waits &= !news;
+    return news;
+}

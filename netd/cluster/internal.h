@@ -1,0 +1,109 @@
+/* What the files behind relay.h share. relay.c (messages and turns) uses changes.c (the list of
+ * nodes), report.c (what is told and shown) and moves.c (where copies belong). */
+#pragma once
+
+#include "common/placement.h"
+#include "netd/cluster/relay.h"
+
+/* A bucket, as far as this node has to do with it. */
+struct local_bucket {
+    bool placed;             /* this node holds a replica */
+    bool held;               /* the supervisor says so; with a list, that decides */
+    bool linked;             /* its process is there */
+    bool known;              /* it has said what it is */
+    bool voteless;           /* as it said last; also while it is new and hasn't said anything */
+    enum bucket_state state; /* as the supervisor says */
+    struct msg_replica_state last;
+};
+
+/* An answer to this node was dropped, so later answers must be dropped, too: the node has to ask
+ * again. */
+struct broken_link {
+    uint32_t bucket, node;
+    uint64_t boot;
+};
+
+struct cluster_stats {
+    uint64_t relays_in, relays_out, relays_dropped, links_broken;
+};
+
+/* The other nodes that have a copy of a bucket, by their last gossip. */
+struct holders {
+    uint32_t count;
+    struct holder {
+        uint32_t node;
+        bool alive, votes;
+    } list[2 * REPLICAS_MAX];
+};
+
+/* All of it is empty while there is no list. */
+struct moves {
+    enum placement_rank ranks[NODE_COUNT_MAX];
+    uint64_t silent_ms[NODE_COUNT_MAX]; /* unheard, while most others were heard */
+    struct placement *wanted;           /* by bucket */
+    struct holders *holders;            /* by bucket */
+    bool stale;                         /* holders are older than the gossip */
+    uint32_t fed; /* the bucket whose new copies get their entries first; VIEW_NONE: none */
+    uint64_t ticked_ms, hold_at_ms;
+};
+
+/* How fast new copies grow. */
+struct speed {
+    uint64_t measured_ms;
+    uint64_t bytes_left; /* at that time */
+    uint64_t bytes_per_s;
+};
+
+struct cluster {
+    struct cluster_config config;
+    struct peers *peers;  /* NULL: a single node */
+    struct roster roster; /* empty: the nodes are those of the birth */
+    uint32_t self, bucket_count;
+    struct buf self_name; /* host:port of network.peers, where there is one */
+    struct local_bucket *locals;
+    struct broken_link *broken;
+    uint32_t broken_count, broken_cap;
+    bool stopping;
+
+    uv_timer_t patience;
+    uint64_t patience_ms;
+    bool patient; /* the timer runs */
+
+    bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
+    struct buf gossip;
+    uint64_t tick_at_ms, load_at_ms, load, commands, users;
+    uint64_t started_ms; /* loop time */
+
+    struct buf report_nodes, report_replicas, report_problems, report_moving;
+    struct cluster_stats stats;
+    struct speed speed;
+    struct moves moves;
+};
+
+static inline bool cluster_is_listed(const struct cluster *cluster)
+{
+    return cluster->roster.count > 0;
+}
+
+/* --- moves.c: only with a list --- */
+/* The list is there for the first time, or has changed. */
+void moves_on_roster(struct cluster *cluster);
+/* Whether this node has the bucket, or its process, has changed. */
+void moves_on_local(struct cluster *cluster, uint32_t bucket);
+void moves_tick(struct cluster *cluster, uint64_t now_ms);
+
+/* --- report.c --- */
+/* Gives peers what this node tells the others. */
+void report_gossip(struct cluster *cluster);
+/* Once a second. */
+void report_measure_speed(struct cluster *cluster, uint64_t now_ms);
+
+/* --- changes.c --- */
+/* Merges node_entry records into the list. */
+void changes_take(struct cluster *cluster, struct span records);
+/* Answers the supervisor. */
+void changes_on_request(struct cluster *cluster, const struct msg_change_req *request);
+/* As peers_callbacks has them. */
+void changes_on_join(void *ctx, const struct msg_join_req *request, const char *ip,
+                     struct buf *answer);
+void changes_on_moved(void *ctx, uint32_t node, const char *address);

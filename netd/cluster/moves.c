@@ -1,0 +1,272 @@
+/* Where copies belong, and where they are. Tells the local buckets the first, the router the
+ * second, and asks wanted nodes to run the buckets that are led here. The leader of each bucket
+ * does the rest (docs/replication.md). */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "netd/cluster/internal.h"
+
+#define HOLD_MS 300U
+/* Ticks that are further apart: this process stood still, and can't tell who was silent. */
+#define TICK_MS_MAX 1000U
+
+static bool rank_nodes(struct cluster *cluster, uint64_t passed_ms);
+static void place(struct cluster *cluster);
+static void find_holders(struct cluster *cluster);
+static void forget_replaced(struct cluster *cluster, uint32_t bucket);
+static void route(struct cluster *cluster, uint32_t bucket);
+static void choose_fed(struct cluster *cluster);
+static void tell_wanted(const struct cluster *cluster, uint32_t bucket);
+static void send_holds(const struct cluster *cluster, uint32_t bucket);
+
+static bool is_alive(const struct cluster *cluster, uint32_t node)
+{
+    return node == cluster->self ||
+           (cluster->peers != NULL && peers_boot(cluster->peers, node) != 0);
+}
+
+static const struct holder *find_holder(const struct holders *holders, uint32_t node)
+{
+    for (uint32_t i = 0; i < holders->count; i++) {
+        if (holders->list[i].node == node)
+            return &holders->list[i];
+    }
+    return NULL;
+}
+
+void moves_on_roster(struct cluster *cluster)
+{
+    struct moves *moves = &cluster->moves;
+    if (moves->wanted == NULL) {
+        moves->wanted = calloc(cluster->bucket_count, sizeof *moves->wanted);
+        moves->holders = calloc(cluster->bucket_count, sizeof *moves->holders);
+        ASSERT(moves->wanted != NULL && moves->holders != NULL);
+        moves->fed = VIEW_NONE;
+        for (uint32_t i = 0; i < cluster->bucket_count; i++)
+            cluster->locals[i].placed = cluster->locals[i].held;
+    }
+    rank_nodes(cluster, 0);
+    place(cluster);
+    find_holders(cluster);
+}
+
+void moves_on_local(struct cluster *cluster, uint32_t bucket)
+{
+    route(cluster, bucket);
+    tell_wanted(cluster, bucket);
+}
+
+void moves_tick(struct cluster *cluster, uint64_t now_ms)
+{
+    struct moves *moves = &cluster->moves;
+    uint64_t passed_ms = now_ms - moves->ticked_ms;
+    moves->ticked_ms = now_ms;
+    if (rank_nodes(cluster, passed_ms <= TICK_MS_MAX ? passed_ms : 0))
+        place(cluster);
+    if (moves->stale)
+        find_holders(cluster);
+    choose_fed(cluster);
+    if (now_ms < moves->hold_at_ms)
+        return;
+    moves->hold_at_ms = now_ms + HOLD_MS;
+    for (uint32_t i = 0; i < cluster->bucket_count; i++)
+        send_holds(cluster, i);
+}
+
+/* --- Where copies belong --- */
+
+/* Who hears few others is more likely the one that is cut off. */
+static bool hears_most(const struct cluster *cluster)
+{
+    uint32_t count = 0;
+    uint32_t heard = 0;
+    for (uint32_t node = 0; node < cluster->roster.count; node++) {
+        const struct roster_entry *entry = &cluster->roster.entries[node];
+        bool alive = is_alive(cluster, node);
+        count += entry->listed && (alive || !entry->removed);
+        heard += entry->listed && alive;
+    }
+    return 2 * heard > count;
+}
+
+/* True: a rank has changed. */
+static bool rank_nodes(struct cluster *cluster, uint64_t passed_ms)
+{
+    struct moves *moves = &cluster->moves;
+    uint64_t silent_ms_max = cluster->config.config->cluster.replace_after_ms;
+    uint64_t counted_ms = hears_most(cluster) ? passed_ms : 0;
+    bool changed = false;
+    for (uint32_t node = 0; node < cluster->roster.count; node++) {
+        const struct roster_entry *entry = &cluster->roster.entries[node];
+        bool alive = is_alive(cluster, node);
+        moves->silent_ms[node] = alive || !entry->listed ? 0 : moves->silent_ms[node] + counted_ms;
+        enum placement_rank rank = RANK_WANTED;
+        if (!entry->listed)
+            rank = RANK_NONE;
+        else if (entry->removed)
+            rank = alive ? RANK_REMOVED : RANK_GONE;
+        else if (silent_ms_max != 0 && moves->silent_ms[node] >= silent_ms_max)
+            rank = RANK_SILENT;
+        if (rank == RANK_SILENT && moves->ranks[node] != rank)
+            log_warn(cluster->config.log, "cluster.node_silent",
+                     "node=%u for_ms=%lu effect=\"other nodes take its copies, if there are "
+                     "enough\"",
+                     node, moves->silent_ms[node]);
+        changed |= moves->ranks[node] != rank;
+        moves->ranks[node] = rank;
+    }
+    return changed;
+}
+
+static void place(struct cluster *cluster)
+{
+    struct moves *moves = &cluster->moves;
+    placement_wanted(moves->ranks, cluster->roster.count,
+                     cluster->config.config->replication.factor, cluster->bucket_count,
+                     moves->wanted);
+    moves->stale = true;
+    for (uint32_t i = 0; i < cluster->bucket_count; i++)
+        tell_wanted(cluster, i);
+}
+
+/* --- Where they are --- */
+
+static void add_holders(struct cluster *cluster, bool alive)
+{
+    struct peer_info info;
+    for (uint32_t node = 0; cluster->peers != NULL && node < peers_count(cluster->peers); node++) {
+        if (!peers_get_node(cluster->peers, node, &info) || info.alive != alive)
+            continue;
+        for (unsigned i = 0; i < info.bucket_count; i++) {
+            struct holders *holders = &cluster->moves.holders[info.buckets[i].bucket];
+            if (holders->count < sizeof holders->list / sizeof *holders->list)
+                holders->list[holders->count++] = (struct holder){
+                    .node = node,
+                    .alive = alive,
+                    .votes = info.buckets[i].voteless == 0 && info.buckets[i].last_idx != 0};
+        }
+    }
+}
+
+static void find_holders(struct cluster *cluster)
+{
+    cluster->moves.stale = false;
+    for (uint32_t i = 0; i < cluster->bucket_count; i++)
+        cluster->moves.holders[i].count = 0;
+    add_holders(cluster, true);
+    add_holders(cluster, false);
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) {
+        forget_replaced(cluster, i);
+        route(cluster, i);
+    }
+}
+
+static bool votes(const struct cluster *cluster, uint32_t bucket, uint32_t node)
+{
+    const struct local_bucket *local = &cluster->locals[bucket];
+    const struct holder *holder = find_holder(&cluster->moves.holders[bucket], node);
+    if (node == cluster->self)
+        return local->known && !local->voteless;
+    return holder != NULL && holder->alive && holder->votes;
+}
+
+/* A node that is away can't say that its copy is gone. It is when all wanted nodes vote. */
+static void forget_replaced(struct cluster *cluster, uint32_t bucket)
+{
+    const struct placement *wanted = &cluster->moves.wanted[bucket];
+    struct holders *holders = &cluster->moves.holders[bucket];
+    for (uint32_t i = 0; i < wanted->count; i++) {
+        if (!votes(cluster, bucket, wanted->nodes[i]))
+            return;
+    }
+    while (holders->count > 0 && !holders->list[holders->count - 1].alive)
+        peers_forget_bucket(cluster->peers, holders->list[--holders->count].node, bucket);
+}
+
+static void add_node(struct router_nodes *nodes, uint32_t node, bool alive)
+{
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        if (nodes->list[i].node == node)
+            return;
+    }
+    if (nodes->count < ROUTER_NODES_MAX)
+        nodes->list[nodes->count++] = (struct router_node){.node = node, .alive = alive};
+}
+
+/* Wanted nodes that are away count, too: the router asks them as soon as they are back. */
+static void route(struct cluster *cluster, uint32_t bucket)
+{
+    const struct local_bucket *local = &cluster->locals[bucket];
+    const struct holders *holders = &cluster->moves.holders[bucket];
+    const struct placement *wanted = &cluster->moves.wanted[bucket];
+    struct router_nodes nodes = {0};
+    if (local->placed || local->linked)
+        add_node(&nodes, cluster->self, true);
+    for (unsigned pass = 0; pass < 2; pass++) { /* voters first */
+        for (uint32_t i = 0; i < holders->count; i++) {
+            const struct holder *holder = &holders->list[i];
+            if (holder->alive && (holder->votes || pass == 1))
+                add_node(&nodes, holder->node, is_alive(cluster, holder->node));
+        }
+    }
+    for (uint32_t i = 0; i < wanted->count; i++) {
+        if (!is_alive(cluster, wanted->nodes[i]))
+            add_node(&nodes, wanted->nodes[i], false);
+    }
+    router_set_nodes(cluster->config.router, bucket, &nodes);
+}
+
+/* --- What buckets and nodes are told --- */
+
+static bool feeds(const struct cluster *cluster, uint32_t bucket)
+{
+    return cluster->locals[bucket].known && cluster->locals[bucket].last.feeds;
+}
+
+/* One bucket at a time: its new copy votes sooner, and the limit of speed holds for the node. */
+static void choose_fed(struct cluster *cluster)
+{
+    struct moves *moves = &cluster->moves;
+    if (moves->fed != VIEW_NONE && feeds(cluster, moves->fed))
+        return;
+    uint32_t next = VIEW_NONE;
+    for (uint32_t i = 0; i < cluster->bucket_count && next == VIEW_NONE; i++)
+        next = feeds(cluster, i) ? i : VIEW_NONE;
+    if (next == moves->fed)
+        return;
+    moves->fed = next;
+    for (uint32_t i = 0; i < cluster->bucket_count; i++)
+        tell_wanted(cluster, i);
+}
+
+static void tell_wanted(const struct cluster *cluster, uint32_t bucket)
+{
+    const struct moves *moves = &cluster->moves;
+    struct buf *out = links_outbox(cluster->config.links, bucket, false);
+    /* Older programs must refuse the directory before a copy moves. */
+    if (out == NULL || cluster->config.format < DATA_FORMAT_GROWTH)
+        return;
+    struct buf nodes = {0};
+    for (uint32_t i = 0; i < moves->wanted[bucket].count; i++)
+        rec_pack_wanted_node(&nodes,
+                             &(struct rec_wanted_node){.node = moves->wanted[bucket].nodes[i]});
+    msg_pack_wanted(
+        out, &(struct msg_wanted){.nodes = buf_span(&nodes),
+                                  .bytes_per_s = cluster->config.config->cluster.copy_bytes_per_s,
+                                  .waits = moves->fed != VIEW_NONE && moves->fed != bucket});
+    buf_release(&nodes);
+}
+
+static void send_holds(const struct cluster *cluster, uint32_t bucket)
+{
+    const struct local_bucket *local = &cluster->locals[bucket];
+    const struct placement *wanted = &cluster->moves.wanted[bucket];
+    if (!local->known || local->last.role != VIEW_LEADER)
+        return;
+    for (uint32_t i = 0; i < wanted->count; i++) {
+        uint32_t node = wanted->nodes[i];
+        if (node != cluster->self && find_holder(&cluster->moves.holders[bucket], node) == NULL)
+            peers_send_hold(cluster->peers, node, bucket);
+    }
+}

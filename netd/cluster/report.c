@@ -1,0 +1,242 @@
+/* What this node tells the others of itself, and what it shows of the cluster. */
+#include "netd/cluster/internal.h"
+
+#define GOSSIP_KEEP_BYTES 65536U
+/* A new measurement of speed counts for a quarter. */
+#define SPEED_SHARE 4U
+
+static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t bucket);
+static enum node_health health_of(const struct cluster *cluster);
+static void place_in_view(const struct cluster *cluster, struct cluster_view *view);
+static void view_self(const struct cluster *cluster, struct rec_report_node *node);
+static void view_peer(const struct cluster *cluster, const struct peer_info *info,
+                      struct rec_report_node *node);
+
+void report_gossip(struct cluster *cluster)
+{
+    buf_clear(&cluster->gossip, GOSSIP_KEEP_BYTES);
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) {
+        struct rec_gossip_bucket bucket = describe(cluster, i);
+        if (cluster->locals[i].placed)
+            rec_pack_gossip_bucket(&cluster->gossip, &bucket);
+    }
+    peers_set_gossip(cluster->peers, health_of(cluster), cluster->load, buf_span(&cluster->gossip),
+                     cluster->gossip_now);
+    cluster->gossip_changed = cluster->gossip_now = false;
+}
+
+/* Of a process that isn't there nothing is said but that. */
+static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t bucket)
+{
+    const struct local_bucket *local = &cluster->locals[bucket];
+    struct rec_gossip_bucket out = {
+        .bucket = bucket, .state = local->state, .voteless = local->voteless};
+    if (local->state == BUCKET_UP && !local->linked)
+        out.state = BUCKET_STARTING;
+    /* The only replica leads, unless the end of its log is lost. */
+    bool lost_end = cluster->config.config->replication.factor == 1 &&
+                    !cluster_is_listed(cluster) && local->known && local->last.damaged &&
+                    !local->last.settled;
+    if (cluster->peers == NULL && local->linked) {
+        out.role = lost_end ? VIEW_FOLLOWER : VIEW_LEADER;
+        out.leader = lost_end ? 0 : cluster->self + 1;
+        out.damaged = local->known && local->last.damaged;
+        out.full = local->known && local->last.full;
+        out.ready = true;
+    } else if (local->linked && local->known) {
+        out.role = lost_end ? VIEW_FOLLOWER : local->last.role;
+        out.term = local->last.term;
+        out.leader = lost_end ? 0 : local->last.leader;
+        out.commit_idx = local->last.commit_idx;
+        out.last_idx = local->last.last_idx;
+        out.ready = local->last.ready;
+        out.damaged = local->last.damaged;
+        out.full = local->last.full;
+        out.bytes = local->last.bytes;
+    }
+    return out;
+}
+
+static enum node_health health_of(const struct cluster *cluster)
+{
+    if (cluster->stopping)
+        return NODE_STOPPING;
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) {
+        const struct local_bucket *local = &cluster->locals[i];
+        if (local->placed && (!local->linked || (local->known && local->last.damaged)))
+            return NODE_DEGRADED;
+    }
+    return NODE_HEALTHY;
+}
+
+/* --- What is known --- */
+
+void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
+{
+    const struct config *c = cluster->config.config;
+    if (cluster_is_listed(cluster))
+        place_in_view(cluster, ret_view);
+    else
+        view_init(ret_view, c->node.count, cluster->bucket_count, c->replication.factor);
+    for (uint32_t i = 0; i < ret_view->node_count; i++) {
+        struct peer_info info;
+        if (i == cluster->self)
+            view_self(cluster, &ret_view->nodes[i]);
+        if (cluster->peers == NULL || !peers_get_node(cluster->peers, i, &info))
+            continue;
+        view_peer(cluster, &info, &ret_view->nodes[i]);
+        for (unsigned k = 0; k < info.bucket_count; k++)
+            view_hear(ret_view, i, &info.buckets[k]);
+    }
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) {
+        struct rec_gossip_bucket bucket = describe(cluster, i);
+        if (cluster->locals[i].placed)
+            view_hear(ret_view, cluster->self, &bucket);
+    }
+    view_finish(ret_view);
+}
+
+static void place_in_view(const struct cluster *cluster, struct cluster_view *view)
+{
+    view_init_listed(view, &cluster->roster, cluster->bucket_count);
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) {
+        const struct holders *holders = &cluster->moves.holders[i];
+        view_add_bucket(view, i, &cluster->moves.wanted[i]);
+        if (cluster->locals[i].placed)
+            view_add_holder(view, i, cluster->self);
+        for (uint32_t k = 0; k < holders->count; k++)
+            view_add_holder(view, i, holders->list[k].node);
+    }
+}
+
+void report_measure_speed(struct cluster *cluster, uint64_t now_ms)
+{
+    struct speed *speed = &cluster->speed;
+    struct cluster_view view;
+    if (!cluster_is_listed(cluster))
+        return;
+    cluster_get_view(cluster, &view);
+    uint64_t left = view.moving.bytes - view.moving.bytes_done;
+    if (left == 0) {
+        speed->bytes_per_s = 0;
+    } else if (left <= speed->bytes_left) {
+        uint64_t last = (speed->bytes_left - left) * 1000 / (now_ms - speed->measured_ms);
+        uint64_t before = speed->bytes_per_s != 0 ? speed->bytes_per_s : last;
+        speed->bytes_per_s = (before * (SPEED_SHARE - 1) + last) / SPEED_SHARE;
+    }
+    speed->bytes_left = left;
+    speed->measured_ms = now_ms;
+    view_release(&view);
+}
+
+static void view_self(const struct cluster *cluster, struct rec_report_node *node)
+{
+    const struct config *c = cluster->config.config;
+    node->self = node->alive = true;
+    node->name = span_str(c->network.client_address);
+    if (cluster->peers != NULL) {
+        struct peers_totals totals;
+        peers_get_totals(cluster->peers, &totals);
+        node->bytes_in = totals.stats.bytes_in;
+        node->bytes_out = totals.stats.bytes_out;
+        node->items_dropped = totals.stats.items_dropped;
+        const struct roster_entry *own = roster_find(&cluster->roster, cluster->self);
+        node->name = own != NULL && cluster->self_name.len == 0 ? span_str(own->address)
+                                                                : buf_span(&cluster->self_name);
+        node->address = span_str(c->network.cluster_address);
+    }
+    node->version = span_str(SIERRADB_VERSION);
+    node->boot = cluster->config.boot;
+    node->age_ms = cluster->config.age_ms;
+    node->since_ms = uv_now(cluster->config.loop) - cluster->started_ms;
+    node->health = health_of(cluster);
+    node->load = cluster->load;
+    node->users = cluster->users;
+}
+
+static void view_peer(const struct cluster *cluster, const struct peer_info *info,
+                      struct rec_report_node *node)
+{
+    uint64_t now = uv_now(cluster->config.loop);
+    node->name = info->name;
+    node->address = info->address;
+    node->found = info->found;
+    node->refusal = info->refusal;
+    node->version = info->version;
+    node->alive = info->alive;
+    node->plain = info->plain;
+    node->boot = info->boot;
+    node->age_ms = info->age_ms;
+    node->since_ms = now - max_u64(info->changed_ms, cluster->started_ms);
+    node->silent_ms = info->heard_ms == 0 ? node->since_ms : now - info->heard_ms;
+    node->rtt_us = info->rtt_us;
+    node->health = info->health;
+    node->load = info->load;
+    node->users = info->users;
+    node->bytes_in = info->stats.bytes_in;
+    node->bytes_out = info->stats.bytes_out;
+    node->items_dropped = info->stats.items_dropped;
+}
+
+void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_report)
+{
+    struct cluster_view view;
+    cluster_get_view(cluster, &view);
+    buf_clear(&cluster->report_nodes, 0);
+    buf_clear(&cluster->report_replicas, 0);
+    buf_clear(&cluster->report_problems, 0);
+    buf_clear(&cluster->report_moving, 0);
+    for (uint32_t i = 0; i < view.node_count; i++) {
+        if (view_shows(&view, i))
+            rec_pack_report_node(&cluster->report_nodes, &view.nodes[i]);
+    }
+    if (cluster->speed.bytes_per_s != 0)
+        view.moving.left_ms =
+            (view.moving.bytes - view.moving.bytes_done) * 1000 / cluster->speed.bytes_per_s;
+    if (view.moving.copies > 0)
+        rec_pack_report_moving(&cluster->report_moving, &view.moving);
+    for (uint32_t i = 0; i < view.replica_count; i++)
+        rec_pack_report_replica(&cluster->report_replicas, &view.replicas[i]);
+    buf_append_span(&cluster->report_problems, buf_span(&view.problems));
+    *ret_report = (struct msg_report_reply){.nodes = buf_span(&cluster->report_nodes),
+                                            .replicas = buf_span(&cluster->report_replicas),
+                                            .problems = buf_span(&cluster->report_problems),
+                                            .state = view.state,
+                                            .node_count = view.nodes_shown,
+                                            .copies = view.copies,
+                                            .moving = buf_span(&cluster->report_moving)};
+    view_release(&view);
+}
+
+/* "refused node 0 refuses this node: ...": the first node that does. */
+static void print_refusal(const struct cluster *cluster, struct buf *out)
+{
+    struct peer_info info;
+    for (uint32_t i = 0; i < peers_count(cluster->peers); i++) {
+        if (!peers_get_node(cluster->peers, i, &info) || !info.refuses_us)
+            continue;
+        buf_printf(out, "refused %.*s\n", (int)info.refusal.len, (const char *)info.refusal.ptr);
+        return;
+    }
+}
+
+void cluster_print_stats(struct cluster *cluster, struct buf *out)
+{
+    const struct cluster_stats *stats = &cluster->stats;
+    if (cluster->peers != NULL) {
+        buf_printf(out,
+                   "relays_in %lu\nrelays_out %lu\nrelays_dropped %lu\nremote_links_broken %lu\n",
+                   stats->relays_in, stats->relays_out, stats->relays_dropped, stats->links_broken);
+        peers_print_stats(cluster->peers, out);
+        print_refusal(cluster, out);
+    }
+    struct cluster_view view;
+    cluster_get_view(cluster, &view);
+    for (uint32_t i = 0; i < view.replica_count; i++) {
+        const struct rec_report_replica *r = &view.replicas[i];
+        if (r->node == cluster->self && view.buckets[r->bucket].leader != VIEW_NONE)
+            buf_printf(out, "bucket_%lu_lag %lu\n", r->bucket, r->lag);
+    }
+    view_print_reasons(&view, out);
+    view_release(&view);
+}

@@ -1,0 +1,233 @@
+/* Keys, names, ids and options of the commands for consumer groups. */
+#include "netd/commands/args_groups.h"
+
+#include "common/limits.h"
+
+#define AUTOCLAIM_COUNT_DEFAULT 100
+
+static bool take_name(struct args *args, const char *what, struct span *ret_name);
+static struct group_place place_from(const struct key *key, struct entry_id id);
+static bool group_start_options(struct args *args, struct msg_group_req *req);
+
+bool args_group_key(struct args *args, uint32_t partition_count, struct key *ret_key)
+{
+    if (!args_key(args, partition_count, ret_key))
+        return false;
+    unsigned most = key_is_category(ret_key) ? CATEGORY_LEN_MAX : EVENT_NAME_LEN_MAX;
+    if (ret_key->kind == KEY_NONE || (ret_key->kind == KEY_STREAM && ret_key->name.ptr[0] == '$'))
+        return args_no_virtual_key(args, partition_count);
+    if (ret_key->kind != KEY_OF_GROUPS || ret_key->name.len <= most)
+        return true;
+    buf_printf(args->error, "expected at most %u bytes behind %.4s, but got %zu", most,
+               (const char *)ret_key->text.ptr, ret_key->name.len);
+    return false;
+}
+
+bool args_group_name(struct args *args, struct span *ret_name)
+{
+    return take_name(args, "group", ret_name);
+}
+
+bool args_consumer(struct args *args, struct span *ret_name)
+{
+    return args_holder(args, ret_name) &&
+           (ret_name->len == 0 || ret_name->ptr[0] != '$' ||
+            args_fail(args, "names of consumers can't begin with $: those are the server's"));
+}
+
+bool args_holder(struct args *args, struct span *ret_name)
+{
+    return take_name(args, "consumer", ret_name);
+}
+
+static bool take_name(struct args *args, const char *what, struct span *ret_name)
+{
+    if (args->left == 0)
+        return args_fail(args, "syntax error");
+    if (args->at->value.len > GROUP_NAME_LEN_MAX) {
+        buf_printf(args->error, "a %s's name has at most %u bytes, but got %zu", what,
+                   GROUP_NAME_LEN_MAX, args->at->value.len);
+        return false;
+    }
+    *ret_name = args->at->value;
+    args->at++;
+    args->left--;
+    return true;
+}
+
+/* --- ids --- */
+
+bool args_place(struct args *args, const struct key *key, struct group_place *ret_place)
+{
+    struct entry_id id;
+    if (!args_entry_id(args, &id))
+        return false;
+    *ret_place = place_from(key, id);
+    if (key->kind == KEY_OF_GROUPS ? id.sub == 0 : id.sub != 1)
+        ret_place->number = NO_EVENT;
+    return true;
+}
+
+bool args_places(struct args *args, const struct key *key, struct buf *places)
+{
+    struct group_place place;
+    while (args->left > 0) {
+        if (!args_place(args, key, &place))
+            return false;
+        BUF_PUSH(struct group_place, places, place);
+    }
+    return true;
+}
+
+bool args_place_after(struct args *args, const struct key *key, struct group_place *ret_place)
+{
+    struct entry_id id;
+    if (!args_entry_id(args, &id))
+        return false;
+    id.sub += id.sub < UINT64_MAX;
+    *ret_place = place_from(key, id);
+    return true;
+}
+
+bool args_place_from(struct args *args, const struct key *key, struct group_place *ret_place)
+{
+    struct entry_id id;
+    if (!args_range_end(args, false, &id))
+        return false;
+    *ret_place = place_from(key, id);
+    return true;
+}
+
+bool args_place_to(struct args *args, const struct key *key, struct group_place *ret_place)
+{
+    struct entry_id id;
+    if (!args_range_end(args, true, &id))
+        return false;
+    id.sub += id.sub < UINT64_MAX;
+    *ret_place = place_from(key, id);
+    return true;
+}
+
+/* The first place whose id isn't below this one. */
+static struct group_place place_from(const struct key *key, struct entry_id id)
+{
+    if (key->kind == KEY_OF_GROUPS)
+        return (struct group_place){(uint32_t)min_u64(id.number, PARTITION_COUNT_MAX),
+                                    id.sub - (id.sub > 0)};
+    return (struct group_place){key->partition, id.number + (id.sub > 1 && id.number < UINT64_MAX)};
+}
+
+/* --- options --- */
+
+bool args_group_start(struct args *args, const struct key *key, struct msg_group_req *req)
+{
+    struct args id = *args;
+    struct group_place first = {0};
+    bool moves = req->op == GROUP_MOVE;
+    args->at++;
+    args->left--;
+    if (!group_start_options(args, req))
+        return false;
+    req->number = GROUP_AT_END;
+    if (args_take_word(&id, "$") || (moves && args_take_word(&id, "+")))
+        return true;
+    if (!(moves && args_take_word(&id, "-")) && !args_place_after(&id, key, &first))
+        return false;
+    req->number = first.number;
+    return key->kind != KEY_OF_GROUPS || (first.partition == 0 && first.number == 0) ||
+           args_fail(args, "a group of all partitions begins at 0 or at $: each partition has "
+                           "ids of its own");
+}
+
+/* ENTRIESREAD tells nothing new: numbers have no gaps. */
+static bool group_start_options(struct args *args, struct msg_group_req *req)
+{
+    int64_t read;
+    while (args->left > 0) {
+        if (req->op == GROUP_CREATE && args_take_word(args, "MKSTREAM")) {
+            req->flags |= GROUP_MAKE_STREAM;
+        } else if (args->left < 2 || !args_take_word(args, "ENTRIESREAD")) {
+            buf_printf(args->error,
+                       "unknown subcommand or wrong number of arguments for '%s'. Try XGROUP HELP.",
+                       req->op == GROUP_CREATE ? "CREATE" : "SETID");
+            return false;
+        } else if (!args_integer(args, NULL, &read)) {
+            return false;
+        } else if (read < -1) {
+            return args_fail(args, "value for ENTRIESREAD must be positive or -1");
+        }
+    }
+    return true;
+}
+
+bool args_nack(struct args *args, uint64_t *ret_mode)
+{
+    int64_t count;
+    if (args_take_word(args, "SILENT"))
+        *ret_mode = NACK_SILENT;
+    else if (args_take_word(args, "FAIL"))
+        *ret_mode = NACK_FAIL;
+    else if (args_take_word(args, "FATAL"))
+        *ret_mode = NACK_FATAL;
+    else
+        return args_fail(args, "mode must be SILENT, FAIL, or FATAL");
+    if (!args_take_word(args, "IDS"))
+        return args_fail(args, "syntax error, expected IDS keyword");
+    static const char no_count[] = "numids must be a positive integer";
+    if (!args_integer(args, no_count, &count))
+        return false;
+    if (count < 1)
+        return args_fail(args, no_count);
+    return count == args->left || args_fail(args, "number of IDs doesn't match numids");
+}
+
+bool args_claimer(struct args *args, const char *command, struct msg_group_req *req)
+{
+    int64_t idle_ms;
+    if (!args_consumer(args, &req->consumer))
+        return false;
+    if (!args_integer(args, "Invalid min-idle-time argument for ", &idle_ms))
+        return args_fail(args, command);
+    req->idle_ms = idle_ms > 0 ? (uint64_t)idle_ms : 0;
+    return true;
+}
+
+bool args_claim(struct args *args, const struct key *key, struct buf *places, uint64_t *flags)
+{
+    static const char *const unsupported[] = {"IDLE", "TIME", "RETRYCOUNT", "FORCE", "LASTID"};
+    struct group_place place;
+    while (args->left > 0 && args_is_entry_id(args)) {
+        if (!args_place(args, key, &place))
+            return false;
+        BUF_PUSH(struct group_place, places, place);
+    }
+    while (args_take_word(args, "JUSTID"))
+        *flags |= GROUP_JUST_IDS;
+    if (args->left == 0)
+        return true;
+    for (unsigned i = 0; i < sizeof unsupported / sizeof *unsupported; i++) {
+        if (args_take_word(args, unsupported[i]))
+            return args_fail(args, "syntax error: XCLAIM has no option but JUSTID here");
+    }
+    buf_printf(args->error, "Unrecognized XCLAIM option ");
+    text_quote(args->error, args->at->value);
+    return false;
+}
+
+bool args_autoclaim(struct args *args, uint64_t *ret_count, uint64_t *flags)
+{
+    static const char no_count[] = "COUNT must be > 0";
+    int64_t count = AUTOCLAIM_COUNT_DEFAULT;
+    while (args->left > 0) {
+        if (args_take_word(args, "JUSTID"))
+            *flags |= GROUP_JUST_IDS;
+        else if (args->left < 2 || !args_take_word(args, "COUNT"))
+            return args_fail(args, "syntax error");
+        else if (!args_integer(args, no_count, &count))
+            return false;
+        else if (count < 1 || count > INT64_MAX / 16) /* Redis's bound */
+            return args_fail(args, no_count);
+    }
+    *ret_count = min_u64((uint64_t)count, GROUP_EVENTS_MAX);
+    return true;
+}

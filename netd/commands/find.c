@@ -1,0 +1,297 @@
+/* EFIND, ESTREAMS, ENAMES: each bucket searches its own log, and their pages become one. */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "common/stream_name.h"
+#include "netd/commands/args_find.h"
+#include "netd/commands/lookup.h"
+#include "netd/users/user.h"
+
+/* All buckets together are asked for so much, and each for at least so much. */
+#define PAGE_BYTES       (1u << 20)
+#define BUCKET_BYTES_MIN (16u << 10)
+/* After an append the searches that begin are gentle for so long. */
+#define GENTLE_MS 10u
+
+/* What is left of one bucket's page. */
+struct page {
+    struct span found;
+    struct rec_stored_event head; /* the next one of them, if has_head */
+    bool has_head;
+    struct find_place behind; /* where the bucket goes on when all are taken */
+    uint64_t reached_ms, left;
+};
+
+static enum handled find(struct request *request, struct args *args, enum find_what what);
+static bool put_readable(const struct request *request, struct buf *patterns);
+static void ask_buckets(struct request *request, struct span cursor, struct msg_find_req *req);
+static void on_page(struct call *call, const struct msg *reply);
+static void write_pages(struct request *request);
+static void write_reply(struct request *request, struct page *pages);
+static uint64_t merge_events(struct request *request, struct page *pages, struct buf *out);
+static void advance(struct page *page);
+static void write_stream(struct buf *out, int proto, const struct rec_stored_event *event);
+static uint64_t merge_names(struct request *request, struct page *pages, struct buf *out);
+static int compare_names(const void *a, const void *b);
+static void write_name(struct buf *out, int proto, const struct rec_name_count *count);
+static void write_number(struct buf *out, int proto, const char *key, uint64_t value);
+
+enum handled cmd_efind(struct request *request, struct args *args)
+{
+    return find(request, args, FIND_EVENTS);
+}
+
+enum handled cmd_estreams(struct request *request, struct args *args)
+{
+    return find(request, args, FIND_STREAMS);
+}
+
+enum handled cmd_enames(struct request *request, struct args *args)
+{
+    return find(request, args, FIND_NAMES);
+}
+
+/* request->number is `what`; request->bytes has the filter, the text and the user's patterns. */
+static enum handled find(struct request *request, struct args *args, enum find_what what)
+{
+    struct services *services = request->services;
+    const struct config *config = services->config;
+    struct find_args asked = {.form = request->lookup.form};
+    struct buf *kept = &request->bytes;
+    bool parsed = args_find(args, what, config->bucket.count, config->partition.count, &asked);
+    const size_t filter_len = asked.filter.len;
+    buf_reserve(kept, 1); /* the spans below need an address */
+    buf_append_span(kept, buf_span(&asked.filter));
+    buf_release(&asked.filter);
+    if (!parsed)
+        return HANDLED_FAILED;
+    if (!formats_are_known(&services->formats, DATA_FORMAT_FIND, &services->error)) {
+        request_error(request, "TRYAGAIN", buf_span(&services->error));
+        return HANDLED_DONE;
+    }
+    request->number = what;
+    request->read_ns = 0; /* it takes long on purpose: the figures of reads aren't about that */
+    request->lookup.form = asked.form;
+    buf_append_span(kept, asked.text);
+    const size_t readable_at = kept->len;
+    if (!put_readable(request, kept)) {
+        request->lookup_count = 0;
+        write_pages(request);
+        return HANDLED_LATER;
+    }
+    struct router_stats sent;
+    router_get_stats(services->router, &sent);
+    struct msg_find_req req = {
+        .what = what,
+        .gentle = sent.frames > 0 && sent.frame_ms + GENTLE_MS >= services_now_ms(services),
+        .count = asked.count,
+        .bytes = max_u64(PAGE_BYTES / config->bucket.count, BUCKET_BYTES_MIN),
+        .omit = what == FIND_EVENTS ? reply_omits(&asked.form) : PART_METADATA | PART_PAYLOAD,
+        .filter = span_of(kept->ptr, filter_len),
+        .text = span_of(kept->ptr + filter_len, asked.text.len),
+        .since_ms = asked.since_ms,
+        .until_ms = asked.until_ms,
+        .readable = span_of(kept->ptr + readable_at, kept->len - readable_at)};
+    ask_buckets(request, asked.cursor, &req);
+    return HANDLED_LATER;
+}
+
+/* The buckets pass over what a user may not read. If that were done here, the cursor would tell
+ * where a text stands in the events of others. False: the user may read nothing. */
+static bool put_readable(const struct request *request, struct buf *patterns)
+{
+    const struct user *user = request->replies->client->account;
+    if (user == NULL || user->all_keys || user_may_pattern(user, span_str("*"), KEY_READ) ||
+        user_may_pattern(user, span_str("$partition-*"), KEY_READ))
+        return true;
+    const size_t before = patterns->len;
+    for (uint32_t i = 0; i < user->pattern_count; i++) {
+        const struct key_pattern *pattern = &user->patterns[i];
+        if ((pattern->rights & KEY_READ) != 0 && pattern->text.len <= STREAM_PATTERN_LEN_MAX)
+            rec_pack_filter_word(patterns, &(struct rec_filter_word){.text = pattern->text});
+    }
+    return patterns->len > before;
+}
+
+/* Those that aren't done; the cursor says that there is one. */
+static void ask_buckets(struct request *request, struct span cursor, struct msg_find_req *req)
+{
+    const uint32_t bucket_count = request->services->config->bucket.count;
+    const bool begins = cursor.len == 0;
+    struct lookup *lookups = lookups_new(request, bucket_count);
+    request->lookup_count = 0;
+    for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
+        struct find_place place = {0};
+        if (!begins && (!find_cursor_next(&cursor, &place) || place.need == 0))
+            continue;
+        struct lookup *lookup = &lookups[request->lookup_count++];
+        req->partition = place.partition;
+        req->need = place.need;
+        lookup->partition = LOOKUP_BUCKET;
+        lookup->bucket = bucket;
+        lookup->call.msg = (struct msg){.tag = TAG_find_req, .u.find_req = *req};
+    }
+    lookups_send(request, on_page, write_pages);
+}
+
+static void on_page(struct call *call, const struct msg *reply)
+{
+    struct lookup *lookup = lookup_of_call(call);
+    lookup_keep(lookup, reply);
+    if (reply->tag == TAG_find_reply)
+        buf_append_span(&lookup->body, reply->u.find_reply.found);
+    lookup_finish(lookup);
+}
+
+static void write_pages(struct request *request)
+{
+    struct page *pages = calloc(request->services->config->bucket.count, sizeof *pages);
+    ASSERT(pages != NULL);
+    if (lookups_succeeded(request, TAG_find_reply)) {
+        for (uint32_t i = 0; i < request->lookup_count; i++) {
+            const struct lookup *lookup = &request->lookups[i];
+            const struct msg_find_reply *reply = &lookup->answer.u.find_reply;
+            pages[lookup->bucket] = (struct page){.found = buf_span(&lookup->body),
+                                                  .behind = {reply->partition, reply->need},
+                                                  .reached_ms = reply->reached_ms,
+                                                  .left = min_u64(reply->left, 1000)};
+        }
+        write_reply(request, pages);
+    }
+    free(pages);
+    lookups_done(request);
+}
+
+static void write_reply(struct request *request, struct page *pages)
+{
+    static const char *const keys[] = {
+        [FIND_EVENTS] = "events", [FIND_STREAMS] = "streams", [FIND_NAMES] = "names"};
+    const uint32_t bucket_count = request->services->config->bucket.count;
+    ASSERT(bucket_count > 0);
+    struct buf rows = {0};
+    struct buf cursor = {0};
+    const uint64_t count = request->number == FIND_NAMES ? merge_names(request, pages, &rows)
+                                                         : merge_events(request, pages, &rows);
+    uint64_t left = 0;
+    for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
+        const struct page *page = &pages[bucket];
+        struct find_place place = page->behind;
+        if (page->has_head)
+            place = (struct find_place){page->head.partition, page->head.sequence + 1};
+        find_cursor_add(&cursor, bucket, place);
+        left += place.need > 0 ? max_u64(page->left, 1) : 0;
+    }
+    struct buf *out = request_out(request);
+    resp_map(out, request->proto, 3);
+    resp_text(out, request->proto, span_str("cursor"));
+    resp_bulk(out, left > 0 ? buf_span(&cursor) : span_str("0"));
+    write_number(out, request->proto, "percent",
+                 (1000ULL * bucket_count - left) / 10 / bucket_count);
+    resp_text(out, request->proto, span_str(keys[request->number]));
+    resp_array(out, count);
+    buf_append_span(out, buf_span(&rows));
+    buf_release(&rows);
+    buf_release(&cursor);
+}
+
+/* By their times. The page ends where a bucket hasn't looked so far back yet: its next event might
+ * be the newer one. That bucket has moved on, so every page does. */
+static uint64_t merge_events(struct request *request, struct page *pages, struct buf *out)
+{
+    const uint32_t bucket_count = request->services->config->bucket.count;
+    const uint64_t count_max =
+        request->lookup_count > 0 ? request->lookups->call.msg.u.find_req.count : 0;
+    for (uint32_t bucket = 0; bucket < bucket_count; bucket++)
+        advance(&pages[bucket]);
+    uint64_t count = 0;
+    for (; count < count_max; count++) {
+        struct page *newest = NULL;
+        uint64_t unknown_ms = 0;
+        for (struct page *page = pages; page < pages + bucket_count; page++) {
+            if (!page->has_head && page->behind.need > 0)
+                unknown_ms = max_u64(unknown_ms, page->reached_ms);
+            if (page->has_head &&
+                (newest == NULL || page->head.timestamp_ms > newest->head.timestamp_ms))
+                newest = page;
+        }
+        if (newest == NULL || newest->head.timestamp_ms < unknown_ms)
+            break;
+        if (request->number == FIND_STREAMS)
+            write_stream(out, request->proto, &newest->head);
+        else
+            reply_event(out, &request->lookup.form, &newest->head);
+        advance(newest);
+    }
+    return count;
+}
+
+static void advance(struct page *page)
+{
+    page->has_head = rec_next_stored_event(&page->found, &page->head) == ERR_OK;
+}
+
+static void write_stream(struct buf *out, int proto, const struct rec_stored_event *event)
+{
+    struct buf name = {0};
+    stream_name_print(&name, &event->partition_key, event->stream);
+    resp_map(out, proto, 4);
+    resp_text(out, proto, span_str("stream"));
+    resp_bulk(out, buf_span(&name));
+    write_number(out, proto, "stream_version", event->version);
+    resp_text(out, proto, span_str("event_name"));
+    resp_bulk(out, event->name);
+    write_number(out, proto, "timestamp", event->timestamp_ms);
+    buf_release(&name);
+}
+
+/* In the order of their names, each once. */
+static uint64_t merge_names(struct request *request, struct page *pages, struct buf *out)
+{
+    struct buf all = {0};
+    struct rec_name_count sum;
+    for (uint32_t bucket = 0; bucket < request->services->config->bucket.count; bucket++) {
+        while (rec_next_name_count(&pages[bucket].found, &sum) == ERR_OK)
+            buf_append(&all, &sum, sizeof sum);
+    }
+    struct rec_name_count *counts = (struct rec_name_count *)all.ptr;
+    const size_t len = all.len / sizeof sum;
+    uint64_t names = 0;
+    if (len > 0)
+        qsort(counts, len, sizeof sum, compare_names);
+    for (size_t i = 0; i < len; names++) {
+        for (sum = counts[i++]; i < len && span_equal(counts[i].name, sum.name); i++) {
+            sum.events += counts[i].events;
+            sum.bytes += counts[i].bytes;
+            sum.first_ms = min_u64(sum.first_ms, counts[i].first_ms);
+            sum.last_ms = max_u64(sum.last_ms, counts[i].last_ms);
+        }
+        write_name(out, request->proto, &sum);
+    }
+    buf_release(&all);
+    return names;
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    const struct span left = ((const struct rec_name_count *)a)->name;
+    const struct span right = ((const struct rec_name_count *)b)->name;
+    return span_compare(left, right);
+}
+
+static void write_name(struct buf *out, int proto, const struct rec_name_count *count)
+{
+    resp_map(out, proto, 5);
+    resp_text(out, proto, span_str("event_name"));
+    resp_bulk(out, count->name);
+    write_number(out, proto, "events", count->events);
+    write_number(out, proto, "bytes", count->bytes);
+    write_number(out, proto, "first_timestamp", count->first_ms);
+    write_number(out, proto, "last_timestamp", count->last_ms);
+}
+
+static void write_number(struct buf *out, int proto, const char *key, uint64_t value)
+{
+    resp_text(out, proto, span_str(key));
+    resp_number(out, (int64_t)value);
+}

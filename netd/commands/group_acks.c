@@ -1,0 +1,121 @@
+/* Gathers the ids of a transaction's XACKs: by group, sorted, and each one once. */
+#include "netd/commands/group_acks.h"
+
+#include <stdlib.h>
+
+#include "netd/commands/append.h"
+#include "netd/commands/group_work.h"
+
+struct ack_command {
+    struct buf key; /* as buckets know it */
+    struct span group;
+    uint64_t count; /* its ids that no command before it has */
+};
+
+struct ack_id {
+    struct group_place place;
+    uint32_t command;
+};
+
+static int compare_groups(const struct ack_command *a, const struct ack_command *b);
+static int compare_ids(const void *a, const void *b, void *ctx);
+static void pack_sorted(struct group_acks *acks);
+
+enum handled group_acks_add(struct group_acks *acks, const struct services *services,
+                            struct args *args)
+{
+    struct ack_command command = {0};
+    struct ack_id id = {.command = (uint32_t)BUF_COUNT(struct ack_command, &acks->commands)};
+    struct key key;
+    if (!args_group_key(args, services->config->partition.count, &key) ||
+        !args_group_name(args, &command.group))
+        return HANDLED_FAILED;
+    key_print(&key, &command.key);
+    BUF_PUSH(struct ack_command, &acks->commands, command);
+    if (BUF_COUNT(struct ack_id, &acks->ids) + args->left > GROUP_EVENTS_MAX) {
+        buf_printf(args->error, "a transaction that appends may acknowledge %u events",
+                   GROUP_EVENTS_MAX);
+        return HANDLED_TOO_BIG;
+    }
+    while (args->left > 0) {
+        if (!args_place(args, &key, &id.place))
+            return HANDLED_FAILED;
+        BUF_PUSH(struct ack_id, &acks->ids, id);
+    }
+    return HANDLED_LATER;
+}
+
+bool group_acks_pack(struct group_acks *acks, struct request *request)
+{
+    struct ack_id *ids = BUF_ITEMS(struct ack_id, &acks->ids);
+    size_t count = BUF_COUNT(struct ack_id, &acks->ids);
+    if (count == 0)
+        return true;
+    /* An older bucket would store the events without looking at the acknowledgements. */
+    if (!group_may_exist(request->services)) {
+        request_error(request, "NOGROUP",
+                      span_str("No such consumer group: none was ever created here"));
+        return false;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i].place.partition != request->partition) {
+            request_error(request, "CROSSSLOT", span_str(APPEND_ACKS_ELSEWHERE));
+            return false;
+        }
+    }
+    qsort_r(ids, count, sizeof *ids, compare_ids, acks->commands.ptr);
+    pack_sorted(acks);
+    return true;
+}
+
+uint64_t group_acks_next_reply(struct group_acks *acks)
+{
+    return BUF_ITEMS(struct ack_command, &acks->commands)[acks->answered++].count;
+}
+
+void group_acks_release(struct group_acks *acks)
+{
+    for (size_t i = 0; i < BUF_COUNT(struct ack_command, &acks->commands); i++)
+        buf_release(&BUF_ITEMS(struct ack_command, &acks->commands)[i].key);
+    buf_release(&acks->commands);
+    buf_release(&acks->ids);
+    buf_release(&acks->packed);
+}
+
+static int compare_groups(const struct ack_command *a, const struct ack_command *b)
+{
+    int order = span_compare(buf_span(&a->key), buf_span(&b->key));
+    return order != 0 ? order : span_compare(a->group, b->group);
+}
+
+static int compare_ids(const void *a, const void *b, void *ctx)
+{
+    const struct ack_id *x = a, *y = b;
+    const struct ack_command *list = ctx;
+    int order = compare_groups(&list[x->command], &list[y->command]);
+    if (order == 0)
+        order = place_compare(&x->place, &y->place);
+    return order != 0 ? order : (int)x->command - (int)y->command;
+}
+
+static void pack_sorted(struct group_acks *acks)
+{
+    struct ack_command *list = BUF_ITEMS(struct ack_command, &acks->commands);
+    const struct ack_id *ids = BUF_ITEMS(struct ack_id, &acks->ids);
+    size_t count = BUF_COUNT(struct ack_id, &acks->ids);
+    struct buf places = {0};
+    for (size_t i = 0; i < count; i++) {
+        struct ack_command *command = &list[ids[i].command];
+        if (places.len == 0 || place_compare(&ids[i - 1].place, &ids[i].place) != 0) {
+            place_pack(&places, ids[i].place);
+            command->count++;
+        }
+        if (i + 1 < count && compare_groups(command, &list[ids[i + 1].command]) == 0)
+            continue;
+        rec_pack_group_acks(&acks->packed, &(struct rec_group_acks){.key = buf_span(&command->key),
+                                                                    .group = command->group,
+                                                                    .places = buf_span(&places)});
+        places.len = 0;
+    }
+    buf_release(&places);
+}

@@ -1,0 +1,23 @@
+/* XACK in a transaction that appends: the events are acknowledged by the same entry of the log, and
+ * only if all of them are pending. */
+#pragma once
+
+#include "netd/commands/command.h"
+
+/* Zeroed is empty. */
+struct group_acks {
+    struct buf commands; /* struct ack_command, one for each XACK */
+    struct buf ids;      /* struct ack_id, of all of them */
+    struct buf packed;   /* group_acks records, for the append */
+    size_t answered;     /* commands whose replies were taken */
+};
+
+/* Takes the arguments of an XACK, which must outlive `acks`. HANDLED_LATER: they are right. */
+enum handled group_acks_add(struct group_acks *acks, const struct services *services,
+                            struct args *args);
+/* Fills `packed` for the request's appends. False: they can't go together, and the error is
+ * written. */
+bool group_acks_pack(struct group_acks *acks, struct request *request);
+/* What the next XACK answers, once the transaction is stored. */
+uint64_t group_acks_next_reply(struct group_acks *acks);
+void group_acks_release(struct group_acks *acks);

@@ -1,0 +1,453 @@
+/* XREADGROUP. Its keys are read one after another. For a key of all partitions the buckets are
+ * asked one after another, too, and the first one that has events gives the key's whole answer. So
+ * there is one entry in one log and one lease, and nothing is merged.
+ *
+ * Events that were given and won't reach the client are given back. */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "netd/commands/block.h"
+#include "netd/commands/group_work.h"
+
+struct source {
+    struct waiter waiter; /* with BLOCK */
+    struct group_work *work;
+    struct key key;
+    bool is_new;             /* its id is > */
+    struct group_place from; /* else */
+};
+
+/* A bucket has given events for a key, or may have. */
+struct gift {
+    uint32_t source, bucket;
+    bool answered; /* they are in the reply */
+};
+
+struct group_reading {
+    uint64_t count, flags, token;
+    struct buf out; /* the keys that have an answer */
+    uint32_t found;
+    struct buf gifts; /* struct gift */
+    bool slept, delivered;
+
+    /* A round goes through the sources from `at` up to `end`. */
+    uint32_t at, end;
+    bool heard;         /* some bucket has answered in it */
+    bool failed;        /* some bucket hasn't ... */
+    struct msg failure; /* ... and this came of the first one */
+    struct buf failure_text;
+
+    /* The buckets of the source at hand. */
+    struct buf drained; /* bool for each: it has nothing more, or has failed */
+    uint32_t turn, asked, left, full;
+
+    uint32_t source_count;
+    struct source sources[];
+};
+
+/* GROUP_RETURN on its way: nobody waits for its answer. */
+struct returning {
+    struct call call;
+    struct lines *lines;
+    struct buf texts;
+};
+
+static group_starter start;
+static bool take_sources(struct group_work *work, struct args *args);
+static void begin_round(struct group_work *work, uint32_t first, uint32_t end);
+static void read_source(struct group_work *work);
+static void ask_next_bucket(struct group_work *work);
+static void on_answer(struct call *call, const struct msg *reply);
+static void on_events(struct group_work *work, const struct msg_group_reply *reply);
+static void on_failure(struct group_work *work, const struct msg *reply);
+static void on_own(struct group_work *work);
+static void end_source(struct group_work *work, bool more);
+static void begin_entries(struct group_work *work, uint64_t count);
+static void refuse(struct group_work *work, const struct msg_group_reply *reply);
+static void end_round(struct group_work *work);
+static void answer(struct request *request);
+static void sleep_all(struct group_work *work);
+static void woken(struct waiter *waiter);
+static void release(struct group_work *work);
+static void give_back(struct group_work *work, const struct gift *gift);
+static void on_returned(struct call *call, const struct msg *reply);
+
+static bool is_over(const struct request *request)
+{
+    return request->expires_ms != 0 && services_now_ms(request->services) >= request->expires_ms;
+}
+
+enum handled cmd_xreadgroup(struct request *request, struct args *args)
+{
+    return group_start(request, args, start);
+}
+
+static enum handled start(struct group_work *work, struct args *args)
+{
+    struct request *request = work->request;
+    struct services *services = request->services;
+    struct xread_args xread;
+    if (!args_xreadgroup(args, &xread))
+        return HANDLED_FAILED;
+    uint32_t count = args->left / 2;
+    if (!lookups_fit(count, args->error))
+        return HANDLED_TOO_BIG;
+    struct group_reading *reading = calloc(1, sizeof *reading + count * sizeof(struct source));
+    ASSERT(reading != NULL);
+    work->reading = reading;
+    work->release = release;
+    reading->source_count = count;
+    reading->count =
+        min_u64(xread.count > 0 ? (uint64_t)xread.count : UINT64_MAX, GROUP_EVENTS_MAX);
+    reading->flags = xread.no_ack ? GROUP_NO_ACK : 0;
+    reading->token = work->req.token;
+    if (!args_group_name(&xread.names, &work->req.group) ||
+        !args_consumer(&xread.names, &work->req.consumer) || !take_sources(work, args))
+        return HANDLED_FAILED;
+    if (!formats_are_known(&services->formats, DATA_FORMAT_GROUPS, args->error)) {
+        group_set_key(work, &reading->sources[0].key);
+        group_refuse(work, GROUP_NO_GROUP);
+        return HANDLED_DONE;
+    }
+    request->expires_ms = block_until(services, (uint64_t)xread.block_ms);
+    request->blocks = xread.block;
+    request->replies->blocked += request->blocks;
+    for (uint32_t i = 0; request->blocks && i < count; i++) {
+        group_set_key(work, &reading->sources[i].key);
+        if (reading->sources[i].is_new)
+            lines_join(&services->lines, work->req.key, work->req.group,
+                       &reading->sources[i].waiter);
+    }
+    begin_round(work, 0, count);
+    return HANDLED_LATER;
+}
+
+/* First all keys, then their ids. */
+static bool take_sources(struct group_work *work, struct args *args)
+{
+    struct group_reading *reading = work->reading;
+    uint32_t count = reading->source_count;
+    struct args ids = {.at = args->at + count, .left = count, .error = args->error};
+    for (struct source *source = reading->sources; source < reading->sources + count; source++) {
+        *source = (struct source){.waiter.woken = woken, .work = work};
+        if (!args_group_key(args, work->request->services->config->partition.count, &source->key))
+            return false;
+        if (args_take_word(&ids, "$"))
+            return args_fail(args, "The $ ID is meaningless in the context of XREADGROUP: you want "
+                                   "to read the history of this consumer by specifying a proper "
+                                   "ID, or use the > ID to get new messages. The $ ID would just "
+                                   "return an empty result set.");
+        source->is_new = args_take_word(&ids, ">");
+        if (!source->is_new && !args_place_after(&ids, &source->key, &source->from))
+            return false;
+    }
+    return true;
+}
+
+/* --- a round --- */
+
+static void begin_round(struct group_work *work, uint32_t first, uint32_t end)
+{
+    struct group_reading *reading = work->reading;
+    reading->at = first;
+    reading->end = end;
+    reading->heard = false;
+    reading->failed = false;
+    read_source(work);
+}
+
+static void read_source(struct group_work *work)
+{
+    struct group_reading *reading = work->reading;
+    uint64_t bytes_max = work->request->services->config->network.reply_bytes;
+    while (reading->at < reading->end && reading->sources[reading->at].is_new &&
+           reading->out.len >= bytes_max)
+        reading->at++;
+    if (reading->at == reading->end) {
+        end_round(work);
+        return;
+    }
+    struct source *source = &reading->sources[reading->at];
+    group_set_key(work, &source->key);
+    work->req.token = reading->token + reading->at;
+    work->req.bytes = bytes_max - min_u64(bytes_max - 1, reading->out.len);
+    if (!source->is_new) {
+        /* In an ordered group, what comes again comes alone. */
+        work->wanted = source->key.kind == KEY_STREAM ? reading->count : 1;
+        group_claim_own(work, source->from, on_own);
+        return;
+    }
+    uint32_t first, count = group_buckets(work, &first);
+    reading->drained.len = 0;
+    buf_append_zeros(&reading->drained, count * sizeof(bool));
+    reading->left = count;
+    reading->asked = reading->full = 0;
+    uint32_t random = load_u32(services_random(work->request->services, sizeof random));
+    reading->turn = waiter_first_bucket(&source->waiter, random) % count;
+    ask_next_bucket(work);
+}
+
+/* A bucket that looks for rare events is asked again and again, and the others in between. */
+static void ask_next_bucket(struct group_work *work)
+{
+    struct group_reading *reading = work->reading;
+    struct request *request = work->request;
+    struct services *services = request->services;
+    uint32_t first, count = group_buckets(work, &first);
+    if (reading->left == 0 || (reading->asked >= count && is_over(request))) {
+        end_source(work, false);
+        return;
+    }
+    while (BUF_ITEMS(bool, &reading->drained)[reading->turn])
+        reading->turn = (reading->turn + 1) % count;
+    reading->asked++;
+    work->req.op = GROUP_READ;
+    work->req.flags = reading->flags;
+    work->req.count = reading->count;
+    work->req.places = (struct span){0};
+    request->appending = true;
+    request->call.done = on_answer;
+    request->call.deadline_ms =
+        services_now_ms(services) + services->config->network.request_timeout_ms;
+    request->call.msg = (struct msg){.tag = TAG_group_req, .u.group_req = work->req};
+    router_submit(services->router, first + reading->turn, &request->call);
+}
+
+static void on_answer(struct call *call, const struct msg *reply)
+{
+    struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
+    struct group_work *work = request->group;
+    struct group_reading *reading = work->reading;
+    struct waiter *waiter = &reading->sources[reading->at].waiter;
+    const struct msg_group_reply *said =
+        reply->tag == TAG_group_reply ? &reply->u.group_reply : NULL;
+    bool gave = said != NULL && said->found.len > 0;
+    request->appending = false;
+    if (gave || (said == NULL && call->sent))
+        BUF_PUSH(struct gift, &reading->gifts, ((struct gift){reading->at, call->bucket, false}));
+    if (waiter->line != NULL)
+        waiter_note(waiter, call->bucket, said);
+    if (request->replies == NULL || request->replies->client->closing) {
+        group_end(work);
+        return;
+    }
+    reading->heard |= said != NULL;
+    if (gave) {
+        on_events(work, said);
+        return;
+    }
+    bool full = said != NULL && said->outcome >= GROUP_FULL;
+    uint32_t count = (uint32_t)BUF_COUNT(bool, &reading->drained);
+    reading->full += full;
+    if (said == NULL) {
+        on_failure(work, reply);
+    } else if (said->outcome != GROUP_DONE && (!full || reading->full == count)) {
+        refuse(work, said);
+        return;
+    }
+    if (said == NULL || !said->more) {
+        BUF_ITEMS(bool, &reading->drained)[reading->turn] = true;
+        reading->left--;
+    }
+    reading->turn = (reading->turn + 1) % count;
+    ask_next_bucket(work);
+}
+
+static void on_events(struct group_work *work, const struct msg_group_reply *reply)
+{
+    struct group_reading *reading = work->reading;
+    struct rec_stored_event event;
+    uint64_t count = 0;
+    for (struct span list = reply->found; rec_next_stored_event(&list, &event) == ERR_OK;)
+        count++;
+    begin_entries(work, count);
+    for (struct span list = reply->found; rec_next_stored_event(&list, &event) == ERR_OK;)
+        group_write_event(work, &reading->out, &event);
+    /* An earlier question to this bucket that has failed was repeated by this one. */
+    struct gift *gifts = BUF_ITEMS(struct gift, &reading->gifts);
+    for (size_t i = 0; i < BUF_COUNT(struct gift, &reading->gifts); i++)
+        gifts[i].answered |=
+            gifts[i].source == reading->at && gifts[i].bucket == work->request->call.bucket;
+    end_source(work, reply->more);
+}
+
+/* A bucket that can't answer keeps its own events back, and nobody else's. */
+static void on_failure(struct group_work *work, const struct msg *reply)
+{
+    struct group_reading *reading = work->reading;
+    if (reading->failed)
+        return;
+    reading->failed = true;
+    reading->failure = *reply;
+    if (reply->tag != TAG_fail_reply)
+        return;
+    reading->failure_text.len = 0;
+    buf_append_span(&reading->failure_text, reply->u.fail_reply.text);
+    reading->failure.u.fail_reply.text = buf_span(&reading->failure_text);
+}
+
+static void on_own(struct group_work *work)
+{
+    begin_entries(work, work->entry_count);
+    buf_append_span(&work->reading->out, buf_span(&work->entries));
+    end_source(work, false);
+}
+
+static void end_source(struct group_work *work, bool more)
+{
+    struct waiter *waiter = &work->reading->sources[work->reading->at++].waiter;
+    if (waiter->line != NULL)
+        waiter_has_asked(waiter, more);
+    read_source(work);
+}
+
+/* RESP2 has pairs in an array, where it has all other maps flat. */
+static void begin_entries(struct group_work *work, uint64_t count)
+{
+    struct buf *out = &work->reading->out;
+    work->reading->found++;
+    if (work->request->proto != 3)
+        resp_array(out, 2);
+    resp_bulk(out, work->key.text);
+    resp_array(out, count);
+}
+
+static void refuse(struct group_work *work, const struct msg_group_reply *reply)
+{
+    struct request *request = work->request;
+    struct buf *text = &request->services->error;
+    buf_clear(text, 4096);
+    if (reply->outcome >= GROUP_FULL && work->reading->found > 0) {
+        end_source(work, false); /* the next command is told */
+        return;
+    }
+    if (reply->outcome == GROUP_FULL) {
+        buf_printf(text, "group ");
+        text_quote(text, work->req.group);
+        buf_printf(text, " has %lu unacknowledged events: XACK them", reply->count);
+    } else if (reply->outcome == GROUP_BUCKET_FULL) {
+        buf_printf(text, "the groups of a bucket have %u unacknowledged events: XACK them",
+                   GROUP_PENDING_MAX);
+    } else if (work->reading->slept && reply->outcome != GROUP_TOO_MANY) {
+        buf_printf(text, "the consumer group this client was blocked on no longer exists");
+    }
+    if (text->len == 0)
+        group_refuse(work, reply->outcome);
+    else
+        request_error(request, reply->outcome >= GROUP_FULL ? "MAXSIZE" : "NOGROUP",
+                      buf_span(text));
+    group_end(work);
+}
+
+/* Who waits anyway also waits for a bucket that will be back. */
+static void end_round(struct group_work *work)
+{
+    struct group_reading *reading = work->reading;
+    struct request *request = work->request;
+    const struct msg *failure = &reading->failure;
+    uint64_t error = failure->tag == TAG_fail_reply ? failure->u.fail_reply.error : ERR_READ;
+    bool passes = error < ERR_COUNT && error != ERR_FULL && reading->heard &&
+                  err_class((enum err)error) != ERR_CLASS_NONE;
+    if (reading->found == 0 && reading->failed && !(request->blocks && passes)) {
+        request_error_reply(request, failure);
+        group_end(work);
+    } else if (reading->found == 0 && request->blocks && !is_over(request)) {
+        sleep_all(work);
+    } else {
+        answer(request);
+    }
+}
+
+static void answer(struct request *request)
+{
+    struct group_reading *reading = request->group->reading;
+    struct buf *out = request_out(request);
+    if (reading->found == 0)
+        resp_null_array(out, request->proto);
+    else if (request->proto == 3)
+        resp_map(out, 3, reading->found);
+    else
+        resp_array(out, reading->found);
+    buf_append_span(out, buf_span(&reading->out));
+    reading->delivered = true;
+    group_end(request->group);
+}
+
+/* --- BLOCK --- */
+
+static void sleep_all(struct group_work *work)
+{
+    struct group_reading *reading = work->reading;
+    struct request *request = work->request;
+    reading->slept = true;
+    block_enter(request, answer);
+    for (uint32_t i = 0; i < reading->source_count && request->asleep; i++)
+        waiter_sleep(&reading->sources[i].waiter);
+}
+
+static void woken(struct waiter *waiter)
+{
+    struct source *source = (struct source *)waiter;
+    struct group_reading *reading = source->work->reading;
+    uint32_t at = (uint32_t)(source - reading->sources);
+    block_end(source->work->request);
+    for (uint32_t i = 0; i < reading->source_count; i++)
+        waiter_get_up(&reading->sources[i].waiter);
+    begin_round(source->work, at, at + 1);
+}
+
+/* --- the end --- */
+
+static void release(struct group_work *work)
+{
+    struct group_reading *reading = work->reading;
+    for (size_t i = 0; i < BUF_COUNT(struct gift, &reading->gifts); i++) {
+        const struct gift *gift = BUF_ITEMS(struct gift, &reading->gifts) + i;
+        if (!gift->answered || !reading->delivered)
+            give_back(work, gift);
+    }
+    for (uint32_t i = 0; i < reading->source_count; i++)
+        waiter_get_up(&reading->sources[i].waiter);
+    for (uint32_t i = 0; i < reading->source_count; i++)
+        waiter_leave(&reading->sources[i].waiter);
+    buf_release(&reading->out);
+    buf_release(&reading->gifts);
+    buf_release(&reading->failure_text);
+    buf_release(&reading->drained);
+    free(reading);
+}
+
+static void give_back(struct group_work *work, const struct gift *gift)
+{
+    struct services *services = work->request->services;
+    struct returning *returning = calloc(1, sizeof *returning);
+    ASSERT(returning != NULL);
+    struct buf *texts = &returning->texts;
+    struct span group = work->req.group, consumer = work->req.consumer;
+    key_print(&work->reading->sources[gift->source].key, texts);
+    size_t key_len = texts->len;
+    buf_append_span(texts, group);
+    buf_append_span(texts, consumer);
+    returning->lines = &services->lines;
+    returning->call = (struct call){
+        .done = on_returned,
+        .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
+        .msg = {.tag = TAG_group_req,
+                .u.group_req = {.op = GROUP_RETURN,
+                                .key = span_of(texts->ptr, key_len),
+                                .group = span_of(texts->ptr + key_len, group.len),
+                                .consumer = span_of(texts->ptr + key_len + group.len, consumer.len),
+                                .token = work->reading->token + gift->source}}};
+    router_submit(services->router, gift->bucket, &returning->call);
+}
+
+/* If it has failed, the events come again when their lease has ended, or are claimed. */
+static void on_returned(struct call *call, const struct msg *reply)
+{
+    struct returning *returning = (struct returning *)call;
+    if (reply->tag == TAG_group_reply && reply->u.group_reply.count > 0)
+        lines_stir(returning->lines, call->msg.u.group_req.key, call->msg.u.group_req.group);
+    buf_release(&returning->texts);
+    free(returning);
+}

@@ -1,0 +1,226 @@
+/* What users may do: the one place that checks. Which streams a command is about is found by the
+ * functions that the command itself parses its arguments with. */
+#include "netd/clients/accounts.h"
+#include "netd/commands/command.h"
+
+/* The keys of one command, as they are found. */
+struct keys {
+    const struct user *user;
+    unsigned right;
+    uint32_t partition_count;
+    struct buf *name; /* of the key that is looked at */
+    bool denied;      /* there is no right to it */
+};
+
+/* False: the arguments are wrong. */
+typedef bool keys_finder(struct args *args, struct keys *keys);
+static keys_finder keys_emappend, keys_xread, keys_partition, keys_epscan, keys_esub, keys_epsub,
+    keys_xreadgroup;
+
+static keys_finder *const finders[] = {
+#define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax, categories,       \
+                right, keys)                                                                       \
+    keys,
+#include "netd/commands/commands.def"
+};
+
+static bool keys_at_place(struct args *args, struct keys *keys, int place);
+static void ask_key(struct keys *keys, const struct key *key);
+
+enum permission rights_ask(const struct user *user, const struct command *command,
+                           const struct resp_arg *arguments, uint32_t count,
+                           uint32_t partition_count, struct buf *denied)
+{
+    unsigned number = (unsigned)(command - commands), act = number;
+    if (user->may_all || (command->flags & COMMAND_NO_AUTH) != 0)
+        return PERMITTED;
+    if (count > 1)
+        act = acts_find_sub(&command_acts, number, arguments[1].value);
+    if (!user_may(user, act)) {
+        char name[ACT_NAME_LEN];
+        buf_printf(denied, "%s", act_name(&command_acts.list[act], name));
+        return NO_COMMAND;
+    }
+    if (user->all_keys)
+        return PERMITTED;
+    struct buf error = {0};
+    struct args args = {.at = arguments + 1, .left = count - 1, .error = &error};
+    struct keys keys = {
+        .user = user, .right = command->right, .partition_count = partition_count, .name = denied};
+    bool parsed = finders[number] != NULL ? finders[number](&args, &keys)
+                                          : keys_at_place(&args, &keys, command->key);
+    if (!parsed) {
+        denied->len = 0;
+        buf_append_span(denied, buf_span(&error));
+    }
+    buf_release(&error);
+    return !parsed ? NOT_PARSED : keys.denied ? NO_KEY : PERMITTED;
+}
+
+bool rights_refuse(struct request *request, const struct resp_arg *arguments, uint32_t count)
+{
+    struct client *client = request->replies->client;
+    const struct command *command = request->command;
+    struct buf *denied = &request->services->error, text = {0};
+    uint32_t partitions = request->services->config->partition.count;
+    enum permission permission =
+        rights_ask(client->account, command, arguments, count, partitions, denied);
+    if (permission == PERMITTED) {
+        buf_clear(denied, 4096);
+        return false;
+    }
+    client->transaction.refused = client->transaction.open;
+    if (permission == NOT_PARSED) {
+        request_fail(request, (command->flags & COMMAND_EVENTS) != 0 ? "INVALIDARG" : "ERR",
+                     buf_span(denied));
+        return true;
+    }
+    if (permission == NO_COMMAND)
+        buf_printf(&text, "this user has no permissions to run the '%.*s' command",
+                   (int)denied->len, (const char *)denied->ptr);
+    else
+        buf_printf(&text, "this user has no permissions to access one of the keys used as "
+                          "arguments");
+    accounts_refused(client, span_str(client->user), command->name);
+    request_fail(request, "NOPERM", buf_span(&text));
+    buf_release(&text);
+    return true;
+}
+
+bool rights_show(const struct request *request, struct span stream, unsigned rights)
+{
+    const struct user *user = request->replies->client->account;
+    return user == NULL || user_may_key(user, stream, rights);
+}
+
+/* --- keys --- */
+
+static bool keys_at_place(struct args *args, struct keys *keys, int place)
+{
+    uint32_t first = (uint32_t)(place < 0 ? -place : place);
+    if (place == 0 || args->left < first)
+        return true;
+    args->at += first - 1;
+    args->left = place < 0 ? args->left - (first - 1) : 1;
+    while (args->left > 0 && !keys->denied) {
+        struct key key;
+        if (!args_key(args, keys->partition_count, &key))
+            return false;
+        ask_key(keys, &key);
+    }
+    return true;
+}
+
+static void ask_key(struct keys *keys, const struct key *key)
+{
+    keys->name->len = 0;
+    key_print_name(key, keys->name);
+    keys->denied = !user_may_key(keys->user, buf_span(keys->name), keys->right);
+}
+
+static void ask_stream(struct keys *keys, struct span name)
+{
+    ask_key(keys, &(struct key){.kind = KEY_STREAM, .name = name});
+}
+
+static void ask_partition(struct keys *keys, uint32_t partition)
+{
+    ask_key(keys, &(struct key){.kind = KEY_PARTITION, .partition = partition});
+}
+
+/* Without a right to a partition a user may still read those of its events that pass a filter, if
+ * each of its patterns is one that the user may read: then so are the streams that they match. */
+static void ask_filter(struct keys *keys, const struct buf *filter)
+{
+    struct span list = buf_span(filter);
+    struct rec_filter_word word;
+    uint32_t patterns = 0, permitted = 0;
+    while (rec_next_filter_word(&list, &word) == ERR_OK) {
+        patterns += !word.is_name;
+        permitted += !word.is_name && user_may_pattern(keys->user, word.text, keys->right);
+    }
+    keys->denied = patterns == 0 || permitted < patterns;
+}
+
+static bool keys_emappend(struct args *args, struct keys *keys)
+{
+    struct uuid partition_key;
+    struct append_args event;
+    if (!args_uuid(args, "partition key", &partition_key))
+        return false;
+    do {
+        if (!args_multi_event(args, &event))
+            return false;
+        ask_stream(keys, event.stream);
+    } while (args->left > 0 && !keys->denied);
+    return true;
+}
+
+static bool keys_xread(struct args *args, struct keys *keys)
+{
+    struct xread_args xread;
+    if (!args_xread(args, &xread))
+        return false;
+    for (uint32_t left = args->left / 2; left > 0 && !keys->denied; left--) {
+        struct key key;
+        if (!args_readable_key(args, keys->partition_count, &key))
+            return false;
+        ask_key(keys, &key);
+    }
+    return true;
+}
+
+static bool keys_xreadgroup(struct args *args, struct keys *keys)
+{
+    struct xread_args xread;
+    if (!args_xreadgroup(args, &xread))
+        return false;
+    args->left /= 2;
+    return keys_at_place(args, keys, -1);
+}
+
+static bool keys_partition(struct args *args, struct keys *keys)
+{
+    uint32_t partition;
+    if (!args_partition(args, keys->partition_count, &partition))
+        return false;
+    ask_partition(keys, partition);
+    return true;
+}
+
+static bool keys_epscan(struct args *args, struct keys *keys)
+{
+    struct scan_args scan = {0};
+    if (!keys_partition(args, keys))
+        return false;
+    if (!keys->denied)
+        return true;
+    bool parsed =
+        args_range(args, "sequence", &scan.range) && args_scan_options(args, false, &scan);
+    if (parsed)
+        ask_filter(keys, &scan.filter);
+    buf_release(&scan.filter);
+    return parsed;
+}
+
+static bool keys_esub(struct args *args, struct keys *keys)
+{
+    struct subscribe_args subscribe;
+    bool parsed = args_esub(args, &subscribe);
+    for (uint32_t i = 0; parsed && i < subscribe.count && !keys->denied; i++)
+        ask_stream(keys, subscribe.streams[i].stream);
+    subscribe_args_release(&subscribe);
+    return parsed;
+}
+
+static bool keys_epsub(struct args *args, struct keys *keys)
+{
+    struct subscribe_args subscribe;
+    bool parsed = args_epsub(args, keys->partition_count, &subscribe);
+    for (uint32_t i = 0; parsed && i < subscribe.count && !keys->denied; i++)
+        ask_partition(keys, subscribe.partitions[i].partition);
+    if (keys->denied)
+        ask_filter(keys, &subscribe.filter);
+    subscribe_args_release(&subscribe);
+    return parsed;
+}

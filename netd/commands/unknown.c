@@ -1,0 +1,66 @@
+/* What a command gets that isn't there: Redis's words, which clients compare, and for Redis's own
+ * commands one sentence more that says what to do here. */
+#include "netd/commands/command.h"
+
+/* Of the command's name, and of its arguments. */
+#define SHOWN_BYTES_MAX 128u
+
+static const char groups[] = "acknowledging deletes no event here: XACK does the rest";
+static const char stays[] = "events are never deleted, and streams keep their names";
+static const char search[] = "SCAN lists the names of streams";
+static const char scripts[] = "there are no scripts: WATCH, MULTI and EXEC read, decide and append "
+                              "without another writer in between";
+static const char channels[] = "there are no channels: XADD appends to a stream, and XREAD BLOCK, "
+                               "ESUB or EPSUB follow it";
+static const char disk[] = "what is acknowledged is on disk; `sierradb backup` copies it";
+static const char operators[] = "on the node's machine, `sierradb --help` lists the operator's "
+                                "commands";
+static const char cluster[] = "every node serves all streams; ECLUSTER describes the cluster";
+static const char values[] = "only streams are kept here: XADD appends an event, XRANGE and XREAD "
+                             "read them";
+
+static const struct {
+    const char *name, *advice;
+} known[] = {
+    {"XACKDEL", groups},    {"DEL", stays},           {"UNLINK", stays},
+    {"XDEL", stays},        {"XDELEX", stays},        {"XTRIM", stays},
+    {"XSETID", stays},      {"EXPIRE", stays},        {"PEXPIRE", stays},
+    {"EXPIREAT", stays},    {"PEXPIREAT", stays},     {"RENAME", stays},
+    {"RENAMENX", stays},    {"FLUSHDB", stays},       {"FLUSHALL", stays},
+    {"KEYS", search},       {"RANDOMKEY", search},    {"EVAL", scripts},
+    {"EVALSHA", scripts},   {"SCRIPT", scripts},      {"FCALL", scripts},
+    {"FUNCTION", scripts},  {"SUBSCRIBE", channels},  {"PSUBSCRIBE", channels},
+    {"PUBLISH", channels},  {"SSUBSCRIBE", channels}, {"SPUBLISH", channels},
+    {"PUBSUB", channels},   {"SAVE", disk},           {"BGSAVE", disk},
+    {"BGREWRITEAOF", disk}, {"LASTSAVE", disk},       {"SHUTDOWN", operators},
+    {"MONITOR", operators}, {"SLOWLOG", operators},   {"LATENCY", operators},
+    {"CLUSTER", cluster},   {"REPLICAOF", cluster},   {"SLAVEOF", cluster},
+    {"FAILOVER", cluster},  {"WAIT", cluster},        {"WAITAOF", cluster},
+    {"ROLE", cluster},      {"READONLY", cluster},    {"SET", values},
+    {"GET", values},        {"SETEX", values},        {"SETNX", values},
+    {"MGET", values},       {"MSET", values},         {"INCR", values},
+    {"DECR", values},       {"APPEND", values},       {"HSET", values},
+    {"HGET", values},       {"HGETALL", values},      {"LPUSH", values},
+    {"RPUSH", values},      {"LPOP", values},         {"RPOP", values},
+    {"BLPOP", values},      {"BRPOP", values},        {"LRANGE", values},
+    {"SADD", values},       {"SMEMBERS", values},     {"ZADD", values},
+    {"ZRANGE", values},
+};
+
+void command_print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count)
+{
+    struct span name = arguments[0].value;
+    buf_printf(error, "unknown command '");
+    buf_append(error, name.ptr, min_u64(name.len, SHOWN_BYTES_MAX));
+    buf_printf(error, "', with args beginning with: ");
+    for (uint64_t i = 1, shown = 0; i < count && shown < SHOWN_BYTES_MAX; i++) {
+        uint64_t len = min_u64(arguments[i].value.len, SHOWN_BYTES_MAX - shown);
+        buf_append(error, "'", 1);
+        buf_append(error, arguments[i].value.ptr, len);
+        buf_append(error, "' ", 2);
+        shown += len + 3;
+    }
+    for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++)
+        if (text_is(name, known[i].name))
+            buf_printf(error, "(%s)", known[i].advice);
+}

@@ -1,0 +1,196 @@
+/* Asks other nodes to take this one in. */
+#include "netd/peers/join.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "common/roster.h"
+#include "netd/peers/tls.h"
+
+#define WAIT_S       3 /* for a connection, and for each answer on it */
+#define PAUSE_US     250000U
+#define LOG_ROUNDS   40U /* the same reason is logged again after so many rounds */
+#define LENGTH_BYTES 4U
+#define READ_BYTES   16384U
+
+enum outcome {
+    DECIDED,
+    WAITS,  /* `why` says for what */
+    DENIED, /* somebody answers there who doesn't take the secret */
+};
+
+struct asking {
+    const struct config *config;
+    struct peer_tls_keys *keys;
+    struct msg_join_req request;
+    struct buf in; /* the answer behind its length */
+    struct buf why;
+};
+
+static enum outcome ask_all(struct asking *asking);
+static enum outcome ask(struct asking *asking, const struct config_peer *peer, unsigned secret);
+static int connect_to(const struct config_peer *peer, struct buf *why);
+static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls);
+static void seal_request(const struct asking *asking, struct peer_tls *tls, struct buf *out);
+static enum outcome judge(struct asking *asking);
+
+void join_ask(const struct config *config, const struct log *log, struct msg_join_req request,
+              struct buf *reply)
+{
+    struct asking asking = {.config = config, .request = request};
+    asking.keys =
+        peer_tls_keys_new(span_str(config->cluster.secret), span_str(config->cluster.old_secret),
+                          span_str(config->cluster.name), config->node.index, PEER_KEY_BYTES_MAX);
+    enum outcome outcome;
+    for (unsigned round = 0; (outcome = ask_all(&asking)) == WAITS; round++) {
+        if (round % LOG_ROUNDS == 0)
+            log_warn(log, "cluster.join_waits", "reason=\"%.*s\"", (int)asking.why.len,
+                     (char *)asking.why.ptr);
+        usleep(PAUSE_US);
+    }
+    if (outcome == DECIDED)
+        buf_append(reply, asking.in.ptr + LENGTH_BYTES, asking.in.len - LENGTH_BYTES);
+    else
+        msg_pack_join_reply(reply, &(struct msg_join_reply){.refusal = buf_span(&asking.why)});
+    peer_tls_keys_free(asking.keys);
+    buf_release(&asking.in);
+    buf_release(&asking.why);
+}
+
+/* DENIED: by all of them. */
+static enum outcome ask_all(struct asking *asking)
+{
+    const struct config_peers *peers = &asking->config->network.peers;
+    enum outcome all = DENIED;
+    asking->why.len = 0;
+    for (unsigned i = 0; i < peers->count && all != DECIDED; i++) {
+        struct buf name = {0};
+        config_print_peer(&peers->list[i], &name);
+        asking->request.reached = span_of(name.ptr, name.len < ROSTER_ADDRESS_LEN ? name.len : 0);
+        buf_printf(&asking->why, "%s%.*s: ", i > 0 ? "; " : "", (int)name.len, (char *)name.ptr);
+        enum outcome outcome = DENIED;
+        for (unsigned k = 0; outcome == DENIED && k < peer_tls_secrets(asking->keys); k++)
+            outcome = ask(asking, &peers->list[i], k);
+        if (outcome == DENIED)
+            buf_printf(&asking->why, "who answers there has another cluster.secret or "
+                                     "cluster.name, runs an older version, or is no node");
+        else
+            all = outcome;
+        buf_release(&name);
+    }
+    return all;
+}
+
+static enum outcome ask(struct asking *asking, const struct config_peer *peer, unsigned secret)
+{
+    int fd = connect_to(peer, &asking->why);
+    if (fd < 0)
+        return WAITS;
+    struct peer_tls *tls = peer_tls_dial(asking->keys, PEER_ANY, secret);
+    enum outcome outcome = talk(asking, fd, tls);
+    peer_tls_free(tls);
+    close(fd);
+    return outcome;
+}
+
+/* -1: `why` says why not. */
+static int connect_to(const struct config_peer *peer, struct buf *why)
+{
+    char port[8];
+    snprintf(port, sizeof port, "%u", peer->port);
+    struct addrinfo *list;
+    int error =
+        getaddrinfo(peer->host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &list);
+    if (error != 0) {
+        buf_printf(why, "%s", gai_strerror(error));
+        return -1;
+    }
+    const struct timeval wait = {.tv_sec = WAIT_S};
+    int fd = -1;
+    for (const struct addrinfo *at = list; at != NULL; at = at->ai_next) {
+        fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+        bool connected = fd >= 0 &&
+                         setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof wait) == 0 &&
+                         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof wait) == 0 &&
+                         connect(fd, at->ai_addr, at->ai_addrlen) == 0;
+        if (connected)
+            break;
+        error = errno == EINPROGRESS ? ETIMEDOUT : errno;
+        if (fd >= 0)
+            close(fd);
+        fd = -1;
+    }
+    freeaddrinfo(list);
+    if (fd < 0)
+        buf_printf(why, "%s%s", strerror(error),
+                   error == ECONNREFUSED ? " (a single node needs `sierradb cluster add` first)"
+                                         : "");
+    return fd;
+}
+
+static bool is_whole(const struct buf *in)
+{
+    return in->len >= LENGTH_BYTES &&
+           in->len - LENGTH_BYTES >= min_u64(load_u32(in->ptr), PEER_BODY_BYTES_MAX);
+}
+
+static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls)
+{
+    uint8_t bytes[READ_BYTES];
+    struct buf out = {0};
+    ssize_t len = 0;
+    bool asked = false;
+    bool denied;
+    asking->in.len = 0;
+    do {
+        out.len = 0;
+        denied = peer_tls_take(tls, span_of(bytes, (size_t)len), &asking->in, &out) != PEER_OK;
+        if (denied || is_whole(&asking->in))
+            break;
+        if (!asked && peer_tls_open(tls))
+            seal_request(asking, tls, &out);
+        asked = peer_tls_open(tls);
+    } while (send(fd, out.ptr, out.len, MSG_NOSIGNAL) == (ssize_t)out.len &&
+             (len = recv(fd, bytes, sizeof bytes, 0)) > 0);
+    buf_release(&out);
+    if (is_whole(&asking->in))
+        return judge(asking);
+    if (denied && !asked)
+        return DENIED;
+    buf_printf(&asking->why, "no answer; a node of 0.1.0 gives none: upgrade it first");
+    return WAITS;
+}
+
+static void seal_request(const struct asking *asking, struct peer_tls *tls, struct buf *out)
+{
+    struct peer_head head = {.flags = PEER_HELLO,
+                             .cluster_id = uuid_of_cluster(span_str(asking->config->cluster.name)),
+                             .from_node = asking->config->node.index,
+                             .to_node = PEER_ANY};
+    struct buf body = {0};
+    struct buf frame = {0};
+    msg_pack_join_req(&body, &asking->request);
+    uint8_t *room = buf_reserve(&frame, LENGTH_BYTES + peer_frame_bytes_max(body.len));
+    size_t len = peer_frame_seal(&head, NULL, buf_span(&body), room + LENGTH_BYTES);
+    store_u32(room, (uint32_t)len);
+    peer_tls_give(tls, span_of(room, LENGTH_BYTES + len), out);
+    buf_release(&body);
+    buf_release(&frame);
+}
+
+static enum outcome judge(struct asking *asking)
+{
+    struct span bytes = span_of(asking->in.ptr + LENGTH_BYTES, asking->in.len - LENGTH_BYTES);
+    struct msg msg;
+    if (msg_unpack(&bytes, &msg) != ERR_OK || msg.tag != TAG_join_reply) {
+        buf_printf(&asking->why, "its answer can't be read");
+        return WAITS;
+    }
+    if (!msg.u.join_reply.again)
+        return DECIDED;
+    buf_append_span(&asking->why, msg.u.join_reply.refusal);
+    return WAITS;
+}

@@ -1,0 +1,113 @@
+/* Who isn't let in, who isn't there, and how the log says so. */
+#include "common/assert.h"
+#include "netd/peers/internal.h"
+
+/* --- Other settings --- */
+
+void peers_has_data(struct peers *peers)
+{
+    peers->own.settings.has_data = true;
+}
+
+/* Takes the text. */
+static void keep_refusal(struct peer_node *node, struct buf text, bool refuses_us,
+                         const char *event)
+{
+    uint64_t now_ms = uv_now(node->peers->loop);
+    bool logged = span_equal(buf_span(&text), buf_span(&node->refusal)) &&
+                  now_ms - node->refusal_logged_ms < PEER_WARNING_MS;
+    buf_release(&node->refusal);
+    node->refusal = text;
+    node->refuses_us = refuses_us;
+    node->refused_ms = now_ms;
+    if (logged)
+        return;
+    node->refusal_logged_ms = now_ms;
+    log_event(node->peers->log, refuses_us ? LOG_ERROR : LOG_WARN, event,
+              "node=%u explanation=\"%.*s\"", node->node, (int)text.len, (char *)text.ptr);
+}
+
+void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hello)
+{
+    const struct peer_settings *own = &node->peers->own.settings;
+    struct peer_settings theirs = peer_settings_of(hello);
+    struct buf text = {0};
+    peer_settings_explain(own, &theirs, node->node, hello->version, &text);
+    keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
+}
+
+void peers_take_rival(struct peer_node *node, const char *ip)
+{
+    struct buf text = {0};
+    buf_printf(&text,
+               "a machine at %s says that it is node %u, but hasn't got that node's data "
+               "directory: stop it, or let it join with an empty one and the index %u",
+               ip, node->node, node->peers->node_count);
+    keep_refusal(node, text, false, "peer.index_taken");
+}
+
+/* It says hello several times a second as long as it runs with those settings. */
+bool peers_is_refused(const struct peer_node *node)
+{
+    const struct peers *peers = node->peers;
+    return node->refusal.len > 0 &&
+           uv_now(peers->loop) - node->refused_ms <= peers->config->heartbeat.timeout_ms;
+}
+
+/* --- Strangers --- */
+
+void peers_count_refusal(struct peers *peers, const char *address, const struct peer_node *node,
+                         enum peer_refusal refusal, bool ordinary)
+{
+    uint64_t quiet;
+    peers->refused[refusal]++;
+    if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(uv_now(peers->loop), 1),
+                          &quiet))
+        log_event(peers->log, ordinary ? LOG_INFO : LOG_WARN, "peer.refused",
+                  "source=%s reason=%s said_node=%d quiet=%lu", address, peer_refusal_name(refusal),
+                  node != NULL ? (int)node->node : -1, quiet);
+}
+
+void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal)
+{
+    struct peers *peers = ctx;
+    uint64_t quiet;
+    if (node == PEER_NOBODY)
+        peers_count_refusal(peers, address, NULL, refusal, false);
+    else if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(uv_now(peers->loop), 1),
+                               &quiet))
+        log_warn(peers->log, "peer.unproven",
+                 "node=%u address=%s explanation=\"who answers there has another cluster.secret, "
+                 "cluster.name or node.index, or is no node\" quiet=%lu",
+                 node, address, quiet);
+}
+
+/* --- Absent nodes --- */
+
+bool peers_is_absent(const struct peer_node *node, uint64_t now_ms)
+{
+    return node->peers != NULL && !node->alive && now_ms - node->changed_ms >= PEER_ABSENT_MS;
+}
+
+/* "peer.absent count=3 nodes=4,7-8": a line, however many they are. */
+void peers_mention_absent(struct peers *peers, uint64_t now_ms)
+{
+    struct buf nodes = {0};
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < peers->node_count; i++) {
+        uint32_t first = i;
+        while (i < peers->node_count && !peers->nodes[i].removed &&
+               peers_is_absent(&peers->nodes[i], now_ms))
+            i++;
+        if (i == first)
+            continue;
+        buf_printf(&nodes, i - first > 1 ? "%s%u-%u" : "%s%u", count > 0 ? "," : "", first, i - 1);
+        count += i - first;
+    }
+    if (count > 0) {
+        peers->absent_ms = now_ms;
+        log_warn(peers->log, "peer.absent", "count=%u nodes=%.*s", count, (int)nodes.len,
+                 (char *)nodes.ptr);
+    }
+    buf_release(&nodes);
+}

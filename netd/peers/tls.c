@@ -1,0 +1,310 @@
+/* OpenSSL between two buffers, with external keys (PSK). */
+#include "netd/peers/tls.h"
+
+#include <openssl/core_names.h>
+#include <openssl/err.h>
+#include <openssl/kdf.h>
+#include <openssl/ssl.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+#define KEY_BYTES    32u
+#define IDENTITY_LEN 80u
+/* "sierradb 1 01234567": the nodes' numbers follow. */
+#define IDENTITY_HEAD_LEN 19u
+#define RECORD_BYTES      (16u << 10)
+#define MARK_HEX_BYTES    4u
+
+struct secret {
+    struct buf bytes;
+    char mark[2 * MARK_HEX_BYTES + 1];
+};
+
+struct peer_tls_keys {
+    SSL_CTX *ctx;
+    EVP_KDF *hkdf;
+    struct secret list[2]; /* the present one and the old one */
+    unsigned count;
+    uint32_t node;
+    uint64_t key_bytes_max;
+};
+
+struct peer_tls {
+    const struct peer_tls_keys *keys;
+    SSL *ssl;
+    uint32_t node;               /* the other one */
+    unsigned secret;             /* to dial with */
+    char identity[IDENTITY_LEN]; /* to dial with */
+    bool open, joins;
+    enum peer_refusal refusal; /* the reason if it fails now */
+    uint64_t taken;            /* bytes of the handshake */
+    uint64_t given;            /* bytes with the present key */
+};
+
+static int use_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ret_identity,
+                   size_t *ret_len, SSL_SESSION **ret_session);
+static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SESSION **ret_session);
+static void derive(const struct peer_tls_keys *keys, struct span secret, const char *label,
+                   struct span context, uint8_t ret_key[static KEY_BYTES]);
+
+/* --- Keys --- */
+
+static SSL_CTX *new_context(void)
+{
+    SSL_CTX *ctx = SSL_CTX_new(TLS_method());
+    ASSERT(ctx != NULL && SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1 &&
+           SSL_CTX_set_max_proto_version(ctx, TLS1_3_VERSION) == 1 &&
+           SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256") == 1 &&
+           SSL_CTX_set1_groups_list(ctx, "X25519") == 1 && SSL_CTX_set_num_tickets(ctx, 0) == 1);
+    SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET);
+    SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
+    SSL_CTX_set_psk_use_session_callback(ctx, use_key);
+    SSL_CTX_set_psk_find_session_callback(ctx, find_key);
+    return ctx;
+}
+
+static void add_secret(struct peer_tls_keys *keys, struct span bytes, struct span cluster_name)
+{
+    struct secret *secret = &keys->list[keys->count++];
+    uint8_t mark[KEY_BYTES];
+    buf_append_span(&secret->bytes, bytes);
+    derive(keys, bytes, "sierradb which secret", cluster_name, mark);
+    for (unsigned i = 0; i < MARK_HEX_BYTES; i++)
+        snprintf(secret->mark + 2 * i, 3, "%02x", mark[i]);
+}
+
+struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secret,
+                                        struct span cluster_name, uint32_t node,
+                                        uint64_t key_bytes_max)
+{
+    struct peer_tls_keys *keys = calloc(1, sizeof *keys);
+    ASSERT(keys != NULL);
+    keys->node = node;
+    keys->key_bytes_max = key_bytes_max;
+    keys->ctx = new_context();
+    keys->hkdf = EVP_KDF_fetch(NULL, "HKDF", NULL);
+    ASSERT(keys->hkdf != NULL);
+    add_secret(keys, secret, cluster_name);
+    if (old_secret.len > 0)
+        add_secret(keys, old_secret, cluster_name);
+    return keys;
+}
+
+void peer_tls_keys_free(struct peer_tls_keys *keys)
+{
+    if (keys == NULL)
+        return;
+    SSL_CTX_free(keys->ctx);
+    EVP_KDF_free(keys->hkdf);
+    for (unsigned i = 0; i < keys->count; i++) {
+        OPENSSL_cleanse(keys->list[i].bytes.ptr, keys->list[i].bytes.len);
+        buf_release(&keys->list[i].bytes);
+    }
+    free(keys);
+}
+
+unsigned peer_tls_secrets(const struct peer_tls_keys *keys)
+{
+    return keys->count;
+}
+
+/* HKDF-SHA256 of the secret, for `label` NUL `context`. */
+static void derive(const struct peer_tls_keys *keys, struct span secret, const char *label,
+                   struct span context, uint8_t ret_key[static KEY_BYTES])
+{
+    struct buf info = {0};
+    char digest[] = "SHA256", salt[] = "sierradb";
+    buf_append(&info, label, strlen(label) + 1);
+    buf_append_span(&info, context);
+    void *bytes = (void *)(uintptr_t)secret.ptr; /* OSSL_PARAM knows no const */
+    OSSL_PARAM params[] = {
+        OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, digest, 0),
+        OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, bytes, secret.len),
+        OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_SALT, salt, sizeof salt - 1),
+        OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, info.ptr, info.len),
+        OSSL_PARAM_construct_end(),
+    };
+    EVP_KDF_CTX *ctx = EVP_KDF_CTX_new(keys->hkdf);
+    ASSERT(ctx != NULL && EVP_KDF_derive(ctx, ret_key, KEY_BYTES, params) == 1);
+    EVP_KDF_CTX_free(ctx);
+    buf_release(&info);
+}
+
+static void print_identity(const struct secret *secret, uint32_t from, uint32_t to,
+                           char text[static IDENTITY_LEN])
+{
+    snprintf(text, IDENTITY_LEN, "sierradb 1 %s %u %u", secret->mark, from, to);
+}
+
+/* The key of an identity, as OpenSSL wants it. */
+static SSL_SESSION *make_key(const struct peer_tls *tls, const struct secret *secret,
+                             const char *identity)
+{
+    static const uint8_t aes_128_gcm_sha256[] = {0x13, 0x01};
+    uint8_t key[KEY_BYTES];
+    derive(tls->keys, buf_span(&secret->bytes), "sierradb nodes", span_str(identity), key);
+    SSL_SESSION *session = SSL_SESSION_new();
+    ASSERT(session != NULL && SSL_SESSION_set1_master_key(session, key, sizeof key) == 1 &&
+           SSL_SESSION_set_cipher(session, SSL_CIPHER_find(tls->ssl, aes_128_gcm_sha256)) == 1 &&
+           SSL_SESSION_set_protocol_version(session, TLS1_3_VERSION) == 1);
+    OPENSSL_cleanse(key, sizeof key);
+    return session;
+}
+
+static int use_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ret_identity,
+                   size_t *ret_len, SSL_SESSION **ret_session)
+{
+    (void)digest; /* the suite has just one */
+    struct peer_tls *tls = SSL_get_app_data(ssl);
+    const struct secret *secret = &tls->keys->list[tls->secret];
+    print_identity(secret, tls->keys->node, tls->node, tls->identity);
+    *ret_identity = (const unsigned char *)tls->identity;
+    *ret_len = strlen(tls->identity);
+    *ret_session = make_key(tls, secret, tls->identity);
+    return 1;
+}
+
+/* Strangers call this: an identity that isn't exactly as it would be written here has no key. */
+static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SESSION **ret_session)
+{
+    struct peer_tls *tls = SSL_get_app_data(ssl);
+    const struct peer_tls_keys *keys = tls->keys;
+    char text[IDENTITY_LEN], expected[IDENTITY_LEN];
+    *ret_session = NULL;
+    if (len >= sizeof text || len < IDENTITY_HEAD_LEN)
+        return 1;
+    memcpy(text, identity, len);
+    text[len] = '\0';
+    char *rest;
+    uint32_t from = (uint32_t)strtoul(text + IDENTITY_HEAD_LEN, &rest, 10);
+    uint32_t to = (uint32_t)strtoul(rest, NULL, 10);
+    tls->joins = to == PEER_ANY;
+    tls->refusal = tls->joins           ? PEER_REFUSED_MAC
+                   : from == keys->node ? PEER_REFUSED_FROM_NODE
+                   : to != keys->node   ? PEER_REFUSED_TO_NODE
+                                        : PEER_REFUSED_MAC;
+    for (unsigned i = 0; tls->refusal == PEER_REFUSED_MAC && i < keys->count; i++) {
+        print_identity(&keys->list[i], from, to, expected);
+        if (strlen(expected) != len || memcmp(text, expected, len) != 0)
+            continue;
+        tls->node = from;
+        *ret_session = make_key(tls, &keys->list[i], text);
+        break;
+    }
+    return 1;
+}
+
+/* --- Connections --- */
+
+static struct peer_tls *new_connection(const struct peer_tls_keys *keys)
+{
+    struct peer_tls *tls = calloc(1, sizeof *tls);
+    ASSERT(tls != NULL);
+    *tls = (struct peer_tls){.keys = keys, .ssl = SSL_new(keys->ctx), .refusal = PEER_REFUSED_TLS};
+    BIO *in = BIO_new(BIO_s_mem()), *out = BIO_new(BIO_s_mem());
+    ASSERT(tls->ssl != NULL && in != NULL && out != NULL);
+    BIO_set_mem_eof_return(in, -1);
+    BIO_set_mem_eof_return(out, -1);
+    SSL_set_bio(tls->ssl, in, out);
+    SSL_set_app_data(tls->ssl, tls);
+    return tls;
+}
+
+struct peer_tls *peer_tls_dial(const struct peer_tls_keys *keys, uint32_t node, unsigned secret)
+{
+    ASSERT(secret < keys->count);
+    struct peer_tls *tls = new_connection(keys);
+    tls->node = node;
+    tls->secret = secret;
+    SSL_set_connect_state(tls->ssl);
+    /* There is no CA: who has a certificate in place of the secret isn't believed. Who listens must
+     * not set this: OpenSSL would refuse the key. */
+    SSL_set_verify(tls->ssl, SSL_VERIFY_PEER, NULL);
+    return tls;
+}
+
+struct peer_tls *peer_tls_listen(const struct peer_tls_keys *keys)
+{
+    struct peer_tls *tls = new_connection(keys);
+    SSL_set_accept_state(tls->ssl);
+    return tls;
+}
+
+void peer_tls_free(struct peer_tls *tls)
+{
+    if (tls == NULL)
+        return;
+    SSL_free(tls->ssl);
+    free(tls);
+}
+
+bool peer_tls_open(const struct peer_tls *tls)
+{
+    return tls->open;
+}
+
+uint32_t peer_tls_node(const struct peer_tls *tls)
+{
+    return tls->node;
+}
+
+bool peer_tls_joins(const struct peer_tls *tls)
+{
+    return tls->joins;
+}
+
+/* What OpenSSL has written for the other side. */
+static void drain(struct peer_tls *tls, struct buf *out)
+{
+    BIO *from = SSL_get_wbio(tls->ssl);
+    int len = (int)BIO_ctrl_pending(from);
+    ASSERT(len == 0 || BIO_read(from, buf_extend(out, (size_t)len), len) == len);
+}
+
+enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct buf *plain,
+                                struct buf *out)
+{
+    int len = (int)bytes.len, done = 1;
+    ASSERT(bytes.len <= INT32_MAX);
+    ASSERT(len == 0 || BIO_write(SSL_get_rbio(tls->ssl), bytes.ptr, len) == len);
+    ERR_clear_error(); /* SSL_get_error looks at what others left, too */
+    if (!tls->open) {
+        tls->taken += bytes.len;
+        done = SSL_do_handshake(tls->ssl);
+        /* Without the secret it can be finished with a certificate at most. */
+        tls->open = done == 1 && SSL_session_reused(tls->ssl) == 1;
+        if (done == 1 && !tls->open)
+            return PEER_REFUSED_TLS;
+    }
+    while (done == 1) {
+        size_t taken;
+        uint8_t *to = buf_reserve(plain, RECORD_BYTES);
+        done = SSL_read_ex(tls->ssl, to, RECORD_BYTES, &taken);
+        if (done == 1)
+            plain->len += taken;
+    }
+    bool waits = SSL_get_error(tls->ssl, done) == SSL_ERROR_WANT_READ;
+    ERR_clear_error();
+    drain(tls, out);
+    if (tls->open)
+        return waits ? PEER_OK : PEER_REFUSED_TLS;
+    return !waits                                  ? tls->refusal
+           : tls->taken > PEER_HANDSHAKE_BYTES_MAX ? PEER_REFUSED_LENGTH
+                                                   : PEER_OK;
+}
+
+void peer_tls_give(struct peer_tls *tls, struct span plain, struct buf *out)
+{
+    size_t given;
+    ASSERT(tls->open);
+    tls->given += plain.len;
+    if (tls->given > tls->keys->key_bytes_max) {
+        ASSERT(SSL_key_update(tls->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1);
+        tls->given = plain.len;
+    }
+    ASSERT(SSL_write_ex(tls->ssl, plain.ptr, plain.len, &given) == 1 && given == plain.len);
+    drain(tls, out);
+}

@@ -1,0 +1,54 @@
+/* TLS 1.3 between two nodes, with a key made of cluster.secret: no certificate, nothing to renew.
+ *
+ * Who dials sends the identity "sierradb 1 <8 hex digits> <own node> <other node>". The digits tell
+ * which secret it has, and come from the secret and cluster.name. The key comes from the secret and
+ * the whole identity, and X25519 is always added: who learns the secret later can't read what was
+ * recorded before. A finished handshake proves to both that the other one knows the secret now, and
+ * which node it is.
+ *
+ * So that the secret can be changed node by node, there may be an old one, too: a node dials with
+ * the new one, and with the old one where that is refused; it believes both.
+ *
+ * Pure: bytes of the socket go in and out. */
+#pragma once
+
+#include "netd/peers/frame.h"
+
+/* A handshake is shorter; strangers get no more. */
+#define PEER_HANDSHAKE_BYTES_MAX (16u << 10)
+/* AES-GCM is safe for some 360 GiB with one key. */
+#define PEER_KEY_BYTES_MAX (64ull << 30)
+
+/* In place of the other node's number, from a node that joins: it knows only an address. */
+#define PEER_ANY (UINT32_MAX - 1)
+
+/* What all connections of a node share. */
+struct peer_tls_keys;
+/* `old_secret`: may be empty. `key_bytes_max`: so much is sent with one key. */
+struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secret,
+                                        struct span cluster_name, uint32_t node,
+                                        uint64_t key_bytes_max);
+/* After the last connection. */
+void peer_tls_keys_free(struct peer_tls_keys *keys);
+/* How many there are. */
+unsigned peer_tls_secrets(const struct peer_tls_keys *keys);
+
+/* One connection. */
+struct peer_tls;
+/* To `node`, with one of the secrets: the first peer_tls_take, of nothing, begins it. */
+struct peer_tls *peer_tls_dial(const struct peer_tls_keys *keys, uint32_t node, unsigned secret);
+/* From whomever it proves to be. */
+struct peer_tls *peer_tls_listen(const struct peer_tls_keys *keys);
+void peer_tls_free(struct peer_tls *tls);
+
+/* Takes what came from the socket. Appends what it says to `plain`, and what the other side must
+ * get now to `out`. PEER_OK: go on. Otherwise it is over; `out` may still tell the other side. */
+enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct buf *plain,
+                                struct buf *out);
+/* The handshake is finished, and peer_tls_node is proven. */
+bool peer_tls_open(const struct peer_tls *tls);
+uint32_t peer_tls_node(const struct peer_tls *tls);
+/* Who dialled has asked for PEER_ANY. Its own number may be this node's. */
+bool peer_tls_joins(const struct peer_tls *tls);
+/* Appends `plain` to `out` as the socket is to send it. Only when open. */
+void peer_tls_give(struct peer_tls *tls, struct span plain, struct buf *out);

@@ -1,0 +1,32 @@
+/* A buffer that is filled behind and used up in front. */
+#include "netd/resp/input.h"
+
+/* Bytes are moved to the front only where at least as many were used up since: moving costs no more
+ * than reading did. */
+uint8_t *input_room(struct input *input, size_t want, size_t *ret_len)
+{
+    struct buf *bytes = &input->bytes;
+    if (input->start == bytes->len)
+        bytes->len = input->start = 0;
+    input_shrink(input, want);
+    if (bytes->cap - bytes->len < want && input->start >= input_left(input)) {
+        buf_consume(bytes, input->start);
+        input->start = 0;
+    }
+    uint8_t *room = buf_reserve(bytes, want);
+    *ret_len = bytes->cap - bytes->len;
+    return room;
+}
+
+void input_shrink(struct input *input, size_t want)
+{
+    size_t left = input_left(input);
+    if (input->bytes.cap <= INPUT_KEEP_BYTES || left + want > input->bytes.cap / 4)
+        return;
+    struct buf smaller = {0};
+    buf_reserve(&smaller, left + want > INPUT_KEEP_BYTES ? left + want : INPUT_KEEP_BYTES);
+    if (left > 0)
+        buf_append(&smaller, input_at(input), left);
+    buf_release(&input->bytes);
+    *input = (struct input){.bytes = smaller};
+}

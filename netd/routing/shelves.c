@@ -1,0 +1,68 @@
+/* Reads that are answered from what a bucket's process shows in memory (proto/shelf.h). */
+#include "netd/routing/internal.h"
+
+/* Memory kept for the next events. */
+#define EVENTS_KEEP (1u << 20)
+
+static bool answer(struct route *route, struct call *call, uint64_t now_ns, struct msg *ret_reply);
+
+static bool runs_here(const struct route *route)
+{
+    return route->local != NULL && route->local->up;
+}
+
+void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf *shelf)
+{
+    router->routes[bucket].shelf = *shelf;
+    router->routes[bucket].has_shelf = true;
+}
+
+bool route_may_show(const struct route *route, const struct call *call)
+{
+    const struct msg *msg = &call->msg;
+    return route->has_shelf && runs_here(route) &&
+           (msg->tag == TAG_version_req ||
+            (msg->tag == TAG_scan_stream_req && msg->u.scan_stream_req.watermark == UINT64_MAX &&
+             msg->u.scan_stream_req.filter.len == 0));
+}
+
+struct call *router_take_shown(struct router *router, uint64_t now_ns, struct msg *ret_reply)
+{
+    struct call *call;
+    while ((call = router->fresh.first) != NULL) {
+        struct route *route = &router->routes[call->bucket];
+        call_list_remove(call);
+        if (answer(route, call, now_ns, ret_reply)) {
+            route->shown++;
+            router->stats.shown++;
+            return call;
+        }
+        call_list_add(&route->reads, call);
+    }
+    return NULL;
+}
+
+static bool answer(struct route *route, struct call *call, uint64_t now_ns, struct msg *ret_reply)
+{
+    struct buf *events = &route->router->events;
+    if (!runs_here(route) || (call->is_next != NULL && !call->is_next(call)))
+        return false;
+    if (call->msg.tag == TAG_version_req) {
+        ret_reply->tag = TAG_number_reply;
+        return shelf_version(&route->shelf, &call->msg.u.version_req, now_ns,
+                             &ret_reply->u.number_reply);
+    }
+    buf_clear(events, EVENTS_KEEP);
+    ret_reply->tag = TAG_events_reply;
+    return shelf_scan(&route->shelf, &call->msg.u.scan_stream_req, now_ns, events,
+                      &ret_reply->u.events_reply);
+}
+
+void route_tell_shown(struct route *route)
+{
+    if (!runs_here(route))
+        return;
+    msg_pack_shown(target_outbox(route->local), &(struct msg_shown){.count = route->shown});
+    route->shown = 0;
+    route_mark(route);
+}

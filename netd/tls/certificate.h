@@ -1,0 +1,34 @@
+/* A certificate and its key, as the files of network.tls_cert_file and network.tls_key_file have
+ * them. netd and the console serve with them, and a node's start checks them. */
+#pragma once
+
+#include <openssl/x509.h>
+
+#include "common/config.h"
+
+struct certificate {
+    /* As in the files, each with a 0 at its end. */
+    struct buf chain_text, key_text;
+    X509 *own;
+    STACK_OF(X509) * chain; /* of those who vouch for it; may be empty */
+    EVP_PKEY *key;
+    uint64_t expires_s; /* since 1970 */
+};
+
+/* What a look at both files shows; zeroed before the first one. */
+struct certificate_look {
+    struct {
+        uint64_t device, inode, bytes, changed_ns;
+    } files[2];
+};
+
+bool certificate_is_configured(const struct config *config);
+/* ERR_CONFIG: *error says what is wrong with which file, without a line's end. */
+enum err certificate_read(const struct config *config, struct certificate *ret_certificate,
+                          struct buf *error) MUST_CHECK;
+void certificate_release(struct certificate *certificate);
+/* For a start: a certificate that is configured can be served. */
+enum err certificate_check(const struct config *config, struct buf *error) MUST_CHECK;
+/* A file was written or replaced since the last look. Reading comes after it: so a change while
+ * they are read is seen by the next look. */
+bool certificate_has_changed(const struct config *config, struct certificate_look *look);

@@ -1,0 +1,162 @@
+/* What OpenSSL is told, and what its answers mean. */
+#include "netd/tls/server.h"
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <time.h>
+
+#include "common/assert.h"
+
+#define LOOK_MS 1000u
+
+static void load(struct tls_server *server, const struct config *config, const struct log *log);
+static SSL_CTX *new_context(const struct certificate *certificate);
+static ssize_t failed(SSL *tls, int result, int waits_for);
+
+void tls_server_tick(struct tls_server *server, const struct config *config, const struct log *log,
+                     uint64_t now_ms)
+{
+    if (!certificate_is_configured(config) || now_ms < server->look_at_ms)
+        return;
+    server->look_at_ms = now_ms + LOOK_MS;
+    if (certificate_has_changed(config, &server->look))
+        load(server, config, log);
+}
+
+void tls_server_release(struct tls_server *server)
+{
+    SSL_CTX_free(server->context);
+    server->context = NULL;
+}
+
+static void load(struct tls_server *server, const struct config *config, const struct log *log)
+{
+    struct certificate certificate;
+    struct buf error = {0};
+    SSL_CTX *context = NULL;
+    if (certificate_read(config, &certificate, &error) == ERR_OK) {
+        context = new_context(&certificate);
+        if (context == NULL)
+            buf_printf(&error, "OpenSSL refuses it: %s", ERR_reason_error_string(ERR_peek_error()));
+        else
+            server->expires_s = certificate.expires_s;
+        certificate_release(&certificate);
+    }
+    ERR_clear_error();
+    if (context != NULL) {
+        SSL_CTX_free(server->context); /* connections that use it keep it */
+        server->context = context;
+        log_info(log, "certificate.loaded", "file=\"%s\" expires_s=%lu",
+                 config->network.tls_cert_file, server->expires_s);
+        if ((uint64_t)time(NULL) >= server->expires_s)
+            log_warn(log, "certificate.expired",
+                     "file=\"%s\" effect=\"clients that check it don't connect\"",
+                     config->network.tls_cert_file);
+    } else {
+        log_error(log, "certificate.refused", "reason=\"%.*s\" effect=\"%s\"", (int)error.len,
+                  (const char *)error.ptr,
+                  server->context != NULL ? "the last one stays in use"
+                                          : "nobody can connect with TLS");
+    }
+    buf_release(&error);
+}
+
+/* NULL: OpenSSL's first error says why. */
+static SSL_CTX *new_context(const struct certificate *certificate)
+{
+    ERR_clear_error();
+    SSL_CTX *context = SSL_CTX_new(TLS_server_method());
+    ASSERT(context != NULL);
+    /* By default one SSL_read goes on while records without data come: a client that sends many of
+     * them holds up all others. */
+    SSL_CTX_clear_mode(context, SSL_MODE_AUTO_RETRY);
+    /* An idle connection gives its buffers back. Output may move and grow between two writes. */
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
+                                  SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    /* Many clients just close. A request has its length, so nothing cut off is carried out. */
+    SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_TICKET);
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    /* With P-384, which the system's openssl.cnf may prefer, a handshake takes six times as long.
+     */
+    bool done = SSL_CTX_set_num_tickets(context, 0) == 1 &&
+                SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1 &&
+                SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION) == 1 &&
+                SSL_CTX_set1_groups_list(context, "X25519:P-256") == 1 &&
+                SSL_CTX_use_cert_and_key(context, certificate->own, certificate->key,
+                                         certificate->chain, 1) == 1;
+    if (done)
+        return context;
+    SSL_CTX_free(context);
+    return NULL;
+}
+
+SSL *tls_new(const struct tls_server *server, int fd)
+{
+    SSL *tls = SSL_new(server->context);
+    ASSERT(tls != NULL && SSL_set_fd(tls, fd) == 1);
+    SSL_set_accept_state(tls);
+    return tls;
+}
+
+enum err tls_shake_hands(SSL *tls, const char **ret_why)
+{
+    ERR_clear_error();
+    int result = SSL_do_handshake(tls);
+    if (result == 1)
+        return ERR_OK;
+    const char *why = ERR_reason_error_string(ERR_peek_error());
+    if (failed(tls, result, SSL_ERROR_WANT_READ) < 0 && errno == EAGAIN)
+        return ERR_AGAIN;
+    *ret_why = why != NULL ? why : "the connection ended";
+    return ERR_PROTOCOL;
+}
+
+ssize_t tls_read(SSL *tls, void *to, size_t room)
+{
+    size_t len;
+    ASSERT(room >= TLS_RECORD_BYTES);
+    ERR_clear_error();
+    int result = SSL_read_ex(tls, to, room, &len);
+    return result == 1 ? (ssize_t)len : failed(tls, result, SSL_ERROR_WANT_READ);
+}
+
+ssize_t tls_write(SSL *tls, const void *from, size_t len)
+{
+    size_t sent;
+    ERR_clear_error();
+    int result = SSL_write_ex(tls, from, len, &sent);
+    return result == 1 ? (ssize_t)sent : failed(tls, result, SSL_ERROR_WANT_WRITE);
+}
+
+/* Reading that first has to write, or the other way round, is the end: only a client that asks for
+ * new keys without reading the answers, or sends half a message, gets there. To wait for it would
+ * keep the loop busy. */
+static ssize_t failed(SSL *tls, int result, int waits_for)
+{
+    int why = SSL_get_error(tls, result);
+    ERR_clear_error();
+    if (why == SSL_ERROR_ZERO_RETURN && waits_for == SSL_ERROR_WANT_READ)
+        return 0;
+    errno = why == waits_for ? EAGAIN : EPROTO;
+    if (why != waits_for)
+        SSL_set_quiet_shutdown(tls, 1); /* after an error nothing may be sent */
+    return -1;
+}
+
+uint64_t tls_received(const SSL *tls)
+{
+    return BIO_number_read(SSL_get_rbio(tls));
+}
+
+void tls_end(SSL *tls)
+{
+    if ((SSL_get_shutdown(tls) & SSL_SENT_SHUTDOWN) == 0)
+        SSL_shutdown(tls);
+    ERR_clear_error();
+}
+
+void tls_free(SSL *tls)
+{
+    SSL_free(tls);
+}

@@ -1,0 +1,403 @@
+/* A user's passwords and rights. */
+#include "netd/users/user.h"
+
+#include <ctype.h>
+#include <openssl/crypto.h>
+#include <openssl/sha.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "common/assert.h"
+#include "common/glob.h"
+
+static bool is_ignored(struct span word);
+static bool names_acts(struct span word);
+static bool apply_word(struct user *user, const struct acts *acts, struct span word);
+static bool add_hash(struct user *user, struct span hex, struct buf *error);
+static bool add_password(struct user *user, const uint8_t hash[static PASSWORD_HASH_LEN],
+                         struct buf *error);
+static void forget_passwords(struct user *user);
+static bool add_pattern(struct user *user, struct span word, struct buf *error);
+static void forget_patterns(struct user *user);
+static void allow_all(struct user *user, const struct acts *acts, bool allowed);
+static bool change_commands(struct user *user, const struct acts *acts, struct span word,
+                            struct buf *error);
+static void allow(struct user *user, const struct acts *acts, unsigned act, bool allowed);
+
+static bool is(struct span word, const char *text)
+{
+    return strlen(text) == word.len && strncasecmp((const char *)word.ptr, text, word.len) == 0;
+}
+
+static void set(struct user *user, unsigned act, bool allowed)
+{
+    user->acts[act / 64] &= ~(1ull << act % 64);
+    user->acts[act / 64] |= (uint64_t)allowed << act % 64;
+}
+
+struct user *user_new(struct span name)
+{
+    struct user *user = calloc(1, sizeof *user);
+    ASSERT(user != NULL && name.len <= USER_NAME_LEN_MAX);
+    user->holders = 1;
+    memcpy(user->name, name.ptr, name.len);
+    buf_printf(&user->rules, "-@all");
+    return user;
+}
+
+struct user *user_hold(struct user *user)
+{
+    user->holders++;
+    return user;
+}
+
+void user_release(struct user *user)
+{
+    if (user == NULL || --user->holders > 0)
+        return;
+    forget_patterns(user);
+    forget_passwords(user);
+    buf_release(&user->rules);
+    free(user);
+}
+
+/* --- rules --- */
+
+bool user_apply(struct user *user, const struct acts *acts, struct span word, struct buf *error)
+{
+    if (apply_word(user, acts, word) || is_ignored(word))
+        return true;
+    switch (word.ptr[0]) {
+    case '>': {
+        uint8_t hash[PASSWORD_HASH_LEN];
+        SHA256(word.ptr + 1, word.len - 1, hash);
+        return add_password(user, hash, error);
+    }
+    case '#':
+        return add_hash(user, span_of(word.ptr + 1, word.len - 1), error);
+    case '~':
+    case '%':
+        return add_pattern(user, word, error);
+    case '+':
+    case '-':
+        if (names_acts(word))
+            return change_commands(user, acts, word, error);
+        break;
+    case '(':
+        buf_printf(error, "selectors (...) aren't supported: make a further user");
+        return false;
+    default:
+        break;
+    }
+    /* Without the word: it may be a password without its > */
+    buf_printf(error, "a word that isn't on, off, reset, >password, #hash, nopass, resetpass, "
+                      "~pattern, %%R~pattern, %%W~pattern, allkeys, resetkeys, +command, -command, "
+                      "+@category, -@category, allcommands or nocommands");
+    return false;
+}
+
+/* +command|sub or +@category, be there one or not: an error may show it. */
+static bool names_acts(struct span word)
+{
+    size_t at = word.len > 1 && word.ptr[1] == '@' ? 2 : 1;
+    for (; at < word.len; at++)
+        if (!isalpha(word.ptr[at]) && word.ptr[at] != '|' && word.ptr[at] != '-')
+            return false;
+    return true;
+}
+
+/* Those that stand alone. */
+static bool apply_word(struct user *user, const struct acts *acts, struct span word)
+{
+    if (is(word, "on") || is(word, "off")) {
+        user->on = is(word, "on");
+    } else if (is(word, "nopass") || is(word, "resetpass")) {
+        forget_passwords(user);
+        user->nopass = is(word, "nopass");
+    } else if (is(word, "allkeys") || is(word, "~*")) {
+        forget_patterns(user);
+        user->all_keys = true;
+    } else if (is(word, "resetkeys")) {
+        forget_patterns(user);
+    } else if (is(word, "allcommands") || is(word, "+@all")) {
+        allow_all(user, acts, true);
+    } else if (is(word, "nocommands") || is(word, "-@all")) {
+        allow_all(user, acts, false);
+    } else if (is(word, "reset")) {
+        forget_passwords(user);
+        forget_patterns(user);
+        allow_all(user, acts, false);
+        user->on = false;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* There are no channels here. */
+static bool is_ignored(struct span word)
+{
+    return word.ptr[0] == '&' || is(word, "allchannels") || is(word, "resetchannels") ||
+           is(word, "sanitize-payload") || is(word, "skip-sanitize-payload");
+}
+
+static bool add_hash(struct user *user, struct span hex, struct buf *error)
+{
+    uint8_t hash[PASSWORD_HASH_LEN] = {0};
+    bool valid = hex.len == 2 * sizeof hash;
+    for (size_t i = 0; i < hex.len && valid; i++) {
+        uint8_t c = hex.ptr[i];
+        unsigned digit = c >= '0' && c <= '9'   ? c - '0' + 0u
+                         : c >= 'a' && c <= 'f' ? c - 'a' + 10u
+                                                : 16;
+        valid = digit < 16;
+        hash[i / 2] = (uint8_t)((unsigned)hash[i / 2] << 4 | (digit & 15));
+    }
+    if (valid)
+        return add_password(user, hash, error);
+    buf_printf(error, "a # without a password's SHA-256 behind it: expected 64 of 0-9 and a-f, as "
+                      "sha256sum prints them");
+    return false;
+}
+
+static bool add_password(struct user *user, const uint8_t hash[static PASSWORD_HASH_LEN],
+                         struct buf *error)
+{
+    user->nopass = false;
+    for (uint32_t i = 0; i < user->password_count; i++)
+        if (memcmp(user->passwords[i], hash, PASSWORD_HASH_LEN) == 0)
+            return true;
+    if (user->password_count == USER_PASSWORDS_MAX) {
+        buf_printf(error, "more than %u passwords", USER_PASSWORDS_MAX);
+        return false;
+    }
+    memcpy(user->passwords[user->password_count++], hash, PASSWORD_HASH_LEN);
+    return true;
+}
+
+static void forget_passwords(struct user *user)
+{
+    OPENSSL_cleanse(user->passwords, sizeof user->passwords);
+    user->password_count = 0;
+    user->nopass = false;
+}
+
+/* ~pattern, or the rights before it: %R~pattern. The same pattern given twice adds up. */
+static bool add_pattern(struct user *user, struct span word, struct buf *error)
+{
+    unsigned rights = word.ptr[0] == '~' ? KEY_READ | KEY_WRITE : 0;
+    size_t at = 1;
+    for (; rights == 0 || word.ptr[0] == '%'; at++) {
+        uint8_t c = at < word.len ? word.ptr[at] : 0;
+        if (c == '~' && rights != 0)
+            break;
+        unsigned right = c == 'R' || c == 'r' ? KEY_READ : c == 'W' || c == 'w' ? KEY_WRITE : 0;
+        if (right == 0) {
+            buf_printf(error, "a %% without R, W or RW and ~pattern behind it");
+            return false;
+        }
+        rights |= right;
+    }
+    at += word.ptr[0] == '%';
+    struct span text = span_of(word.ptr + at, word.len - at);
+    if (user->all_keys) {
+        buf_printf(error, "a pattern behind ~* or allkeys, which has no effect: begin with "
+                          "resetkeys, or remove one of them");
+        return false;
+    }
+    for (uint32_t i = 0; i < user->pattern_count; i++)
+        if (span_equal(user->patterns[i].text, text)) {
+            user->patterns[i].rights |= rights;
+            return true;
+        }
+    if (user->pattern_count == USER_PATTERNS_MAX || text.len > USER_PATTERN_LEN_MAX) {
+        buf_printf(error, "more than %u patterns, or one of more than %u bytes", USER_PATTERNS_MAX,
+                   USER_PATTERN_LEN_MAX);
+        return false;
+    }
+    uint8_t *copy = malloc(text.len + 1);
+    ASSERT(copy != NULL);
+    memcpy(copy, text.ptr, text.len);
+    user->patterns[user->pattern_count++] =
+        (struct key_pattern){.text = span_of(copy, text.len), .rights = rights};
+    return true;
+}
+
+static void forget_patterns(struct user *user)
+{
+    for (uint32_t i = 0; i < user->pattern_count; i++)
+        free((void *)user->patterns[i].text.ptr);
+    user->pattern_count = 0;
+    user->all_keys = false;
+}
+
+static void allow_all(struct user *user, const struct acts *acts, bool allowed)
+{
+    for (unsigned i = 0; i < acts->count; i++)
+        set(user, i, allowed);
+    user->rules.len = 0;
+    buf_printf(&user->rules, "%c@all", allowed ? '+' : '-');
+}
+
+/* +command, +command|sub, +@category, or with a minus. */
+static bool change_commands(struct user *user, const struct acts *acts, struct span word,
+                            struct buf *error)
+{
+    bool allowed = word.ptr[0] == '+';
+    struct span name = span_of(word.ptr + 1, word.len - 1);
+    if (name.len > 0 && name.ptr[0] == '@') {
+        unsigned category = category_find(span_of(name.ptr + 1, name.len - 1));
+        for (unsigned i = 0; i < acts->count && category != 0; i++)
+            if ((acts->list[i].categories & category) != 0)
+                allow(user, acts, i, allowed);
+        if (category == 0) {
+            buf_printf(error, "no such category: %.*s (ACL CAT lists them)",
+                       (int)min_u64(word.len, ACT_NAME_LEN), (const char *)word.ptr);
+            return false;
+        }
+    } else {
+        const uint8_t *bar = name.len > 0 ? memchr(name.ptr, '|', name.len) : NULL;
+        size_t len = bar != NULL ? (size_t)(bar - name.ptr) : name.len;
+        unsigned command = acts_find(acts, span_of(name.ptr, len)), act = command;
+        if (bar != NULL && command < acts->count)
+            act = acts_find_sub(acts, command, span_of(bar + 1, name.len - len - 1));
+        if (command == acts->count || (bar != NULL && act == command)) {
+            buf_printf(error, "no such command here: %.*s (COMMAND LIST lists them)",
+                       (int)min_u64(word.len, ACT_NAME_LEN), (const char *)word.ptr);
+            return false;
+        }
+        allow(user, acts, act, allowed);
+    }
+    buf_append(&user->rules, " ", 1);
+    for (size_t i = 0; i < word.len; i++) {
+        uint8_t c = word.ptr[i];
+        c = c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
+        buf_append(&user->rules, &c, 1);
+    }
+    return true;
+}
+
+/* A command brings all its subcommands along. */
+static void allow(struct user *user, const struct acts *acts, unsigned act, bool allowed)
+{
+    const char *command = acts->list[act].command;
+    set(user, act, allowed);
+    for (unsigned i = acts->command_count; i < acts->count && act < acts->command_count; i++)
+        if (strcmp(acts->list[i].command, command) == 0)
+            set(user, i, allowed);
+}
+
+void user_finish(struct user *user, const struct acts *acts)
+{
+    user->may_all = user->all_keys;
+    for (unsigned i = 0; i < acts->count; i++)
+        user->may_all &= user_may(user, i);
+}
+
+/* --- what they decide --- */
+
+bool user_logs_in(const struct user *user, struct span password, uint64_t *ret_mark)
+{
+    static const uint8_t nobody[PASSWORD_HASH_LEN];
+    uint8_t hash[PASSWORD_HASH_LEN];
+    bool known = false;
+    SHA256(password.ptr, password.len, hash);
+    uint32_t count = user != NULL ? user->password_count : 0;
+    *ret_mark = 0;
+    for (uint32_t i = 0; i < count || i == 0; i++) {
+        bool same =
+            CRYPTO_memcmp(hash, i < count ? user->passwords[i] : nobody, PASSWORD_HASH_LEN) == 0;
+        known |= same && i < count;
+    }
+    if (known)
+        *ret_mark = load_u64(hash) | 1;
+    OPENSSL_cleanse(hash, sizeof hash);
+    return user != NULL && user->on && (known || user->nopass);
+}
+
+static bool has_password(const struct user *user, uint64_t mark)
+{
+    for (uint32_t i = 0; i < user->password_count; i++)
+        if ((load_u64(user->passwords[i]) | 1) == mark)
+            return true;
+    return user->nopass;
+}
+
+/* Only the same pattern counts, not another one that holds it. */
+static bool keeps_keys(const struct user *before, const struct user *now)
+{
+    if (now->all_keys || before->all_keys)
+        return now->all_keys;
+    for (uint32_t i = 0; i < before->pattern_count; i++) {
+        unsigned rights = 0;
+        for (uint32_t k = 0; k < now->pattern_count; k++)
+            if (span_equal(before->patterns[i].text, now->patterns[k].text))
+                rights = now->patterns[k].rights;
+        if ((before->patterns[i].rights & ~rights) != 0)
+            return false;
+    }
+    return true;
+}
+
+static bool keeps_rights(const struct user *before, const struct user *now)
+{
+    for (unsigned i = 0; i < ACTS_MAX / 64; i++)
+        if ((before->acts[i] & ~now->acts[i]) != 0)
+            return false;
+    return keeps_keys(before, now);
+}
+
+bool user_keeps(const struct user *before, uint64_t mark, const struct user *now)
+{
+    return now != NULL && now->on && has_password(now, mark) && keeps_rights(before, now);
+}
+
+bool user_equal(const struct user *a, const struct user *b)
+{
+    if (a->on != b->on || a->nopass != b->nopass || a->password_count != b->password_count)
+        return false;
+    for (uint32_t i = 0; i < a->password_count; i++)
+        if (!has_password(b, load_u64(a->passwords[i]) | 1))
+            return false;
+    return keeps_rights(a, b) && keeps_rights(b, a);
+}
+
+/* fits: takes one of the user's patterns, and the text. */
+static bool may(const struct user *user, struct span text, unsigned rights,
+                bool (*fits)(struct span, struct span))
+{
+    if (user->all_keys)
+        return true;
+    for (uint32_t i = 0; i < user->pattern_count; i++)
+        if ((user->patterns[i].rights & rights) == rights && fits(user->patterns[i].text, text))
+            return true;
+    return false;
+}
+
+bool user_may_key(const struct user *user, struct span name, unsigned rights)
+{
+    return may(user, name, rights, glob_match);
+}
+
+bool user_may_pattern(const struct user *user, struct span pattern, unsigned rights)
+{
+    return may(user, pattern, rights, span_equal);
+}
+
+void user_print(const struct user *user, struct buf *out)
+{
+    static const char *const rights[] = {
+        [KEY_READ] = "%R~", [KEY_WRITE] = "%W~", [KEY_READ | KEY_WRITE] = "~"};
+    buf_printf(out, "user %s %s%s", user->name, user->on ? "on" : "off",
+               user->nopass ? " nopass" : "");
+    for (uint32_t i = 0; i < user->password_count; i++)
+        buf_printf(out, " #***");
+    if (user->all_keys)
+        buf_printf(out, " ~*");
+    for (uint32_t i = 0; i < user->pattern_count; i++) {
+        buf_printf(out, " %s", rights[user->patterns[i].rights]);
+        buf_append_span(out, user->patterns[i].text);
+    }
+    buf_append(out, " ", 1);
+    buf_append_span(out, buf_span(&user->rules));
+}

@@ -1,0 +1,31 @@
+/* Which events somebody wants: those of streams whose name matches one of the patterns
+ * (common/glob.h), and that have one of the names. Without patterns it is any stream, without names
+ * any event. Pure.
+ *
+ * It travels as a list of filter_word records; an empty list wants all events, and is no filter. */
+#pragma once
+
+#include "proto/messages.h"
+
+struct filter {
+    struct span packed; /* as it travels */
+    uint32_t pattern_count, name_count;
+    uint32_t pattern_bytes; /* of all patterns */
+    struct span words[];    /* the patterns, then the names */
+};
+
+/* ERR_INVALID: more or longer words than limits.h allows; ERR_CORRUPT: no such list. An empty list
+ * gives NULL. The list is copied. */
+enum err filter_new(struct span list, struct filter **ret_filter) MUST_CHECK;
+/* NULL: nothing. */
+void filter_free(struct filter *filter);
+
+bool filter_passes(const struct filter *filter, struct span stream, struct span name);
+/* What filter_passes takes for this stream, in about nanoseconds. Patterns that are made to take
+ * long may take eight times as much, others take less. */
+uint64_t filter_cost(const struct filter *filter, struct span stream);
+
+static inline const struct span *filter_names(const struct filter *filter)
+{
+    return filter->words + filter->pattern_count;
+}

@@ -1,0 +1,64 @@
+/* The newest committed events of streams that are read, in memory that a bucket's process shows
+ * netd: most reads then need no message, and wake nobody.
+ *
+ * One process writes, any number read, and nobody waits. Events stand in a ring, packed as they
+ * travel, each with the place of the event before it in its stream. A table leads from a stream's
+ * name to its newest event. Places only grow. Before the writer uses room again it moves `tail`
+ * behind what stood there: a reader whose events are still behind the tail when it has copied them
+ * has copied whole ones. What isn't found is asked of the bucket.
+ *
+ * Only streams that are read are shown: a query that has read one to its end puts it there, and
+ * each later commit adds to it. Pure; the memory comes from outside, and what stands in it is never
+ * trusted. */
+#pragma once
+
+#include "proto/messages.h"
+#include "proto/stored_event.h"
+
+struct shelf {
+    _Atomic uint64_t *head;   /* struct shelf_head, in words */
+    _Atomic uint64_t *slots;  /* the table */
+    _Atomic uint64_t *events; /* the ring */
+    uint64_t lines, events_bytes;
+    uint32_t bucket_count, partitions;
+    uint64_t end;      /* the writer's: where the next event goes */
+    bool used;         /* the writer's: something was shown */
+    struct buf record; /* the writer's: an event on its way */
+};
+
+/* How much memory a shelf takes whose events use up to `budget`: its table comes on top, a 64th of
+ * that. 0: too little for one. partitions: of the bucket. */
+size_t shelf_len(uint64_t budget, uint32_t partitions);
+/* memory: page-aligned, of the length that shelf_len gave; zeros, or what an earlier process has
+ * left. False: no shelf has this length. */
+bool shelf_open(struct shelf *shelf, void *memory, size_t len, uint32_t bucket_count,
+                uint32_t partition_count) MUST_CHECK;
+void shelf_release(struct shelf *shelf);
+
+/* --- the writer --- */
+/* Forgets all that an earlier process has shown. */
+void shelf_clear(struct shelf *shelf);
+/* Until when what is shown may be answered, by the monotonic clock; 0: not now; UINT64_MAX: always,
+ * and strong reads, too. */
+void shelf_set_level(struct shelf *shelf, uint64_t until_ns);
+/* The most events of a stream that are answered from a shelf. */
+#define SHELF_STRETCH_MAX 128u
+
+/* This stream is there: its next event must be added. */
+bool shelf_shows(const struct shelf *shelf, uint64_t partition, struct span stream);
+/* The next event of a stream that is shown. */
+void shelf_add(struct shelf *shelf, const struct rec_stored_event *event);
+/* All events of a commit are there: from now on they are answered. */
+void shelf_set_watermark(struct shelf *shelf, uint64_t partition, uint64_t watermark);
+/* For a stream that was read, event by event: returns the place of this one, or 0. previous: that
+ * of the event before it; 0: older ones aren't shown. */
+uint64_t shelf_put(struct shelf *shelf, const struct rec_stored_event *event, uint64_t previous);
+/* The event there is the newest of this stream. */
+void shelf_show(struct shelf *shelf, uint64_t partition, struct span stream, uint64_t place);
+
+/* --- readers: false where the bucket must be asked --- */
+/* The events are appended to `events`, and the reply's are a view into it. */
+bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req, uint64_t now_ns,
+                struct buf *events, struct msg_events_reply *ret_reply);
+bool shelf_version(const struct shelf *shelf, const struct msg_version_req *req, uint64_t now_ns,
+                   struct msg_number_reply *ret_reply);

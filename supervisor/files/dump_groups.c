@@ -1,0 +1,88 @@
+/* Changes of consumer groups as text. Groups and consumers appear by their numbers: the changes
+ * that give the numbers may stand in an earlier segment. */
+#include "supervisor/files/dump_groups.h"
+
+#include <stdio.h>
+
+#include "bucketd/core/groups/changes.h"
+#include "bucketd/core/log/format.h"
+#include "supervisor/files/escaped.h"
+
+static void print_change(const struct change *change, struct buf *out);
+static void print_holding(const struct holding *holding, struct buf *out);
+
+bool dump_changes(struct span changes)
+{
+    struct change_reader reader = changes_read(changes);
+    struct buf line = {0};
+    while (changes_next(&reader)) {
+        line.len = 0;
+        print_change(&reader.change, &line);
+        printf("    group %u: %.*s\n", reader.change.group, (int)line.len, (const char *)line.ptr);
+    }
+    buf_release(&line);
+    if (reader.at.bad)
+        printf("    DAMAGED: a change of consumer groups can't be read\n");
+    return !reader.at.bad;
+}
+
+int dump_groups_file(struct span bytes)
+{
+    struct groups_header header;
+    if (bytes.len < sizeof header) {
+        printf("DAMAGED: the file is too short\n");
+        return 1;
+    }
+    memcpy(&header, bytes.ptr, sizeof header);
+    printf("consumer groups behind idx %lu, chain %016lx\n", header.last_idx, header.last_chain);
+    return dump_changes(span_of(bytes.ptr + sizeof header, bytes.len - sizeof header)) ? 0 : 1;
+}
+
+static void print_change(const struct change *change, struct buf *out)
+{
+    if (change->kind >= CHANGE_NEXT)
+        buf_printf(out, "partition %u, ", change->place.partition);
+    if (change->kind >= CHANGE_ADD)
+        buf_printf(out, "event %lu ", change->place.number);
+    switch (change->kind) {
+    case CHANGE_CREATE:
+        buf_printf(out, "created, key ");
+        escaped_print(out, change->key);
+        buf_printf(out, ", name ");
+        escaped_print(out, change->name);
+        break;
+    case CHANGE_DESTROY:
+        buf_printf(out, "destroyed");
+        break;
+    case CHANGE_NAME:
+        buf_printf(out, "consumer %u is ", change->holding.holder);
+        escaped_print(out, change->name);
+        break;
+    case CHANGE_FORGET:
+        buf_printf(out, "consumer %u goes, and gives its events back", change->holding.holder);
+        break;
+    case CHANGE_NEXT:
+        buf_printf(out, "goes on with event %lu", change->place.number);
+        break;
+    case CHANGE_CLEAR:
+        buf_printf(out, "nothing is pending any more");
+        break;
+    case CHANGE_ADD:
+    case CHANGE_WAIT:
+    case CHANGE_HOLD:
+        print_holding(&change->holding, out);
+        break;
+    case CHANGE_DONE:
+        buf_printf(out, "acknowledged");
+        break;
+    }
+}
+
+static void print_holding(const struct holding *holding, struct buf *out)
+{
+    if (holding->holder >= HOLDER_FIRST)
+        buf_printf(out, "given to consumer %u", holding->holder);
+    else
+        buf_printf(out, holding->holder == HOLDER_PARKED ? "parked" : "waits");
+    buf_printf(out, ", deliveries %lu", holding->deliveries);
+}

@@ -1,0 +1,211 @@
+/* The node's part when the cluster changes: it stores the list of nodes, and runs the buckets that
+ * come. netd decides (netd/cluster/moves.c). */
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "common/placement.h"
+#include "proto/roster_records.h"
+#include "supervisor/node/internal.h"
+#include "supervisor/node/password.h"
+#include "supervisor/node/stats.h"
+
+#define META_RETRY_MS 1000
+#define PATH_LEN      4096
+
+static bool may_open(const struct node *node, struct buf *error);
+static enum err save_first_list(struct node *node, struct buf *error);
+static void claim_index(struct node *node);
+static void on_roster(struct node *node);
+static void save_meta(struct node *node, uint64_t now_ms);
+static void restart_alone(struct node *node, uint64_t now_ms);
+
+static void bucket_path(const struct node *node, uint32_t bucket, char path[static PATH_LEN])
+{
+    (void)snprintf(path, PATH_LEN, "%s/buckets/%05u", node->config->dir, bucket);
+}
+
+/* With a list: those that are here, wanted or not. The others' leaders will ask for them. */
+unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
+{
+    const struct config *config = node->config;
+    if (!node->meta->listed) {
+        node->sharers = placement_own(config, ret_buckets);
+        return node->sharers;
+    }
+    unsigned count = 0;
+    for (uint32_t bucket = 0; bucket < config->bucket.count; bucket++) {
+        char path[PATH_LEN];
+        bucket_path(node, bucket, path);
+        if (access(path, F_OK) == 0 || meta_had_log(node->meta, bucket))
+            ret_buckets[count++] = bucket;
+    }
+    node->sharers = (unsigned)max_u64(count, placement_own_count(config, &node->meta->roster));
+    return count;
+}
+
+/* --- A single node opens --- */
+
+/* Again for a node that has done so: its netd may have found the port taken. */
+enum err grow_open(struct node *node, struct buf *error)
+{
+    struct config *config = node->config;
+    if (!node->meta->listed &&
+        (!may_open(node, error) || ports_try_cluster(config, error) != ERR_OK ||
+         password_prepare_secret(config, true, error) != ERR_OK ||
+         save_first_list(node, error) != ERR_OK))
+        return ERR_CONFIG;
+    struct buf *out = link_outbox(node->children[0].link);
+    msg_pack_format_raised(out, &(struct msg_format_raised){.format = node->meta->format});
+    roster_pack_message(&node->meta->roster, 0, out);
+    msg_pack_cluster_open(out,
+                          &(struct msg_cluster_open){.secret = span_str(config->cluster.secret)});
+    return ERR_OK;
+}
+
+static bool says(const struct node_child *child, const char *name)
+{
+    uint64_t value = 0;
+    return stats_find(buf_span(&child->stats.text), name, &value) && value != 0;
+}
+
+/* What a bucket can't read, it can't pass on; and to vote, its log must name its disk. */
+static bool may_open(const struct node *node, struct buf *error)
+{
+    const struct config *config = node->config;
+    if (!config->network.cluster_enabled)
+        buf_printf(error, "network.cluster_enabled is false: start this node without that\n");
+    else if (config->bucket.ids_count > 0)
+        buf_printf(error, "bucket.ids is set: start this node without that\n");
+    for (unsigned i = 1; i < node->supervisor.count && error->len == 0; i++) {
+        const struct node_child *child = &node->children[i];
+        uint32_t bucket = node->supervisor.children[i].index;
+        if (says(child, "log_damaged"))
+            buf_printf(error, "bucket %u is damaged: put back a backup first\n", bucket);
+        else if (says(child, "disk_full"))
+            buf_printf(error, "the disk is full for bucket %u: make room first\n", bucket);
+        else if (node->supervisor.children[i].state != CHILD_UP ||
+                 !meta_had_log(node->meta, bucket))
+            buf_printf(error, "bucket %u isn't up: see `sierradb status`\n", bucket);
+    }
+    return error->len == 0;
+}
+
+static enum err save_first_list(struct node *node, struct buf *error)
+{
+    struct meta *meta = node->meta;
+    roster_add_birth(&meta->roster, node->config);
+    meta_on_roster(meta);
+    if (meta_save(meta, error) != ERR_OK) {
+        roster_release(&meta->roster);
+        meta_on_roster(meta);
+        return ERR_IO;
+    }
+    on_roster(node);
+    log_info(&node->log, "cluster.opened", "address=%s", node->config->network.cluster_address);
+    return ERR_OK;
+}
+
+/* --- Lists and copies --- */
+
+void grow_on_message(struct node *node, const struct msg *msg)
+{
+    struct meta *meta = node->meta;
+    if (msg->tag == TAG_nodes) {
+        if (!roster_take_records(&meta->roster, msg->u.nodes.nodes))
+            return;
+        claim_index(node);
+        meta_on_roster(meta);
+        on_roster(node);
+        save_meta(node, node_now_ms()); /* before an operator hears that it is done */
+    } else if (meta->listed && msg->u.hold.bucket < meta->bucket_count) {
+        unsigned child =
+            supervisor_hold(&node->supervisor, (uint32_t)msg->u.hold.bucket, node_now_ms());
+        if (child == 0)
+            return;
+        node->children[child].comes = true;
+        log_info(&node->log, "copy.comes", "bucket=%lu", msg->u.hold.bucket);
+    }
+}
+
+/* A node that was born with the only copies of its buckets would begin them anew on an empty disk,
+ * and depose those who hold them now. With a number of its directory in the list, they refuse it.
+ */
+static void claim_index(struct node *node)
+{
+    struct meta *meta = node->meta;
+    const struct roster_entry *own = roster_find(&meta->roster, meta->node_index);
+    if (meta->node_count == 1 || meta->replication_factor > 1 || meta->directory != 0 ||
+        own == NULL || own->directory != 0)
+        return;
+    struct roster_entry entry = *own;
+    entry.directory = meta->directory = join_new_directory();
+    roster_change(&meta->roster, meta->node_index, entry);
+    node->claim_untold = true;
+}
+
+static void on_roster(struct node *node)
+{
+    node->config->listed = roster_size(&node->meta->roster);
+    node->sharers = placement_own_count(node->config, &node->meta->roster);
+    if (node->supervisor.stopping == STOP_NONE)
+        node->supervisor.config.buckets_stop_first = true;
+}
+
+/* meta.json first: a bucket that it names and that has no directory is a loss. */
+void grow_on_released(struct node *node, uint32_t bucket)
+{
+    char path[PATH_LEN];
+    bucket_path(node, bucket, path);
+    meta_drop_log(node->meta, bucket);
+    save_meta(node, node_now_ms());
+    if (node->meta->unsaved || rmdir(path) == 0)
+        log_info(&node->log, "copy.gone", "bucket=%u", bucket);
+    else
+        log_warn(&node->log, "copy.not_removed", "path=\"%s\" error=\"%s\"", path, strerror(errno));
+}
+
+/* --- Turns --- */
+
+void grow_turn(struct node *node, uint64_t now_ms)
+{
+    if (node->meta->unsaved && now_ms >= node->meta_save_ms)
+        save_meta(node, now_ms);
+    if (node->meta->listed)
+        restart_alone(node, now_ms);
+}
+
+/* One write for all that has changed meanwhile. A full disk is tried again. netd waits for the
+ * format before it lets through what older programs can't read. */
+static void save_meta(struct node *node, uint64_t now_ms)
+{
+    struct buf error = {0};
+    if (meta_save(node->meta, &error) != ERR_OK) {
+        log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
+                 (char *)error.ptr); /* without its newline */
+        node->meta_save_ms = now_ms + META_RETRY_MS;
+    } else if (node->children[0].link_up) {
+        msg_pack_format_raised(link_outbox(node->children[0].link),
+                               &(struct msg_format_raised){.format = node->meta->format});
+        if (node->claim_untold)
+            roster_pack_message(&node->meta->roster, node->meta->directory,
+                                link_outbox(node->children[0].link));
+        node->claim_untold = false;
+    }
+    buf_release(&error);
+}
+
+/* One after the other, so that each is back soon. Requests wait meanwhile. */
+static void restart_alone(struct node *node, uint64_t now_ms)
+{
+    unsigned next = 0;
+    for (unsigned i = node->supervisor.count; i-- > 1;) {
+        enum child_state state = node->supervisor.children[i].state;
+        if (state == CHILD_STOPPING || state == CHILD_STARTING)
+            return;
+        if (state == CHILD_UP && node->children[i].alone)
+            next = i;
+    }
+    if (next != 0)
+        supervisor_restart(&node->supervisor, next, now_ms);
+}

@@ -1,0 +1,193 @@
+/* cluster add, cluster remove, cluster keep. */
+#include "supervisor/operator/change.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/address.h"
+#include "common/config_keys.h"
+#include "common/limits.h"
+#include "supervisor/operator/answer_json.h"
+#include "supervisor/operator/cluster_status.h"
+#include "supervisor/operator/operate.h"
+
+#define POLL_US        200000U
+#define PROGRESS_POLLS 25U
+/* A netd that is started again is back sooner. */
+#define SILENT_POLLS_MAX 50U
+#define HOST_LEN         256U
+
+/* What a node that is to go still has. */
+struct leaving {
+    bool alive, taken_back;
+    unsigned moves; /* copies that go when their successors vote */
+    unsigned stays; /* copies that no other node can take */
+};
+
+static int run(const struct options *options, enum node_change change);
+static void print_start(const struct msg_change_reply *reply);
+static bool wait_until_empty(struct control_client *client, uint64_t node);
+static struct leaving look_at(const struct msg_cluster_reply *reply, uint64_t node);
+static void print_leaving(uint64_t node, const struct leaving *leaving);
+
+int change_add(const struct options *options)
+{
+    return run(options, NODE_ADD);
+}
+
+int change_remove(const struct options *options)
+{
+    return run(options, NODE_REMOVE);
+}
+
+int change_keep(const struct options *options)
+{
+    return run(options, NODE_KEEP);
+}
+
+static int run(const struct options *options, enum node_change change)
+{
+    uint64_t node = 0;
+    if (change != NODE_ADD &&
+        (options->words_count != 3 || !config_parse_u64(options->words[2], &node))) {
+        fprintf(stderr,
+                "sierradb: expected `cluster %s INDEX`; `sierradb cluster status` shows "
+                "the nodes\n",
+                options->words[1]);
+        return 2;
+    }
+    struct config config;
+    struct control_client *client;
+    if (!operate_open(options, &config, &client))
+        return EXIT_FAILURE;
+    struct msg request = {.tag = TAG_change_req, .u.change_req = {.change = change, .node = node}};
+    struct msg answer;
+    bool done = control_client_ask(client, &request, &answer);
+    if (done && change == NODE_ADD)
+        print_start(&answer.u.change_reply);
+    else if (done && change == NODE_KEEP)
+        printf("node %lu stays, and holds its share of the copies\n", node);
+    else if (done)
+        done = wait_until_empty(client, node);
+    control_client_close(client);
+    config_release(&config);
+    return done ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+/* --- add --- */
+
+/* As a shell takes it. */
+static void print_word(struct span text)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:-";
+    bool quoted = false;
+    for (size_t i = 0; i < text.len; i++)
+        quoted |= memchr(plain, text.ptr[i], sizeof plain - 1) == NULL;
+    printf("%s", quoted ? "'" : "");
+    for (size_t i = 0; i < text.len; i++)
+        printf(text.ptr[i] == '\'' ? "'\\%c'" : "%c", text.ptr[i]);
+    printf("%s", quoted ? "'" : "");
+}
+
+static void print_start(const struct msg_change_reply *reply)
+{
+    char address[HOST_LEN + ADDRESS_TEXT_LEN] = "";
+    char host[HOST_LEN] = "";
+    (void)snprintf(address, sizeof address, "%.*s", (int)reply->address.len,
+                   (const char *)reply->address.ptr);
+    uint16_t port = strchr(address, ':') != NULL ? address_port(address) : 0;
+    if (address_is_any(address) && gethostname(host, sizeof host - 1) == 0)
+        (void)snprintf(address, sizeof address, "%s:%u", host, port);
+    printf("Other nodes can join on port %u. ", port);
+    if (reply->secret_file.len > 0)
+        printf("Copy %.*s to the new machine", (int)reply->secret_file.len,
+               (const char *)reply->secret_file.ptr);
+    else
+        printf("Write this node's cluster.secret to a file on the new machine");
+    printf(" (as `secret`, mode 0600), and start there:\n  sierradb --peers ");
+    print_word(span_str(address));
+    if (!span_equal(reply->cluster, span_str(config_key_find("cluster", "name")->default_text))) {
+        printf(" --cluster-name ");
+        print_word(reply->cluster);
+    }
+    printf(" --cluster-secret-file secret -i %lu\n", reply->free_index);
+    if (reply->node_count < 3)
+        printf("With three nodes, any one of them may fail.\n");
+}
+
+/* --- remove --- */
+
+static void print_moving(const struct msg_cluster_reply *reply)
+{
+    json_t *status = cluster_json(reply);
+    struct buf line = {0};
+    cluster_status_print_moving(status, &line);
+    if (line.len > 0)
+        printf("%.*s", (int)line.len, (char *)line.ptr);
+    buf_release(&line);
+    json_decref(status);
+}
+
+static bool wait_until_empty(struct control_client *client, uint64_t node)
+{
+    struct leaving told = {0};
+    for (unsigned poll = 1, silent = 0;; poll++, usleep(POLL_US)) {
+        struct msg answer;
+        struct span why;
+        if (!control_client_try(client, &(struct msg){.tag = TAG_cluster_req}, &answer, &why)) {
+            if (++silent < SILENT_POLLS_MAX)
+                continue;
+            fprintf(stderr, "sierradb: %.*s. The move goes on: see `sierradb cluster status`\n",
+                    (int)why.len, (const char *)why.ptr);
+            return false;
+        }
+        silent = 0;
+        const struct msg_cluster_reply *reply = &answer.u.cluster_reply;
+        struct leaving now = look_at(reply, node);
+        if (now.taken_back) {
+            fprintf(stderr, "sierradb: node %lu stays: somebody took it back\n", node);
+            return false;
+        }
+        /* Of a node that is away it may not be known what it held. */
+        if (now.moves + now.stays == 0 && (now.alive || reply->moving.len == 0)) {
+            printf("node %lu holds nothing any more%s\n", node,
+                   now.alive ? ": it may be stopped" : "");
+            return true;
+        }
+        if (now.stays != told.stays || now.moves > told.moves)
+            print_leaving(node, &now);
+        else if (poll % PROGRESS_POLLS == 0)
+            print_moving(reply);
+        told = now;
+        (void)fflush(stdout);
+    }
+}
+
+static struct leaving look_at(const struct msg_cluster_reply *reply, uint64_t node)
+{
+    struct leaving leaving = {0};
+    struct rec_report_node its;
+    for (struct span list = reply->nodes; rec_next_report_node(&list, &its) == ERR_OK;) {
+        if (its.node == node)
+            leaving = (struct leaving){.alive = its.alive, .taken_back = its.removed == 0};
+    }
+    struct rec_report_replica copy;
+    for (struct span list = reply->replicas; rec_next_report_replica(&list, &copy) == ERR_OK;) {
+        leaving.moves += copy.node == node && copy.change == COPY_GOES;
+        leaving.stays += copy.node == node && copy.change != COPY_GOES;
+    }
+    return leaving;
+}
+
+static void print_leaving(uint64_t node, const struct leaving *leaving)
+{
+    if (leaving->moves > 0)
+        printf("node %lu: %u %s to other nodes\n", node, leaving->moves,
+               leaving->moves == 1 ? "copy moves" : "copies move");
+    if (leaving->stays > 0)
+        printf("node %lu: no other node can take its %u %s: start a new one (`sierradb cluster "
+               "add`). This goes on when there is one\n",
+               node, leaving->stays, leaving->stays == 1 ? "copy" : "copies");
+}

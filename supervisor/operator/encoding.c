@@ -1,0 +1,117 @@
+/* Tells encodings apart as RFC 4627 does: JSON begins with two ASCII characters. */
+#include "supervisor/operator/encoding.h"
+
+#include <jansson.h>
+
+/* A byte order mark in UTF-8. */
+#define MARK_LEN 3u
+
+static bool begins_with(struct span text, const char *bytes, size_t len);
+static void find_encoding(struct decoder *decoder);
+static size_t decode_utf16(struct span input, bool is_big, bool at_end, struct buf *out);
+static uint32_t unit_at(const uint8_t *p, bool is_big);
+
+bool utf8_is_valid(struct span text)
+{
+    json_t *string = json_stringn(text.len > 0 ? (const char *)text.ptr : "", text.len);
+    json_decref(string);
+    return string != NULL;
+}
+
+void utf8_put(struct buf *out, uint32_t character)
+{
+    static const uint8_t heads[] = {0, 0xc0, 0xe0, 0xf0};
+    unsigned more = character < 0x80 ? 0 : character < 0x800 ? 1 : character < 0x10000 ? 2 : 3;
+    uint8_t *to = buf_extend(out, more + 1);
+    for (unsigned i = more; i > 0; i--, character >>= 6)
+        to[i] = (uint8_t)(0x80 | (character & 0x3f));
+    to[0] = (uint8_t)(heads[more] | character);
+}
+
+unsigned utf8_control_len(const uint8_t *at, const uint8_t *end)
+{
+    if (*at < ' ' || *at == 0x7f)
+        return 1;
+    return *at == 0xc2 && at + 1 < end && at[1] < 0xa0 ? 2 : 0;
+}
+
+void utf8_put_visible(struct buf *out, struct span bytes)
+{
+    bool is_utf8 = utf8_is_valid(bytes);
+    for (const uint8_t *p = bytes.ptr, *end = bytes.ptr + bytes.len; p < end;) {
+        unsigned control = utf8_control_len(p, end);
+        unsigned hidden = control > 0 ? control : *p >= 0x80 && !is_utf8;
+        if (*p == '\n')
+            buf_printf(out, "\\n");
+        else if (hidden == 0)
+            buf_append(out, p, 1);
+        else
+            for (unsigned i = 0; i < hidden; i++)
+                buf_printf(out, "\\x%02x", p[i]);
+        p += hidden > 0 ? hidden : 1;
+    }
+}
+
+void decoder_run(struct decoder *decoder, bool at_end, struct buf *out)
+{
+    struct buf *input = &decoder->input;
+    if (decoder->encoding == ENCODING_UNKNOWN) {
+        if (input->len < MARK_LEN && !at_end)
+            return;
+        find_encoding(decoder);
+    }
+    size_t used = input->len;
+    if (decoder->encoding == ENCODING_UTF8)
+        buf_append_span(out, buf_span(input));
+    else
+        used = decode_utf16(buf_span(input), decoder->encoding == ENCODING_UTF16_BE, at_end, out);
+    buf_consume(input, used);
+}
+
+static void find_encoding(struct decoder *decoder)
+{
+    struct span start = buf_span(&decoder->input);
+    bool little = begins_with(start, "\xff\xfe", 2), big = begins_with(start, "\xfe\xff", 2);
+    size_t mark = little || big ? 2 : begins_with(start, "\xef\xbb\xbf", MARK_LEN) ? MARK_LEN : 0;
+    if (mark == 0 && start.len >= 2) {
+        little = start.ptr[0] != 0 && start.ptr[1] == 0;
+        big = start.ptr[0] == 0 && start.ptr[1] != 0;
+    }
+    decoder->encoding = little ? ENCODING_UTF16_LE : big ? ENCODING_UTF16_BE : ENCODING_UTF8;
+    buf_consume(&decoder->input, mark);
+}
+
+static bool begins_with(struct span text, const char *bytes, size_t len)
+{
+    return text.len >= len && memcmp(text.ptr, bytes, len) == 0;
+}
+
+/* Returns how many bytes were used. */
+static size_t decode_utf16(struct span input, bool is_big, bool at_end, struct buf *out)
+{
+    size_t used = 0;
+    while (input.len - used >= 2) {
+        uint32_t unit = unit_at(input.ptr + used, is_big), low = 0;
+        bool is_first = (unit & 0xfc00) == 0xd800, has_next = input.len - used >= 4;
+        if (is_first && !has_next && !at_end)
+            break;
+        if (is_first && has_next)
+            low = unit_at(input.ptr + used + 2, is_big);
+        bool is_pair = (low & 0xfc00) == 0xdc00;
+        utf8_put(out, is_pair ? 0x10000 + ((unit & 0x3ff) << 10 | (low & 0x3ff)) : unit);
+        used += is_pair ? 4 : 2;
+    }
+    if (at_end && used < input.len)
+        utf8_put(out, 0xd800); /* half of a unit */
+    return at_end ? input.len : used;
+}
+
+static uint32_t unit_at(const uint8_t *p, bool is_big)
+{
+    return is_big ? (uint32_t)p[0] << 8 | p[1] : (uint32_t)p[1] << 8 | p[0];
+}
+
+void decoder_release(struct decoder *decoder)
+{
+    buf_release(&decoder->input);
+}

@@ -1,0 +1,27 @@
+/* Texts are UTF-8 here. Files from Windows may begin with a byte order mark, or be UTF-16. Pure. */
+#pragma once
+
+#include "common/buf.h"
+
+bool utf8_is_valid(struct span text);
+/* Appends a character. Half of one, a surrogate, becomes bytes that aren't valid. */
+void utf8_put(struct buf *out, uint32_t character);
+
+/* How many bytes the control character has that stands here: U+0000 to U+001F, or U+007F to U+009F.
+ * 0: there is none. */
+unsigned utf8_control_len(const uint8_t *at, const uint8_t *end);
+/* Appends any bytes as text for people: nothing that clients store may give orders to a terminal.
+ */
+void utf8_put_visible(struct buf *out, struct span bytes);
+
+enum encoding { ENCODING_UNKNOWN, ENCODING_UTF8, ENCODING_UTF16_LE, ENCODING_UTF16_BE };
+
+/* An input whose bytes come in pieces. A zeroed struct is at its begin. */
+struct decoder {
+    enum encoding encoding; /* its first bytes tell */
+    struct buf input;       /* what isn't converted yet */
+};
+/* Takes decoder->input, to which the caller has added bytes, and appends it to *out as UTF-8,
+ * without a byte order mark. What isn't whole yet stays. at_end: nothing more comes. */
+void decoder_run(struct decoder *decoder, bool at_end, struct buf *out);
+void decoder_release(struct decoder *decoder);

@@ -1,0 +1,135 @@
+/* Prints the events that EFIND finds, as `sierradb tail` prints events. */
+#include "supervisor/operator/find.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/limits.h"
+#include "common/stream_name.h"
+#include "supervisor/operator/encoding.h"
+#include "supervisor/operator/event_line.h"
+#include "supervisor/operator/search.h"
+
+#define TERMINAL_BYTES_MAX 2000u
+
+/* What is asked of each event, in this order. */
+enum { KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
+static const char *const fields[FIELDS] = {"partition_key", "stream_id", "stream_version",
+                                           "event_name",    "event_id",  "timestamp",
+                                           "metadata",      "payload"};
+
+static bool find_id(struct search *search, const char *text);
+static void tell_of_stream(struct search *search, const char *text);
+static bool find_events(struct search *search, const char *text, const char *pattern);
+static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX]);
+
+int find_run(const struct options *options)
+{
+    const char *text = options->words_count > 1 ? options->words[1] : NULL;
+    const char *pattern = options_get(options, "stream");
+    if (options->words_count > 2 ||
+        (text != NULL && (text[0] == '\0' || strlen(text) > FIND_TEXT_LEN_MAX))) {
+        fprintf(stderr, "sierradb: expected one text of 1 to %u bytes; quote one with spaces\n",
+                FIND_TEXT_LEN_MAX);
+        return 2;
+    }
+    struct search search;
+    int status = search_open(&search, options);
+    if (status != EXIT_SUCCESS)
+        return status;
+    const bool is_narrowed = search.word_count > 0 || pattern != NULL;
+    if (text != NULL && !search.json)
+        tell_of_stream(&search, text);
+    bool done = (text == NULL || is_narrowed || find_id(&search, text)) &&
+                (search.rows >= search.rows_max || find_events(&search, text, pattern));
+    if (done && search.rows == 0 && !search.json)
+        fprintf(stderr, "There is no such event.\n");
+    search_close(&search);
+    return done && search.rows > 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+/* The event with this id comes first, before those that name it. */
+static bool find_id(struct search *search, const char *text)
+{
+    struct uuid id;
+    struct buf command = {0};
+    struct span reply;
+    if (!uuid_parse(span_str(text), &id))
+        return true;
+    resp_command(&command, (struct span[]){span_str("EGET"), span_str(text)}, 2);
+    bool answered = search_ask(search, buf_span(&command), &reply);
+    buf_release(&command);
+    if (!answered || reply.ptr[0] != '%')
+        return answered;
+    struct span event[SEARCH_VALUES_MAX] = {0};
+    struct resp_item name;
+    struct resp_item value;
+    bool more = resp_item_next(&reply, &name) == ERR_OK; /* the map's head */
+    while (more && resp_item_next(&reply, &name) == ERR_OK) {
+        more = resp_item_next(&reply, &value) == ERR_OK;
+        for (unsigned i = 0; more && i < FIELDS; i++) {
+            if (span_equal(name.text, span_str(fields[i])))
+                event[i] = value.text;
+        }
+    }
+    print(search, event);
+    search_flush(search);
+    return true;
+}
+
+/* Any other answer than a version means that the text is no stream's name. */
+static void tell_of_stream(struct search *search, const char *text)
+{
+    struct resp_client *client = &search->connection.client;
+    struct buf command = {0};
+    struct span reply;
+    resp_command(&command, (struct span[]){span_str("ESVER"), span_str(text)}, 2);
+    if (resp_client_send(client, buf_span(&command)) &&
+        resp_client_read(client, &reply) == ERR_OK && reply.ptr[0] == ':') {
+        command.len = 0;
+        utf8_put_visible(&command, span_str(text));
+        fprintf(stderr, "A stream has this name. Its events: sierradb find --stream '%.*s'\n",
+                (int)command.len, (const char *)command.ptr);
+    }
+    buf_release(&command);
+}
+
+static bool find_events(struct search *search, const char *text, const char *pattern)
+{
+    char count[24];
+    if (text != NULL)
+        search_add(search, "TEXT", text);
+    if (pattern != NULL)
+        search_add(search, "MATCH", pattern);
+    snprintf(count, sizeof count, "%lu", min_u64(search->rows_max, FIND_COUNT_MAX));
+    search_add(search, "COUNT", count);
+    snprintf(count, sizeof count, "%d", FIELDS);
+    search_add(search, "FIELDS", count);
+    for (unsigned i = 0; i < FIELDS; i += 2)
+        search_add(search, fields[i], fields[i + 1]);
+    return search_run(search, "EFIND", print, search);
+}
+
+static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX])
+{
+    struct search *search = ctx;
+    struct uuid key = {{0}};
+    struct buf stream = {0};
+    if (uuid_parse(event[KEY], &key))
+        stream_name_print(&stream, &key, event[STREAM]);
+    const struct event_line line = {.timestamp_ms = resp_text_number(event[TIMESTAMP]),
+                                    .stream = buf_span(&stream),
+                                    .version = resp_text_number(event[VERSION]),
+                                    .name = event[NAME],
+                                    .id = event[ID],
+                                    .metadata = event[METADATA],
+                                    .payload = event[PAYLOAD]};
+    if (search->json)
+        event_line_print_json(&line, &search->out);
+    else
+        event_line_print_text(&line, search->in_colours,
+                              search->in_terminal ? TERMINAL_BYTES_MAX : SIZE_MAX, &search->out);
+    search->rows++;
+    buf_release(&stream);
+}

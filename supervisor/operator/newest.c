@@ -1,0 +1,265 @@
+/* Merges the sources from their ends on, a page of each at a time. That needs only positions and
+ * times; the events themselves are read afterwards, one by one. */
+#include "supervisor/operator/newest.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "common/assert.h"
+#include "supervisor/operator/scan_reply.h"
+
+#define PAGE_EVENTS_MAX 1000u
+#define FIELDS_MAX      16u
+#define NOTICE_S        2
+/* So many events are asked for before the first of them is read. */
+#define BATCH_EVENTS 100u
+
+struct newest_event {
+    uint32_t source; /* its index */
+    uint64_t position;
+};
+
+struct entry {
+    uint64_t position, timestamp_ms;
+};
+
+/* Events of one source, the newest first. */
+struct page {
+    struct entry *entries;
+    uint32_t at, count; /* entries[at] is the next one */
+    uint64_t end;       /* further events stand before this position; 0: there are none */
+};
+
+struct search {
+    struct resp_client *client;
+    const struct sources *sources;
+    struct page *pages; /* of each source */
+    uint32_t count, page_events;
+    unsigned seconds_max;
+    time_t begin;
+    bool is_late, is_told;
+    struct buf *why;
+};
+
+static enum err load_pages(struct search *search);
+static bool is_late(struct search *search);
+static bool is_used_up(const struct page *page);
+static void ask_page(const struct search *search, uint32_t source, struct buf *commands);
+static void ask(const struct sources *sources, uint32_t source, uint64_t from, const char *to,
+                uint32_t count, const char *const fields[], unsigned fields_count,
+                struct buf *commands);
+static enum err take_page(const struct search *search, struct page *page, struct span reply);
+static struct page *latest(const struct search *search);
+static enum err read_next(struct newest *newest, struct resp_client *client, unsigned fields_count,
+                          void (*take)(void *ctx, const struct span values[]), void *ctx,
+                          struct buf *why);
+
+/* --- Which ones they are --- */
+
+enum err newest_find(struct newest *newest, struct resp_client *client,
+                     const struct sources *sources, uint64_t wanted, unsigned seconds_max,
+                     struct buf *why)
+{
+    struct search search = {.client = client,
+                            .sources = sources,
+                            .pages = calloc(sources->count, sizeof(struct page)),
+                            .count = sources->count,
+                            .page_events = (uint32_t)min_u64(wanted, PAGE_EVENTS_MAX),
+                            .seconds_max = seconds_max,
+                            .begin = time(NULL),
+                            .why = why};
+    struct newest_event *events = calloc(wanted, sizeof *events);
+    ASSERT(search.pages != NULL && events != NULL);
+    for (uint32_t i = 0; i < search.count; i++)
+        search.pages[i].end = sources->list[i].end;
+    uint64_t first = wanted; /* the array is filled from its end on */
+    enum err err = load_pages(&search);
+    for (struct page *page; err == ERR_OK && first > 0 && (page = latest(&search)) != NULL;) {
+        events[--first] = (struct newest_event){(uint32_t)(page - search.pages),
+                                                page->entries[page->at++].position};
+        if (is_used_up(page))
+            err = load_pages(&search);
+    }
+    for (uint32_t i = 0; i < search.count; i++)
+        free(search.pages[i].entries);
+    free(search.pages);
+    if (err != ERR_OK) {
+        free(events);
+        return err;
+    }
+    memmove(events, events + first, (wanted - first) * sizeof *events);
+    *newest = (struct newest){.events = events, .count = wanted - first, .is_cut = search.is_late};
+    return ERR_OK;
+}
+
+/* Until each page has an event, or its source has none left: a filter may pass over many. */
+static enum err load_pages(struct search *search)
+{
+    struct buf commands = {0};
+    enum err err = ERR_OK;
+    while (err == ERR_OK) {
+        commands.len = 0;
+        for (uint32_t i = 0; i < search->count; i++) {
+            if (is_used_up(&search->pages[i]))
+                ask_page(search, i, &commands);
+        }
+        if (commands.len == 0 || is_late(search))
+            break;
+        if (!resp_client_send(search->client, buf_span(&commands)))
+            err = ERR_DOWN;
+        for (uint32_t i = 0; err == ERR_OK && i < search->count; i++) {
+            struct span reply;
+            if (!is_used_up(&search->pages[i]))
+                continue;
+            err = resp_client_read(search->client, &reply);
+            if (err == ERR_OK)
+                err = take_page(search, &search->pages[i], reply);
+        }
+    }
+    buf_release(&commands);
+    return err;
+}
+
+/* Who waits for long learns what for. */
+static bool is_late(struct search *search)
+{
+    time_t seconds = time(NULL) - search->begin;
+    if (search->seconds_max > 0 && seconds >= search->seconds_max)
+        search->is_late = true;
+    else if (seconds >= NOTICE_S && !search->is_told) {
+        fprintf(stderr, "sierradb: looking for the last events\n");
+        search->is_told = true;
+    }
+    return search->is_late;
+}
+
+static bool is_used_up(const struct page *page)
+{
+    return page->at == page->count && page->end > 0;
+}
+
+/* ESCAN has no filter: the names of a stream's events are compared here. */
+static void ask_page(const struct search *search, uint32_t source, struct buf *commands)
+{
+    static const char *const of_partition[] = {"partition_sequence", "timestamp"};
+    static const char *const of_stream[] = {"stream_version", "timestamp", "event_name"};
+    bool by_partition = search->sources->selection->by_partition;
+    ask(search->sources, source, search->pages[source].end - 1, "-", search->page_events,
+        by_partition ? of_partition : of_stream, by_partition ? 2 : 3, commands);
+}
+
+/* to NULL: only the event at `from`. */
+static void ask(const struct sources *sources, uint32_t source, uint64_t from, const char *to,
+                uint32_t count, const char *const fields[], unsigned fields_count,
+                struct buf *commands)
+{
+    const struct selection *selection = sources->selection;
+    unsigned filter_words = selection->by_partition ? selection->filter_words : 0;
+    char numbers[3][24];
+    snprintf(numbers[0], sizeof numbers[0], "%lu", from);
+    snprintf(numbers[1], sizeof numbers[1], "%u", count);
+    snprintf(numbers[2], sizeof numbers[2], "%u", fields_count);
+    resp_command_head(commands, 8 + fields_count + filter_words);
+    resp_command_add(commands, span_str(selection->by_partition ? "EPSCAN" : "ESCAN"));
+    resp_command_add(commands, span_str(sources->list[source].text));
+    resp_command_add(commands, span_str(numbers[0]));
+    resp_command_add(commands, span_str(to != NULL ? to : numbers[0]));
+    resp_command_add(commands, span_str("COUNT"));
+    resp_command_add(commands, span_str(numbers[1]));
+    resp_command_add(commands, span_str("FIELDS"));
+    resp_command_add(commands, span_str(numbers[2]));
+    for (unsigned i = 0; i < fields_count; i++)
+        resp_command_add(commands, span_str(fields[i]));
+    if (filter_words > 0)
+        buf_append_span(commands, buf_span(&selection->filter));
+}
+
+static enum err take_page(const struct search *search, struct page *page, struct span reply)
+{
+    const struct selection *selection = search->sources->selection;
+    struct scan_reply scan;
+    enum err err = scan_reply_begin(reply, &scan, search->why);
+    if (err != ERR_OK)
+        return err;
+    if (page->entries == NULL)
+        page->entries = calloc(search->page_events, sizeof *page->entries);
+    ASSERT(page->entries != NULL);
+    page->at = page->count = 0;
+    uint64_t end = scan.next + 1; /* without a filter: of the last event that comes */
+    while (err == ERR_OK && scan.count > 0 && page->count < search->page_events) {
+        struct span values[3];
+        err = scan_reply_next(&scan, values, selection->by_partition ? 2 : 3, search->why);
+        if (err != ERR_OK)
+            break;
+        struct entry entry = {resp_text_number(values[0]), resp_text_number(values[1])};
+        if (selection->by_partition || selection_has_event(selection, values[2]))
+            page->entries[page->count++] = entry;
+        if (!selection->by_partition || selection->filter_words == 0)
+            end = entry.position;
+    }
+    page->end = scan.more ? end : 0;
+    return err;
+}
+
+/* The page whose next event has the latest time; NULL: there is no further event. */
+static struct page *latest(const struct search *search)
+{
+    struct page *found = NULL;
+    for (uint32_t i = 0; i < search->count; i++) {
+        struct page *page = &search->pages[i];
+        if (page->at < page->count && (found == NULL || page->entries[page->at].timestamp_ms >
+                                                            found->entries[found->at].timestamp_ms))
+            found = page;
+    }
+    return found;
+}
+
+/* --- What they are --- */
+
+enum err newest_read(struct newest *newest, struct resp_client *client,
+                     const struct sources *sources, const char *const fields[],
+                     unsigned fields_count, void (*take)(void *ctx, const struct span values[]),
+                     void *ctx, struct buf *why)
+{
+    enum err err = ERR_OK;
+    while (err == ERR_OK && newest->read < newest->count) {
+        size_t end = min_u64(newest->read + BATCH_EVENTS, newest->count);
+        struct buf commands = {0};
+        for (size_t i = newest->read; i < end; i++) {
+            const struct newest_event *event = &newest->events[i];
+            ask(sources, event->source, event->position, NULL, 1, fields, fields_count, &commands);
+        }
+        if (!resp_client_send(client, buf_span(&commands)))
+            err = ERR_DOWN;
+        buf_release(&commands);
+        while (err == ERR_OK && newest->read < end)
+            err = read_next(newest, client, fields_count, take, ctx, why);
+    }
+    return err;
+}
+
+static enum err read_next(struct newest *newest, struct resp_client *client, unsigned fields_count,
+                          void (*take)(void *ctx, const struct span values[]), void *ctx,
+                          struct buf *why)
+{
+    struct span reply, values[FIELDS_MAX];
+    struct scan_reply scan;
+    ASSERT(fields_count <= FIELDS_MAX);
+    enum err err = resp_client_read(client, &reply);
+    if (err == ERR_OK)
+        err = scan_reply_begin(reply, &scan, why);
+    if (err == ERR_OK)
+        err = scan_reply_next(&scan, values, fields_count, why);
+    if (err != ERR_OK)
+        return err;
+    take(ctx, values);
+    newest->read++;
+    return ERR_OK;
+}
+
+void newest_release(struct newest *newest)
+{
+    free(newest->events);
+    *newest = (struct newest){0};
+}

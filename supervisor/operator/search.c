@@ -1,0 +1,229 @@
+/* Sends a command with a cursor again and again, and hands out the rows of its pages. */
+#include "supervisor/operator/search.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/config_keys.h"
+#include "supervisor/operator/encoding.h"
+#include "supervisor/operator/time_text.h"
+
+/* What ends sooner shows no progress. */
+#define QUIET_MS 500u
+
+static bool add_time(struct search *search, const char *option, const char *keyword,
+                     const char *text);
+static void add_word(struct search *search, const char *word);
+static uint64_t take_head(struct span *reply, struct buf *cursor, uint64_t *ret_percent);
+static struct resp_item next_item(struct span *reply);
+static void show_progress(struct search *search, uint64_t percent);
+static void hide_progress(struct search *search);
+
+static uint64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+int search_open(struct search *search, const struct options *options)
+{
+    const char *last = options_get(options, "last");
+    *search = (struct search){.json = options_get(options, "json") != NULL,
+                              .in_terminal = isatty(STDOUT_FILENO),
+                              .in_colours = isatty(STDOUT_FILENO) && getenv("NO_COLOR") == NULL,
+                              .rows_max = UINT64_MAX,
+                              .shows_progress = isatty(STDERR_FILENO),
+                              .begun_ms = now_ms()};
+    if (last != NULL && (!config_parse_u64(last, &search->rows_max) || search->rows_max == 0)) {
+        fprintf(stderr, "sierradb: -n: expected a number from 1 on, got '%s'\n", last);
+        return 2;
+    }
+    if (options->events_count > 0) {
+        char count[16];
+        snprintf(count, sizeof count, "%u", options->events_count);
+        search_add(search, "EVENT", count);
+    }
+    for (unsigned i = 0; i < options->events_count; i++)
+        add_word(search, options->events[i]);
+    int status = 2;
+    if (add_time(search, "since", "SINCE", options_get(options, "since")) &&
+        add_time(search, "until", "UNTIL", options_get(options, "until")))
+        status = connection_open(options, &search->connection) ? EXIT_SUCCESS : EXIT_FAILURE;
+    if (status != EXIT_SUCCESS)
+        buf_release(&search->words);
+    return status;
+}
+
+/* text: NULL where the option isn't given. */
+static bool add_time(struct search *search, const char *option, const char *keyword,
+                     const char *text)
+{
+    uint64_t ms = 0;
+    char digits[24];
+    if (text == NULL)
+        return true;
+    if (!time_text_parse_moment(text, search->begun_ms, &ms)) {
+        fprintf(stderr,
+                "sierradb: --%s: expected how long ago (30s, 10m, 2h, 7d, 1w) or a time\n"
+                "(2026-12-24, '2026-12-24 18:30', 2026-12-24T18:30:00Z), got '%s'\n",
+                option, text);
+        return false;
+    }
+    snprintf(digits, sizeof digits, "%lu", ms);
+    search_add(search, keyword, digits);
+    return true;
+}
+
+void search_close(struct search *search)
+{
+    search_flush(search);
+    connection_close(&search->connection);
+    buf_release(&search->words);
+    buf_release(&search->out);
+}
+
+void search_add(struct search *search, const char *keyword, const char *value)
+{
+    add_word(search, keyword);
+    add_word(search, value);
+}
+
+static void add_word(struct search *search, const char *word)
+{
+    resp_command_add(&search->words, span_str(word));
+    search->word_count++;
+}
+
+bool search_run(struct search *search, const char *command, search_taker *take, void *ctx)
+{
+    struct buf cursor = {0};
+    struct buf text = {0};
+    bool answered = true;
+    buf_printf(&cursor, "0");
+    for (bool more = true; more;) {
+        struct span reply;
+        text.len = 0;
+        resp_command_head(&text, 2 + search->word_count);
+        resp_command_add(&text, span_str(command));
+        resp_command_add(&text, buf_span(&cursor));
+        buf_append_span(&text, buf_span(&search->words));
+        answered = search_ask(search, buf_span(&text), &reply);
+        if (!answered)
+            break;
+        uint64_t percent = UINT64_MAX;
+        uint64_t count = take_head(&reply, &cursor, &percent);
+        for (; count > 0 && search->rows < search->rows_max; count--) {
+            struct span values[SEARCH_VALUES_MAX];
+            search_take_row(&reply, values);
+            take(ctx, values);
+        }
+        search_flush(search);
+        more = search->rows < search->rows_max && !span_equal(buf_span(&cursor), span_str("0"));
+        if (more)
+            show_progress(search, percent);
+    }
+    buf_release(&cursor);
+    buf_release(&text);
+    return answered;
+}
+
+/* SCAN answers [cursor, rows], the others a map of cursor, percent and rows. Returns how many rows
+ * follow. */
+static uint64_t take_head(struct span *reply, struct buf *cursor, uint64_t *ret_percent)
+{
+    const bool is_map = next_item(reply).type == '%';
+    if (is_map)
+        next_item(reply);
+    const struct span next = next_item(reply).text;
+    cursor->len = 0;
+    buf_append_span(cursor, next.len > 0 ? next : span_str("0"));
+    if (is_map) {
+        next_item(reply);
+        *ret_percent = resp_text_number(next_item(reply).text);
+        next_item(reply);
+    }
+    return next_item(reply).parts;
+}
+
+/* An empty one behind the reply's end. */
+static struct resp_item next_item(struct span *reply)
+{
+    struct resp_item item;
+    return resp_item_next(reply, &item) == ERR_OK ? item : (struct resp_item){0};
+}
+
+void search_take_row(struct span *reply, struct span values[SEARCH_VALUES_MAX])
+{
+    const struct resp_item head = next_item(reply);
+    const unsigned step = head.type == '%' ? 2 : 1;
+    memset(values, 0, SEARCH_VALUES_MAX * sizeof *values);
+    values[0] = head.text;
+    for (uint64_t i = 0; i < head.parts; i++) {
+        const struct span text = next_item(reply).text;
+        if (i / step < SEARCH_VALUES_MAX)
+            values[i / step] = text; /* a map's value replaces its name */
+    }
+}
+
+bool search_ask(struct search *search, struct span commands, struct span *ret_reply)
+{
+    struct resp_client *client = &search->connection.client;
+    struct buf why = {0};
+    if ((commands.len > 0 && !resp_client_send(client, commands)) ||
+        resp_client_read(client, ret_reply) != ERR_OK)
+        buf_printf(&why, "the connection ended before the reply came");
+    else if (ret_reply->ptr[0] == '-')
+        utf8_put_visible(&why, span_of(ret_reply->ptr + 1, ret_reply->len - 3)); /* -text\r\n */
+    else
+        return true;
+    search_flush(search);
+    fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
+    buf_release(&why);
+    return false;
+}
+
+void search_flush(struct search *search)
+{
+    hide_progress(search);
+    if (search->out.len > 0)
+        fwrite(search->out.ptr, 1, search->out.len, stdout);
+    search->out.len = 0;
+    if (fflush(stdout) != 0) {
+        fprintf(stderr, "sierradb: standard output: %s\n", strerror(errno));
+        _exit(EXIT_FAILURE);
+    }
+}
+
+/* percent: UINT64_MAX where nobody knows it. */
+static void show_progress(struct search *search, uint64_t percent)
+{
+    if (!search->shows_progress || now_ms() - search->begun_ms < QUIET_MS)
+        return;
+    if (percent <= 100)
+        fprintf(stderr, "searching: %lu %% (Ctrl-C stops)", percent);
+    else
+        fprintf(stderr, "searching: %lu found (Ctrl-C stops)", search->rows);
+    search->is_shown = true;
+}
+
+static void hide_progress(struct search *search)
+{
+    if (search->is_shown)
+        fprintf(stderr, "\r\033[K");
+    search->is_shown = false;
+}
+
+void search_print_time(struct buf *out, uint64_t ms)
+{
+    const time_t seconds = (time_t)(ms / 1000);
+    struct tm local;
+    char text[48];
+    if (localtime_r(&seconds, &local) != NULL && strftime(text, sizeof text, "%F %T", &local) > 0)
+        buf_printf(out, "%s", text);
+    else
+        buf_printf(out, "%19lu", ms);
+}

@@ -1,0 +1,156 @@
+/* Tells names from patterns, and writes the filter for the server. */
+#include "supervisor/operator/selection.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/glob.h"
+#include "common/stream_name.h"
+#include "proto/resp_client.h"
+#include "supervisor/operator/encoding.h"
+
+static const char wildcards[] = "*?[";
+
+static bool is_pattern(const char *text);
+static char *name_of(const char *text);
+static bool add_match(struct selection *selection, const char *text);
+static void add_word(struct selection *selection, struct span word);
+
+bool selection_make(const struct options *options, struct selection *ret_selection)
+{
+    bool all = options_get(options, "all") != NULL;
+    uint32_t named = options->words_count - 1;
+    *ret_selection = (struct selection){.by_partition = all, .options = options};
+    if (all == (named > 0)) {
+        fprintf(stderr,
+                "sierradb: expected names of streams, patterns such as 'cart-*', or --all\n");
+        return false;
+    }
+    for (uint32_t i = 1; i <= named; i++)
+        ret_selection->by_partition |= is_pattern(options->words[i]);
+    if (!ret_selection->by_partition) {
+        ret_selection->streams = (char **)calloc(named, sizeof *ret_selection->streams);
+        ASSERT(ret_selection->streams != NULL);
+        for (uint32_t i = 1; i <= named; i++)
+            ret_selection->streams[ret_selection->streams_count++] = name_of(options->words[i]);
+    }
+    for (uint32_t i = 1; ret_selection->by_partition && i <= named; i++) {
+        if (!add_match(ret_selection, options->words[i]))
+            return false;
+    }
+    if (options->events_count > 0) {
+        char count[16];
+        snprintf(count, sizeof count, "%u", options->events_count);
+        add_word(ret_selection, span_str("EVENT"));
+        add_word(ret_selection, span_str(count));
+    }
+    for (unsigned i = 0; i < options->events_count; i++)
+        add_word(ret_selection, span_str(options->events[i]));
+    return true;
+}
+
+void selection_release(struct selection *selection)
+{
+    for (uint32_t i = 0; i < selection->streams_count; i++)
+        free(selection->streams[i]);
+    free((void *)selection->streams);
+    buf_release(&selection->filter);
+    *selection = (struct selection){0};
+}
+
+bool selection_has_event(const struct selection *selection, struct span name)
+{
+    const struct options *options = selection->options;
+    bool found = options->events_count == 0;
+    for (unsigned i = 0; i < options->events_count && !found; i++)
+        found = span_equal(span_str(options->events[i]), name);
+    return found;
+}
+
+bool selection_misses(const char *name)
+{
+    return is_pattern(name) && !glob_match(span_str(name), span_str(name));
+}
+
+void selection_escape(const char *name, struct buf *out)
+{
+    for (; *name != '\0'; name++)
+        buf_printf(out, "%s%c", strchr("*?[\\", *name) != NULL ? "\\" : "", *name);
+}
+
+void selection_print(const struct selection *selection, struct buf *out)
+{
+    const struct options *options = selection->options;
+    if (options->words_count == 1)
+        buf_printf(out, "all streams");
+    for (unsigned i = 1; i < options->words_count; i++) {
+        buf_printf(out, "%s", i > 1 ? ", " : "");
+        utf8_put_visible(out, span_str(options->words[i]));
+    }
+    for (unsigned i = 0; i < options->events_count; i++) {
+        buf_printf(out, "%s", i == 0 ? ", named " : " or ");
+        utf8_put_visible(out, span_str(options->events[i]));
+    }
+}
+
+/* There is a wildcard without a backslash before it. */
+static bool is_pattern(const char *text)
+{
+    for (; *text != '\0'; text++) {
+        if (*text == '\\' && text[1] != '\0')
+            text++;
+        else if (strchr(wildcards, *text) != NULL)
+            return true;
+    }
+    return false;
+}
+
+/* Backslashes stand for themselves where there is nothing that would need one: DOMAIN\ann. */
+static char *name_of(const char *text)
+{
+    char *name = strdup(text), *to = name;
+    ASSERT(name != NULL);
+    if (strpbrk(text, wildcards) == NULL)
+        return name;
+    for (; *text != '\0'; text++) {
+        text += *text == '\\' && text[1] != '\0';
+        *to++ = *text;
+    }
+    *to = '\0';
+    return name;
+}
+
+/* The server compares patterns with names, without the partition keys that may stand before them.
+ */
+static bool add_match(struct selection *selection, const char *text)
+{
+    struct uuid key;
+    struct span rest;
+    struct buf pattern = {0};
+    stream_name_parse(span_str(text), &key, &rest);
+    if (rest.len < strlen(text)) {
+        fprintf(stderr,
+                "sierradb: '%s' names a partition key, which doesn't go together with "
+                "patterns: follow its streams by their names alone\n",
+                text);
+        return false;
+    }
+    if (is_pattern(text)) {
+        buf_append_span(&pattern, rest);
+    } else {
+        char *name = name_of(text);
+        selection_escape(name, &pattern);
+        free(name);
+    }
+    add_word(selection, span_str("MATCH"));
+    add_word(selection, buf_span(&pattern));
+    buf_release(&pattern);
+    return true;
+}
+
+static void add_word(struct selection *selection, struct span word)
+{
+    resp_command_add(&selection->filter, word);
+    selection->filter_words++;
+}

@@ -1,0 +1,31 @@
+/* What `sierradb tail` is to print: streams that are named, or that a pattern matches, and events
+ * of certain names. A name with * ? or [ in it is a pattern (common/glob.h), unless each of these
+ * has a backslash before it. */
+#pragma once
+
+#include "common/buf.h"
+#include "supervisor/operator/options.h"
+
+struct selection {
+    /* No pattern is given: the streams, as commands name them. Else the filter names them. */
+    char **streams;
+    uint32_t streams_count;
+    bool by_partition; /* all partitions are looked at */
+    /* MATCH and EVENT as they stand at the end of a command; filter_words: how many arguments. */
+    struct buf filter;
+    unsigned filter_words;
+    const struct options *options;
+};
+
+/* False: a message went to stderr. Release *ret_selection in any case. */
+bool selection_make(const struct options *options, struct selection *ret_selection);
+void selection_release(struct selection *selection);
+/* Events of this name are wanted. */
+bool selection_has_event(const struct selection *selection, struct span name);
+/* A stream of exactly this name wouldn't be followed, because the name is a pattern that doesn't
+ * match itself: sensor[3]. */
+bool selection_misses(const char *name);
+/* Appends what means the stream of this name: sensor\[3]. */
+void selection_escape(const char *name, struct buf *out);
+/* For people: "cart-*, order-17". */
+void selection_print(const struct selection *selection, struct buf *out);

@@ -1,0 +1,47 @@
+/* What `sierradb tail` prints events of: streams, or all partitions. Each has a position. So a lost
+ * connection costs no event, and repeats none. */
+#pragma once
+
+#include "common/uuid.h"
+#include "proto/resp_client.h"
+#include "supervisor/operator/selection.h"
+
+struct source {
+    const char *text; /* as commands name it */
+    struct uuid key;  /* of the stream */
+    struct span stream;
+    uint64_t next; /* the position of the event that is to be printed next */
+    uint64_t end;  /* behind the last event that was stored when we began */
+};
+
+/* Where each source begins: so many events behind its first one, or before its end. */
+struct start {
+    bool from_end;
+    uint64_t count;
+};
+
+struct sources {
+    const struct selection *selection;
+    struct source *list;
+    uint32_t count, unfinished; /* unfinished: those with `next` before `end` */
+    char (*numbers)[12];        /* of partitions, as texts */
+    bool share_names;           /* only the partition keys of some streams differ */
+};
+
+/* Keeps pointers into the selection. */
+void sources_init(struct sources *sources, const struct selection *selection,
+                  uint32_t partition_count);
+void sources_release(struct sources *sources);
+/* Asks where the sources end. ERR_DOWN: the connection has ended. Any other error: *why says it. */
+enum err sources_begin(struct sources *sources, struct resp_client *client, struct start start,
+                       struct buf *why) MUST_CHECK;
+/* NULL: it is none of them. key: as events have it. */
+struct source *sources_find(const struct sources *sources, uint64_t partition,
+                            const struct uuid *key, struct span stream);
+/* The same by what a push with a position names: the partition, or the stream. Not where streams
+ * share names. */
+struct source *sources_find_named(const struct sources *sources, struct span name);
+/* All before this position is done. False: it was so before. */
+bool sources_move(struct sources *sources, struct source *source, uint64_t next);
+/* Appends the arguments FROM MAP ... of a subscription; returns how many. */
+uint32_t sources_add_map(const struct sources *sources, struct buf *command);

@@ -1,0 +1,189 @@
+/* Lists streams: by their names, from SCAN, or those that changed last, from ESTREAMS. */
+#include "supervisor/operator/streams.h"
+
+#include <search.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/limits.h"
+#include "supervisor/operator/encoding.h"
+#include "supervisor/operator/json_text.h"
+#include "supervisor/operator/scan_reply.h"
+#include "supervisor/operator/search.h"
+
+/* So many of the latest are printed, unless -n says it. */
+#define LATEST_USUAL 20u
+/* Streams whose last events are asked for together. */
+#define ASKED_TOGETHER 500u
+
+/* As in a row of ESTREAMS. */
+enum { STREAM, VERSION, NAME, TIMESTAMP };
+
+struct streams {
+    struct search search;
+    /* The names that were met, each a struct span of copy_name. */
+    struct buf names; /* pointers to them */
+    void *seen;       /* with --latest: a tree, by tsearch */
+};
+
+static bool list_latest(struct streams *streams);
+static void take_latest(void *ctx, const struct span row[SEARCH_VALUES_MAX]);
+static bool list_by_name(struct streams *streams);
+static void take_name(void *ctx, const struct span row[SEARCH_VALUES_MAX]);
+static struct span *copy_name(struct span name);
+static int compare_names(const void *a, const void *b);
+static int compare_pointed(const void *a, const void *b);
+static bool print_some(struct search *search, struct span *const names[], size_t count);
+static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX]);
+
+int streams_run(const struct options *options)
+{
+    if (options->words_count > 2) {
+        fprintf(stderr, "sierradb: expected one pattern; quote it, as in 'order-*'\n");
+        return 2;
+    }
+    struct streams streams = {0};
+    struct search *search = &streams.search;
+    int status = search_open(search, options);
+    if (status != EXIT_SUCCESS)
+        return status;
+    if (options->words_count == 2)
+        search_add(search, "MATCH", options->words[1]);
+    bool done = options_get(options, "latest") ? list_latest(&streams) : list_by_name(&streams);
+    if (done && search->rows == 0 && !search->json)
+        fprintf(stderr, options->words_count == 2
+                            ? "No stream has such a name; * stands for any text.\n"
+                            : "There are no streams yet.\n");
+    search_close(search);
+    return done ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+static bool list_latest(struct streams *streams)
+{
+    struct search *search = &streams->search;
+    if (search->rows_max == UINT64_MAX)
+        search->rows_max = LATEST_USUAL;
+    search_add(search, "COUNT", search->rows_max <= 100 ? "100" : "1000");
+    bool done = search_run(search, "ESTREAMS", take_latest, streams);
+    tdestroy(streams->seen, free);
+    return done;
+}
+
+/* Later pages may name a stream again, with an older event. */
+static void take_latest(void *ctx, const struct span row[SEARCH_VALUES_MAX])
+{
+    struct streams *streams = ctx;
+    if (tfind(&row[STREAM], &streams->seen, compare_names) != NULL)
+        return;
+    const void *added = tsearch(copy_name(row[STREAM]), &streams->seen, compare_names);
+    ASSERT(added != NULL);
+    print(&streams->search, row);
+}
+
+static bool list_by_name(struct streams *streams)
+{
+    struct search *search = &streams->search;
+    const uint64_t wanted = search->rows_max;
+    search->rows_max = UINT64_MAX; /* which are the first ones is known only at the end */
+    search_add(search, "COUNT", "10000");
+    bool done = search_run(search, "SCAN", take_name, streams);
+    struct span **names = (struct span **)streams->names.ptr;
+    const size_t count = search->rows;
+    const size_t shown = min_u64(count, wanted);
+    if (count > 0)
+        qsort((void *)names, count, sizeof(struct span *), compare_pointed);
+    search->rows = 0;
+    for (size_t at = 0; done && at < shown; at += ASKED_TOGETHER)
+        done = print_some(search, names + at, min_u64(shown - at, ASKED_TOGETHER));
+    for (size_t i = 0; i < count; i++)
+        free(names[i]);
+    buf_release(&streams->names);
+    return done;
+}
+
+static void take_name(void *ctx, const struct span row[SEARCH_VALUES_MAX])
+{
+    struct streams *streams = ctx;
+    struct span *name = copy_name(row[0]);
+    buf_append(&streams->names, (const void *)&name, sizeof(struct span *));
+    streams->search.rows++;
+}
+
+/* In one piece of memory, with a zero behind its bytes. */
+static struct span *copy_name(struct span name)
+{
+    struct span *copy = calloc(1, sizeof *copy + name.len + 1);
+    ASSERT(copy != NULL);
+    if (name.len > 0)
+        memcpy(copy + 1, name.ptr, name.len);
+    *copy = span_of((const uint8_t *)(copy + 1), name.len);
+    return copy;
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    return span_compare(*(const struct span *)a, *(const struct span *)b);
+}
+
+/* As people count: order-9 comes before order-10. */
+static int compare_pointed(const void *a, const void *b)
+{
+    const struct span *left = *(const struct span *const *)a;
+    const struct span *right = *(const struct span *const *)b;
+    return strverscmp((const char *)left->ptr, (const char *)right->ptr);
+}
+
+static bool print_some(struct search *search, struct span *const names[], size_t count)
+{
+    static const char *const words[] = {
+        "+", "-", "COUNT", "1", "FIELDS", "3", "stream_version", "event_name", "timestamp"};
+    const size_t word_count = sizeof words / sizeof *words;
+    struct buf commands = {0};
+    for (size_t i = 0; i < count; i++) {
+        resp_command_head(&commands, 2 + word_count);
+        resp_command_add(&commands, span_str("ESCAN"));
+        resp_command_add(&commands, *names[i]);
+        for (size_t k = 0; k < word_count; k++)
+            resp_command_add(&commands, span_str(words[k]));
+    }
+    bool done = true;
+    for (size_t i = 0; i < count && done; i++) {
+        struct span reply;
+        struct scan_reply scan;
+        struct span row[SEARCH_VALUES_MAX] = {[STREAM] = *names[i]};
+        done = search_ask(search, buf_span(&commands), &reply);
+        commands.len = 0; /* all are sent with the first one */
+        struct buf why = {0};
+        if (done && scan_reply_begin(reply, &scan, &why) == ERR_OK &&
+            scan_reply_next(&scan, row + VERSION, 3, &why) == ERR_OK)
+            print(search, row);
+        buf_release(&why);
+    }
+    search_flush(search);
+    buf_release(&commands);
+    return done;
+}
+
+/* The name stands last, so that no terminal is too narrow for it. */
+static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX])
+{
+    struct buf *out = &search->out;
+    const uint64_t events = resp_text_number(row[VERSION]) + 1;
+    const uint64_t ms = resp_text_number(row[TIMESTAMP]);
+    if (search->json) {
+        buf_printf(out, "{\"stream\":");
+        json_text_quote(row[STREAM], out);
+        buf_printf(out, ",\"events\":%lu,\"last_name\":", events);
+        json_text_quote(row[NAME], out);
+        buf_printf(out, ",\"last_timestamp\":%lu}\n", ms);
+    } else {
+        if (search->rows == 0)
+            buf_printf(out, "%-19s  %10s  STREAM\n", "CHANGED", "EVENTS");
+        search_print_time(out, ms);
+        buf_printf(out, "  %10lu  ", events);
+        utf8_put_visible(out, row[STREAM]);
+        buf_printf(out, "\n");
+    }
+    search->rows++;
+}

@@ -1,0 +1,138 @@
+/* Consumers of one group, for the benchmarks: each reads events, acknowledges them, and reads
+ * again, with one command on its way at a time. They end when the time is over or no event is left.
+ * Prints one line of JSON.
+ *
+ *   consume PORT KEY GROUP CONSUMERS COUNT SECONDS */
+#include <hiredis/hiredis.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/epoll.h>
+#include <time.h>
+
+#define CONSUMERS_MAX 1000
+#define COUNT_MAX     1000
+#define WAIT_MS_MAX   30000
+
+struct consumer {
+    redisContext *connection;
+    long number;
+};
+
+struct run {
+    const char *key, *group;
+    long count;
+    double end_s;
+    long working;
+    long long acknowledged;
+    struct consumer consumers[CONSUMERS_MAX];
+};
+
+static long number(const char *text, long max);
+static double now_s(void);
+static void check(bool good, const char *what);
+static void ask(const struct run *run, struct consumer *consumer);
+static void receive(struct run *run, struct consumer *consumer);
+static void acknowledge(const struct run *run, struct consumer *consumer, const redisReply *events);
+static void flush(struct consumer *consumer);
+
+int main(int argc, char **argv)
+{
+    check(argc == 7, "usage: consume PORT KEY GROUP CONSUMERS COUNT SECONDS");
+    struct run run = {.key = argv[2],
+                      .group = argv[3],
+                      .working = number(argv[4], CONSUMERS_MAX),
+                      .count = number(argv[5], COUNT_MAX)};
+    int port = (int)number(argv[1], 65535), epoll = epoll_create1(EPOLL_CLOEXEC);
+    for (long i = 0; i < run.working; i++) {
+        redisContext *connection = redisConnect("127.0.0.1", port);
+        check(connection != NULL && connection->err == 0, "no connection");
+        run.consumers[i] = (struct consumer){connection, i};
+        struct epoll_event event = {.events = EPOLLIN, .data.ptr = &run.consumers[i]};
+        check(epoll_ctl(epoll, EPOLL_CTL_ADD, connection->fd, &event) == 0, "epoll_ctl failed");
+    }
+    double begin_s = now_s();
+    run.end_s = begin_s + (double)number(argv[6], 3600);
+    for (long i = 0; i < run.working; i++)
+        ask(&run, &run.consumers[i]);
+    while (run.working > 0) {
+        struct epoll_event ready[64];
+        int count = epoll_wait(epoll, ready, 64, WAIT_MS_MAX);
+        check(count != 0, "no answer");
+        for (int i = 0; i < count; i++)
+            receive(&run, ready[i].data.ptr);
+    }
+    printf("{\"done\": %lld, \"rate\": %.1f}\n", run.acknowledged,
+           (double)run.acknowledged / (now_s() - begin_s));
+    return 0;
+}
+
+static long number(const char *text, long max)
+{
+    char *end;
+    long value = strtol(text, &end, 10);
+    check(*end == '\0' && value >= 1 && value <= max, "a number is out of range");
+    return value;
+}
+
+static double now_s(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+static void check(bool good, const char *what)
+{
+    if (good)
+        return;
+    fprintf(stderr, "consume: %s\n", what);
+    exit(1);
+}
+
+static void ask(const struct run *run, struct consumer *consumer)
+{
+    redisAppendCommand(consumer->connection,
+                       "XREADGROUP GROUP %s worker-%ld COUNT %ld STREAMS %s >", run->group,
+                       consumer->number, run->count, run->key);
+    flush(consumer);
+}
+
+static void receive(struct run *run, struct consumer *consumer)
+{
+    redisContext *connection = consumer->connection;
+    void *whole = NULL;
+    check(redisBufferRead(connection) == REDIS_OK &&
+              redisGetReplyFromReader(connection, &whole) == REDIS_OK,
+          connection->errstr);
+    redisReply *reply = whole;
+    if (reply == NULL)
+        return;
+    check(reply->type != REDIS_REPLY_ERROR, reply->str);
+    if (reply->type == REDIS_REPLY_INTEGER)
+        run->acknowledged += reply->integer;
+    if (reply->type == REDIS_REPLY_ARRAY)
+        acknowledge(run, consumer, reply->element[0]->element[1]);
+    else if (reply->type == REDIS_REPLY_INTEGER && now_s() < run->end_s)
+        ask(run, consumer);
+    else
+        run->working--;
+    freeReplyObject(reply);
+}
+
+static void acknowledge(const struct run *run, struct consumer *consumer, const redisReply *events)
+{
+    const char *words[3 + COUNT_MAX] = {"XACK", run->key, run->group};
+    check(events->elements <= COUNT_MAX, "more events than were asked for");
+    for (size_t i = 0; i < events->elements; i++)
+        words[3 + i] = events->element[i]->element[0]->str;
+    redisAppendCommandArgv(consumer->connection, 3 + (int)events->elements, words, NULL);
+    flush(consumer);
+}
+
+static void flush(struct consumer *consumer)
+{
+    for (int done = 0; !done;)
+        check(redisBufferWrite(consumer->connection, &done) == REDIS_OK,
+              consumer->connection->errstr);
+}

@@ -1,0 +1,52 @@
+"""How long appends take while something else happens."""
+
+import ctypes
+import multiprocessing
+import os
+import struct
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+from support import resp
+
+
+def be_prompt() -> None:
+    """As common/priority.c, for this thread."""
+    sched_setattr, slice_ns = {"x86_64": 314, "aarch64": 274}[os.uname().machine], 100000
+    attributes = struct.pack("IIQiIQQQ", 48, 0, 0, 0, 0, slice_ns, 0, 0)
+    if ctypes.CDLL(None).syscall(sched_setattr, 0, attributes, 0) != 0:
+        print("The client competes with what happens meanwhile: this kernel refuses short slices.", file=sys.stderr)
+
+
+def in_a_process(work: Callable[[], object]) -> None:
+    """For work in Python: it would hold up the thread that measures."""
+    process = multiprocessing.get_context("fork").Process(target=work)
+    process.start()
+    process.join()
+    if process.exitcode != 0:
+        raise RuntimeError(f"the work beside the appends ended with {process.exitcode}")
+
+
+def latencies(port: int, work: Callable[[], object]) -> tuple[float, float, float]:
+    """p50 and p99 of one connection's appends while the work is done, and how long it takes: in seconds."""
+    over, took = threading.Event(), []
+
+    def append() -> None:
+        be_prompt()
+        with resp.Client(port) as connection:
+            while not over.is_set():
+                begin = time.monotonic()
+                connection.ok("EAPPEND", "measured", "E", "PAYLOAD", "x" * 200)
+                took.append(time.monotonic() - begin)
+
+    client = threading.Thread(target=append)
+    client.start()
+    begin = time.monotonic()
+    work()
+    seconds = time.monotonic() - begin
+    over.set()
+    client.join()
+    took.sort()
+    return took[len(took) // 2], took[len(took) * 99 // 100], seconds

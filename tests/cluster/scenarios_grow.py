@@ -1,0 +1,398 @@
+"""Nodes come, leave and are replaced while clients write."""
+
+import contextlib
+import json
+import os
+import random
+import re
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from history import load, now
+from nodes import BUCKETS, Cluster, ClusterNode, replicas_of, unsettled, wait_for
+from scenario import scenario
+from scenarios_catchup import fill
+from support.node import process_children
+from trial import Clients, Direct, Trial, percentile, scan
+from workload import ACTIVE
+
+COPIES = 3
+# How long a move may take. A busy machine needs some seconds; the goals are in the texts.
+MOVE_S = 120.0
+GOAL_S = 60.0
+PAUSE_S_MAX = 0.5
+P99_FLOOR_S = 0.02
+RETURN_S = 10.0
+SILENT_MS = {"quick": 4000, "normal": 10000, "long": 10000}
+FILL_MIB = {"quick": 8, "normal": 64, "long": 1024}
+LOAD = {"nodes": 1, "writers": 8, "readers": 2, "subscribers": 4}
+RETRIED = {"TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "TIMEOUT", "no answer"}
+
+Report = dict[str, Any]
+
+
+class Joiner(ClusterNode):
+    """A node that knows one other node and the secret, as `sierradb cluster add` prints it."""
+
+    def __init__(self, cluster: Cluster, index: int, by: int = 0) -> None:
+        self.by = by
+        super().__init__(cluster, index)
+        for fixed in "bucket.count", "partition.count":
+            self.config.pop(fixed, None)
+
+    def addresses(self) -> dict[str, Any]:
+        network, first = self.cluster.network, self.cluster.nodes[0]
+        secret = first.config.get("cluster.secret")
+        return {
+            "node.index": self.index,
+            "network.peers": f"{network.host(self.by)}:{network.cluster_port(self.by)}",
+            "network.cluster_address": f"{self.host}:{network.cluster_port(self.index)}",
+        } | ({"cluster.secret": secret} if secret else {"cluster.secret_file": os.path.join(first.dir, "secret")})
+
+
+def give_port(cluster: Cluster) -> None:
+    """A single node's port for others is one of this run's. Before its start."""
+    cluster.nodes[0].config["network.cluster_address"] = f"127.0.0.1:{cluster.network.cluster_port(0)}"
+
+
+def join(cluster: Cluster, index: int, by: int = 0) -> Joiner:
+    """A new machine; it takes the place of one that had this index."""
+    node = Joiner(cluster, index, by)
+    cluster.nodes[index : index + 1] = [node]
+    return node.start()
+
+
+def command(node: ClusterNode, *words: object) -> subprocess.CompletedProcess[str]:
+    """`sierradb cluster WORDS`, again where it meets a netd that is being started."""
+
+    def once() -> subprocess.CompletedProcess[str] | None:
+        done = node.cli("cluster", *map(str, words), "-d", node.dir, check=False, timeout=MOVE_S)
+        return None if re.search("isn't up|doesn't answer", done.stderr) else done
+
+    return wait_for(f"cluster {words}", once, MOVE_S, 0.1)
+
+
+def unplaced(report: Report | None, holders: set[int]) -> str:
+    """Why the copies aren't where they belong, all on these nodes and all with a vote; empty: they are."""
+    if why := unsettled(report, holders):
+        return why
+    assert report is not None
+    if missing := holders - {node["node"] for node in report["nodes"]}:
+        return f"nodes {missing} aren't known"
+    for replica in replicas_of(report):
+        if "change" in replica or replica["node"] not in holders:
+            return f"bucket {replica['bucket']} on node {replica['node']}: {replica.get('change', 'stays')}"
+    counts = {len(bucket["replicas"]) for bucket in report["buckets"]}
+    return "" if counts == {COPIES} else f"buckets have {counts} copies"
+
+
+def on_disk(node: ClusterNode) -> set[int]:
+    folder = os.path.join(node.dir, "buckets")
+    return {int(name) for name in os.listdir(folder)} if os.path.isdir(folder) else set()
+
+
+def wait_placed(cluster: Cluster, *holders: int) -> float:
+    """All of these nodes say so, and have those directories and no others. Returns the seconds that it took."""
+    begin, why = time.monotonic(), [""]
+
+    def placed() -> bool:
+        for node in (cluster.nodes[index] for index in holders):
+            node.check_runs()
+            report = node.report()
+            why[0] = unplaced(report, set(holders))
+            if not why[0] and on_disk(node) != {r["bucket"] for r in replicas_of(report) if r["node"] == node.index}:
+                why[0] = f"its directory has {on_disk(node)}"
+            if why[0]:
+                why[0] = f"node {node.index}: {why[0]}"
+                return False
+        return True
+
+    try:
+        wait_for(f"the copies are on nodes {holders}", placed, MOVE_S, 0.1)
+    except TimeoutError as error:
+        raise TimeoutError(f"{error}: {why[0]}") from None
+    return time.monotonic() - begin
+
+
+def elections(cluster: Cluster) -> int:
+    """Those that no leader has asked for."""
+    logs = "".join(node.log_text() for node in cluster.nodes)
+    return max(0, logs.count("event=election.stand") - logs.count("event=leader.transfer"))
+
+
+@contextlib.contextmanager
+def killing(trial: Trial) -> Iterator[None]:
+    """SIGKILL to a random process of a random node, each second."""
+    stop, rng, kills = threading.Event(), random.Random(trial.seed), []
+
+    def run() -> None:
+        while not stop.wait(1.0):
+            processes = [node.process for node in trial.cluster.nodes]
+            if pids := [pid for process in processes if process for pid in process_children(process.pid)]:
+                kills.append(rng.choice(pids))
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(kills[-1], signal.SIGKILL)
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+        trial.say(f"{len(kills)} processes were killed")
+
+
+class Life:
+    """1, 3, 5 and 4 nodes. calm: nothing is killed but what is named here, so clients may notice nothing."""
+
+    def __init__(self, trial: Trial, calm: bool) -> None:
+        self.trial, self.cluster, self.calm = trial, trial.cluster, calm
+        self.first = self.cluster.nodes[0]
+        self.spans: dict[str, tuple[int, int]] = {}
+
+    def run(self) -> None:
+        trial = self.trial
+        with self.span("before"):
+            trial.wait_progress("on one node", least=trial.rounds(100, 500, quick=30))
+        self.open()
+        self.become_three()
+        self.become_five()
+        everywhere = Clients(trial, "w-all", writers=5, readers=5, probers=0, **trial.common)
+        try:
+            self.shrink()
+            self.replace()
+            everywhere.ask("stop")
+            everywhere.ask("finish")
+            everywhere.process.wait(20.0)
+        finally:
+            everywhere.kill()
+        trial.lines += load(everywhere.path)
+
+    @contextlib.contextmanager
+    def span(self, name: str) -> Iterator[None]:
+        begin = self.trial.fault(name)
+        yield
+        self.spans[name] = begin, now()
+
+    def says(self, done: subprocess.CompletedProcess[str], pattern: str) -> None:
+        text = done.stdout + done.stderr
+        self.trial.expect(done.returncode == 0 and bool(re.search(pattern, text)), f"{pattern}: {text}")
+
+    def open(self) -> None:
+        trial, buckets = self.trial, self.first.children()
+        with self.span("add"), Direct(self.first) if self.calm else contextlib.nullcontext() as direct:
+            line = f"sierradb --peers {self.first.config['network.cluster_address']} --cluster-secret-file secret -i 1"
+            self.says(command(self.first, "add"), re.escape(line))
+            for bucket in range(BUCKETS):
+                self.first.wait_child_replaced(bucket, buckets[bucket], MOVE_S)
+            trial.wait_progress("after cluster add")
+            if direct:
+                trial.expect(direct.cmd("ECLUSTER")[b"mode"] == b"cluster", "a connection outlives it")
+
+    def become_three(self) -> None:
+        trial, before = self.trial, elections(self.cluster)
+        with self.span("copy"):
+            join(self.cluster, 1)
+            join(self.cluster, 2)
+            took = wait_placed(self.cluster, 0, 1, 2)
+        trial.say(f"two nodes joined one with {FILL_MIB[trial.level]} MiB: three voters everywhere after {took:.1f} s")
+        trial.goal(took < GOAL_S, f"three voters within {GOAL_S} s")
+        if self.calm:
+            trial.goal(elections(self.cluster) == before, "no election but hand-overs")
+
+    def become_five(self) -> None:
+        words = [self.first.binary, "cluster", "remove", "2", "-d", self.first.dir]
+        wait_for("cluster remove 2", lambda: self.remove_without_room(words), MOVE_S)
+        wait_placed(self.cluster, 0, 1, 3)
+        self.says(command(self.cluster.nodes[3], "keep", 2), "node 2 stays")
+        self.says(command(self.cluster.nodes[1], "add"), "-i 4\n")
+        join(self.cluster, 4, by=3)
+        self.trial.say(f"five nodes after {wait_placed(self.cluster, 0, 1, 2, 3, 4):.1f} s")
+
+    def remove_without_room(self, words: list[str]) -> bool:
+        """False: the command met a netd that was being started."""
+        with subprocess.Popen(words, env=self.first.environment(), stdout=subprocess.PIPE, text=True) as remove:
+            assert remove.stdout is not None
+            try:
+                if not (told := remove.stdout.readline()):
+                    return False
+                self.trial.expect("no other node can take its 4 copies" in told, f"it says why nothing moves: {told}")
+                self.trial.wait_progress("with a node that can't go")
+                self.trial.expect(len(on_disk(self.cluster.nodes[2])) == BUCKETS, "nothing has moved")
+                join(self.cluster, 3, by=1)
+                told = remove.communicate(timeout=MOVE_S)[0]
+            finally:
+                remove.kill()
+        self.trial.expect("it may be stopped" in told and remove.returncode == 0, f"it goes on by itself: {told}")
+        self.trial.expect(not on_disk(self.cluster.nodes[2]), "the removed node has no bucket's directory")
+        return True
+
+    def shrink(self) -> None:
+        """A node is removed while it is away, and comes back."""
+        trial, gone = self.trial, self.cluster.nodes[1]
+        trial.fault("node 1 killed and removed")
+        gone.kill()
+        self.says(command(self.first, "remove", 1), "node 1 holds nothing any more")
+        wait_placed(self.cluster, 0, 2, 3, 4)
+        trial.expect(bool(on_disk(gone)), "its directory still has copies")
+        before, begin = elections(self.cluster), time.monotonic()
+        gone.start()
+        wait_for("the removed node's copies are gone", lambda: not on_disk(gone), MOVE_S, 0.05)
+        took = time.monotonic() - begin
+        trial.say(f"a removed node came back: it held nothing after {took:.1f} s")
+        trial.goal(took < RETURN_S, f"it holds nothing within {RETURN_S} s")
+        if self.calm:
+            trial.goal(elections(self.cluster) == before, "it causes no election")
+            trial.expect(all(scan(gone, range(ACTIVE)).values()), "it passes commands on")
+        self.says(command(gone, "keep", 1), "node 1 stays")
+        wait_placed(self.cluster, 0, 1, 2, 3, 4)
+
+    def replace(self) -> None:
+        """One machine is replaced by a new one, and one by nobody."""
+        trial, nodes = self.trial, self.cluster.nodes
+        trial.fault("node 2 lost for good; a new machine gets its index")
+        nodes[2].kill()
+        nodes[2].wipe()
+        wait_for("node 2 is missed", lambda: self.is_away(2), MOVE_S, 0.05)
+        join(self.cluster, 2)
+        wait_placed(self.cluster, 0, 1, 2, 3, 4)
+        trial.fault("node 3 lost for good")
+        nodes[3].kill()
+        took = wait_placed(self.cluster, 0, 1, 2, 4)
+        trial.say(f"a node of five is silent ({SILENT_MS[trial.level]} ms): three living copies after {took:.1f} s")
+        trial.goal(took < GOAL_S, f"three living copies within {GOAL_S} s")
+        trial.wait_progress("on four nodes")
+
+    def is_away(self, index: int) -> bool:
+        report = self.first.report()
+        return report is not None and not report["nodes"][index]["alive"]
+
+    def finish(self) -> None:
+        trial = self.trial
+        trial.healed()
+        wait_placed(self.cluster, 0, 1, 2, 4)
+        trial.finish(down=(3,))
+        trial.expect(set(trial.refusals()) <= RETRIED, f"clients were told {trial.refusals()}")
+        if not self.calm:
+            return
+        quiet = trial.refusals(None, self.spans["add"][0], self.spans["add"][1])
+        trial.expect(not quiet, f"no client saw an error during cluster add: {quiet}")
+        grown = trial.refusals(None, self.spans["copy"][0], self.spans["copy"][1])
+        trial.goal(not grown, f"no client saw an error while two nodes joined: {grown}")
+        pause = max(trial.latencies(range(BUCKETS), *self.spans["add"]))
+        trial.say(f"cluster add: the longest append took {pause:.2f} s (goal {PAUSE_S_MAX})")
+        trial.goal(pause <= PAUSE_S_MAX, f"no append waits longer than {PAUSE_S_MAX} s")
+        before, during = (percentile(trial.latencies(range(BUCKETS), *self.spans[n]), 0.99) for n in ("before", "copy"))
+        trial.say(f"p99 of appends: {before * 1000:.1f} ms before, {during * 1000:.1f} ms while copies were made")
+        trial.goal(during <= max(2 * before, P99_FLOOR_S), "p99 is at most twice what it was, or 20 ms")
+
+
+def prepare(trial: Trial) -> None:
+    trial.cluster.config["cluster.replace_after_ms"] = SILENT_MS[trial.level]
+    trial.cluster.nodes[0].config["cluster.replace_after_ms"] = SILENT_MS[trial.level]
+    give_port(trial.cluster)
+
+
+@scenario(quick=True, prepare=prepare, **LOAD)
+def grow(trial: Trial) -> None:
+    """One node becomes three and five; one is removed, one replaced, one lost: 64 MiB, with --long 1 GiB"""
+    fill(trial, FILL_MIB[trial.level] << 20)
+    life = Life(trial, calm=True)
+    life.run()
+    life.finish()
+
+
+@scenario(prepare=prepare, **LOAD)
+def grow_kills(trial: Trial) -> None:
+    """The same with SIGKILL to a random process each second"""
+    fill(trial, FILL_MIB[trial.level] << 20)
+    life = Life(trial, calm=False)
+    with killing(trial):
+        life.run()
+    life.finish()
+
+
+def add_fourth(trial: Trial) -> None:
+    cluster, first = trial.cluster, trial.cluster.nodes[0]
+    trial.expect("-i 3\n" in command(first, "add").stdout, "cluster add names the next index")
+    with open(os.path.join(first.dir, "meta.json"), encoding="utf-8") as file:
+        trial.expect("nodes" not in json.load(file), "cluster add alone changes no cluster")
+    join(cluster, 3, by=2)
+    wait_placed(cluster, 0, 1, 2, 3)
+
+
+def is_told(node: ClusterNode, text: str) -> bool:
+    report = node.report()
+    return report is not None and any(text in problem for problem in report["problems"])
+
+
+@scenario(config={"replication.factor": 1}, writers=8)
+def grow_one_copy(trial: Trial) -> None:
+    """Three nodes with one copy of each bucket get a fourth, and three copies; a disk is lost, an address changes"""
+    cluster, first = trial.cluster, trial.cluster.nodes[0]
+    add_fourth(trial)
+    trial.fault("node 1 starts with its old settings and an empty directory: it begins its buckets anew")
+    old = cluster.nodes[1]
+    old.kill()
+    old.wipe()
+    old.port = cluster.network.client_port(7)  # clients don't find it
+    with old.start():
+        wait_for("it is refused", lambda: is_told(first, "says that it is node 1"), MOVE_S, 0.05)
+        trial.wait_progress("beside a node with other logs")
+    old.wipe()
+    join(cluster, 1)
+    wait_placed(cluster, 0, 1, 2, 3)
+    trial.fault("node 3 comes back at another port")
+    cluster.nodes[3].stop()
+    moved = f"127.0.0.1:{cluster.network.cluster_port(4)}"
+    cluster.nodes[3].config["network.cluster_address"] = moved
+    cluster.nodes[3].start()
+    wait_placed(cluster, 0, 1, 2, 3)
+    wait_for("the list has its new address", lambda: first.report()["nodes"][3]["name"] == moved, MOVE_S, 0.1)
+    trial.healed()
+    trial.finish()
+
+
+@scenario(writers=8)
+def grow_replaced(trial: Trial) -> None:
+    """After growth: a first node loses its disk; one misses a join; one is replaced, and its old machine comes back"""
+    cluster, nodes = trial.cluster, trial.cluster.nodes
+    add_fourth(trial)
+    trial.fault("node 1 starts with its old settings and an empty directory")
+    nodes[1].kill()
+    nodes[1].wipe()
+    nodes[1].start()
+    wait_placed(cluster, 0, 1, 2, 3)
+
+    trial.fault("node 2 is replaced by a machine at another address")
+    old = nodes[2]
+    old.kill()
+    wait_for("node 2 is missed", lambda: is_told(nodes[0], "node 2 "), MOVE_S, 0.05)
+    nodes[2] = new = Joiner(cluster, 2)
+    new.dir, new.port = new.dir + "-new", cluster.network.client_port(6)
+    new.config["network.cluster_address"] = f"127.0.0.1:{cluster.network.cluster_port(6)}"
+    new.start()
+    wait_placed(cluster, 0, 1, 2, 3)
+    old.port = cluster.network.client_port(7)  # clients don't find it
+    with old.start():
+        wait_for("the old machine is refused", lambda: is_told(nodes[0], "says that it is node 2"), MOVE_S, 0.05)
+        trial.wait_progress("beside a machine that has lost its index")
+
+    trial.fault("node 0 is away while node 4 joins, and then hears only that one")
+    nodes[0].stop()
+    join(cluster, 4, by=3)
+    wait_for("node 4 has joined", lambda: is_told(nodes[4], "node 0 "), MOVE_S, 0.05)
+    for node in nodes[1:4]:
+        node.stop()
+    nodes[0].start()
+    wait_for("node 0 has the list", lambda: (nodes[0].report() or {}).get("node_count") == len(nodes), MOVE_S, 0.05)
+    for node in nodes[1:4]:
+        node.start()
+    wait_placed(cluster, 0, 1, 2, 3, 4)
+    trial.healed()
+    trial.finish()

@@ -1,0 +1,121 @@
+"""What tests/lint does with its tools: which files are new, and which checks each of them gets."""
+
+import argparse
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+TOOLS = Path(sys.executable).parent
+# Older files keep the layout that their authors gave them.
+FIRST_RELEASE = "1933a93"
+
+Command = list[str | Path]
+
+
+def git(*words: str) -> list[str] | None:
+    """The lines that git prints; None where it fails."""
+    done = subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=False)
+    return done.stdout.splitlines() if done.returncode == 0 else None
+
+
+def new_files() -> list[str] | None:
+    """What was added since the first release, not what was moved; None without a history."""
+    added = git("diff", "--name-only", "--find-renames", "--diff-filter=A", FIRST_RELEASE)
+    unknown = git("ls-files", "--others", "--exclude-standard")
+    return None if added is None or unknown is None else sorted({*added, *unknown})
+
+
+def interpreter(path: Path) -> str:
+    with open(path, "rb") as file:
+        line = file.readline(100)
+    return line.decode("utf-8", "replace").strip() if line.startswith(b"#!") else ""
+
+
+def kind(name: str) -> str:
+    by_suffix = {".c": "c", ".h": "h", ".js": "js", ".mjs": "js", ".py": "python", ".sh": "shell"}
+    if found := by_suffix.get(Path(name).suffix):
+        return found
+    program = interpreter(ROOT / name).removeprefix("#!").replace("/env ", "/").split(" ")[0].rpartition("/")[2]
+    return {"sh": "shell", "bash": "shell", "dash": "shell", "python3": "python"}.get(program, "")
+
+
+def tidy(name: str) -> Command:
+    # The analyser follows every way through a function, which takes a second a file: tests do without.
+    checks = ["--checks=-clang-analyzer-*"] if name.startswith("tests/") else []
+    return [TOOLS / "clang-tidy", "--quiet", *checks, name, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
+            '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""']
+
+
+def commands(name: str, fix: bool) -> list[Command]:
+    """The checks of one file."""
+    layout: Command = [TOOLS / "clang-format", *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]),
+                       name]
+    ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
+                     "--line-length=120", "--target-version=py311", "--select=E,F,W,I,B", "--ignore=B905",
+                     *(["--fix"] if fix else []), name]
+    match kind(name):
+        case "c":
+            return [layout, tidy(name)]
+        case "h" | "js":
+            return [layout]
+        case "python":
+            return [ruff]
+        case "shell":
+            return [[TOOLS / "shellcheck", "--external-sources", f"--source-path={ROOT}",
+                     "--source-path=SCRIPTDIR", "--format=gcc", name]]
+    return []
+
+
+def problems(name: str, checks: Iterable[Command]) -> str:
+    """What the checks say; an empty text where all is well."""
+    said = ""
+    for command in checks:
+        done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                              errors="replace", check=False)
+        if done.returncode != 0:
+            said += done.stdout or f"{name}: {Path(command[0]).name} ended with {done.returncode}\n"
+    return said
+
+
+def types(names: list[str]) -> str:
+    """One run for all files: they import each other. What libraries say of their types doesn't count."""
+    return problems("types", [[TOOLS / "mypy", "--no-site-packages", "--ignore-missing-imports", "--no-error-summary",
+                               "--disallow-untyped-defs", "--scripts-are-modules", "--explicit-package-bases",
+                               "--cache-dir=/dev/null", *names]])
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/lint")
+    parser.add_argument("--fix", action="store_true", help="bring what can be brought into its layout")
+    parser.add_argument("files", nargs="*", metavar="FILE", help="these instead of all new ones")
+    options = parser.parse_args()
+    names = [os.path.relpath(name, ROOT) for name in options.files] or new_files()
+    if names is None:
+        print(f"skipped: there is no history that knows {FIRST_RELEASE}, so no file is known to be new")
+        print("0 passed, 0 failed, 1 skipped")
+        return 0
+
+    work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
+    for name in names:
+        if (ROOT / name).is_file() and (checks := commands(name, options.fix)):
+            work.append((problems, (name, checks)))
+    typed = [name for name in names if not name.startswith("tests/") and kind(name) == "python"]
+    if typed:
+        work.append((types, (typed,)))
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        results = [pool.submit(check, *given) for check, given in work]
+    said = [result.result() for result in results]
+    print("".join(said), end="")
+    failed = sum(1 for text in said if text)
+    if failed and not options.fix:
+        print("tests/lint --fix mends the layout of C and JavaScript, and the imports of Python.")
+    print(f"{len(said) - failed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,90 @@
+/* Filters of simulated users: each is kept once, as long as the model, so that whoever has seen it
+ * in a request can judge the answer later. */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "tests/sim/cluster/model.h"
+
+static void add_name(const struct model *model, struct prng *prng, struct buf *words);
+static bool passes(const struct model *model, const struct filter *filter, uint32_t partition,
+                   uint64_t sequence);
+
+const struct filter *model_keep_filter(struct model *model, struct span packed)
+{
+    if (packed.len == 0)
+        return NULL;
+    struct model_filter *kept = model->filters;
+    while (kept != NULL && !span_equal(kept->filter->packed, packed))
+        kept = kept->next;
+    if (kept != NULL)
+        return kept->filter;
+    kept = calloc(1, sizeof *kept);
+    ASSERT(kept != NULL);
+    enum err err = filter_new(packed, &kept->filter);
+    ASSERT(err == ERR_OK);
+    kept->next = model->filters;
+    model->filters = kept;
+    return kept->filter;
+}
+
+void model_release_filters(struct model *model)
+{
+    while (model->filters != NULL) {
+        struct model_filter *kept = model->filters;
+        model->filters = kept->next;
+        filter_free(kept->filter);
+        free(kept);
+    }
+}
+
+const struct filter *model_invent_filter(struct model *model, struct prng *prng)
+{
+    struct buf words = {0};
+    if (prng_chance(prng, 600000)) {
+        const struct model_stream *stream = &model->streams[prng_below(prng, model->stream_count)];
+        struct buf pattern = {0};
+        buf_append(&pattern, stream->name, prng_range(prng, 1, stream->name_len));
+        buf_append(&pattern, "*", 1);
+        rec_pack_filter_word(&words, &(struct rec_filter_word){.text = buf_span(&pattern)});
+        buf_release(&pattern);
+    }
+    if (words.len == 0 || prng_chance(prng, 300000))
+        add_name(model, prng, &words);
+    const struct filter *filter = model_keep_filter(model, buf_span(&words));
+    buf_release(&words);
+    return filter;
+}
+
+/* That of some event, wherever it is; or none, as many events have it. */
+static void add_name(const struct model *model, struct prng *prng, struct buf *words)
+{
+    struct span name = {0};
+    if (model->tx_count > 0 && prng_chance(prng, 500000)) {
+        const struct tx *tx = model->txs[prng_below(prng, model->tx_count)];
+        const struct tx_event *event = &tx->events[prng_below(prng, tx->count)];
+        name = tx_bytes(tx, event->name_at, event->name_len);
+    }
+    rec_pack_filter_word(words, &(struct rec_filter_word){.is_name = true, .text = name});
+}
+
+uint64_t model_count_passing(const struct model *model, const struct filter *filter,
+                             uint32_t partition, uint32_t stream, uint64_t from, uint64_t end)
+{
+    const uint64_t *sequences =
+        stream == NO_STREAM ? NULL : model->slots[model->streams[stream].slot].sequences;
+    uint64_t count = 0;
+    for (uint64_t at = from; at < end; at++)
+        count += passes(model, filter, partition, sequences != NULL ? sequences[at] : at);
+    return count;
+}
+
+static bool passes(const struct model *model, const struct filter *filter, uint32_t partition,
+                   uint64_t sequence)
+{
+    struct slot slot = model->partitions[partition].slots[sequence];
+    const struct tx *tx = model->txs[slot.tx];
+    const struct tx_event *event = &tx->events[slot.event];
+    const struct model_stream *stream = &model->streams[event->stream];
+    return filter_passes(filter, span_of(stream->name, stream->name_len),
+                         tx_bytes(tx, event->name_at, event->name_len));
+}

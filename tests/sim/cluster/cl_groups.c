@@ -1,0 +1,44 @@
+/* The keys of the groups, and which streams they show. */
+#include "tests/sim/cluster/cl_groups.h"
+
+#include "common/assert.h"
+#include "common/stream_name.h"
+
+#define CATEGORY "long"
+
+void cl_group_print_key(const struct model *model, enum cl_group group, struct buf *out)
+{
+    const struct model_stream *first = &model->streams[0];
+    if (group == CL_GROUP_OF_ALL)
+        buf_printf(out, "$all");
+    else if (group == CL_GROUP_OF_CATEGORY)
+        buf_printf(out, "$ce-" CATEGORY);
+    else if (group == CL_GROUP_OF_PARTITION)
+        buf_printf(out, "$partition-%u", first->partition);
+    else
+        stream_name_print(out, &first->key, span_of(first->name, first->name_len));
+}
+
+enum cl_group cl_group_by_key(const struct model *model, struct span key)
+{
+    struct buf text = {0};
+    enum cl_group group = CL_GROUP_OF_ALL;
+    for (; group < CL_GROUPS; group++) {
+        text.len = 0;
+        cl_group_print_key(model, group, &text);
+        if (span_equal(buf_span(&text), key))
+            break;
+    }
+    buf_release(&text);
+    ASSERT(group < CL_GROUPS);
+    return group;
+}
+
+bool cl_group_shows(const struct model *model, enum cl_group group, uint32_t stream)
+{
+    if (group == CL_GROUP_OF_CATEGORY)
+        return strncmp(model->streams[stream].name, CATEGORY "-", sizeof CATEGORY) == 0;
+    if (group == CL_GROUP_OF_PARTITION)
+        return model->streams[stream].partition == model->streams[0].partition;
+    return group == CL_GROUP_OF_ALL || stream == 0;
+}

@@ -1,0 +1,27 @@
+/* The consumer groups of a simulated cluster, as its clients and its oracle both know them. */
+#pragma once
+
+#include "proto/groups.h"
+#include "tests/sim/cluster/model.h"
+
+/* Each has the name CL_GROUP_NAME, and begins with the first event. */
+enum cl_group {
+    CL_GROUP_OF_ALL,
+    CL_GROUP_OF_CATEGORY,  /* the streams long-... */
+    CL_GROUP_OF_PARTITION, /* that of the model's first stream */
+    CL_GROUP_OF_STREAM,    /* that stream: the only group without order and leases */
+    CL_GROUPS
+};
+
+#define CL_GROUP_NAME "workers"
+
+void cl_group_print_key(const struct model *model, enum cl_group group, struct buf *out);
+enum cl_group cl_group_by_key(const struct model *model, struct span key);
+bool cl_group_shows(const struct model *model, enum cl_group group, uint32_t stream);
+
+static inline struct group_place cl_group_place(enum cl_group group,
+                                                const struct rec_stored_event *event)
+{
+    return (struct group_place){(uint32_t)event->partition,
+                                group == CL_GROUP_OF_STREAM ? event->version : event->sequence};
+}

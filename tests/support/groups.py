@@ -1,0 +1,83 @@
+"""A consumer group as tests and benchmarks use it: its commands, and their answers in one shape for both protocols."""
+
+from typing import Any, NamedTuple
+from urllib.parse import unquote_to_bytes
+
+from .resp import Client, NullArray, as_dict
+
+PARKED = "$parked"
+Entry = tuple[str, dict[str, bytes]]  # its id, and its fields
+
+
+class Held(NamedTuple):
+    """A line of XPENDING, without the time."""
+
+    id: str
+    consumer: str
+    deliveries: int
+
+
+def entries(frames: list[Any]) -> list[Entry]:
+    return [(id.decode(), as_dict(fields)) for id, fields in frames]
+
+
+def entries_of(reply: Any) -> list[Entry]:
+    """Of all keys in an answer of XREADGROUP."""
+    if reply is None or isinstance(reply, NullArray):
+        return []
+    return [entry for _, frames in reply for entry in entries(frames)]
+
+
+def overview(client: Client) -> dict[tuple[bytes, bytes], dict[str, int]]:
+    """`INFO groups`: (key, name) -> its figures."""
+    found = {}
+    for line in client.ok("INFO", "groups").split(b"\r\n"):
+        label, _, text = line.partition(b":")
+        if label.removeprefix(b"group").isdigit():
+            fields = dict(field.split(b"=") for field in text.split(b","))
+            place = unquote_to_bytes(fields.pop(b"key")), unquote_to_bytes(fields.pop(b"name"))
+            found[place] = {name.decode(): int(value) for name, value in fields.items()}
+    return found
+
+
+class Group:
+    def __init__(self, client: Client, key: str, name: str = "g") -> None:
+        self.client, self.key, self.name = client, key, name
+
+    def create(self, start: str = "0") -> "Group":
+        self.client.ok("XGROUP", "CREATE", self.key, self.name, start, "MKSTREAM")
+        return self
+
+    def reading(self, consumer: str, *options: object, start: str = ">") -> tuple[object, ...]:
+        """The command, for those who send it themselves."""
+        return "XREADGROUP", "GROUP", self.name, consumer, *options, "STREAMS", self.key, start
+
+    def read(self, consumer: str, *options: object, start: str = ">") -> list[Entry]:
+        return entries_of(self.client.ok(*self.reading(consumer, *options, start=start)))
+
+    def read_all(self, consumer: str) -> list[Entry]:
+        """Until an answer is empty: one answer has only the events of one bucket."""
+        found: list[Entry] = []
+        while more := self.read(consumer):
+            found += more
+        return found
+
+    def ack(self, *ids: str) -> int:
+        return self.client.ok("XACK", self.key, self.name, *ids)
+
+    def nack(self, mode: str, *ids: str) -> int:
+        return self.client.ok("XNACK", self.key, self.name, mode, "IDS", len(ids), *ids)
+
+    def pending(self, *consumer: str) -> list[Held]:
+        lines = self.client.ok("XPENDING", self.key, self.name, "-", "+", 100000, *consumer)
+        return [Held(id.decode(), holder.decode(), deliveries) for id, holder, _, deliveries in lines]
+
+    def info(self) -> dict[str, Any]:
+        """Its line of XINFO GROUPS."""
+        lines = map(as_dict, self.client.ok("XINFO", "GROUPS", self.key))
+        return next(line for line in lines if line["name"] == self.name.encode())
+
+    def consumers(self) -> dict[str, int]:
+        """Name -> how many events it holds."""
+        lines = map(as_dict, self.client.ok("XINFO", "CONSUMERS", self.key, self.name))
+        return {line["name"].decode(): line["pending"] for line in lines}

@@ -1,0 +1,38 @@
+"""Nodes whose netd behaves as on a machine with another number of processors: from 3 on, threads send.
+
+python -m tests.support.processors N COMMAND... runs tests with such nodes."""
+
+import os
+import subprocess
+import sys
+import tempfile
+
+from .node import build_dir
+from .wrapper import wrapped_build
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+
+
+def build_for(processors, folder, build=None):
+    """A build directory in this folder, which is made."""
+    build = os.path.abspath(build or build_dir())
+    library = os.path.join(folder, "processors.so")
+    wrapped_build(build, folder, None, f"""export PROCESSORS={processors} LD_PRELOAD="{library} $LD_PRELOAD"
+export ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"
+exec "$REAL" "$@"
+""")
+    subprocess.run(["cc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, os.path.join(HERE, "processors.c")],
+                   check=True)
+    for name in set(os.listdir(build)) - set(os.listdir(folder)):
+        os.symlink(os.path.join(build, name), os.path.join(folder, name))
+    return folder
+
+
+def main():
+    with tempfile.TemporaryDirectory(prefix="sierradb-processors-") as folder:
+        build = build_for(int(sys.argv[1]), os.path.join(folder, "build"))
+        sys.exit(subprocess.run(sys.argv[2:], env={**os.environ, "SIERRADB_BUILD": build}, check=False).returncode)
+
+
+if __name__ == "__main__":
+    main()

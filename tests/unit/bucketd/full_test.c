@@ -1,0 +1,99 @@
+/* A disk without room even for bytes that are there already, as where a file system copies on
+ * write: reads go on, also after a start, and appends do when there is room. */
+#include <stdlib.h>
+
+#include "tests/unit/bucketd/bucket_run.h"
+#include "tests/unit/run.h"
+
+static struct msg sent(struct bucket_run *run, const char *stream)
+{
+    run->out.len = 0;
+    bucket_run_send(run, 0, stream, 100);
+    bucket_run_settle(run);
+    struct span frame = buf_span(&run->out);
+    struct msg msg = {0};
+    if (frame.len > 0)
+        ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+    return msg;
+}
+
+static void check_refusal(struct bucket_run *run)
+{
+    struct msg msg = sent(run, "refused");
+    ck_assert_int_eq(msg.tag, TAG_fail_reply);
+    ck_assert_uint_eq(msg.u.fail_reply.error, ERR_FULL);
+}
+
+/* Turns until it is answered, or ends. */
+static void wait_for_room(struct bucket_run *run)
+{
+    run->no_room = false;
+    run->out.len = 0;
+    for (unsigned turn = 0; run->out.len == 0 && !run->mem->fatal; turn++) {
+        ck_assert_uint_lt(turn, 1000);
+        run->now_ns += 1000000;
+        bucket_run_settle(run);
+    }
+}
+
+START_TEST(a_write_without_room_is_done_later)
+{
+    struct bucket_run *run = bucket_run_new();
+    bucket_run_open(run);
+    bucket_run_append(run, 0, "a", 100);
+    for (uint64_t time = 1; time <= 40; time++) { /* in several segments */
+        run->no_room = true;
+        ck_assert_int_eq(sent(run, "a").tag, 0); /* perhaps stored: no answer */
+        check_refusal(run);
+        check_refusal(run);
+        ck_assert_uint_eq(bucket_run_scan(run, 0, "a", 0, false, 1000).count, time);
+        wait_for_room(run);
+        ck_assert(!run->mem->fatal);
+        ck_assert_uint_eq(bucket_run_scan(run, 0, "a", 0, false, 1000).count, time + 1);
+        bucket_run_append(run, 0, "b", 900);
+    }
+    ck_assert_uint_gt(bucket_run_segments(run), 2);
+    bucket_run_close(run);
+    bucket_run_open(run);
+    ck_assert_uint_eq(bucket_run_scan(run, 0, "a", 0, false, 1000).count, 41);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* The process may have ended with a batch that is written in part. */
+START_TEST(a_start_without_room_can_read)
+{
+    for (int torn = 0; torn < 2; torn++) {
+        struct bucket_run *run = bucket_run_new();
+        bucket_run_open(run);
+        for (unsigned i = 0; i < 10; i++)
+            bucket_run_append(run, 0, "a", 100);
+        run->no_room = true;
+        if (torn)
+            ck_assert_int_eq(sent(run, "a").tag, 0);
+        for (unsigned start = 0; start < 3; start++) {
+            bucket_run_close(run);
+            bucket_run_open(run);
+            ck_assert_uint_eq(bucket_run_scan(run, 0, "a", 0, false, 1000).count, 10);
+            check_refusal(run);
+        }
+        wait_for_room(run);
+        ck_assert(run->mem->fatal);
+        ck_assert_int_eq(run->mem->fatal_err, ERR_OK); /* it wants to begin again */
+        bucket_run_close(run);
+        run->mem->fatal = false;
+        bucket_run_open(run);
+        bucket_run_append(run, 0, "a", 100);
+        ck_assert_uint_eq(bucket_run_scan(run, 0, "a", 0, false, 1000).count, 11);
+        bucket_run_free(run);
+    }
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("full");
+    tcase_add_test(tcase, a_write_without_room_is_done_later);
+    tcase_add_test(tcase, a_start_without_room_can_read);
+    return run_case(tcase);
+}

@@ -1,0 +1,264 @@
+/* Copies that come and go: times, limits, and messages that the simulator seldom or never makes. */
+#include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/raft/internal.h"
+#include "tests/unit/bucketd/group_world.h"
+#include "tests/unit/run.h"
+
+#define MS     1000000ull
+#define SECOND (1000 * MS)
+#define MIB    (1ull << 20)
+
+/* Bit n of a mask is node n. */
+static void tell(struct group_world *group, uint32_t node, uint32_t mask, struct msg_wanted wanted)
+{
+    struct buf nodes = {0};
+    for (uint32_t i = 0; i < GROUP_PLACES; i++) {
+        if ((mask >> i & 1) != 0)
+            rec_pack_wanted_node(&nodes, &(struct rec_wanted_node){.node = i});
+    }
+    wanted.nodes = buf_span(&nodes);
+    group_ask(group, node, &(struct msg){.tag = TAG_wanted, .u.wanted = wanted});
+    buf_release(&nodes);
+}
+
+static void start_listed(struct group_world *group, uint32_t node)
+{
+    group->nodes[node].listed = true;
+    group_restart(group, node, NULL);
+}
+
+/* Starts the bucket where it is missing, and tells all that run. */
+static void want_with(struct group_world *group, uint32_t mask, struct msg_wanted wanted)
+{
+    for (uint32_t i = 0; i < GROUP_PLACES; i++) {
+        if (group->nodes[i].bucket == NULL && (mask >> i & 1) != 0)
+            start_listed(group, i);
+        if (group->nodes[i].bucket != NULL)
+            tell(group, i, mask, wanted);
+    }
+}
+
+static void want(struct group_world *group, uint32_t mask)
+{
+    want_with(group, mask, (struct msg_wanted){0});
+}
+
+static uint32_t voters(const struct group_world *group)
+{
+    uint32_t leader = group_leader(group), mask = 0;
+    if (leader == GROUP_NOBODY)
+        return 0;
+    const struct wal_voters *list = wal_voters(group->nodes[leader].bucket->wal);
+    for (uint32_t i = 0; i < list->count; i++)
+        mask |= 1u << list->list[i].node;
+    return mask;
+}
+
+/* Returns how long it took. */
+static uint64_t await_voters(struct group_world *group, uint32_t mask)
+{
+    uint64_t begin = group->now_ns;
+    while (voters(group) != mask && group->now_ns - begin < 60 * SECOND)
+        group_run(group, MS, MS);
+    ck_assert_uint_eq(voters(group), mask);
+    return group->now_ns - begin;
+}
+
+static void fill(struct group_world *group, uint64_t mib)
+{
+    for (uint64_t number = 0; number < 4 * mib; number++) {
+        group_append(group, group_leader(group), number, MIB / 4);
+        group_run(group, 10 * MS, MS);
+    }
+    ck_assert_uint_eq(group->answered, 4 * mib);
+}
+
+START_TEST(a_single_node_leads_at_once_and_takes_two_together)
+{
+    struct group_world *group = group_new_of(1, MS);
+    fill(group, 1);
+    start_listed(group, 0);
+    ck_assert_uint_lt(await_voters(group, 1), 5 * MS);
+    uint64_t answered = group->answered;
+    group_ask(group, 0, &(struct msg){.tag = TAG_sequence_req, .u.sequence_req.mode = READ_STRONG});
+    group_run(group, MS, MS);
+    ck_assert_uint_eq(group->answered, answered + 1);
+
+    want(group, 0x3);
+    group_run(group, 10 * SECOND, MS);
+    ck_assert_uint_eq(voters(group), 0x1);
+    ck_assert_uint_eq(group_state(group, 1).last_chain, group_state(group, 0).last_chain);
+    uint64_t term = group_term(group);
+    want(group, 0x7);
+    ck_assert_uint_lt(await_voters(group, 0x7), SECOND);
+    ck_assert_uint_eq(group_term(group), term);
+    group_free(group);
+}
+END_TEST
+
+START_TEST(the_second_of_two_nodes_offers_a_backup_of_unknown_age)
+{
+    struct group_world *group = group_new_of(1, MS);
+    struct backup_point point;
+    fill(group, 1);
+    start_listed(group, 0);
+    want(group, 0x3);
+    group_run(group, SECOND, MS);
+    ck_assert(bucket_get_backup_point(group->nodes[1].bucket, &point) && point.by_ns > 0);
+    group->one_way_ns = 60 * SECOND;
+    group_run(group, 3 * SECOND, MS);
+    ck_assert(!bucket_get_backup_point(group->nodes[1].bucket, &point));
+    group_run(group, 10 * SECOND, MS);
+    ck_assert(bucket_get_backup_point(group->nodes[1].bucket, &point) && point.by_ns == 0);
+    ck_assert_uint_eq(point.chain, group_state(group, 0).last_chain);
+    group_free(group);
+}
+END_TEST
+
+/* Only a log that no older program opens may be without entries. */
+START_TEST(a_newcomer_begins_without_entries)
+{
+    struct group_world *group = group_new(MS);
+    for (int start = 0; start < 2; start++) {
+        start_listed(group, 3);
+        group_run(group, 3 * SECOND, MS);
+        ck_assert_uint_eq(group_state(group, 3).last_idx, 0);
+        ck_assert(!group_state(group, 3).damaged);
+    }
+    group_restart(group, 2, mem_disk_new());
+    ck_assert_uint_eq(group_state(group, 2).last_idx, 1);
+    group_free(group);
+}
+END_TEST
+
+/* 16 of the 48 MiB are in the leader's memory. */
+START_TEST(newcomers_share_the_speed_limit)
+{
+    struct group_world *group = group_new(MS);
+    fill(group, 48);
+    uint32_t leader = group_leader(group), mask = _i == 1 ? 0xf : 0x1f;
+    want_with(group, mask, (struct msg_wanted){.waits = true});
+    group_run(group, 3 * SECOND, MS);
+    ck_assert_uint_eq(group_state(group, 3).last_idx, 0);
+    ck_assert(group_state(group, leader).feeds);
+    want_with(group, mask, (struct msg_wanted){.bytes_per_s = 16 * MIB});
+    uint64_t took = await_voters(group, mask), expected = (uint64_t)_i * 2 * SECOND;
+    ck_assert_uint_gt(took, expected - 400 * MS);
+    ck_assert_uint_lt(took, expected + 600 * MS);
+    ck_assert(!group_state(group, leader).feeds);
+    group_free(group);
+}
+END_TEST
+
+START_TEST(of_the_most_voters_one_goes_first)
+{
+    struct group_world *group = group_new(MS);
+    want(group, 0x7f);
+    await_voters(group, 0x7f);
+    uint32_t leader = group_leader(group), mask = 0xff & ~(1u << leader);
+    want(group, mask);
+    await_voters(group, mask);
+    group_run(group, 2 * SECOND, MS);
+    ck_assert(bucket_is_released(group->nodes[leader].bucket));
+    group_free(group);
+}
+END_TEST
+
+START_TEST(three_voters_never_become_fewer)
+{
+    struct group_world *group = group_new(MS);
+    want(group, 1u << group_leader(group));
+    group_run(group, 10 * SECOND, MS);
+    ck_assert_uint_eq(voters(group), 0x7);
+    group_free(group);
+}
+END_TEST
+
+/* A tick of node 7 that echoes the newest one of this node. */
+static void judge(struct group_world *group, uint32_t node, uint64_t term, enum log_verdict verdict)
+{
+    const struct raft *raft = group->nodes[node].bucket->raft;
+    struct msg_tick tick = {.boot = 1,
+                            .number = group->now_ns,
+                            .echo_boot = raft->config.boot,
+                            .echo_number = raft->tick_number,
+                            .term = term,
+                            .verdict = verdict};
+    bucket_on_peer_message(group->nodes[node].bucket, 7,
+                           &(struct msg){.tag = TAG_tick, .u.tick = tick});
+    group_run(group, 10 * MS, MS);
+}
+
+START_TEST(a_copy_goes_only_on_current_word_and_with_its_own)
+{
+    struct group_world *group = group_new(MS);
+    start_listed(group, 3);
+    tell(group, 3, 0xf, (struct msg_wanted){0});
+    group_run(group, SECOND, MS);
+    uint64_t term = group_state(group, 3).term;
+    judge(group, 3, term, JUDGED_UNWANTED);
+    ck_assert(!group_state(group, 3).leaving);
+    tell(group, 3, 0x7, (struct msg_wanted){0});
+    judge(group, 3, term - 1, JUDGED_UNWANTED);
+    judge(group, 3, term, JUDGED_DISMISSED); /* it hasn't asked */
+    ck_assert(!group_state(group, 3).leaving);
+    group->one_way_ns = 60 * SECOND; /* the real leader keeps out of it */
+    group_run(group, 10 * MS, MS);
+    judge(group, 3, term, JUDGED_UNWANTED);
+    ck_assert(group_state(group, 3).leaving);
+    judge(group, 3, term - 1, JUDGED_DISMISSED);
+    ck_assert(!bucket_is_released(group->nodes[3].bucket));
+    judge(group, 3, term, JUDGED_DISMISSED);
+    ck_assert(bucket_is_released(group->nodes[3].bucket));
+    group_free(group);
+}
+END_TEST
+
+START_TEST(guests_take_no_place_that_is_needed)
+{
+    struct group_world *group = group_new(MS);
+    uint32_t nodes[ENV_PEERS_MAX], leader = group_leader(group);
+    struct bucket *bucket = group->nodes[leader].bucket;
+    for (uint32_t node = 100; node < 200; node++)
+        bucket_on_peer_message(bucket, node,
+                               &(struct msg){.tag = TAG_tick, .u.tick = {.boot = 1, .number = 1}});
+    ck_assert_uint_eq(raft_peer_nodes(bucket->raft, nodes), ENV_PEERS_MAX);
+    want(group, 0x1f);
+    ck_assert_uint_lt(await_voters(group, 0x1f), SECOND);
+    group_run(group, 5 * SECOND, MS);
+    ck_assert_uint_eq(raft_peer_nodes(bucket->raft, nodes), 4);
+    group_free(group);
+}
+END_TEST
+
+/* No node, more than a bucket can have, and one that no cluster has. */
+START_TEST(wrong_wanted_nodes_change_nothing)
+{
+    struct group_world *group = group_new(MS);
+    uint32_t leader = group_leader(group);
+    struct buf nodes = {0};
+    tell(group, leader, 0, (struct msg_wanted){0});
+    tell(group, leader, 0xff, (struct msg_wanted){0});
+    rec_pack_wanted_node(&nodes, &(struct rec_wanted_node){.node = NODE_COUNT_MAX});
+    group_ask(group, leader, &(struct msg){.tag = TAG_wanted, .u.wanted.nodes = buf_span(&nodes)});
+    ck_assert(!group->nodes[leader].bucket->raft->wanted.told);
+    buf_release(&nodes);
+    group_free(group);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tc = tcase_create("grow");
+    tcase_set_timeout(tc, 60);
+    tcase_add_test(tc, a_single_node_leads_at_once_and_takes_two_together);
+    tcase_add_test(tc, the_second_of_two_nodes_offers_a_backup_of_unknown_age);
+    tcase_add_test(tc, a_newcomer_begins_without_entries);
+    tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
+    tcase_add_test(tc, of_the_most_voters_one_goes_first);
+    tcase_add_test(tc, three_voters_never_become_fewer);
+    tcase_add_test(tc, a_copy_goes_only_on_current_word_and_with_its_own);
+    tcase_add_test(tc, guests_take_no_place_that_is_needed);
+    tcase_add_test(tc, wrong_wanted_nodes_change_nothing);
+    return run_case(tc);
+}

@@ -1,0 +1,37 @@
+/* One configuration, and what the last call found wrong with it. */
+#pragma once
+
+#include "common/config_keys.h"
+#include "tests/unit/run.h"
+
+static struct config config;
+static struct buf error;
+
+static inline void setup(void)
+{
+    config_init(&config);
+}
+
+static inline void teardown(void)
+{
+    config_release(&config);
+    buf_release(&error);
+}
+
+static inline enum err parse(const char *text)
+{
+    return config_parse(&config, span_str(text), "f.yaml", &error);
+}
+
+/* The whole of it. */
+static inline void check_error(const char *text)
+{
+    buf_append_zeros(&error, 1);
+    ck_assert_str_eq((char *)error.ptr, text);
+}
+
+static inline void check_parse_error(const char *text, const char *expected)
+{
+    ck_assert_int_eq(parse(text), ERR_CONFIG);
+    check_error(expected);
+}

@@ -1,0 +1,114 @@
+/* The view of one bucket whose copies move: how far they are, and what counts as wrong. */
+#include "netd/cluster/view.h"
+#include "tests/unit/run.h"
+
+#define NODES 4U
+#define BYTES 1000U
+
+/* Nodes 0 to 3 are alive. */
+static void begin(struct cluster_view *view, struct roster *roster, const struct placement *wanted,
+                  uint32_t removed)
+{
+    for (uint32_t node = 0; node < NODES; node++)
+        roster_change(roster, node, (struct roster_entry){.removed = node == removed});
+    view_init_listed(view, roster, 1);
+    view_add_bucket(view, 0, wanted);
+    for (uint32_t node = 0; node < NODES; node++) {
+        view->nodes[node].alive = true;
+        view->nodes[node].boot = 1;
+    }
+}
+
+/* Node 0 leads. A copy with less than all bytes has no vote. */
+static void hear(struct cluster_view *view, uint32_t node, uint64_t bytes)
+{
+    view_add_holder(view, 0, node);
+    view_hear(view, node,
+              &(struct rec_gossip_bucket){.state = BUCKET_UP,
+                                          .role = node == 0 ? VIEW_LEADER : VIEW_FOLLOWER,
+                                          .leader = 1,
+                                          .last_idx = bytes,
+                                          .commit_idx = bytes,
+                                          .ready = bytes == BYTES,
+                                          .voteless = bytes < BYTES,
+                                          .bytes = bytes});
+}
+
+static void end(struct cluster_view *view, struct roster *roster)
+{
+    view_release(view);
+    roster_release(roster);
+}
+
+START_TEST(a_move_is_shown_and_is_no_problem)
+{
+    struct cluster_view view;
+    struct roster roster = {0};
+    begin(&view, &roster, &(struct placement){3, {0, 1, 3}}, 2);
+    for (uint32_t node = 0; node < NODES; node++)
+        hear(&view, node, node == 3 ? 620 : BYTES);
+    view_finish(&view);
+    ck_assert_int_eq(view.state, VIEW_OK);
+    ck_assert_uint_eq(view_replica(&view, 0, 2)->change, COPY_GOES);
+    ck_assert_uint_eq(view_replica(&view, 0, 3)->change, COPY_COMES);
+    ck_assert_uint_eq(view_replica(&view, 0, 3)->percent, 62);
+    ck_assert(view.moving.copies == 1 && view.moving.bytes == BYTES &&
+              view.moving.bytes_done == 620);
+    end(&view, &roster);
+}
+END_TEST
+
+START_TEST(a_removed_node_is_missed_only_while_it_holds_something)
+{
+    struct cluster_view view;
+    struct roster roster = {0};
+    begin(&view, &roster, &(struct placement){3, {0, 1, 3}}, 2);
+    for (uint32_t node = 0; node < NODES; node++) {
+        if (node != 2 || _i == 1)
+            hear(&view, node, BYTES);
+    }
+    view.nodes[2].alive = false;
+    view_finish(&view);
+    ck_assert_int_eq(view.state, _i == 1 ? VIEW_DEGRADED : VIEW_OK);
+    ck_assert_int_eq(view.nodes_shown, 3 + _i);
+    end(&view, &roster);
+}
+END_TEST
+
+START_TEST(copies_without_a_vote_make_no_quorum)
+{
+    struct cluster_view view;
+    struct roster roster = {0};
+    begin(&view, &roster, &(struct placement){3, {0, 1, 2}}, NODES);
+    for (uint32_t node = 0; node < 3; node++)
+        hear(&view, node, node == 0 ? BYTES : 500);
+    view.nodes[0].alive = _i == 0;
+    view_finish(&view);
+    ck_assert_int_eq(view.state, _i == 0 ? VIEW_OK : VIEW_UNAVAILABLE);
+    end(&view, &roster);
+}
+END_TEST
+
+START_TEST(the_second_of_two_is_done_without_a_vote)
+{
+    struct cluster_view view;
+    struct roster roster = {0};
+    begin(&view, &roster, &(struct placement){2, {0, 1}}, NODES);
+    hear(&view, 0, BYTES);
+    hear(&view, 1, _i == 0 ? 500 : BYTES - 1);
+    view_finish(&view);
+    ck_assert_uint_eq(view_replica(&view, 0, 1)->change, _i == 0 ? COPY_COMES : COPY_SPARE);
+    ck_assert_uint_eq(view.moving.copies, _i == 0 ? 1 : 0);
+    end(&view, &roster);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("cluster_moves");
+    tcase_add_test(tcase, a_move_is_shown_and_is_no_problem);
+    tcase_add_loop_test(tcase, a_removed_node_is_missed_only_while_it_holds_something, 0, 2);
+    tcase_add_loop_test(tcase, copies_without_a_vote_make_no_quorum, 0, 2);
+    tcase_add_loop_test(tcase, the_second_of_two_is_done_without_a_vote, 0, 2);
+    return run_case(tcase);
+}

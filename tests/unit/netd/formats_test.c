@@ -1,0 +1,169 @@
+/* When something that older programs can't read may be stored, and what a command is told until
+ * then. The other nodes are numbers here. */
+#include "netd/cluster/formats.h"
+
+#include "common/data_format.h"
+#include "tests/unit/run.h"
+
+#define WAIT_MS 1000u
+#define NEWER   DATA_FORMAT_LONG_NAMES
+
+/* Node 0 is this one. */
+static struct peer_info nodes[3];
+static uint64_t heard, sent, set;
+static struct peers *const peers = (struct peers *)nodes;
+static struct formats formats;
+static struct buf error;
+
+/* --- In place of netd/peers: a program's own functions come first --- */
+
+uint32_t peers_count(const struct peers *unused)
+{
+    (void)unused;
+    return 3;
+}
+
+bool peers_get_node(const struct peers *unused, uint32_t node, struct peer_info *ret_info)
+{
+    (void)unused;
+    *ret_info = nodes[node];
+    return node > 0;
+}
+
+uint64_t peers_format_heard(const struct peers *unused)
+{
+    (void)unused;
+    return heard;
+}
+
+void peers_send_format(struct peers *unused, uint64_t format)
+{
+    (void)unused;
+    sent = format;
+}
+
+void peers_set_format(struct peers *unused, uint64_t format)
+{
+    (void)unused;
+    set = format;
+}
+
+static void setup(void)
+{
+    for (unsigned i = 1; i < 3; i++)
+        nodes[i] = (struct peer_info){.alive = true,
+                                      .boot = 5,
+                                      .knows = DATA_FORMAT,
+                                      .format = DATA_FORMAT_FIRST,
+                                      .version = span_str("0.1.0")};
+    formats_init(&formats, peers, DATA_FORMAT_FIRST, WAIT_MS);
+}
+
+static void teardown(void)
+{
+    buf_release(&error);
+}
+
+static enum format_answer ask(uint64_t now_ms)
+{
+    error.len = 0;
+    enum format_answer answer = formats_ask(&formats, NEWER, now_ms, &error);
+    buf_append_zeros(&error, 1);
+    return answer;
+}
+
+static void check_refused(uint64_t now_ms, const char *text)
+{
+    ck_assert_int_eq(ask(now_ms), FORMAT_REFUSED);
+    ck_assert_str_eq((char *)error.ptr, text);
+}
+
+START_TEST(a_command_waits_until_all_directories_say_so)
+{
+    ck_assert_int_eq(formats_ask(&formats, DATA_FORMAT_FIRST, 1, &error), FORMAT_READY);
+    ck_assert_uint_eq(formats_take_question(&formats), 0);
+    ck_assert_int_eq(ask(1), FORMAT_WAIT);
+    ck_assert_uint_eq(formats_take_question(&formats), NEWER);
+    ck_assert_uint_eq(formats_take_question(&formats), 0); /* once */
+    ck_assert(!formats_take_news(&formats));
+    formats_tick(&formats);
+    ck_assert(formats_take_news(&formats) && !formats_take_news(&formats));
+    formats_on_raised(&formats, NEWER);
+    ck_assert_uint_eq(set, NEWER);
+    ck_assert(formats_take_news(&formats));
+    ck_assert_int_eq(ask(2), FORMAT_WAIT);
+    nodes[1].format = NEWER;
+    nodes[2].alive = false; /* it learns it when it is back */
+    ck_assert_uint_eq(sent, 0);
+    ck_assert_int_eq(ask(3), FORMAT_READY);
+    ck_assert_uint_eq(sent, NEWER);
+    nodes[2].alive = true;
+    ck_assert_int_eq(ask(4), FORMAT_READY);
+}
+END_TEST
+
+START_TEST(a_refusal_says_what_to_do)
+{
+    nodes[2].boot = 0;
+    check_refused(1, "node 2 hasn't been heard since this one was started: this needs 0.2.0 or "
+                     "newer on all nodes");
+    nodes[1].knows = DATA_FORMAT_FIRST;
+    check_refused(1, "node 1 runs 0.1.0: upgrade it first");
+    ck_assert_uint_eq(formats_take_question(&formats), 0);
+    setup();
+    ck_assert_int_eq(ask(1), FORMAT_WAIT);
+    ck_assert_int_eq(ask(1 + WAIT_MS), FORMAT_WAIT);
+    check_refused(2 + WAIT_MS, "this node can't write its meta.json: its log says why");
+    formats_on_raised(&formats, NEWER);
+    nodes[1].format = NEWER;
+    check_refused(3 + WAIT_MS, "node 2 can't write its meta.json: its log says why");
+}
+END_TEST
+
+/* Its client has left. */
+START_TEST(a_wait_that_was_given_up_does_not_count)
+{
+    ck_assert_int_eq(ask(1), FORMAT_WAIT);
+    ck_assert_int_eq(ask(100 * WAIT_MS), FORMAT_WAIT);
+}
+END_TEST
+
+/* This program could never start again on a directory of a format that it doesn't know. */
+START_TEST(only_known_formats_are_asked_for)
+{
+    heard = NEWER;
+    ck_assert_uint_eq(formats_take_question(&formats), NEWER);
+    heard = DATA_FORMAT_END + 5;
+    ck_assert_uint_eq(formats_take_question(&formats), DATA_FORMAT);
+    ck_assert_uint_eq(formats_take_question(&formats), 0);
+}
+END_TEST
+
+/* Of filters nothing is stored: it is enough that all nodes know them that can be asked. */
+START_TEST(what_travels_must_be_known)
+{
+    ck_assert(formats_are_known(&formats, DATA_FORMAT_FILTERS, &error));
+    ck_assert_uint_eq(formats_take_question(&formats), 0);
+    nodes[2].knows = DATA_FORMAT_FILTERS - 1;
+    nodes[2].alive = false;
+    ck_assert(!formats_are_known(&formats, DATA_FORMAT_FILTERS, &error));
+    buf_append_zeros(&error, 1);
+    ck_assert_str_eq((char *)error.ptr, "node 2 runs 0.1.0: upgrade it first");
+    nodes[2].boot = nodes[2].knows = 0; /* never heard: nothing is sent to it */
+    ck_assert(formats_are_known(&formats, DATA_FORMAT_FILTERS, &error));
+    formats.peers = NULL;
+    ck_assert(formats_are_known(&formats, DATA_FORMAT_FILTERS, &error));
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("formats");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_test(tcase, a_command_waits_until_all_directories_say_so);
+    tcase_add_test(tcase, a_refusal_says_what_to_do);
+    tcase_add_test(tcase, a_wait_that_was_given_up_does_not_count);
+    tcase_add_test(tcase, only_known_formats_are_asked_for);
+    tcase_add_test(tcase, what_travels_must_be_known);
+    return run_case(tcase);
+}

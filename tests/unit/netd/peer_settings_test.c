@@ -1,0 +1,73 @@
+/* What nodes must have in common, and what people read where they don't. */
+#include "netd/peers/settings.h"
+
+#include "common/assert.h"
+#include "tests/unit/run.h"
+
+static const struct peer_settings usual = {.node_count = 3,
+                                           .bucket_count = 4,
+                                           .partition_count = 32,
+                                           .replication_factor = 3,
+                                           .has_data = true,
+                                           .knows = 3,
+                                           .format = 2};
+
+static void check_explained(const struct peer_settings *own, const struct peer_settings *theirs,
+                            const char *expected)
+{
+    struct buf text = {0};
+    peer_settings_explain(own, theirs, 1, span_str("9.1.0"), &text);
+    buf_append_zeros(&text, 1);
+    ck_assert_str_eq((char *)text.ptr, expected);
+    buf_release(&text);
+    ck_assert(!peer_settings_agree(own, theirs));
+}
+
+/* Who refuses whom is the same on both sides, and each number that differs has both values. */
+START_TEST(numbers_that_differ_are_named)
+{
+    struct peer_settings other = usual;
+    other.bucket_count = 8;
+    other.replication_factor = 2;
+    other.has_data = false;
+    check_explained(&usual, &other,
+                    "this node refuses node 1: bucket.count is 4 here and 8 there, "
+                    "replication.factor is 3 here and 2 there; start that one with the cluster's "
+                    "settings and an empty data directory");
+    check_explained(&other, &usual,
+                    "node 1 refuses this node: bucket.count is 8 here and 4 there, "
+                    "replication.factor is 2 here and 3 there; start this one with the cluster's "
+                    "settings and an empty data directory");
+    other.has_data = true;
+    check_explained(&other, &usual,
+                    "this node and node 1 refuse each other: bucket.count is 8 here and 4 there, "
+                    "replication.factor is 2 here and 3 there; all nodes of a cluster need the "
+                    "same");
+}
+END_TEST
+
+START_TEST(an_old_program_is_told_what_to_do)
+{
+    struct peer_settings old = usual, first = usual;
+    old.knows = old.format = 1;
+    ck_assert(peer_settings_own_wrong(&old, &usual) && !peer_settings_own_wrong(&usual, &old));
+    ck_assert(peer_settings_deaf(&usual, &old));
+    check_explained(&usual, &old,
+                    "this node refuses node 1, which runs 9.1.0: the cluster's data has format 2; "
+                    "upgrade that node to 0.2.0 or newer");
+    check_explained(&old, &usual,
+                    "node 1 refuses this node, which runs " SIERRADB_VERSION
+                    ": the cluster's data has format 2; upgrade this node to 9.1.0");
+    /* Until something newer is stored, they work together. */
+    first.format = 1;
+    ck_assert(peer_settings_agree(&first, &old) && !peer_settings_deaf(&first, &old));
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("peer_settings");
+    tcase_add_test(tcase, numbers_that_differ_are_named);
+    tcase_add_test(tcase, an_old_program_is_told_what_to_do);
+    return run_case(tcase);
+}

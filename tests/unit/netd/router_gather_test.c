@@ -1,0 +1,234 @@
+/* A frame of appends waits for those who were just answered, if there are few, for 0.1 ms. */
+#include "tests/unit/netd/router_world.h"
+#include "tests/unit/run.h"
+
+enum { CLIENTS_MAX = 9 };
+
+static struct test_call calls[CLIENTS_MAX];
+
+static void submit(unsigned from, unsigned count)
+{
+    for (unsigned i = from; i < from + count; i++)
+        world_submit(&calls[i], TAG_append_req, i);
+}
+
+/* This frame has left, whole and in order, and no other message. */
+static void ck_frame(unsigned from, unsigned count)
+{
+    for (unsigned i = from; i < from + count; i++)
+        ck_assert_uint_eq(world_next_of(TAG_append_req)->msg.u.append_req.partition, i);
+    ck_assert_ptr_null(world_next());
+}
+
+/* The turn in which all that was sent is answered. */
+static void answer_all(void)
+{
+    for (unsigned i = 0; i < world.sent_count; i++)
+        world_stored(&world.sent[i], 0);
+    world_forget();
+    world_turn(50);
+}
+
+static void ck_waits(void)
+{
+    ck_assert(router_is_gathering(world.router));
+    ck_assert_ptr_null(world_next());
+}
+
+/* All clients were answered together in the last turn. */
+static void begin(unsigned clients)
+{
+    world_forget();
+    submit(0, clients);
+    world_flush();
+    ck_frame(0, clients);
+    answer_all();
+}
+
+START_TEST(frame_leaves_when_all_are_there)
+{
+    begin(4);
+    ck_assert(!router_is_gathering(world.router)); /* with nothing to send, the loop sleeps */
+    submit(0, 1);
+    world_turn(20);
+    ck_waits();
+    submit(1, 2);
+    world_turn(20);
+    ck_waits();
+    submit(3, 1);
+    world_turn(20);
+    ck_assert(!router_is_gathering(world.router));
+    ck_frame(0, 4);
+    /* It was worth it: the next one waits, too. */
+    answer_all();
+    submit(0, 3);
+    world_turn(1);
+    ck_waits();
+}
+END_TEST
+
+START_TEST(frame_counts_those_who_waited_meanwhile)
+{
+    submit(0, 1);
+    world_turn(10);
+    ck_frame(0, 1);
+    submit(1, 2);
+    world_turn(10);
+    ck_assert(!router_is_gathering(world.router)); /* the frame before is on its way */
+    answer_all();
+    ck_waits();
+    submit(3, 1);
+    world_turn(10);
+    ck_frame(1, 3);
+}
+END_TEST
+
+START_TEST(frame_waits_until_its_time_is_over)
+{
+    begin(3);
+    submit(0, 1);
+    world_turn(60);
+    ck_waits();
+    submit(1, 1);
+    world_turn(39);
+    ck_waits();
+    world_turn(1); /* 100 µs after the answers, not after the first append */
+    ck_assert(!router_is_gathering(world.router));
+    ck_frame(0, 2);
+}
+END_TEST
+
+START_TEST(late_append_leaves_at_once)
+{
+    begin(3);
+    submit(0, 1);
+    world_turn(100);
+    ck_frame(0, 1);
+    answer_all();
+    /* Nobody has waited, so nobody has waited in vain. */
+    begin(2);
+    submit(0, 1);
+    world_turn(10);
+    ck_waits();
+}
+END_TEST
+
+/* Whether the next frame waits for the second of two clients. It comes in time, or much later. */
+static bool waits_for_second(bool in_time)
+{
+    begin(2);
+    submit(0, 1);
+    world_turn(10);
+    bool waits = router_is_gathering(world.router);
+    if (waits && in_time)
+        submit(1, 1);
+    world_flush();
+    ck_frame(0, waits && in_time ? 2 : 1);
+    answer_all();
+    return waits;
+}
+
+/* So many frames leave at once, and the next one waits: in vain or not. */
+static void ck_next_wait(unsigned at_once, bool in_time)
+{
+    for (unsigned i = 0; i < at_once; i++)
+        ck_assert(!waits_for_second(in_time));
+    ck_assert(waits_for_second(in_time));
+}
+
+START_TEST(frames_wait_less_often_if_nobody_comes)
+{
+    static const unsigned less[] = {0, 1, 3, 7, 15, 31, 63, 127, 255, 255};
+    static const unsigned more[] = {255, 127, 63, 31, 15, 7, 3, 1, 0, 0};
+    for (unsigned i = 0; i < sizeof less / sizeof *less; i++)
+        ck_next_wait(less[i], false);
+    for (unsigned i = 0; i < sizeof more / sizeof *more; i++)
+        ck_next_wait(more[i], true);
+}
+END_TEST
+
+START_TEST(wait_that_takes_too_long_is_in_vain)
+{
+    begin(2);
+    submit(0, 1);
+    world_turn(10);
+    ck_waits();
+    submit(1, 1);
+    world_turn(3000); /* others had the processor */
+    ck_frame(0, 2);
+    answer_all();
+    ck_next_wait(1, true);
+}
+END_TEST
+
+START_TEST(many_clients_are_not_waited_for)
+{
+    begin(8);
+    submit(0, 7);
+    world_turn(10);
+    ck_waits();
+    world_flush();
+    answer_all();
+    begin(9);
+    submit(0, 8);
+    world_turn(10);
+    ck_frame(0, 8);
+}
+END_TEST
+
+START_TEST(refused_appends_do_not_wait)
+{
+    world_forget();
+    submit(0, 3);
+    world_flush();
+    ck_frame(0, 3);
+    world_stored(&world.sent[0], 0);
+    world_refuse(&world.sent[1], ERR_ORDER, 0, 0);
+    world_refuse(&world.sent[2], ERR_ORDER, 0, 0);
+    world_turn(10);
+    ck_frame(1, 2);
+}
+END_TEST
+
+START_TEST(cancelled_append_ends_the_wait)
+{
+    begin(2);
+    submit(0, 1);
+    world_turn(10);
+    ck_waits();
+    router_cancel(world.router, &calls[0].call);
+    world_turn(10);
+    ck_assert(!router_is_gathering(world.router));
+    ck_assert_ptr_null(world_next());
+}
+END_TEST
+
+START_TEST(reads_leave_meanwhile)
+{
+    struct test_call read;
+    begin(2);
+    submit(0, 1);
+    world_submit(&read, TAG_sequence_req, 1);
+    world_turn(10);
+    ck_assert(router_is_gathering(world.router));
+    world_next_of(TAG_sequence_req);
+    ck_assert_ptr_null(world_next());
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("router_gather");
+    tcase_add_checked_fixture(tcase, world_setup, world_teardown);
+    tcase_add_test(tcase, frame_leaves_when_all_are_there);
+    tcase_add_test(tcase, frame_counts_those_who_waited_meanwhile);
+    tcase_add_test(tcase, frame_waits_until_its_time_is_over);
+    tcase_add_test(tcase, late_append_leaves_at_once);
+    tcase_add_test(tcase, frames_wait_less_often_if_nobody_comes);
+    tcase_add_test(tcase, wait_that_takes_too_long_is_in_vain);
+    tcase_add_test(tcase, many_clients_are_not_waited_for);
+    tcase_add_test(tcase, refused_appends_do_not_wait);
+    tcase_add_test(tcase, cancelled_append_ends_the_wait);
+    tcase_add_test(tcase, reads_leave_meanwhile);
+    return run_case(tcase);
+}

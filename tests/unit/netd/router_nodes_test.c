@@ -1,0 +1,80 @@
+/* Calls while a bucket's replicas change. */
+#include "tests/unit/netd/router_world.h"
+#include "tests/unit/run.h"
+
+#define NEWCOMER 9U
+
+static void hold_at(const uint32_t *nodes, uint32_t count)
+{
+    struct router_nodes list = {.count = count};
+    for (uint32_t i = 0; i < count; i++)
+        list.list[i] = (struct router_node){.node = nodes[i], .alive = true};
+    router_set_nodes(world.router, 0, &list);
+    world_flush();
+}
+
+START_TEST(what_a_replica_that_has_gone_owes_is_asked_of_its_successor)
+{
+    struct test_call append;
+    struct test_call read;
+    world_submit(&append, TAG_append_req, 0);
+    world_flush();
+    world_next_of(TAG_append_req);
+    world_submit(&read, TAG_sequence_req, 0);
+    world_flush();
+    world_forget();
+    hold_at((uint32_t[]){NEWCOMER}, 1);
+    const struct sent *again = world_next_of(TAG_append_req);
+    ck_assert_uint_eq(again->node, NEWCOMER);
+    ck_assert_uint_ne(again->msg.u.append_req.flags & APPEND_RETRY, 0);
+    world_number(world_next_of(TAG_sequence_req), 7);
+    world_stored(again, 0);
+    ck_stored(&append);
+    ck_assert_uint_eq(read.done, 1);
+}
+END_TEST
+
+START_TEST(a_replica_that_stays_is_not_asked_again)
+{
+    struct test_call append;
+    world_submit(&append, TAG_append_req, 0);
+    world_flush();
+    const struct sent *first = world_next_of(TAG_append_req);
+    for (uint32_t other = NEWCOMER; other < NEWCOMER + 3 * ROUTER_NODES_MAX; other++)
+        hold_at((uint32_t[]){other, first->node}, 2);
+    for (const struct sent *next; (next = world_next()) != NULL;)
+        ck_assert_int_eq(next->msg.tag, TAG_unfollow_req);
+    world_stored(first, 0);
+    ck_stored(&append);
+}
+END_TEST
+
+START_TEST(subscriptions_follow_the_bucket)
+{
+    unsigned ups = world.ups;
+    unsigned losts = world.losts;
+    hold_at(NULL, 0);
+    ck_assert(!router_bucket_is_up(world.router, 0));
+    ck_assert_uint_gt(world.losts, losts);
+    hold_at((uint32_t[]){NEWCOMER}, 1);
+    ck_assert_uint_eq(world.ups - ups, world.losts - losts);
+    world_forget();
+    struct test_call follow;
+    world_submit(&follow, TAG_follow_req, 0);
+    world_flush();
+    const struct sent *sent = world_next_of(TAG_follow_req);
+    ck_assert_uint_eq(sent->node, NEWCOMER);
+    world_followed(sent, 0);
+    ck_assert_uint_eq(follow.done, 1);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("router_nodes");
+    tcase_add_checked_fixture(tcase, world_setup, world_teardown);
+    tcase_add_test(tcase, what_a_replica_that_has_gone_owes_is_asked_of_its_successor);
+    tcase_add_test(tcase, a_replica_that_stays_is_not_asked_again);
+    tcase_add_test(tcase, subscriptions_follow_the_bucket);
+    return run_case(tcase);
+}

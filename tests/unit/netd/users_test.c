@@ -1,0 +1,276 @@
+/* Users from the text of their file: rights, passwords, what a change takes away; and which
+ * refusals are logged. The rights themselves are compared with redis-server's in
+ * tests/wire/test_users.py. */
+#include <stdlib.h>
+
+#include "netd/commands/command.h"
+#include "netd/users/refusals.h"
+#include "netd/users/users.h"
+#include "tests/unit/run.h"
+
+static struct buf error;
+
+static struct users *parse(const char *text)
+{
+    buf_clear(&error, 4096);
+    struct users *users = users_parse(span_str(text), &command_acts, "common", &error);
+    buf_append(&error, "", 1);
+    return users;
+}
+
+static const struct user *find(const struct users *users, const char *name)
+{
+    return users_find(users, span_str(name));
+}
+
+static bool may(const struct user *user, const char *command, const char *sub)
+{
+    unsigned act = acts_find(&command_acts, span_str(command));
+    return user_may(user, sub != NULL ? acts_find_sub(&command_acts, act, span_str(sub)) : act);
+}
+
+START_TEST(names_are_found_and_lines_may_look_differently)
+{
+    struct users *users = parse("\xef\xbb\xbf# People.\r\n\r\n\tuser  b  ON nopass\r\nuser a off\n"
+                                "user ab on >x\nuser B on");
+    ck_assert_msg(users != NULL, "%s", (char *)error.ptr);
+    ck_assert_uint_eq(users->count, 5); /* and default */
+    for (uint32_t i = 0; i < users->count; i++)
+        ck_assert_ptr_eq(find(users, users->list[i]->name), users->list[i]);
+    ck_assert_ptr_null(find(users, ""));
+    ck_assert_ptr_null(find(users, "abc"));
+    ck_assert_ptr_null(find(users, "zz"));
+    ck_assert(find(users, "default")->may_all);
+    users_free(users);
+}
+END_TEST
+
+START_TEST(words_count_from_left_to_right)
+{
+    struct users *users =
+        parse("user a +@all -@dangerous +client|list -client|id %R~o-* %W~o-* ~x\n"
+              "user b ~* +@all\n"
+              "user c ~* +@all reset\n");
+    const struct user *a = find(users, "a");
+    ck_assert(may(a, "client", "LIST") && !may(a, "CLIENT", "kill") && !may(a, "CLIENT", "ID"));
+    ck_assert(may(a, "XADD", NULL) && !may(a, "INFO", NULL));
+    ck_assert(user_may_key(a, span_str("o-1"), KEY_READ | KEY_WRITE));
+    ck_assert(!user_may_key(a, span_str("p-1"), 0));
+    ck_assert(find(users, "b")->may_all && !find(users, "c")->may_all && !a->may_all);
+    ck_assert(!may(find(users, "c"), "PING", NULL) &&
+              !user_may_key(find(users, "c"), span_str("x"), 0));
+    users_free(users);
+}
+END_TEST
+
+START_TEST(a_pattern_of_their_own)
+{
+    struct users *users = parse("user a on ~cart-* %R~order-? %W~log-*\nuser b on ~*\n");
+    const struct user *a = find(users, "a");
+    ck_assert(user_may_pattern(a, span_str("cart-*"), KEY_READ | KEY_WRITE));
+    ck_assert(user_may_pattern(a, span_str("order-?"), KEY_READ));
+    ck_assert(!user_may_pattern(a, span_str("order-?"), KEY_WRITE));
+    ck_assert(!user_may_pattern(a, span_str("log-*"), KEY_READ));
+    /* What matches less is no pattern of theirs all the same: nobody has to work out what it is. */
+    ck_assert(!user_may_pattern(a, span_str("cart-1*"), KEY_READ));
+    ck_assert(!user_may_pattern(a, span_str("*"), KEY_READ));
+    ck_assert(user_may_pattern(find(users, "b"), span_str("anything*"), KEY_READ));
+    users_free(users);
+}
+END_TEST
+
+START_TEST(passwords)
+{
+    /* printf %s secret | sha256sum */
+    struct users *users =
+        parse("user a on #2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b >two\n"
+              "user b off >two\nuser c on\nuser d on nopass\n");
+    uint64_t one, two, none;
+    ck_assert(user_logs_in(find(users, "a"), span_str("secret"), &one));
+    ck_assert(user_logs_in(find(users, "a"), span_str("two"), &two));
+    ck_assert(one != two && one != 0 && two != 0);
+    ck_assert(!user_logs_in(find(users, "a"), span_str("Secret"), &none));
+    ck_assert(!user_logs_in(find(users, "a"), span_str(""), &none));
+    ck_assert(!user_logs_in(find(users, "b"), span_str("two"), &none));
+    ck_assert(!user_logs_in(find(users, "c"), span_str(""), &none));
+    ck_assert(!user_logs_in(NULL, span_str(""), &none));
+    ck_assert(user_logs_in(find(users, "d"), span_str("any"), &none));
+    ck_assert(user_logs_in(find(users, "default"), span_str("common"), &none));
+    users_free(users);
+}
+END_TEST
+
+/* What a connection of `before` with the password x keeps when the line is changed to `now`. */
+/* It reaches the log. */
+START_TEST(an_error_never_shows_a_password)
+{
+    static const char *const lines[] = {"user a on S3cret", "user a on +S3cret",
+                                        "user a on -S3cret", "user a on +@S3cret",
+                                        "user a on #S3cret"};
+    for (unsigned i = 0; i < sizeof lines / sizeof *lines; i++) {
+        ck_assert_ptr_null(parse(lines[i]));
+        ck_assert_msg(strstr((char *)error.ptr, "S3cret") == NULL, "%s", (char *)error.ptr);
+    }
+    ck_assert_ptr_null(parse("user a on +xad"));
+    ck_assert_ptr_nonnull(strstr((char *)error.ptr, "no such command here: +xad "));
+}
+END_TEST
+
+START_TEST(a_connection_ends_only_if_something_is_lost)
+{
+    static const struct {
+        const char *before, *now;
+        bool keeps;
+    } cases[] = {
+        {"on >x ~a +@read", "on >y >x ~b ~a +@read +@write", true},
+        {"on >x ~a +@read", "on >x ~* +@all", true},
+        {"on >x %R~a +@read", "on >x ~a +@read", true},
+        {"on >x ~a +@read", "on nopass ~a +@read", true},
+        {"on >x ~a +@read", "on >y ~a +@read", false},
+        {"on >x ~a +@read", "off >x ~a +@read", false},
+        {"on >x ~a +@read", "on >x %R~a +@read", false},
+        {"on >x ~a +@read", "on >x ~b +@read", false},
+        {"on >x ~* +@read", "on >x ~a +@read", false},
+        {"on >x ~a +@read", "on >x ~a +@read -xlen", false},
+        {"on nopass ~a +@read", "on >x ~a +@read", false},
+    };
+    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        char line[200];
+        uint64_t mark;
+        snprintf(line, sizeof line, "user a %s", cases[i].before);
+        struct users *before = parse(line);
+        snprintf(line, sizeof line, "user a %s", cases[i].now);
+        struct users *now = parse(line);
+        ck_assert(user_logs_in(find(before, "a"), span_str("x"), &mark));
+        ck_assert_msg(user_keeps(find(before, "a"), mark, find(now, "a")) == cases[i].keeps, "%s",
+                      line);
+        ck_assert(!user_keeps(find(before, "a"), mark, NULL));
+        users_free(before);
+        users_free(now);
+    }
+}
+END_TEST
+
+/* What ACL LIST shows of a user is taken again, and means the same. */
+static void expect_same_when_printed(const struct user *user)
+{
+    struct buf printed = {0}, why = {0};
+    user_print(user, &printed);
+    struct users *again = users_parse(buf_span(&printed), &command_acts, "", &why);
+    ck_assert_msg(again != NULL, "%.*s", (int)printed.len, (char *)printed.ptr);
+    ck_assert(user_equal(user, find(again, user->name)));
+    users_free(again);
+    buf_release(&printed);
+    buf_release(&why);
+}
+
+/* A text of words and pieces of words: whatever it is, it is taken or refused with a reason. */
+START_TEST(any_text_is_taken_or_refused)
+{
+    static const char *const pieces[] = {
+        "\nuser c ",
+        "\nuser b ",
+        "\n",
+        "\r\n",
+        " ",
+        " ",
+        "on ",
+        "off ",
+        "nopass ",
+        ">",
+        "#",
+        "~",
+        "~* ",
+        "~a ",
+        "%R~",
+        "%",
+        "%RW~b ",
+        "+",
+        "-",
+        "+@all ",
+        "-@all ",
+        "+@read ",
+        "-@",
+        "|",
+        "+client|list ",
+        "-client ",
+        "+xadd ",
+        "(",
+        ")",
+        "&* ",
+        "reset ",
+        "resetkeys ",
+        "allkeys ",
+        "\x80",
+        "[",
+        "\\",
+        "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b "};
+    unsigned taken = 0, seed = 1;
+    for (unsigned run = 0; run < 20000; run++) {
+        struct buf text = {0}, why = {0};
+        buf_printf(&text, "user x ");
+        for (unsigned left = (unsigned)rand_r(&seed) % 12; left > 0; left--)
+            buf_printf(&text, "%s",
+                       pieces[(unsigned)rand_r(&seed) % (sizeof pieces / sizeof pieces[0])]);
+        /* Exactly as long as its memory: a sanitizer sees a step too far. */
+        uint8_t *copy = malloc(text.len);
+        ck_assert_ptr_nonnull(copy);
+        memcpy(copy, text.ptr, text.len);
+        struct users *users = users_parse(span_of(copy, text.len), &command_acts, "", &why);
+        free(copy);
+        ck_assert_int_eq(users == NULL, why.len > 0);
+        for (uint32_t i = 0; users != NULL && i < users->count; i++)
+            if (users->list[i]->password_count == 0) { /* they aren't shown */
+                expect_same_when_printed(users->list[i]);
+                taken++;
+            }
+        users_free(users);
+        buf_release(&text);
+        buf_release(&why);
+    }
+    ck_assert_uint_gt(taken, 2000);
+}
+END_TEST
+
+START_TEST(refusals_are_logged_once_a_minute)
+{
+    struct refusals *refusals = calloc(1, sizeof *refusals);
+    struct refusal one = {.user = "a", .address = "10.0.0.1"}, due;
+    ck_assert_ptr_nonnull(refusals_add(refusals, &one, 1000));
+    for (unsigned i = 0; i < 50; i++)
+        ck_assert_ptr_null(refusals_add(refusals, &one, 2000));
+    ck_assert(!refusals_due(refusals, 60999, &due));
+    ck_assert(refusals_due(refusals, 61000, &due));
+    ck_assert_uint_eq(due.count, 50);
+    ck_assert(!refusals_due(refusals, 61000, &due));
+    ck_assert(!refusals_due(refusals, 121000, &due)); /* silent for a minute: forgotten */
+    ck_assert_ptr_nonnull(refusals_add(refusals, &one, 121001));
+    unsigned logged = 0;
+    for (unsigned i = 0; i < 5000; i++) {
+        snprintf(one.address, sizeof one.address, "10.0.1.%u", i);
+        logged += refusals_add(refusals, &one, 122000) != NULL;
+    }
+    ck_assert_uint_eq(logged, REFUSALS_MAX - 1);
+    free(refusals);
+}
+END_TEST
+
+static void teardown(void)
+{
+    buf_release(&error);
+}
+
+int main(void)
+{
+    TCase *tcase = tcase_create("users");
+    tcase_add_checked_fixture(tcase, NULL, teardown);
+    tcase_add_test(tcase, names_are_found_and_lines_may_look_differently);
+    tcase_add_test(tcase, words_count_from_left_to_right);
+    tcase_add_test(tcase, a_pattern_of_their_own);
+    tcase_add_test(tcase, passwords);
+    tcase_add_test(tcase, an_error_never_shows_a_password);
+    tcase_add_test(tcase, a_connection_ends_only_if_something_is_lost);
+    tcase_add_test(tcase, any_text_is_taken_or_refused);
+    tcase_add_test(tcase, refusals_are_logged_once_a_minute);
+    return run_case(tcase);
+}

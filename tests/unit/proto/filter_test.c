@@ -1,0 +1,121 @@
+/* Filters: what passes, what is refused of a list that another process sent, and what they cost. */
+#include "proto/filter.h"
+
+#include <stdio.h>
+
+#include "common/limits.h"
+#include "tests/unit/run.h"
+
+static void add(struct buf *list, bool is_name, const char *text)
+{
+    rec_pack_filter_word(list,
+                         &(struct rec_filter_word){.is_name = is_name, .text = span_str(text)});
+}
+
+/* The list isn't needed any more when the filter is there. */
+static struct filter *make(struct buf *list)
+{
+    struct filter *filter;
+    ck_assert_int_eq(filter_new(buf_span(list), &filter), ERR_OK);
+    if (list->len > 0)
+        memset(list->ptr, 0xee, list->len);
+    buf_release(list);
+    return filter;
+}
+
+static bool lets(const struct filter *filter, const char *stream, const char *name)
+{
+    return filter_passes(filter, span_str(stream), span_str(name));
+}
+
+START_TEST(any_pattern_and_any_name)
+{
+    struct buf list = {0};
+    add(&list, true, "Paid");
+    add(&list, false, "cart-*");
+    add(&list, true, "");
+    add(&list, false, "order-[1-3]");
+    struct filter *filter = make(&list);
+    ck_assert(lets(filter, "cart-7", "Paid") && lets(filter, "order-2", "Paid"));
+    ck_assert(lets(filter, "cart-", ""));
+    ck_assert(!lets(filter, "order-4", "Paid") && !lets(filter, "cart", "Paid"));
+    ck_assert(!lets(filter, "cart-7", "paid") && !lets(filter, "cart-7", "Paid2"));
+    ck_assert_uint_eq(filter->name_count, 2);
+    ck_assert(span_equal(filter_names(filter)[0], span_str("Paid")));
+
+    /* As it travels it is the same. */
+    struct filter *copy;
+    ck_assert_int_eq(filter_new(filter->packed, &copy), ERR_OK);
+    filter_free(filter);
+    ck_assert(lets(copy, "order-3", "Paid") && !lets(copy, "order-3", "Sent"));
+    filter_free(copy);
+}
+END_TEST
+
+START_TEST(one_kind_of_words)
+{
+    struct buf list = {0};
+    ck_assert_ptr_null(make(&list));
+    add(&list, true, "Paid");
+    struct filter *filter = make(&list);
+    ck_assert(lets(filter, "anything", "Paid") && !lets(filter, "anything", "Sent"));
+    filter_free(filter);
+    add(&list, false, "*-7");
+    filter = make(&list);
+    ck_assert(lets(filter, "cart-7", "Sent") && !lets(filter, "cart-77", "Sent"));
+    filter_free(filter);
+}
+END_TEST
+
+START_TEST(what_is_refused)
+{
+    struct buf list = {0};
+    struct filter *filter;
+    char text[STREAM_PATTERN_LEN_MAX + 2];
+    memset(text, 'x', sizeof text - 1);
+    text[sizeof text - 1] = '\0';
+    for (unsigned names = 0; names < 2; names++) {
+        unsigned len_max = names ? EVENT_NAME_LEN_MAX : STREAM_PATTERN_LEN_MAX;
+        for (unsigned i = 0; i < FILTER_WORDS_MAX; i++)
+            add(&list, names, text + sizeof text - 1 - len_max);
+        ck_assert_int_eq(filter_new(buf_span(&list), &filter), ERR_OK);
+        filter_free(filter);
+        add(&list, names, "x");
+        ck_assert_int_eq(filter_new(buf_span(&list), &filter), ERR_INVALID);
+        list.len = 0;
+        add(&list, names, text + sizeof text - 2 - len_max);
+        ck_assert_int_eq(filter_new(buf_span(&list), &filter), ERR_INVALID);
+        list.len = 0;
+    }
+    add(&list, true, "Paid");
+    for (size_t len = 1; len < list.len; len++)
+        ck_assert_int_eq(filter_new(span_of(list.ptr, len), &filter), ERR_CORRUPT);
+    buf_release(&list);
+}
+END_TEST
+
+/* Who asks for much in each event gets shorter chunks. */
+START_TEST(the_cost_grows_with_patterns_and_names)
+{
+    struct buf list = {0};
+    add(&list, false, "cart-*");
+    struct filter *small = make(&list);
+    for (unsigned i = 0; i < FILTER_WORDS_MAX; i++)
+        add(&list, false, "*aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaab");
+    struct filter *large = make(&list);
+    struct span stream = span_str("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa");
+    ck_assert_uint_gt(filter_cost(large, stream), 100 * filter_cost(small, stream));
+    filter_free(small);
+    filter_free(large);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("filter");
+    tcase_add_test(tcase, any_pattern_and_any_name);
+    tcase_add_test(tcase, one_kind_of_words);
+    tcase_add_test(tcase, what_is_refused);
+    tcase_add_test(tcase, the_cost_grows_with_patterns_and_names);
+    return run_case(tcase);
+}

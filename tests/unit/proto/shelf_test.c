@@ -1,0 +1,290 @@
+/* What a shelf answers is what a bucket would have answered, and nobody reads half an event while
+ * it is written over. */
+#include "proto/shelf.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/stream_name.h"
+#include "tests/sim/prng.h"
+#include "tests/unit/run.h"
+
+#define STREAMS        40u
+#define BUDGET         (80u << 10) /* a ring of 64 KiB: it is written over all the time */
+#define TEXT_MAX       900u
+#define THREAD_WRITES  300000u
+#define THREAD_READERS 2u
+
+static struct shelf shelf;
+static void *memory;
+static char names[STREAMS][24];
+static struct uuid keys[STREAMS];
+static uint64_t watermark;
+
+static void setup(void)
+{
+    size_t len = shelf_len(BUDGET, 2);
+    ck_assert_uint_gt(len, 0);
+    memory = aligned_alloc(4096, len);
+    memset(memory, 0, len);
+    ck_assert(shelf_open(&shelf, memory, len, 1, 1));
+    shelf_clear(&shelf);
+    shelf_set_level(&shelf, UINT64_MAX);
+    watermark = 0;
+    for (unsigned i = 0; i < STREAMS; i++) {
+        snprintf(names[i], sizeof names[i], "stream-%u", i);
+        keys[i] = uuid_partition_key(span_str(names[i]));
+    }
+}
+
+static void teardown(void)
+{
+    shelf_release(&shelf);
+    free(memory);
+}
+
+/* Each event's text follows from its stream and version. */
+static struct rec_stored_event event_of(unsigned stream, uint64_t version,
+                                        char text[static TEXT_MAX])
+{
+    size_t len = 20 + (version * 37 + stream) % (TEXT_MAX - 20);
+    memset(text, (int)('a' + (version + stream) % 26), len);
+    return (struct rec_stored_event){.sequence = version * STREAMS + stream,
+                                     .version = version,
+                                     .stream = span_str(names[stream]),
+                                     .name = span_str("Event"),
+                                     .payload = span_of(text, len)};
+}
+
+static struct msg_scan_stream_req request_of(unsigned stream, uint64_t from, uint64_t to)
+{
+    return (struct msg_scan_stream_req){.partition_key = keys[stream],
+                                        .stream = span_str(names[stream]),
+                                        .from = from,
+                                        .to = to,
+                                        .reverse = from > to,
+                                        .count = 1000,
+                                        .bytes = 1 << 20,
+                                        .watermark = UINT64_MAX};
+}
+
+static void commit(const struct rec_stored_event *last)
+{
+    watermark = max_u64(watermark, last->sequence + 1);
+    shelf_set_watermark(&shelf, 0, watermark);
+}
+
+/* Stores the next event as a bucket does: streams that were read to their end are shown. */
+static void store(unsigned stream, uint64_t version, bool is_read)
+{
+    char text[TEXT_MAX];
+    struct rec_stored_event event = event_of(stream, version, text);
+    if (shelf_shows(&shelf, 0, event.stream))
+        shelf_add(&shelf, &event);
+    else if (is_read)
+        shelf_show(&shelf, 0, event.stream, shelf_put(&shelf, &event, 0));
+    commit(&event);
+}
+
+/* Events as wanted, and the numbers that say how to go on. */
+static void check_reply(const struct msg_scan_stream_req *req, const struct msg_events_reply *reply,
+                        unsigned stream, uint64_t last)
+{
+    struct span list = reply->events;
+    struct rec_stored_event event;
+    char text[TEXT_MAX];
+    uint64_t at = req->reverse ? min_u64(req->from, last) : req->from, count = 0;
+    uint64_t end = req->reverse ? req->to : min_u64(req->to, last);
+    while (rec_next_stored_event(&list, &event) == ERR_OK) {
+        struct rec_stored_event expected = event_of(stream, at, text);
+        ck_assert_uint_eq(event.version, at);
+        ck_assert(span_equal(event.payload, expected.payload));
+        ck_assert_uint_lt(event.sequence, reply->watermark);
+        count++;
+        at += req->reverse ? (at == 0 ? 0 : UINT64_MAX) : 1;
+    }
+    ck_assert_uint_eq(count, reply->count);
+    ck_assert_uint_eq(reply->next, at);
+    uint64_t wanted = req->reverse      ? min_u64(req->from, last) - end + 1
+                      : req->from > end ? 0
+                                        : end - req->from + 1;
+    ck_assert_int_eq(reply->more, count < wanted);
+}
+
+START_TEST(it_answers_like_a_bucket)
+{
+    struct prng prng = {.state = (uint64_t)_i + 1};
+    struct buf events = {0};
+    uint64_t next[STREAMS] = {0};
+    unsigned answered = 0;
+    for (unsigned i = 0; i < 4000; i++) {
+        unsigned stream = (unsigned)(prng_next(&prng) % STREAMS);
+        if (next[stream] == 0 || prng_next(&prng) % 2 == 0) {
+            store(stream, next[stream]++, prng_next(&prng) % 2 == 0);
+            continue;
+        }
+        uint64_t last = next[stream] - 1, low = last - min_u64(last, prng_next(&prng) % 12);
+        uint64_t high = prng_next(&prng) % 2 == 0 ? UINT64_MAX : low + prng_next(&prng) % 8;
+        struct msg_scan_stream_req req = request_of(stream, low, high);
+        if (prng_next(&prng) % 3 == 0)
+            req = request_of(stream, high, low);
+        if (prng_next(&prng) % 3 == 0)
+            req.count = 1 + prng_next(&prng) % 4;
+        if (prng_next(&prng) % 3 == 0)
+            req.bytes = 1 + prng_next(&prng) % 2000;
+        struct msg_events_reply reply;
+        events.len = 0;
+        if (!shelf_scan(&shelf, &req, 5, &events, &reply))
+            continue;
+        answered++;
+        check_reply(&req, &reply, stream, last);
+        struct msg_number_reply number;
+        struct msg_version_req version = {.partition_key = keys[stream],
+                                          .stream = span_str(names[stream])};
+        ck_assert(shelf_version(&shelf, &version, 5, &number));
+        ck_assert(number.present && number.value == last);
+    }
+    ck_assert_uint_gt(answered, 200);
+    buf_release(&events);
+}
+END_TEST
+
+START_TEST(it_answers_only_what_it_may)
+{
+    struct buf events = {0};
+    struct msg_events_reply reply;
+    struct msg_scan_stream_req req = request_of(3, 0, UINT64_MAX);
+    ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+    store(3, 0, true);
+    ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
+    ck_assert_uint_eq(reply.watermark, 4);
+    req.need = 5; /* the client has seen more of this partition */
+    ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+    req.need = 4;
+    ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
+    req.partition_key = keys[4]; /* the bucket has the right words for it */
+    ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+    req.partition_key = keys[3];
+
+    /* One replica of several: as long as it is level, and never for strong reads. */
+    req.mode = READ_STRONG;
+    ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
+    shelf_set_level(&shelf, 100);
+    ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+    req.mode = READ_DEFAULT;
+    ck_assert(shelf_scan(&shelf, &req, 99, &events, &reply));
+    ck_assert(!shelf_scan(&shelf, &req, 100, &events, &reply));
+    shelf_set_level(&shelf, UINT64_MAX);
+
+    /* A new process of the bucket. */
+    shelf_clear(&shelf);
+    shelf_set_level(&shelf, UINT64_MAX);
+    ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+    ck_assert(!shelf_shows(&shelf, 0, req.stream));
+    buf_release(&events);
+}
+END_TEST
+
+START_TEST(a_transaction_is_answered_whole)
+{
+    char text[TEXT_MAX];
+    struct buf events = {0};
+    struct msg_events_reply reply;
+    struct msg_number_reply number;
+    struct msg_scan_stream_req req = request_of(3, 0, UINT64_MAX);
+    struct msg_version_req version = {.partition_key = keys[3], .stream = span_str(names[3])};
+    store(3, 0, true);
+    for (uint64_t i = 1; i <= 3; i++) {
+        struct rec_stored_event event = event_of(3, i, text);
+        shelf_add(&shelf, &event);
+        ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+        ck_assert(!shelf_version(&shelf, &version, 5, &number));
+        if (i == 3)
+            commit(&event);
+    }
+    ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
+    check_reply(&req, &reply, 3, 3);
+    ck_assert(shelf_version(&shelf, &version, 5, &number));
+    ck_assert_uint_eq(number.value, 3);
+    buf_release(&events);
+}
+END_TEST
+
+START_TEST(an_event_too_large_hides_its_stream)
+{
+    static char text[64 << 10];
+    struct buf events = {0};
+    struct msg_events_reply reply;
+    struct msg_scan_stream_req req = request_of(0, 0, UINT64_MAX);
+    store(0, 0, true);
+    struct rec_stored_event large = {
+        .version = 1, .stream = span_str(names[0]), .payload = span_of(text, sizeof text)};
+    ck_assert(shelf_shows(&shelf, 0, large.stream));
+    shelf_add(&shelf, &large);
+    ck_assert(!shelf_shows(&shelf, 0, large.stream));
+    ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
+    buf_release(&events);
+}
+END_TEST
+
+/* --- Threads --- */
+
+static _Atomic uint64_t stored[STREAMS]; /* events that readers must see */
+static atomic_bool over;
+
+static void *read_all_the_time(void *ctx)
+{
+    struct prng prng = {.state = (uintptr_t)ctx};
+    struct buf events = {0};
+    uintptr_t answered = 0;
+    while (!atomic_load(&over)) {
+        unsigned stream = (unsigned)(prng_next(&prng) % STREAMS);
+        uint64_t least = atomic_load(&stored[stream]);
+        struct msg_scan_stream_req req = request_of(stream, least > 8 ? least - 8 : 0, UINT64_MAX);
+        struct msg_events_reply reply;
+        events.len = 0;
+        if (!shelf_scan(&shelf, &req, 5, &events, &reply))
+            continue;
+        answered++;
+        ASSERT(req.from + reply.count >= least);
+        check_reply(&req, &reply, stream, req.from + reply.count - 1);
+    }
+    buf_release(&events);
+    return (void *)answered;
+}
+
+START_TEST(nothing_torn_and_nothing_old)
+{
+    pthread_t threads[THREAD_READERS];
+    struct prng prng = {.state = 99};
+    uint64_t next[STREAMS] = {0};
+    for (uintptr_t i = 0; i < THREAD_READERS; i++)
+        ck_assert_int_eq(pthread_create(&threads[i], NULL, read_all_the_time, (void *)(i + 1)), 0);
+    for (unsigned i = 0; i < THREAD_WRITES; i++) {
+        unsigned stream = (unsigned)(prng_next(&prng) % STREAMS);
+        store(stream, next[stream]++, true);
+        atomic_store(&stored[stream], next[stream]);
+    }
+    atomic_store(&over, true);
+    for (unsigned i = 0; i < THREAD_READERS; i++) {
+        void *answered;
+        ck_assert_int_eq(pthread_join(threads[i], &answered), 0);
+        ck_assert_uint_gt((uintptr_t)answered, 0);
+    }
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("shelf");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_set_timeout(tcase, 120); /* sanitizers, and others on the machine */
+    tcase_add_loop_test(tcase, it_answers_like_a_bucket, 0, 20);
+    tcase_add_test(tcase, it_answers_only_what_it_may);
+    tcase_add_test(tcase, a_transaction_is_answered_whole);
+    tcase_add_test(tcase, an_event_too_large_hides_its_stream);
+    tcase_add_test(tcase, nothing_torn_and_nothing_old);
+    return run_case(tcase);
+}

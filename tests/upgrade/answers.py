@@ -1,0 +1,76 @@
+"""What a node has stored, as questions with their answers: taken from an older program, and compared with what a newer
+one answers. A newer one may say more, never less or something else."""
+
+import hashlib
+from collections.abc import Iterator
+from typing import Any
+
+from support import resp
+
+PAGE = 200
+TEXT_BYTES_MAX = 160
+Answer = tuple[list[str], Any]  # what was asked: the words; and the reply
+
+
+def plain(value: Any) -> Any:
+    """A reply as JSON: a text's bytes one by one, a long text's length and sum."""
+    if isinstance(value, resp.Error):
+        return "-" + value.code
+    if isinstance(value, bytes):
+        if len(value) > TEXT_BYTES_MAX:
+            return f"{len(value)} bytes, sum {hashlib.blake2b(value, digest_size=8).hexdigest()}"
+        return value.decode("latin-1")
+    if isinstance(value, resp.Map):
+        return {plain(name): plain(item) for name, item in value}
+    return [plain(item) for item in value] if isinstance(value, list) else value
+
+
+def difference(old: Any, new: Any, where: str = "") -> str:
+    """What the new answer lacks or has changed, in words; empty: nothing."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        pairs = [(name, item, new.get(name, "nothing")) for name, item in old.items()]
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        pairs = [(str(i), a, b) for i, (a, b) in enumerate(zip(old, new))]
+    else:
+        return "" if old == new and type(old) is type(new) else f"{where or 'it'} was {old!r:.300}, is {new!r:.300}"
+    return next(filter(None, (difference(a, b, f"{where}.{name}".lstrip(".")) for name, a, b in pairs)), "")
+
+
+def ask(client: resp.Client, words: list[str]) -> Any:
+    """The reply as JSON; the words are as `plain` has made them."""
+    reply = plain(client.cmd(*[word.encode("latin-1") for word in words]))
+    if words[0] == "SCAN" and isinstance(reply, list):
+        reply[1].sort()
+    return reply
+
+
+def events_of(client: resp.Client, partitions: int) -> Iterator[Answer]:
+    """All events of all partitions: each page's question and answer."""
+    for partition in range(partitions):
+        start, more = 0, True
+        while more:
+            words = ["EPSCAN", str(partition), str(start), "+", "COUNT", str(PAGE)]
+            reply = ask(client, words)
+            yield words, reply
+            start, more = start + len(reply["events"]), reply["has_more"]
+
+
+def everything(client: resp.Client, partitions: int) -> Iterator[Answer]:
+    """Each event with all its fields, by partition, by stream and by id; the streams with their last versions."""
+    streams: dict[tuple[str, str], int] = {}
+    for words, reply in events_of(client, partitions):
+        yield words, reply
+        for event in reply["events"]:
+            streams[event["stream_id"], event["partition_key"]] = event["stream_version"]
+            by_id = ["EGET", event["event_id"]]
+            yield by_id, ask(client, by_id)
+    for (stream, key), version in streams.items():
+        questions = [
+            ["ESCAN", stream, str(first), str(first + PAGE - 1), "PARTITION_KEY", key, "COUNT", str(PAGE)]
+            for first in range(0, version + 1, PAGE)
+        ]
+        questions.append(["ESVER", stream, "PARTITION_KEY", key])
+        questions.append(["XREVRANGE", f"{{{key}}}{stream}", "+", "-", "COUNT", str(PAGE)])
+        yield from ((words, ask(client, words)) for words in questions)
+    for words in ["DBSIZE"], ["SCAN", "0", "COUNT", "10000"]:
+        yield words, ask(client, words)

@@ -1,0 +1,165 @@
+"""The console's screen Groups: what it shows of stuck groups, and its buttons."""
+
+import json
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from support.groups import PARKED, Group
+from support.node import Node, build_dir, wait_for
+from support.resp import Client
+from test_console import findings, go
+from test_user_rights import log_in
+
+BILLING = "groups/%24ce-order%20billing"
+
+
+def park(group: Group, *orders: int) -> list[str]:
+    """An event of each order is parked, and a second one waits behind it. Returns their ids."""
+    parked = []
+    for number in orders:
+        payment = json.dumps({"amount": -number, "currency": "EUR"})
+        group.client.ok("EAPPEND", f"order-{number}", "OrderPaid", "PAYLOAD", payment)
+        [(id, _)] = group.read("worker-1")
+        group.nack("FATAL", id)
+        group.client.ok("EAPPEND", f"order-{number}", "OrderShipped")
+        parked.append(id)
+    return parked
+
+
+def fill(client: Client) -> list[str]:
+    """Three groups, of which billing is stuck."""
+    billing = Group(client, "$ce-order", "billing").create()
+    Group(client, "$all", "search-index").create()
+    parked = park(billing, 17, 18, 19)
+    client.ok("EAPPEND", "order-20", "OrderPlaced")
+    billing.read("worker-2")
+    client.pipeline([("XADD", "mails", "*", "to", "ann@example.org")] * 1200)
+    mails = Group(client, "mails", "senders").create()
+    mails.read("mailer", "COUNT", 10)
+    assert billing.read("worker-1") == []
+    return parked
+
+
+@pytest.fixture(scope="module")
+def shop(start: Callable[..., Node]) -> Iterator[Node]:
+    with start({"groups.lease_ms": 3600000}) as node:
+        with node.client() as client:
+            fill(client)
+        yield node
+
+
+def rows(page: Any) -> list[list[str]]:
+    return [row.split() for row in page.locator("tbody tr").all_inner_texts()]
+
+
+@pytest.mark.parametrize("scheme, width", [("light", 1280), ("dark", 1280), ("light", 390)])
+def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, width: int) -> None:
+    def check(name: str) -> None:
+        assert findings(page, None if width > 390 else ["scrollable-region-focusable"]) == [], name
+        assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{name} is too wide"
+
+    page = open_page(shop.url, width, color_scheme=scheme, reduced_motion="reduce")
+    go(page, "groups")
+    page.wait_for_selector("text=1 group has parked events")
+    assert [row[:5] + row[-1:] for row in rows(page)] == [
+        ["billing", "$ce-order", "3", "1", "3", "2"],
+        ["search-index", "$all", "1,207", "0", "0", "0"],
+        ["senders", "mails", "1,190", "10", "0", "1"],
+    ]
+    check("groups")
+    page.click("text=billing")
+    page.wait_for_selector(".parked")
+    assert sorted(page.locator(".parked .stream").all_inner_texts()) == ["order-17", "order-18", "order-19"]
+    assert [row[:2] for row in rows(page)] == [["worker-2", "1"], ["worker-1", "0"]]
+    page.click(".parked summary >> text=order-17")
+    page.wait_for_selector(".inside >> text=-17")
+    check("group")
+
+
+def test_same_from_a_shell(shop: Node, open_page: Callable[..., Any]) -> None:
+    page = open_page(shop.url)
+    page.wait_for_selector("text=All is well.")
+    path = os.path.join(build_dir(), "supervisor") + ":" + os.environ["PATH"]
+    for screen, text in ("groups", "name=billing"), (BILLING, PARKED):
+        go(page, screen)
+        line = page.inner_text("#shell code")
+        assert text in subprocess.run(["sh", "-c", line], env={"PATH": path}, capture_output=True, text=True).stdout
+
+
+def test_parked_events_are_tried_again_or_skipped(start: Callable[..., Node], open_page: Callable[..., Any]) -> None:
+    def still_parked(*wanted: str) -> None:
+        wait_for("the page shows it", lambda: page.locator(".parked").count() == len(wanted))
+        assert {held.id for held in group.pending(PARKED)} == set(wanted)
+
+    with start() as node, node.client() as client:
+        page = open_page(node.url)
+        go(page, "groups")
+        page.wait_for_selector("text=There are no groups yet")
+        group = Group(client, "$ce-order", "billing").create()
+        page.click("a >> text=billing")
+        page.wait_for_selector("text=Nobody has asked")
+        first, second, *others = park(group, 1, 2, 3, 4)
+        still_parked(first, second, *others)
+        page.click(".parked summary >> text=order-3")
+
+        page.click(f"[aria-label='Try again: {first}']")
+        still_parked(second, *others)
+        assert [fields["event_name"] for _, fields in group.read("c")] == [b"OrderPaid", b"OrderShipped"]
+        assert page.is_visible(".inside >> text=-3"), "what was open stays open"
+
+        for answer, left in ("dismiss", [second, *others]), ("accept", others):
+            page.once("dialog", lambda dialog, answer=answer: getattr(dialog, answer)())
+            page.click(f"[aria-label='Skip: {second}']")
+            still_parked(*left)
+        assert [fields["event_name"] for _, fields in group.read("c")] == [b"OrderShipped"]
+
+        page.click("text=Try all again")
+        still_parked()
+        client.ok("XGROUP", "DESTROY", group.key, group.name)
+        page.wait_for_selector("text=There is no such group.")
+
+
+def test_names_stay_text(start: Callable[..., Node], open_page: Callable[..., Any]) -> None:
+    name, consumer = "<img src=x onerror=alert(1)> a/b,c=%41\n#é" + "w" * 200, "<b>\u202eann</b>"
+    with start() as node, node.client() as client:
+        group = Group(client, f"$partition-{client.ok('EAPPEND', 's', 'Made')['partition_id']}", name).create()
+        group.nack("FATAL", group.read(consumer)[0][0])
+        client.ok("XGROUP", "CREATE", "s", b"\xff", 0)
+        page = open_page(node.url, 390)
+        go(page, "groups")
+        page.click("text=<img src=x")
+        page.wait_for_selector(".parked >> text=Made")
+        assert page.inner_text("h1") == name.replace("\n", "\\n") and rows(page)[0][0] == "<b>\\u202eann</b>"
+        assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+        page.click("text=Try again")
+        wait_for("it is tried again", lambda: group.read("c"))
+
+        client.pipeline(("XGROUP", "CREATE", "s", f"{number:0200}", 0) for number in range(100))
+        go(page, "groups")
+        page.wait_for_selector("text=The command below prints all of them.")
+
+
+def test_a_user_who_may_only_look(start: Callable[..., Node], open_page: Callable[..., Any], tmp_path: Any) -> None:
+    users = tmp_path / "users.acl"
+    users.write_text("user reader on >one %R~$ce-order +@all\n")
+    users.chmod(0o600)
+    with start({"network.password": "right", "network.users_file": users}, password="right") as node:
+        with node.client(None) as client:
+            client.ok("AUTH", "right")
+            client.ok("HELLO", 3)
+            first, *_ = fill(client)
+        page = open_page(node.url)
+        log_in(page, "reader", "one")
+        page.wait_for_selector("dialog", state="detached")
+        go(page, "groups")
+        page.wait_for_selector("text=billing")
+        assert len(rows(page)) == 1
+        page.click("text=billing")
+        page.click(f"[aria-label='Try again: {first}']")
+        page.wait_for_selector("text=It takes +xnack and %W~$ce-order")
+        assert "OrderPaid" not in page.inner_text("main"), "the event itself takes the right to its partition"
+        go(page, "groups/mails%20senders")
+        page.wait_for_selector("text=%R~mails")

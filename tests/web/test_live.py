@@ -1,0 +1,137 @@
+"""The screen Live: the node sends only what is asked for, and the address keeps what was typed."""
+
+import json
+import os
+import signal
+from collections.abc import Callable
+
+import pytest
+from conftest import Console
+from support.node import wait_for
+from support.resp import Client
+from test_console import go
+
+EVENTS = ("ItemAdded", "Paid", "Seen")
+
+
+@pytest.fixture(scope="module")
+def shop(start: Callable[..., Console]) -> Console:
+    return start({"bucket.count": 2})
+
+
+def append(client: Client, count: int = 60) -> None:
+    for i in range(count):
+        client.ok("EAPPEND", f"{('cart', 'order')[i % 2]}-{i % 8}", EVENTS[i % 3], "PAYLOAD", f"number {i}")
+
+
+def subscribed(client: Client) -> None:
+    wait_for("a subscription", lambda: b"subscriptions:1\r\n" in client.ok("INFO", "clients"))
+
+
+def rows(page: object) -> list[str]:
+    return page.locator(".event .payload").all_text_contents()
+
+
+def test_the_node_chooses(shop: Console, open_page: Callable[..., object]) -> None:
+    page = open_page(shop.url)
+    go(page, "live")
+    page.fill("[placeholder=Stream]", "cart-*")
+    page.keyboard.press("Tab")
+    # The next field has the focus, though the address has changed.
+    page.keyboard.type("Paid, Seen")
+    page.keyboard.press("Enter")
+    page.wait_for_selector("text=Waiting for events of cart-*, named Paid or Seen")
+    assert page.evaluate("location.hash") == "#live/cart-*?events=Paid%2C+Seen"
+    assert page.inner_text("#shell code").endswith(" tail 'cart-*' --event Paid --event Seen -n 50")
+    with shop.client() as client:
+        subscribed(client)
+        append(client)
+        wanted = [f"number {i}" for i in range(58, -1, -2) if i % 3]
+        wait_for("all that is wanted", lambda: sorted(rows(page)) == sorted(wanted))
+        page.wait_for_selector(f"text={len(wanted)} shown of {len(wanted)} since")
+        page.wait_for_selector(f"text={60 - len(wanted)} others passed by.")
+        page.fill("[placeholder=Text]", "number 4")
+        assert page.evaluate("location.hash").endswith("&text=number+4")
+        page.reload()
+        subscribed(client)
+        assert [page.input_value(f"[placeholder={name}]") for name in ("Stream", "Events", "Text")] == [
+            "cart-*", "Paid, Seen", "number 4"]
+        append(client)
+        wait_for("only what has the text, of both times", lambda: sorted(rows(page)) == sorted([
+            "number 4", "number 40", "number 44", "number 46"] * 2))
+    page.go_back()
+
+
+def test_begins_with_the_newest_of_all_streams(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
+    """Events go on coming while the page begins: none is missed, and none is shown twice."""
+    node = start()
+    with node.client() as client:
+        client.pipeline(
+            [("EAPPEND", f"s-{i}", "Old", "TIMESTAMP", i + 1, "PAYLOAD", f"number {i}") for i in range(200)]
+        )
+        page = open_page(node.url)
+        go(page, "live")
+        wait_for("the newest 50", lambda: rows(page) == [f"number {i}" for i in range(199, 149, -1)])
+        page.reload(wait_until="commit")
+        end = 200
+        while end < 240 or page.locator(".event").count() == 0:
+            client.ok("EAPPEND", "s-0", "New", "PAYLOAD", f"number {end}")
+            page.evaluate("0")
+            end += 1
+        wait_for("the last one", lambda: len(rows(page)) >= 50 and rows(page)[0] == f"number {end - 1}")
+    shown = rows(page)
+    assert shown == [f"number {end - 1 - i}" for i in range(len(shown))]
+
+
+def test_events_of_one_stream(shop: Console, open_page: Callable[..., object]) -> None:
+    """Those that were stored before, too; with a * in it, a name is looked for in the page."""
+    with shop.client() as client:
+        for i in range(9):
+            client.ok("EAPPEND", "told/one?", EVENTS[i % 3], "PAYLOAD", f"number {i}")
+        page = open_page(shop.url)
+        go(page, "live/told%2Fone%3F?events=Seen")
+        wait_for("the stored ones", lambda: rows(page) == ["number 8", "number 5", "number 2"])
+        assert page.inner_text("#shell code").endswith(" tail 'told/one\\?' --event Seen -n 50")
+        page.fill("[placeholder=Events]", "*a*, see*")
+        page.keyboard.press("Enter")
+        wait_for("all that fit", lambda: len(rows(page)) == 9)
+
+
+def test_what_is_typed_is_text(shop: Console, open_page: Callable[..., object]) -> None:
+    page = open_page(shop.url)
+    page.on("dialog", lambda dialog: pytest.fail(f"a name ran: {dialog.message}"))
+    go(page, "live/%3Cimg src=x onerror=alert(1)%3E*?events=%3Cb%3E")
+    page.wait_for_selector("text=Waiting for events of <img src=x onerror=alert(1)>*, named <b>")
+    assert page.locator("main img, main b").count() == 0
+
+
+def test_why_the_node_refuses(shop: Console, open_page: Callable[..., object]) -> None:
+    """In a cluster with an older node, and where something is wrong with a pattern."""
+    page = open_page(shop.url)
+    answer = {"error": "TRYAGAIN node 2 runs 0.1.0: upgrade it first"}
+    page.route("**/api/run", lambda route: route.fulfill(content_type="application/json", body=json.dumps(answer)))
+    go(page, "live/cart-*")
+    page.wait_for_selector("text=Not yet: node 2 runs 0.1.0: upgrade it first. Trying again …")
+    page.unroute("**/api/run")
+    page.wait_for_selector("text=Not yet", state="detached")
+    page.fill("[placeholder=Stream]", "x" * 300 + "*")
+    page.keyboard.press("Enter")
+    page.wait_for_selector("text=MATCH pattern must be between 1 and 256 bytes")
+
+
+def test_a_bucket_that_hangs_is_named(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
+    """One walk goes through all buckets, so the list of streams waits for each."""
+    node = start({"bucket.count": 2})
+    with node.client() as client:
+        append(client, 8)
+    page = open_page(node.url)
+    page.wait_for_selector("text=All is well.")
+    pid = node.child(1)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        go(page, "streams")
+        page.wait_for_selector("text=Not all streams can be listed: bucket 1 doesn't answer. Trying again …",
+                               timeout=20_000)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    page.wait_for_selector(".names .row", timeout=20_000)

@@ -1,0 +1,29 @@
+"""The documented programs that follow everything go on beside a payload that is no text."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support.node import Node, wait_for
+
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+
+
+@pytest.mark.parametrize(("page", "word", "says"), [("redis", "$partition-", "carts opened: 1"),
+                                                    ("subscriptions", "EPSUB", "cart-2 1")])
+def test_a_binary_payload(node: Node, tmp_path: Path, page: str, word: str, says: str) -> None:
+    programs = [text.split("```")[0] for text in (DOCS / f"{page}.md").read_text().split("```python\n")[1:]]
+    program = next(text for text in programs if word in text).replace("9090", str(node.port))
+    with node.client() as client:
+        client.ok("XADD", "cart-1", "*", "event_name", "Stored", "payload", b"\x08\x96\x01\xff\xfe")
+        client.ok("XADD", "cart-2", "*", "event_name", "Opened")
+    output = tmp_path / "output"
+    with output.open("w") as file:
+        process = subprocess.Popen([sys.executable, "-u", "-c", program], cwd=tmp_path, stdout=file, stderr=file)
+    try:
+        wait_for("what it prints", lambda: says in output.read_text() or process.poll(), 30.0)
+        assert says in output.read_text() and process.poll() in (None, 0), output.read_text()
+    finally:
+        process.kill()
+        process.wait()

@@ -1,0 +1,49 @@
+"""Names of streams are clients' text, and the completions for bash and zsh offer them as text: somebody types the
+beginning of a name, Tab and Enter in a real shell, and the command gets this name."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from support import resp
+from support.node import Node
+from support.shell import Shell
+from test_operator import WITH_SIERRADB
+
+# (what is typed, the name): a shell reads something else than itself from most of these.
+NAMES = [("t-\\$\\(", "t-$(touch made)"), ("t-\\`", "t-`touch made`"), ("t-\\$H", "t-$HOME"), ("t-17\\ ", "t-17 b"),
+         ("t-i", "t-it's"), ('t-\\"', 't-"q"'), ("t-a\\;", "t-a;touch made"), ("t-\\*", "t-*"), ("t-\\[", "t-[a]"),
+         ("t-a\\\\", "t-a\\b"), ("t-\\(", "t-(a)"), ("t-Z", "t-Zürich"), ("t-e", "t-e\x1b[2Jx"), ("t-a=", "t-a=b@c"),
+         ("t-orders:", "t-orders:17"), ("t-\\>", "t->made"), ("'t-17 ", "t-17 b"), ('"t-17', "t-17 b")]
+
+
+@pytest.fixture(params=["bash", "zsh"])
+def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shell]:
+    one = Shell(request.param, tmp_path, WITH_SIERRADB)
+    yield one
+    one.close()
+
+
+def test_names_are_offered_as_text(start: Callable[..., Node], shell: Shell, tmp_path: Path) -> None:
+    """Nothing in them runs, and each is one word for the shell."""
+    node = start({"bucket.count": 2})
+    with node.client() as client:
+        for _, name in NAMES:
+            client.ok("XADD", name, "*", "event_name", "Placed")
+    for typed, name in NAMES:
+        printed = shell.enter(f"sierradb -d {node.dir} tail {typed}\t")
+        assert f"<tail>\r\n<{name}>\r\n" in printed, (typed, printed)
+    assert not (tmp_path / "made").exists()
+    node.stop()
+
+
+def test_one_name_among_thousands_is_found(start: Callable[..., Node], shell: Shell) -> None:
+    """More than one page of SCAN has."""
+    node = start({"bucket.count": 2})
+    with node.client() as client:
+        for number in range(25000):
+            client.send("XADD", f"cart-{number:05}-x", "*", "event_name", "Opened")
+        assert not [reply for reply in (client.reply() for _ in range(25000)) if isinstance(reply, resp.Error)]
+    for typed in ("cart-00007", "cart-12345", "cart-24999"):
+        assert f"<{typed}-x>\r\n" in shell.enter(f"sierradb -d {node.dir} tail {typed}\t")
+    node.stop()

@@ -1,0 +1,44 @@
+"""Commands on a node find it without --dir: in ./data, or where an installed package keeps it."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from support.node import Node
+
+NAMESPACE = "unshare", "--user", "--map-root-user", "--mount"
+
+
+def operate(node: Node, folder: Path, *args: str, installed: str = "") -> str:
+    """What `sierradb ARGS` says in this folder; installed: the data directory that /var/lib/sierradb is."""
+    command = [node.binary, *args]
+    if installed:
+        script = 'mount --bind "$0" /var/lib && exec "$@"'
+        command = [*NAMESPACE, "sh", "-c", script, os.path.dirname(installed), *command]
+    done = subprocess.run(command, cwd=folder, env=node.environment(), capture_output=True, text=True, timeout=60.0,
+                          check=False)
+    return done.stdout + done.stderr
+
+
+def test_in_the_current_folder(start, tmp_path: Path) -> None:
+    node = start()
+    (tmp_path / "data").symlink_to(node.dir)
+    for args in ("status",), ("cluster", "status"), ("run", "PING"), ("verify",), ("backup", "copies"):
+        assert "no node runs" not in operate(node, tmp_path, *args), args
+    assert "PONG" in operate(node, tmp_path, "run", "PING")
+
+
+@pytest.mark.skipif(subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0,
+                    reason="needs namespaces of users")
+def test_where_a_package_keeps_it(next_port, tmp_path: Path) -> None:
+    with Node(tmp_path / "sierradb", next_port()) as node:
+        here = tmp_path / "here"
+        (here / "data").mkdir(parents=True)  # somebody else's
+        for args in ("status",), ("run", "PING"), ("verify",), ("backup", "copies"):
+            said = operate(node, here, *args, installed=node.dir)
+            assert "no node runs" not in said and "missing" not in said, (args, said)
+        assert "data in /var/lib/sierradb" not in operate(node, here, "status", "-d", "data", installed=node.dir)
+        # What makes a node doesn't look there.
+        said = operate(node, here, "restore", str(next((here / "copies").glob("2*"))), installed=node.dir)
+        assert f"{here}/data: restored" in said, said

@@ -1,0 +1,126 @@
+"""A node that joins, and what it is told where it can't. tests/cluster/scenarios_grow.py has growth under load."""
+
+import json
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.node import Node, StartError, wait_for
+
+Start = Callable[..., Node]
+WAIT_S = 60.0
+
+
+class Machines:
+    """A single node with an event in it, and others that join it."""
+
+    def __init__(self, start: Start, next_port: Callable[[], int]) -> None:
+        self.start, self.next_port = start, next_port
+        self.address = f"127.0.0.1:{next_port()}"
+        self.first = start({"network.cluster_address": self.address, "bucket.count": 2, "cluster.name": "the shop"})
+        self.nodes = [self.first]
+        with self.first.client() as client:
+            client.ok("EAPPEND", "order-17", "OrderPlaced")
+
+    def make(self, index: int, **more: object) -> Node:
+        """Not started yet."""
+        config = {
+            "node.index": index,
+            "network.peers": self.address,
+            "network.cluster_address": f"0.0.0.0:{self.next_port()}",
+            "cluster.name": "the shop",
+            "cluster.secret_file": os.path.join(self.first.dir, "secret"),
+        }
+        self.nodes.append(self.start(config | {k.replace("_", ".", 1): v for k, v in more.items()}, wait=None))
+        return self.nodes[-1]
+
+    def refusal(self, index: int, **more: object) -> str:
+        node = self.make(index, **more)
+        with pytest.raises(StartError, match="ended with 1") as error:
+            node.start()
+        assert not os.path.exists(os.path.join(node.dir, "meta.json"))
+        return str(error.value)
+
+
+@pytest.fixture
+def machines(start: Start, next_port: Callable[[], int]) -> Iterator[Machines]:
+    made = Machines(start, next_port)
+    yield made
+    for node in made.nodes:
+        node.kill()
+
+
+def cluster(node: Node, *words: str) -> tuple[int, str]:
+    done = node.cli("cluster", *words, "-d", node.dir, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def meta_of(node: Node) -> dict[str, Any]:
+    return json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8"))
+
+
+def has_the_event(node: Node) -> bool:
+    with node.client() as client:
+        return client.cmd("XLEN", "order-17") == 1
+
+
+def test_who_cannot_join_is_told_why_and_changes_nothing(machines: Machines) -> None:
+    first = machines.first
+    assert cluster(first, "remove", "0") == (
+        1,
+        "sierradb: this node is alone: `sierradb cluster add` lets others join\n",
+    )
+    assert cluster(first, "remove")[0] == cluster(first, "keep", "first")[0] == 2
+    assert "nodes" not in meta_of(first)
+    waiting = machines.make(1, cluster_secret_file="", cluster_secret="x" * 16).start(wait=False)
+    wait_for("it says what it waits for", lambda: "needs `sierradb cluster add` first" in waiting.log_text(), WAIT_S)
+    waiting.process.terminate()
+    assert waiting.process.wait(WAIT_S) == 0
+
+    line = f"  sierradb --peers {machines.address} --cluster-name 'the shop' --cluster-secret-file secret -i 1\n"
+    assert line in cluster(first, "add")[1]
+    assert line in cluster(first, "add")[1]
+    assert os.stat(os.path.join(first.dir, "secret")).st_mode & 0o777 == 0o600
+    assert "has another cluster.secret" in machines.refusal(1, cluster_secret="x" * 16)
+    assert "has another cluster.secret or cluster.name" in machines.refusal(1, cluster_name="another")
+    assert "cluster.secret: expected the secret of the cluster's" in machines.refusal(1, cluster_secret_file="")
+    assert "bucket.count is 8 in the new node's configuration, but the cluster began with 2" in machines.refusal(
+        1, bucket_count=8
+    )
+    assert "there is no node 1" in cluster(first, "remove", "1")[1]
+    assert [node["index"] for node in meta_of(first)["nodes"]] == [0]
+
+
+def test_the_second_of_two_has_the_events_and_a_backup_of_it_is_a_single_node(
+    machines: Machines, tmp_path: Path
+) -> None:
+    first = machines.first
+    cluster(first, "add")
+    second = machines.make(5, cluster_secret_file="", replication_stale_after_ms=1000)
+    os.makedirs(second.dir)
+    shutil.copy(os.path.join(first.dir, "secret"), second.dir)
+    second.start(wait=False)
+    wait_for("it has the events", lambda: cluster(first, "status")[1].count("5 (no vote)") == 2, WAIT_S, 0.05)
+    assert "node 5 has the events, but no vote" in cluster(first, "status")[1]
+    assert "node 5 runs at 127.0.0.1:" in machines.refusal(5)
+    with second.client() as client:
+        assert [node["node"] for node in client.ok("ECLUSTER", "NODES")] == [0, 5]
+    assert has_the_event(second)
+
+    second.stop()
+    second.config = {key: second.config[key] for key in ("network.cluster_address", "replication.stale_after_ms")}
+    second.start()  # all else is in its directory
+    wait_for("it is ready", lambda: second.status()["ready"], WAIT_S, 0.05)
+    first.kill()
+    wait_for("it misses the first", lambda: str(second.status()).count("backup_by_ns': 0") == 2, WAIT_S, 0.05)
+    assert "may lack its last events" in second.cli("backup", str(tmp_path / "backups"), "-d", second.dir).stderr
+    alone = machines.start({"bucket.count": 2}, wait=None)
+    machines.nodes.append(alone)
+    alone.cli("restore", str(next((tmp_path / "backups").glob("2*"))), "-d", alone.dir)
+    assert "nodes" not in meta_of(alone)
+    assert has_the_event(alone.start())
+    second.stop()
+    assert second.verify()[0]

@@ -1,0 +1,63 @@
+"""Files with the names of events, beside the indexes of full segments: who makes them, and what damage to them does."""
+
+import glob
+import os
+from collections.abc import Callable
+
+from support import ids
+from support.node import Node, wait_for
+from support.resp import Client, as_dict
+
+CONFIG = {"segment.size_bytes": 131072, "bucket.count": 1}
+
+
+def names_files(node: Node) -> list[str]:
+    return sorted(glob.glob(os.path.join(node.dir, "buckets", "00000", "segments", "*", "name.nidx")))
+
+
+def wait_named(node: Node) -> None:
+    indexes = glob.glob(os.path.join(node.dir, "buckets", "00000", "segments", "*", "index.eidx"))
+    assert len(indexes) >= 2
+    wait_for("all names files", lambda: len(names_files(node)) == len(indexes))
+
+
+def found(client: Client, key: str) -> list[object]:
+    reply = as_dict(client.ok("EPSCAN", key, "-", "+", "COUNT", 1000, "EVENT", 1, "Rare"))
+    assert not reply["has_more"]
+    return [as_dict(event)["stream_version"] for event in reply["events"]]
+
+
+def test_files_with_names_are_made_again(start: Callable[..., Node], name: str) -> None:
+    node = start(CONFIG)
+    key = str(ids.key_for_partition(7))
+    with node.client() as client:
+        for i in range(400):
+            event_name = "Rare" if i == 200 else "Usual"
+            client.ok("EAPPEND", name, event_name, "PARTITION_KEY", key, "PAYLOAD", os.urandom(900))
+        wait_named(node)
+        assert found(client, key) == [200]
+    node.stop()
+    clean, output = node.verify()
+    assert clean, output
+
+    lost, cut, damaged = names_files(node)[:3]
+    dump = node.cli("dump", damaged).stdout
+    assert 'name "Usual" events=' in dump
+    os.unlink(lost)
+    os.truncate(cut, 5000)
+    with open(damaged, "r+b") as file:
+        file.seek(4200)
+        file.write(b"\xff")
+    clean, output = node.verify()
+    assert not clean and output.count("name.nidx is damaged") == 2, output
+
+    node.start()
+    with node.client() as client:
+        assert found(client, key) == [200]
+        wait_for("the lost file", lambda: os.path.exists(lost))
+        wait_for("the cut one", lambda: os.path.getsize(cut) > 5000)
+        wait_for("the damaged one", lambda: node.cli("dump", damaged, check=False).stdout == dump)
+        assert found(client, key) == [200]
+    node.stop()
+    clean, output = node.verify()
+    assert clean, output

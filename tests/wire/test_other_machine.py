@@ -1,0 +1,57 @@
+"""A node on a machine of its own, as far as its network is concerned: who gets an answer over the wire."""
+
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from support.certificate import Certificate
+from support.node import Node, wait_for
+from support.resp import Client
+from test_tls import WANTS_TLS
+
+sys.path.append(str(Path(__file__).parent.parent / "cluster"))
+
+from network import Namespaces, why_not  # noqa: E402
+
+
+@pytest.fixture
+def network(next_port: Callable[[], int]) -> Iterator[Namespaces]:
+    if why := why_not():
+        pytest.skip(why)
+    network = Namespaces(1, next_port())
+    yield network
+    network.close()
+
+
+class Remote:
+    def __init__(self, network: Namespaces, folder: Path, certificate: Certificate, **config: object) -> None:
+        self.host, self.certificate = network.host(0), certificate
+        config.update(certificate.config, **{"bucket.count": 1, "network.password": "right"})
+        self.node = Node(folder, network.client_port(0), config, prefix=network.prefix(0), wait=None)
+        self.node.listen = self.host
+        self.node.start(wait=False)
+        wait_for("an answer by TLS", lambda: self.ask(True) == b"PONG", 20.0)
+
+    def ask(self, tls: bool) -> object:
+        """What PING is answered behind a login."""
+        try:
+            with Client(self.node.port, None, host=self.host) as client:
+                if tls:
+                    client.sock = self.certificate.context().wrap_socket(client.sock, server_hostname="localhost")
+                login = client.cmd("AUTH", "right")
+                return client.cmd("PING") if login == b"OK" else login
+        except OSError:
+            return None
+
+
+def test_plain_clients_of_another_machine(network: Namespaces, tmp_path: Path) -> None:
+    certificate = Certificate(tmp_path / "certificate")
+    for only, answer in (True, WANTS_TLS), (False, b"PONG"):
+        remote = Remote(network, tmp_path / str(only), certificate, **{"network.tls_only": only})
+        try:
+            print(f"network.tls_only {only}: {remote.ask(False)}")
+            assert remote.ask(False) == answer
+            assert remote.ask(True) == b"PONG"
+        finally:
+            remote.node.kill()

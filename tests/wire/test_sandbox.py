@@ -1,0 +1,144 @@
+"""What each process of a node may still do: everything that it doesn't need is tried from inside the running processes
+(support/acts.c), and their memory is searched for secrets that aren't theirs."""
+
+import glob
+import hashlib
+import os
+import shutil
+import signal
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from support import acts, old_kernel
+from support.certificate import Certificate
+from support.node import Node, build_dir, sanitized, wait_for
+
+SECRET = "a secret that only netd needs to know"
+PASSWORD = "a password that only netd compares"
+
+
+@pytest.fixture(scope="module")
+def start_spied(tmp_path_factory: pytest.TempPathFactory,
+                next_port: Callable[[], int]) -> Iterator:
+    """Starts a node whose processes try all acts when they are told to."""
+    folder = tmp_path_factory.mktemp("spied")
+    build, data = folder / "build", folder / "data"
+    (build / "supervisor").mkdir(parents=True)
+    shutil.copy(Path(build_dir()) / "supervisor" / "sierradb", build / "supervisor")
+    real = {program: f"{build_dir()}/{program.removeprefix('sierradb-')}/{program}" for program in acts.PROGRAMS}
+    acts.place_programs(build / "supervisor", str(data), real, f"{build}/supervisor")
+    nodes = []
+
+    def start(**options: object) -> Node:
+        config = {"bucket.count": 2, "http.address": f"127.0.0.1:{next_port()}", "cluster.secret": SECRET,
+                  "network.password": PASSWORD}
+        log_path = str(folder / f"{len(nodes)}.log")
+        nodes.append(Node(data, next_port(), config, build=str(build), password=PASSWORD, log_path=log_path, **options))
+        (data / "password").write_text(PASSWORD)
+        return nodes[-1]
+
+    yield start
+    for node in nodes:
+        node.kill()
+
+
+def try_all(node: Node) -> dict[str, set[str]]:
+    """What worked, by program: of bucket 0, netd and webd."""
+    for process in (0, "netd", "webd"):
+        os.kill(node.child(process), signal.SIGUSR1)
+    return wait_for("all have tried", lambda: len(found := acts.done(node.log_text())) == 3 and found)
+
+
+def test_each_process_has_only_the_rights_that_it_needs(start_spied):
+    node = start_spied()
+    results = try_all(node)
+    if "sandbox.partial" in node.log_text():
+        pytest.skip("this kernel has no Landlock")
+    count = acts.count(node.log_text())
+    for program, done in results.items():
+        print(f"{program}: {count - len(done)} of {count} acts are denied")
+    assert results == acts.ALLOWED
+    for name, pid in node.children().items():
+        for status in glob.glob(f"/proc/{pid}/task/*/status"):
+            text = Path(status).read_text()
+            for wanted in ("NoNewPrivs:\t1", "Seccomp:\t2", f"CapPrm:\t{0:016}", f"CapEff:\t{0:016}"):
+                assert f"\n{wanted}\n" in text, (name, status, wanted)
+    node.stop()
+
+
+def test_an_old_kernel_denies_what_it_can(start_spied):
+    node = start_spied(prefix=old_kernel.PREFIX)
+    for program, done in try_all(node).items():
+        assert done <= acts.ALLOWED[program] | acts.LANDLOCKS | ({"trace"} if sanitized() else set()), program
+        assert "bucket_1" in done
+    assert node.log_text().count('event=sandbox.partial missing="Landlock"') == 1
+    node.stop()
+
+
+def memory_has(pid: int, text: bytes) -> bool:
+    with open(f"/proc/{pid}/maps", encoding="utf-8") as maps, open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
+        for line in maps:
+            begin, end = (int(part, 16) for part in line.split()[0].split("-"))
+            if "rw-p" not in line or end - begin > 1 << 30:  # shared events; a sanitizer's own
+                continue
+            memory.seek(begin)
+            try:
+                if text in memory.read(end - begin):
+                    return True
+            except OSError:
+                continue
+    return False
+
+
+def test_secrets_are_only_where_they_are_needed(start, next_port):
+    old = "the secret of yesterday"
+    node = start({"bucket.count": 2, "http.address": f"127.0.0.1:{next_port()}", "cluster.secret": SECRET,
+                  "cluster.old_secret": old, "network.password": PASSWORD}, password=PASSWORD)
+    for secret in (SECRET.encode(), old.encode(), PASSWORD.encode()):
+        assert {name for name, pid in node.children().items() if memory_has(pid, secret)} == {"netd"}
+        assert memory_has(node.pid, secret)
+        assert secret not in node.log_text().encode()
+    node.stop()
+
+
+def shown(node: Node) -> dict[str, str]:
+    """All that a node tells of itself, by where it does."""
+    texts = {f"sierradb {words}": (lambda done: done.stdout + done.stderr)(node.cli(*words.split(), check=False))
+             for words in ("config show", "--check-config", "--help-config", f"status --json -d {node.dir}",
+                           f"status -d {node.dir}", f"metrics -d {node.dir}", f"cluster status --json -d {node.dir}")}
+    with node.client() as client:
+        client.ok("AUTH", PASSWORD)
+        client.cmd("NO-SUCH-COMMAND", PASSWORD)
+        for words in ("INFO everything", "CONFIG GET *", "CLIENT LIST", "ACL LIST", "ACL USERS", "ECLUSTER", "HELLO 3"):
+            texts[words] = repr(client.cmd(*words.split()))
+    with node.client() as client:
+        logins = ("AUTH", PASSWORD, "x"), ("HELLO", "3", "AUTH", PASSWORD, "x")
+        texts["refused logins"] = repr([client.cmd(*login) for login in logins])
+    for name, pid in {"supervisor": node.pid, **node.children()}.items():
+        texts[f"ps of {name}"] = Path(f"/proc/{pid}/cmdline").read_text()
+        if name != "supervisor":  # which was given some by its environment
+            texts[f"environment of {name}"] = Path(f"/proc/{pid}/environ").read_text()
+    texts["the log"] = node.log_text()
+    return texts
+
+
+def test_secrets_are_shown_nowhere(start: Callable[..., Node], next_port: Callable[[], int], tmp_path: Path) -> None:
+    old, own = "the secret of yesterday", "the-password-of-one-user"
+    certificate, users = Certificate(tmp_path / "tls"), tmp_path / "users"
+    digest = hashlib.sha256(own.encode()).hexdigest()
+    with open(os.open(users, os.O_WRONLY | os.O_CREAT, 0o600), "w") as file:
+        file.write(f"user shop on #{digest} ~* +@all\nuser reports on >{own} ~* +@read\n")
+    node = start({"bucket.count": 2, "http.address": f"127.0.0.1:{next_port()}", "log_level": "debug",
+                  "cluster.secret": SECRET, "cluster.old_secret": old, "network.password": PASSWORD,
+                  "network.users_file": users, **certificate.config}, password=PASSWORD)
+    key = certificate.key.read_text().splitlines()[1]
+    operator = (Path(node.dir) / "run" / "operator.key").read_bytes()
+    secrets = {SECRET, old, PASSWORD, own, digest, key, operator.decode("latin-1").strip()}
+    assert all(len(secret) > 15 for secret in secrets)
+    texts = shown(node)
+    found = {where: secret for where, text in texts.items() for secret in secrets if secret in text}
+    print(f"{len(secrets)} secrets in {len(texts)} places: {len(found)} found")
+    assert not found
+    node.stop()
+    assert not [secret for secret in secrets if secret in node.log_text()]

@@ -1,0 +1,70 @@
+"""A clean stop finishes what is in work, and waits for nobody who waits himself."""
+
+import select
+import threading
+
+import pytest
+import redis
+from redis.backoff import ConstantBackoff
+from redis.retry import Retry
+from support.node import Node, wait_for
+from support.resp import Client, Closed
+from test_streams import blocked_clients
+
+
+def wait_for_an_event(node: Node, *command: object) -> Client:
+    client = node.client()
+    client.send(*command)
+    wait_for("it blocks", lambda: blocked_clients(node))
+    return client
+
+
+def follow(node: Node) -> Client:
+    client = node.client()
+    client.ok("EPSUB", "*")
+    return client
+
+
+def read_nothing(node: Node) -> Client:
+    """30 MB are asked for, of which nothing is read."""
+    with node.client(timeout=30.0) as writer:
+        writer.pipeline([("XADD", "big", "*", "event_name", "Big", "payload", b"x" * 1_000_000)] * 30)
+    client = node.client(rcvbuf=65536)
+    client.send("XRANGE", "big", "-", "+")
+    client.send("XRANGE", "big", "-", "+")
+    wait_for("the answer begins", lambda: select.select([client.sock], [], [], 0)[0])
+    return client
+
+
+@pytest.mark.parametrize("client", [
+    lambda node: wait_for_an_event(node, "XREAD", "BLOCK", 0, "STREAMS", "a", "b", "$", 0),
+    lambda node: wait_for_an_event(node, "ESCAN", "a", "-", "+", "BLOCK", 60_000), follow, read_nothing,
+], ids=["xread", "escan", "epsub", "unread"])
+def test_who_waits_delays_no_stop(start, client):
+    node = start({"bucket.count": 1, "supervisor.stop_timeout_ms": 600_000})
+    held = client(node)
+    node.stop(timeout=60.0)
+    with pytest.raises((Closed, ConnectionError)):
+        while True:
+            held.read()
+
+
+def test_a_waiting_reader_goes_on_behind_a_restart(start):
+    """An ordinary client asks again as its library does, and gets the next event."""
+    node = start({"bucket.count": 1})
+    news = []
+
+    def read():
+        db = redis.Redis(port=node.port, protocol=2, retry=Retry(ConstantBackoff(0.1), 100), socket_timeout=None)
+        news.extend(db.xread({"orders": "0"}, block=0))
+
+    reader = threading.Thread(target=read, daemon=True)
+    reader.start()
+    wait_for("it blocks", lambda: blocked_clients(node))
+    node.cli("restart", "netd", "-d", node.dir)
+    with node.client() as writer:
+        wait_for("it blocks again", lambda: blocked_clients(node))
+        writer.ok("XADD", "orders", "*", "event_name", "OrderPlaced")
+    reader.join(10.0)
+    assert [entry[0] for entry in news[0][1]] == [b"0-1"]
+    node.stop()

@@ -1,0 +1,254 @@
+"""`sierradb tail 'cart-*' --event Paid`: patterns of streams and names of events, which the server compares."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import threading
+from collections.abc import Callable, Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+import pytest
+from support import ids
+from support.node import Node, wait_for
+from support.resp import Client, Parser
+from test_operator import BINARY, ENV, following, operate
+from test_terminal import Terminal
+from test_users import Users, digest
+
+EVENTS = ("ItemAdded", "Paid", "Seen")
+
+
+@pytest.fixture(scope="module")
+def shop(start: Callable[..., Node]) -> Node:
+    """Its own streams only: what matches a pattern is known."""
+    node = start()
+    with node.client() as client:
+        for i in range(600):
+            client.send("EAPPEND", f"{('cart', 'order')[i % 2]}-{i % 14}", EVENTS[i % 3], "PAYLOAD", i, "TIMESTAMP",
+                        1_000_000 + i)
+        for _ in range(600):
+            client.reply()
+    return node
+
+
+def stored(pattern: str, *events: str) -> list[int]:
+    return [i for i in range(600) if fnmatchcase(f"{('cart', 'order')[i % 2]}-{i % 14}", pattern)
+            and (not events or EVENTS[i % 3] in events)]
+
+
+def numbers(node: Node, *args: str) -> list[int]:
+    """What stands in the payloads of all that is printed."""
+    return [json.loads(line)["payload"] for line in operate(node, "tail", *args, "--json").stdout.splitlines()]
+
+
+@pytest.mark.parametrize(("args", "wanted"), [
+    (("cart-*",), stored("cart-*")), (("cart-*", "--event", "Paid"), stored("cart-*", "Paid")),
+    (("order-1[13]", "--event", "Paid", "--event", "Seen"), stored("order-1[13]", "Paid", "Seen")),
+    (("cart-?", "order-13"), sorted(stored("cart-?") + stored("order-13"))),
+    (("cart-2", "--event", "Seen"), stored("cart-2", "Seen")),
+    (("cart-2", "order-13", "--event", "Seen"), sorted(stored("cart-2", "Seen") + stored("order-13", "Seen"))),
+    (("--all", "--event", "ItemAdded"), stored("*", "ItemAdded")), (("nothing-*",), []),
+    (("cart-2", "--event", "Nothing"), [])])
+def test_only_what_is_wanted(shop: Node, args: tuple[str, ...], wanted: list[int]) -> None:
+    assert sorted(int(number) for number in numbers(shop, *args, "--from", "start", "--no-follow")) == wanted
+    for last in (1, 7, 1000):
+        assert [int(number) for number in numbers(shop, *args, "-n", str(last), "--no-follow")] == wanted[-last:]
+
+
+# (what somebody types, the streams that it means): all others of these stay out.
+NAMES = [("t-sensor\\[3]", {"t-sensor[3]"}), ("t-sensor[3]", {"t-sensor3"}), ("t-a\\*b", {"t-a*b"}),
+         ("t-a*b", {"t-a*b", "t-aXb"}), ("t-DOMAIN\\ann", {"t-DOMAIN\\ann"}), ("t-Zür*", {"t-Zürich \U0001f600"}),
+         ("t-it's \"*\"", {'t-it\'s "quoted"'}), ("t-two\nlines*", {"t-two\nlines", "t-two\nlines\\"}),
+         ("t-two\nlines", {"t-two\nlines"}), ("t-\\**", {"t-*"}), ("t-two\nlines\\\\*", {"t-two\nlines\\"})]
+
+
+def test_names_with_all_kinds_of_characters(node: Node, client: Client) -> None:
+    """A backslash before a character of patterns makes it an ordinary one."""
+    streams = sorted(set().union(*(wanted for _, wanted in NAMES)))
+    for stream in streams:
+        client.ok("EAPPEND", stream, "Odd Name \U0001f600\n'")
+    for typed, wanted in NAMES:
+        for start in ("--from", "start"), ("-n", "50"):
+            done = operate(node, "tail", typed, "--event", "Odd Name \U0001f600\n'", *start, "--no-follow", "--json")
+            assert {json.loads(line)["stream"] for line in done.stdout.splitlines()} == wanted, typed
+    # With a pattern beside it, a name is still a name.
+    done = operate(node, "tail", "t-sensor\\[3]", "t-DOMAIN\\ann", "t-Z*", "--from", "start", "--no-follow", "--json")
+    assert {json.loads(line)["stream"] for line in done.stdout.splitlines()} == {
+        "t-sensor[3]", "t-DOMAIN\\ann", "t-Zürich \U0001f600"}
+
+
+def test_a_name_that_is_a_pattern_of_others(node: Node, client: Client, name: str) -> None:
+    """As a completion offers it."""
+    client.ok("EAPPEND", f"{name}[3]", "E")
+    done = operate(node, "tail", f"{name}[3]", "--from", "start", "--no-follow")
+    assert done.stdout == ""
+    assert done.stderr == ("sierradb: this is a pattern, which the stream of exactly this name doesn't match; to "
+                           f"follow that, write '{name}\\[3]'\n")
+    done = operate(node, "tail", f"{name}\\[3]", "--from", "start", "--no-follow")
+    assert (done.stdout.count("\n"), done.stderr) == (1, "")
+    assert operate(node, "tail", f"{name}[4]", "--no-follow").stderr == ""
+
+
+def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> None:
+    """Only their partition keys differ."""
+    streams = [name, f"{{{ids.key_for_partition(7)}}}{name}"]
+    for stream in streams:
+        for event in EVENTS:
+            client.ok("EAPPEND", stream, event)
+    for start in ("--from", "start"), ("-n", "9"):
+        done = operate(node, "tail", *streams, "--event", "Paid", *start, "--no-follow", "--json")
+        assert sorted(json.loads(line)["stream"] for line in done.stdout.splitlines()) == sorted(streams)
+
+
+@pytest.mark.parametrize("by_pattern", [True, False])
+def test_what_comes(node: Node, client: Client, name: str, by_pattern: bool) -> None:
+    """Also after a lost connection: each event that is wanted, once."""
+    streams = [f"{name}-{i}" for i in range(4)]
+
+    def append(first: int, client: Client) -> None:
+        for i in range(first, first + 300):
+            client.ok("EAPPEND", streams[i % 4], EVENTS[i % 3], "PAYLOAD", i)
+            client.ok("EAPPEND", f"other-{name}", "Paid", "PAYLOAD", -1)
+
+    append(0, client)
+    with following(node, "tail", *([f"{name}-*"] if by_pattern else streams), "--event", "Paid", "-n", "10") as line:
+        found = [int(line().split()[-1]) for _ in range(10)]
+        assert sorted(found) == list(range(271, 300, 3))
+        append(300, client)
+        found = [int(line().split()[-1]) for _ in range(100)]
+        node.wait_child_replaced("netd", node.kill_child("netd", signal.SIGKILL))
+        node.wait_ready()
+        with node.client() as again:
+            append(600, again)
+        found += [int(line().split()[-1]) for _ in range(100)]
+        assert sorted(found) == list(range(301, 900, 3))
+
+
+def test_who_sees_nothing_is_told_what_comes(node: Node) -> None:
+    terminal = Terminal(node, "tail", "nothing-*", "order\\*", "--event", "Pa\x1bid", "--event", "Seen")
+    wanted = "Waiting for new events of nothing-*, order\\*, named Pa\\x1bid or Seen; Ctrl-C ends."
+    wait_for("the message", lambda: wanted in terminal.read())
+    os.write(terminal.fd, b"\x03")
+    assert terminal.wait() == -signal.SIGINT
+    terminal.close()
+
+
+def test_from_latest_a_subscriber_learns_where_it_began(client: Client, name: str) -> None:
+    """Before anything comes: else what is stored while the connection is lost would be lost, too."""
+    for _ in range(3):
+        client.ok("EAPPEND", name, "Paid")
+    ends = {partition: 0 if (last := client.cmd("EPSEQ", partition)) is None else last + 1 for partition in range(32)}
+    subscription = client.ok("EPSUB", "*", "MATCH", "nothing-*").decode()
+    assert client.push()[0] == b"subscribe"
+    told = [client.push() for _ in ends]
+    assert {push[2]: push[3] for push in told} == ends
+    assert {(push[0], push[1].decode()) for push in told} == {(b"position", subscription)}
+    client.ok("EUNSUB", subscription)
+    subscription = client.ok("ESUB", name, "EVENT", 1, "Seen").decode()
+    assert client.push()[0] == b"subscribe"
+    assert client.push() == [b"position", subscription.encode(), name.encode(), 3]
+
+
+def test_users_see_what_they_may(start: Callable[..., Node], tmp_path: Path) -> None:
+    """Who may only read some streams may follow them by a pattern, too, and goes on after a lost connection."""
+    shop = Users(start, tmp_path, f"user shop on {digest('secret')} %R~cart-* +@all\n")
+    (tmp_path / "password").write_text("secret")
+    (tmp_path / "password").chmod(0o600)
+    login = ["--connect", f"localhost:{shop.node.port}", "--user", "shop", "--password-file",
+             str(tmp_path / "password")]
+    with shop.client() as client:
+        for i in range(20):
+            client.ok("EAPPEND", f"{('cart', 'order')[i % 2]}-{i}", EVENTS[i % 3], "PAYLOAD", i)
+    done = subprocess.run([BINARY, "tail", *login, "order-*"], env=ENV, capture_output=True, text=True, timeout=30,
+                          check=False)
+    assert done.returncode == 1
+    assert "NOPERM" in done.stderr
+    with following(shop.node, "tail", *login, "cart-*", "--event", "Paid", "-n", "2") as line:
+        assert [int(line().split()[-1]) for _ in range(2)] == [10, 16]
+        shop.node.wait_child_replaced("netd", shop.node.kill_child("netd", signal.SIGKILL))
+        with shop.client() as client:
+            for i in range(20, 40):
+                client.ok("EAPPEND", f"{('cart', 'order')[i % 2]}-{i}", EVENTS[i % 3], "PAYLOAD", i)
+        assert sorted(int(line().split()[-1]) for _ in range(3)) == [22, 28, 34]
+
+
+# --- Servers that say what a test wants ---
+
+HELLO = b"%1\r\n$14\r\nnum_partitions\r\n:2\r\n"
+SUBSCRIBED = b"$4\r\nsome\r\n>3\r\n$9\r\nsubscribe\r\n$4\r\nsome\r\n:1\r\n"
+
+
+class Server:
+    """Answers commands by their names, and remembers them. None: it closes the connection."""
+
+    def __init__(self, port: int, answers: dict[bytes, list[bytes | None]]) -> None:
+        self.answers, self.commands = answers, []
+        self.socket = socket.create_server(("127.0.0.1", port))
+        self.thread = threading.Thread(target=self.serve, daemon=True)
+        self.thread.start()
+
+    def serve(self) -> None:
+        while True:
+            try:
+                connection, _ = self.socket.accept()
+            except OSError:
+                return
+            with connection:
+                self.talk(connection)
+
+    def talk(self, connection: socket.socket) -> None:
+        parser = Parser()
+        while data := connection.recv(65536):
+            parser.feed(data)
+            while (command := parser.next())[0]:
+                self.commands.append(command[1])
+                answers = self.answers[command[1][0]]
+                for part in answers.pop(0) if len(answers) > 1 else answers[0]:
+                    if part is None:
+                        return
+                    connection.sendall(part)
+
+
+@pytest.fixture
+def server(next_port: Callable[[], int]) -> Iterator[Callable[..., tuple[Server, list[str]]]]:
+    made = []
+
+    def make(answers: dict[bytes, list[list[bytes | None]]]) -> tuple[Server, list[str]]:
+        port = next_port()
+        made.append(Server(port, answers))
+        return made[-1], ["--connect", f"127.0.0.1:{port}"]
+
+    yield make
+    for one in made:
+        one.socket.shutdown(socket.SHUT_RDWR)
+        one.socket.close()
+
+
+def test_it_goes_on_behind_what_was_passed_over(server: Callable[..., tuple[Server, list[str]]]) -> None:
+    """The server tells how far it is, where a filter lets nothing through."""
+    position = b">4\r\n$8\r\nposition\r\n$4\r\nsome\r\n:1\r\n:70000\r\n"
+    mock, address = server({b"HELLO": [[HELLO]], b"EPSEQ": [[b":9\r\n"], [b"_\r\n"]],
+                            b"EPSUB": [[SUBSCRIBED, position, None], [b"-ERR enough\r\n"]]})
+    done = subprocess.run([BINARY, "tail", *address, "cart-*"], env=ENV, capture_output=True, text=True, timeout=30,
+                          check=False)
+    assert done.stderr == "sierradb: ERR enough\n"
+    first, second = (command for command in mock.commands if command[0] == b"EPSUB")
+    assert first[1:6] == [b"*", b"FROM", b"MAP", b"0=10", b"1=0"]
+    assert second[1:6] == [b"*", b"FROM", b"MAP", b"0=10", b"1=70000"]
+    assert second[-2:] == [b"MATCH", b"cart-*"]
+
+
+@pytest.mark.parametrize("args", [("cart-*",), ("cart-*", "-n", "3"), ("cart-1", "--event", "Paid")])
+def test_an_older_node(server: Callable[..., tuple[Server, list[str]]], args: tuple[str, ...]) -> None:
+    unknown = b"-INVALIDARG unexpected string '%s': expected FROM, WINDOW, FIELDS, each once, or end of input\r\n"
+    _, address = server({b"HELLO": [[HELLO]], b"EPSEQ": [[b":9\r\n"]], b"ESVER": [[b":9\r\n"]],
+                         b"EPSCAN": [[unknown % b"MATCH"]], b"EPSUB": [[unknown % b"MATCH"]],
+                         b"ESUB": [[unknown % b"EVENT"]]})
+    done = subprocess.run([BINARY, "tail", *address, *args], env=ENV, capture_output=True, text=True, timeout=30,
+                          check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr == ("sierradb: this node is of an older version, which knows no patterns and no --event: "
+                           "upgrade it, or name the streams\n")

@@ -1,0 +1,83 @@
+"""The console with users: each browser has the rights of its user, and no others."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from support.node import Node, wait_for
+from test_safe import second_address
+from test_web import JSON, Web
+
+Console = tuple[Node, int, Path]
+
+
+def write(path: Path, text: str) -> None:
+    new = path.with_suffix(".new")
+    new.write_text(text)
+    new.chmod(0o600)
+    new.replace(path)
+
+
+@pytest.fixture
+def console(start: Callable[..., Node], next_port: Callable[[], int], tmp_path: Path) -> Callable[[str], Console]:
+    def make(text: str) -> Console:
+        port, path = next_port(), tmp_path / "users.acl"
+        write(path, text)
+        node = start({"bucket.count": 1, "http.address": f"127.0.0.1:{port}", "network.users_file": path,
+                      "network.password": "right"}, password="right" if "default" not in text else None,
+                     wait="default" not in text)
+        wait_for("the console answers", lambda: answers(port))
+        return node, port, path
+
+    return make
+
+
+def answers(port: int) -> bool:
+    try:
+        return Web(port).get("/readyz")[0] == 200
+    except OSError:
+        return False
+
+
+def log_in(port: int, user: str, password: str, **options: str) -> Web:
+    web = Web(port)
+    status, text = web.post("/api/login", {"user": user, "password": password}, **options)
+    assert status == 200, text
+    return web
+
+
+def test_each_browser_has_its_users_rights(console: Callable[[str], Console]) -> None:
+    reader = "user reader on >one %R~order-* +@read +@connection\n"
+    _, port, path = console(reader)
+    admin = log_in(port, "default", "right", source=second_address())
+    admin.run("XADD", "order-1", "*", "a", "b")
+    admin.run("XADD", "secret-1", "*", "a", "b")
+    assert json.loads(admin.get("/api/watch")[1])["status"]["version"]
+    assert Web(port).get("/api/watch")[0] == 401
+    web = log_in(port, "reader", "one")
+    assert web.run("SCAN", "0") == ["0", ["order-1"]]
+    assert web.run("XLEN", "secret-1")["error"].startswith("NOPERM")
+    watched = json.loads(web.get("/api/watch")[1])
+    assert watched == {"login": True, "user": "reader", "missing": "+ecluster"}
+    # Its password is another one now: the page asks for it.
+    write(path, reader.replace(">one", ">two"))
+    wait_for("the session ends", lambda: web.post("/api/run", ["XLEN", "order-1"])[0] == 401, 2)
+    assert web.get("/api/watch")[0] == 401
+    assert web.post("/api/login", {"user": "reader", "password": "one"})[0] == 403
+
+
+def test_default_without_password_is_for_this_machine(console: Callable[[str], Console]) -> None:
+    """netd takes each browser for a program on its own machine, since webd is one."""
+    _, port, _ = console("user default on nopass ~* +@all\nuser reader on >one ~order-* +@all\n")
+    body = {"user": "default", "password": "x"}
+    assert Web(port).post("/api/login", body)[0] == 200
+    renamed = {**JSON, "Host": "evil.example"}
+    for options in ({"source": second_address()}, {"headers": renamed}):
+        status, text = Web(port).post("/api/login", body, **options)
+        assert status == 403 and "own machine" in text
+    # Nor does a user get there by another way.
+    web = log_in(port, "reader", "one", source=second_address())
+    for commands in (["RESET"], ["auth", "default", "x"], [["PING"], ["Hello", "2", "AUTH", "default", "x"]]):
+        assert web.post("/api/run", commands)[0] == 400, commands
+    assert web.run("XLEN", "secret-1")["error"].startswith("NOPERM")

@@ -1,0 +1,47 @@
+"""Nodes of a cluster tell each other of their users, and name those that have others."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from support.node import wait_for
+from test_cluster import Cluster, make_cluster  # noqa: F401
+
+USERS = "user shop on nopass ~order-* +@all\nuser default on nopass ~* +@all\n"
+
+
+def write(path: Path, text: str) -> None:
+    new = path.with_suffix(".new")
+    new.write_text(text)
+    new.chmod(0o600)
+    new.rename(path)
+
+
+def wait_problems(cluster: Cluster, node: int, expected: list[str]) -> None:
+    wait_for(f"node {node} says {expected}", lambda: cluster.report(node)["problems"] == expected, 20.0, 0.1)
+
+
+def test_a_node_with_other_users_is_named(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:  # noqa: F811
+    cluster = make_cluster()
+    files = [tmp_path / f"users{index}" for index in range(3)]
+    for node, file in zip(cluster.nodes, files, strict=True):
+        write(file, USERS)
+        node.config["network.users_file"] = file
+    cluster.start()
+    write(files[1], USERS.replace("~order-*", "~*"))
+    name = cluster.report(0)["nodes"][1]["name"]
+    problem = f"node 1 ({name}) has other users than node {{}}: bring the same network.users_file to all nodes"
+    for index in range(3):
+        wait_problems(cluster, index, [problem.format(2)])
+    node = cluster.nodes[2]
+    printed = " ".join(node.cli("cluster", "status", "-d", node.dir).stdout.split())
+    assert f"node 1 ({name}) has other users than node 2" in printed
+    assert 'sierradb_problems{reason="users_differ"} 1' in node.cli("metrics", "-d", node.dir).stdout
+    write(files[1], USERS)
+    for index in range(3):
+        wait_problems(cluster, index, [])
+    # One that has none of the cluster's users is named, too.
+    node.stop()
+    del node.config["network.users_file"]
+    node.start(wait=False)
+    wait_for("node 2 is named", lambda: any("node 2" in text and "other users" in text
+                                            for text in cluster.report(0)["problems"]), 20.0, 0.1)

@@ -1,0 +1,185 @@
+// Events as people see them: one row for each, which opens. What is stored is shown as it is stored: only line breaks
+// and indentation of JSON are the page's own.
+
+import {indented, isJson, membersOf} from "./json.js";
+import {run, textOf} from "./node.js";
+import {bytes, clock, copying, count, make, stamp, visible} from "./parts.js";
+
+const WHOLE_BYTES = 256 * 1024;  // so much comes without being asked for
+const COLOURED_CHARS = 256 * 1024, BLOCK_CHARS = 16 * 1024;
+
+// --- what the node sends: a text, {text, bytes} of a long one's begin, or {hex, bytes} of what is no text ---
+
+export const words = value => typeof value === "string" ? value : (value.text ?? value.hex.replace(/..(?=.)/g, "$& "));
+const size = value => (typeof value === "string" ? new Blob([value]).size : value.bytes);
+const isCut = value => value.text != null || (value.hex != null && value.hex.length < 2 * value.bytes);
+
+function decode(bytes) {
+  try {
+    return new TextDecoder("utf-8", {fatal: true, ignoreBOM: true}).decode(bytes);
+  } catch {
+    return {hex: Array.from(bytes, byte => byte.toString(16).padStart(2, "0")).join(""), bytes: bytes.length};
+  }
+}
+
+function encode(value) {
+  if (value.hex == null) return new TextEncoder().encode(value.text ?? value);
+  return Uint8Array.from(value.hex.match(/../g) ?? [], digits => parseInt(digits, 16));
+}
+
+// --- entries with fields of their own ---
+
+// XADD without event_name stores an event with this name. Its payload is the RESP array of names and values.
+export const ENTRY = "$entry";
+
+// [[name, value], ...]: of a payload that is cut, what is there.
+function fieldsOf(payload) {
+  const all = encode(payload), texts = [];
+  let at = all.indexOf(10) + 1;  // behind *6\r\n
+  for (let end; (end = all.indexOf(13, at)) > 0;) {
+    const start = end + 2, length = Number(decode(all.subarray(at + 1, end)));
+    texts.push(decode(all.subarray(start, start + length)));
+    at = start + length + 2;
+  }
+  return Array.from({length: Math.floor(texts.length / 2)}, (_, i) => texts.slice(2 * i, 2 * i + 2));
+}
+
+// As `sierradb tail --json` writes them: an object, where each name is a text and comes once.
+function fieldsJson(fields) {
+  const json = value => JSON.stringify(value.hex == null ? value : {hex: value.hex});
+  const names = new Set(fields.map(([name]) => name));
+  return fields.every(([name]) => typeof name === "string") && names.size === fields.length ?
+    `{${fields.map(field => field.map(json).join(":")).join(",")}}` :
+    `[${fields.flat().map(json).join(",")}]`;
+}
+
+// --- JSON ---
+
+// The keys of a payload that is a JSON object, or an entry's fields, as membersOf has them; null: it is something else.
+export async function members(e) {
+  const mayBe = e.event_name === ENTRY || /^\s*\{/.test(e.payload.text ?? "");
+  const payload = isCut(e.payload) && mayBe ? decode(await textOf(e.event_id, "payload")) : e.payload;
+  if (e.event_name === ENTRY) return membersOf(fieldsJson(fieldsOf(payload)));
+  return payload === "" ? [] : typeof payload === "string" ? membersOf(payload) : null;
+}
+
+// parts: [text, kind].
+export const coloured = parts => parts.map(([part, kind]) => make(kind ? "span." + kind : "span", visible(part, true)));
+
+function shown(value) {
+  const parts = typeof value === "string" && isJson(value) ? indented(value) : [[words(value)]];
+  const text = visible(parts.map(([part]) => part).join(""), true);
+  return make("pre", {tabindex: "0"}, text.length > COLOURED_CHARS ? blocks(text) : coloured(parts));
+}
+
+// A browser lays out blocks when they are scrolled to; a text of some MiB in one piece would stop it for seconds.
+function blocks(text) {
+  const found = [];
+  for (let at = 0, end; at < text.length; at = end + (text[end] === "\n")) {
+    end = text.indexOf("\n", at + BLOCK_CHARS);
+    if (end < 0 || end > at + 2 * BLOCK_CHARS) end = at + 2 * BLOCK_CHARS;
+    if (/[\udc00-\udfff]/.test(text[end])) end++;  // the second half of a character
+    found.push(make("span.block", text.slice(at, end)));
+  }
+  return found;
+}
+
+// --- rows ---
+
+const quoted = text => (/^[^\s"']+$/.test(text) ? text : JSON.stringify(text));
+
+// An event in one line, behind its name.
+export function brief(e) {
+  if (e.event_name !== ENTRY) return words(e.payload);
+  return fieldsOf(e.payload).flat().map(text => quoted(words(text))).join(" ");
+}
+
+// The begin of an event's line, or the place where it has this text, with a mark.
+function excerpt(e, wanted) {
+  const plain = text => visible(text.replace(/\s+/g, " ")),
+        lower = text => text.replace(/[A-Z]/g, c => c.toLowerCase());
+  for (const [label, text] of wanted ? [["", brief(e)], ["metadata: ", words(e.metadata)]] : []) {
+    const at = lower(text).indexOf(lower(wanted)), end = at + wanted.length, from = at > 40 ? at - 24 : 0;
+    if (at >= 0)
+      return [
+        label, from > 0 && "…", plain(text.slice(from, at)), make("mark", plain(text.slice(at, end))),
+        plain(text.slice(end, end + 200))
+      ];
+  }
+  return plain(brief(e).slice(0, 200));
+}
+
+// One row, which opens. stream: also tell which one. wanted: a text that somebody looks for.
+export function eventRow(e, stream, wanted) {
+  const time = make("time", stamp(e.timestamp)), isEntry = e.event_name === ENTRY, text = excerpt(e, wanted);
+  const what = [
+    make("span.version", {title: "version"}, e.stream_version),
+    !isEntry && (e.event_name ? make("span.name", visible(e.event_name)) : make("span.name.dim", "without a name")),
+    make(isEntry ? "span.payload.fields" : "span.payload", isCut(e.payload) && bytes(e.payload.bytes) + "  ", text)
+  ];
+  const row = make("details.event",
+    make("summary", stream ? [time, make("span.stream", visible(words(e.stream_id))), what] : [what, time]));
+  row.ontoggle = () => row.open && row.children.length === 1 && row.append(inside(e, stream));
+  return row;
+}
+
+// A stream that was given a partition key of its own has that before its name.
+function streamLink(e) {
+  const address = name => "#streams/" + encodeURIComponent(name);
+  const link = make("a", {href: address(e.stream_id)}, visible(e.stream_id));
+  run("ESCAN", e.stream_id, e.stream_version, e.stream_version, "FIELDS", 1, "event_id").then(reply => {
+    if (reply.at(-1)[0]?.[0] !== e.event_id) link.href = address(`{${e.partition_key}}${e.stream_id}`);
+  }, () => {});
+  return link;
+}
+
+function inside(e, stream) {
+  const facts = [
+    e.event_name.length > 20 && ["Event", visible(e.event_name)], stream && ["Stream", streamLink(e)],
+    ["Event id", e.event_id], ["Transaction", e.transaction_id],
+    ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`], ["Stored", clock(e.timestamp)]
+  ];
+  return make("div.inside",
+    e.event_name === ENTRY ? part(e, "payload", "Fields") : size(e.payload) > 0 && part(e, "payload", "Payload"),
+    size(e.metadata) > 0 && part(e, "metadata", "Metadata"),
+    size(e.payload) === 0 && make("p.dim", "It has no payload."),
+    make("dl", facts.filter(Boolean).map(([name, value]) => make("div", make("dt", name), make("dd", value)))));
+}
+
+const line = ([name, value]) => make("div", make("dt", visible(words(name))), make("dd", shown(value)));
+
+// The payload or the metadata: of a large one the begin, until somebody wants the rest.
+function part(e, of, title) {
+  const place = make("section"), isEntry = e.event_name === ENTRY;
+  const whole = async () => {
+    if (isCut(e[of])) e[of] = decode(await textOf(e.event_id, of));
+    return e[of];
+  };
+  const copy = copying(async () => {
+    const value = await whole();
+    return isEntry ? fieldsJson(fieldsOf(value)) : (value.hex ?? value);
+  });
+  const save = make("button.quiet", {type: "button"}, "Save");
+  save.onclick = () => whole().then(value => saveAs(e, of, value), () => (save.textContent = "Not saved"));
+  const draw = () => {
+    const value = e[of], more = make("button.quiet", {type: "button"}, "Show all");
+    const notes = [bytes(size(value)), value.hex != null && !isEntry && "not text: in hex", isCut(value) && "cut here"];
+    const fail = error => more.replaceWith(make("span.wrong", {role: "alert"}, error.message));
+    more.onclick = () => whole().then(draw, fail);
+    place.replaceChildren(make("div.head", make("h3", title, make("small", notes.filter(Boolean).join(", "))),
+                            isCut(value) && more, copy, save),
+      isEntry ? make("dl.fields", fieldsOf(value).map(line)) : shown(value));
+  };
+  draw();
+  if (isCut(e[of]) && e[of].bytes <= WHOLE_BYTES) whole().then(draw, () => {});  // the begin stays
+  return place;
+}
+
+// All its bytes, as they are stored.
+function saveAs(e, of, value) {
+  const kind = value.hex != null || e.event_name === ENTRY ? "bin" : isJson(value) ? "json" : "txt";
+  const name = `${e.stream_id}-${e.stream_version}-${of}.${kind}`.replace(/[^\w.-]/g, "_");
+  const href = URL.createObjectURL(new Blob([encode(value)], {type: "application/octet-stream"}));
+  make("a", {href, download: name}).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60e3);
+}

@@ -1,0 +1,156 @@
+// One field finds everything: a stream, an event by its id, a piece of a name, a text in payloads.
+
+import {eventRow} from "./events.js";
+import {counting, eventList, nameLink} from "./names.js";
+import {pairs, run, sierradb} from "./node.js";
+import {decoded, make, show, some, visible} from "./parts.js";
+import {anyCase, namesLike, progress, Search} from "./search.js";
+import {exactly, streamRow} from "./streams.js";
+
+export const title = "Find";
+export const unlisted = true;
+const STREAMS = 12, NAMES = 12, TEXT_BYTES_MAX = 255;
+const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const PERIODS = {
+  "": "At any time",
+  "1h": "In the last hour",
+  "1d": "In the last day",
+  "7d": "In the last week"
+};
+
+// --- what is asked for: #find/tea?event=Paid&since=1d, or since and until as 2026-12-24T18:30 ---
+
+export function asked() {
+  const [, text = "", rest] = location.hash.match(/^#find\/?([^?]*)\??(.*)$/) ?? [];
+  const {event = "", since = "", until = ""} = Object.fromEntries(new URLSearchParams(rest));
+  return {text: decoded(text), event, since, until};
+}
+
+export function address({text, ...rest}) {
+  const query = String(new URLSearchParams(Object.entries(rest).filter(([, value]) => value)));
+  return `#find/${encodeURIComponent(text)}${query && "?" + query}`;
+}
+
+export function shell() {
+  const {text, ...rest} = asked();
+  const options = Object.entries(rest).flatMap(([name, value]) => (value ? ["--" + name, value] : []));
+  return sierradb("find", ...options, ...(text.startsWith("-") ? ["--"] : []), ...(text ? [text] : []));
+}
+
+function moment(text) {
+  const [, number, unit] = text.match(/^(\d+)([hd])$/) ?? [];
+  return Math.max(0, number ? Date.now() - number * (unit === "h" ? 3600e3 : 86400e3) : new Date(text).getTime());
+}
+
+const narrowing = ({event, since, until}) => [event ? ["EVENT", 1, event] : [], since ? ["SINCE", moment(since)] : [],
+  until ? ["UNTIL", moment(until)] : []].flat();
+
+// --- the screen ---
+
+let restart;
+
+export function open(main) {
+  const event = make("input", {type: "search", placeholder: "Any event", autocomplete: "off", spellcheck: "false"});
+  const period = make("select", Object.entries(PERIODS).map(([value, text]) => make("option", {value}, text)),
+    make("option", {value: "range"}, "From … to …"));
+  const since = make("input", {type: "datetime-local"}), until = make("input", {type: "datetime-local"});
+  const range = [make("label", "From", since), make("label", "To", until)];
+  const heading = make("h1"), how = make("div"), results = make("div");
+  let close;
+  const narrow = () => {
+    const isRange = period.value === "range";
+    range.forEach(label => (label.hidden = !isRange));
+    const times = isRange ? {since: since.value, until: until.value} : {since: period.value};
+    location.hash = address({text: asked().text, event: event.value.trim(), ...times});
+  };
+  restart = () => {
+    const wanted = asked(), isRange = wanted.until !== "" || !(wanted.since in PERIODS);
+    event.value = wanted.event;
+    const isBegun = period.value === "range" && !since.value && !until.value && !wanted.since;  // no time is typed yet
+    period.value = isRange || isBegun ? "range" : wanted.since;
+    [since.value, until.value] = isRange ? [wanted.since, wanted.until] : ["", ""];
+    range.forEach(label => (label.hidden = period.value !== "range"));
+    heading.textContent = wanted.text ? `Find “${visible(wanted.text)}”` : title;
+    close?.();
+    how.replaceChildren();
+    close = look(results, how, wanted);
+  };
+  main.append(heading,
+    make("form.narrow", {onchange: narrow, onsubmit: event => event.preventDefault()},
+      make("label", "Name of the event", event), make("label", "Time", period), range, how),
+    results);
+  restart();
+  return () => close?.();
+}
+
+export function move() {
+  restart();
+  return true;
+}
+
+// Fills `place` as the results come, and `how` with how far it is; returns what ends that.
+function look(place, how, wanted) {
+  const {text} = wanted, narrowed = narrowing(wanted);
+  const empty = (...words) => place.replaceChildren(make("p.empty", {role: "status"}, words));
+  if (!text && narrowed.length === 0)
+    return empty("Type a stream, an event id, a piece of a name, or a text in payloads.");
+  if (new Blob([text]).size > TEXT_BYTES_MAX)
+    return empty(`This is too long: a text has up to ${TEXT_BYTES_MAX} bytes.`);
+  const streams = new Map(), names = new Map(), isEarlier = narrowed.length > 0;
+  const [exact, byId, lists, heading, end] = Array.from({length: 5}, () => make("div"));
+  let rows = STREAMS, pending = Boolean(text), theStream = null;
+  const take = page => page.forEach(row => streams.has(row.stream) || streams.set(row.stream, {...row, isEarlier}));
+  const pattern = anyCase(namesLike(text));
+  const events = eventList([...(text ? ["TEXT", text] : []), ...narrowed], draw, text);
+  const byName = text && pattern.length <= 256 && new Search(["ESTREAMS", "MATCH", pattern, ...narrowed], take, draw);
+  const kinds = text && narrowed.length === 0 && counting(names, draw);
+  const searches = [events.search, byName, kinds].filter(Boolean);
+  const more = () => {
+    rows += 4 * STREAMS;
+    byName.go();
+  };
+
+  function draw() {
+    const others = [...streams.values()].filter(row => row.stream !== theStream?.stream);
+    const named = [...names.values()].filter(e => e.event_name.toLowerCase().includes(text.toLowerCase()));
+    const nothing = !theStream && !byId.hasChildNodes() && others.length + named.length + events.found() === 0;
+    show(how, progress(searches));
+    show(exact, theStream && [make("h2", "The stream of this name"), make("div.hits.exact", streamRow(theStream))]);
+    show(lists,
+      others.length > 0 &&
+        [
+          make("h2", "Streams with this in their names"),
+          make("div.hits", others.slice(0, rows).map(row => streamRow(row))),
+          others.length > rows && make("button.quiet.more", {type: "button", onclick: more}, "More streams")
+        ],
+      named.length > 0 && [
+        make("h2", "Names of events"),
+        make("div.hits", named.slice(0, NAMES).map(e => nameLink(e.event_name, make("small", some(e.events, "event")))))
+      ]);
+    show(
+      heading, events.found() > 0 && make("h2", text ? "Events with this text, the newest first" : "The newest first"));
+    show(end,
+      nothing && !pending && searches.every(search => search.done) &&
+        make("div.empty", {role: "status"}, make("h2", "Nothing was found"),
+          make("p",
+            narrowed.length > 0 ? "Perhaps at another time, or in events of another name." :
+                                  "No stream, event id, name, payload or metadata has this text.")));
+  }
+
+  place.replaceChildren(exact, byId, lists, heading, events.element, end);
+  if (text)
+    Promise.all([exactly(text), UUID.test(text) && run("EGET", text).catch(() => null)]).then(([stream, event]) => {
+      if (!exact.isConnected) return;
+      [theStream, pending] = [stream, false];
+      if (event) {
+        const row = eventRow(pairs(event), true);
+        byId.append(make("h2", "The event with this id"), make("div.of-all", make("div.events", row)));
+        row.open = true;
+      }
+      draw();
+    });
+  events.go();
+  if (byName) byName.go(() => streams.size > rows + 1);
+  if (kinds) kinds.go(() => false);
+  return () => searches.forEach(search => search.close());
+}

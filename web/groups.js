@@ -1,0 +1,213 @@
+// The consumer groups of the cluster; of one of them, its consumers and its parked events.
+
+import {eventRow} from "./events.js";
+import {ask, pairs, redisCli} from "./node.js";
+import {copyable, count, decoded, make, seconds, show, some, table, visible} from "./parts.js";
+
+export const title = "Groups";
+const PARKED = "$parked";
+const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
+const OLD_MS = 600000;                       // as the alert GroupStuck
+
+// An address names a group as INFO does: key and name with their escapes, and a space between them.
+const groupOf = address => address.split(" ").map(decoded);
+
+export function shell(address) {
+  return address ? redisCli("XPENDING", ...groupOf(address), "-", "+", PARKED_MAX, PARKED) : redisCli("INFO", "groups");
+}
+
+// Asks once a second, and at once after a button was pressed.
+export function open(main, address) {
+  const view = address ? new Detail(main, ...groupOf(address), look) : new List(main);
+  let timer, turn = 0;
+  async function look() {
+    const mine = ++turn;
+    clearTimeout(timer);
+    const draw = document.hidden ? null : await view.read().catch(error => () => view.fail(error));
+    if (mine !== turn) return;
+    draw?.();
+    timer = setTimeout(look, 1000);
+  }
+  look();
+  return () => {
+    turn++;
+    clearTimeout(timer);
+  };
+}
+
+// --- what the node says ---
+
+// right: what a user needs for the command, beside the command itself.
+async function command(right, ...words) {
+  const reply = await ask("/api/run", words.map(String));
+  if (!reply?.error) return reply;
+  const needs = `+${words[0].toLowerCase()}${right && " and " + visible(right)}`;
+  const refusal = `This user has no right to do this. It takes ${needs} in network.users_file.`;
+  throw new Error(String(reply.error).startsWith("NOPERM") ? refusal : textOf(reply.error));
+}
+
+// Of a long text only the begin comes, and in hex if it isn't UTF-8.
+function textOf(value) {
+  if (value.hex == null) return value.text ?? value;
+  return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
+}
+
+// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms}], isCut}
+async function overview() {
+  const reply = await command("", "INFO", "groups");
+  const groups = [...textOf(reply).matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)];
+  return {groups: groups.map(([, line]) => figuresOf(line)), isCut: reply.bytes > (reply.hex?.length ?? 0) / 2};
+}
+
+function figuresOf(line) {
+  const {key, name, ...numbers} = Object.fromEntries(line.split(",").map(field => field.split("=")));
+  const figures = Object.entries(numbers).map(([field, value]) => [field, Number(value)]);
+  return {address: `${key} ${name}`, key: decoded(key), name: decoded(name), ...Object.fromEntries(figures)};
+}
+
+const isLate = group => group.oldest_ms > OLD_MS || (group.lag > 0 && group.consumers === 0);
+const level = group => (group.parked ? "bad" : isLate(group) ? "soon" : "good");
+const oldest = group => (group.pending || group.parked ? seconds(Math.max(group.oldest_ms, 1) / 1000) : "–");
+const parked = group => (group.parked ? make("span.wrong", count(group.parked)) : "0");
+const problem = error => make("p.wrong", {role: "alert"}, visible(error.message));
+
+// --- all groups ---
+
+class List {
+  constructor(main) {
+    this.main = main;
+    show(main, make("h1", title));
+  }
+
+  async read() {
+    const {groups, isCut} = await overview();
+    groups.sort((a, b) => !a.parked - !b.parked || a.name.localeCompare(b.name) || a.key.localeCompare(b.key));
+    return () => show(this.main, make("h1", title), groups.length ? listed(groups, isCut) : nothing());
+  }
+
+  fail(error) {
+    show(this.main, make("h1", title), problem(error));
+  }
+}
+
+function listed(groups, isCut) {
+  const stuck = groups.filter(group => group.parked).length;
+  const who = group => make("span.who", make("span.sign." + level(group)),
+    make("a.row", {href: "#groups/" + encodeURIComponent(group.address)}, visible(group.name) || "without a name"),
+    make("small", visible(group.key)));
+  const row =
+    group => [who(group), count(group.lag), count(group.pending), parked(group), oldest(group), count(group.consumers)];
+  return [
+    make("p.lead", stuck ? `${some(stuck, "group has", "groups have")} parked events, which wait for you. ` : "",
+      "Lag is what a group hasn't been given yet; pending is what it hasn't acknowledged."),
+    table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"], groups.map(row)),
+    isCut && make("p.dim", `These are the first ${count(groups.length)}. The command below prints all of them.`)
+  ];
+}
+
+const nothing = () => make("div.empty", make("h2", "There are no groups yet"),
+  make("p", "A group follows events, and the node keeps its position. Several workers can share its work:"),
+  make("p.line", copyable(redisCli("XGROUP", "CREATE", "$ce-order", "billing", 0))));
+
+// --- one group ---
+
+class Detail {
+  constructor(main, key, name, look) {
+    Object.assign(this, {key, name: name ?? "", look});
+    this.items = new Map();  // by id: a parked event's element stays, so that it stays open
+    this.facts = make("div");
+    this.parkedHead = make("div");
+    this.refusal = make("div");
+    this.parked = make("div.events");
+    this.consumers = make("div");
+    main.append(make("p", make("a", {href: "#groups"}, "All groups")), make("h1", visible(this.name)),
+      make("p.dim", "follows ", make("code", visible(key))), this.facts, this.parkedHead, this.refusal, this.parked,
+      this.consumers);
+  }
+
+  async read() {
+    const {key, name} = this, right = "%R~" + key;
+    const [consumers, held, all] = await Promise.all([
+      command(right, "XINFO", "CONSUMERS", key, name),
+      command(right, "XPENDING", key, name, "-", "+", PARKED_MAX, PARKED), overview().catch(() => null)
+    ]);
+    const items = await Promise.all(held.map(async ([id, , , tries]) => [id, await this.item(id, tries)]));
+    const group = all?.groups.find(group => group.key === key && group.name === name);
+    return () => {
+      show(this.facts, group && facts(group));
+      this.drawParked(new Map(items), group?.parked ?? items.length);
+      show(this.consumers, make("h2", "Consumers"), workers(consumers.map(pairs).filter(c => c.name !== PARKED)));
+    };
+  }
+
+  fail(error) {
+    const isGone = /^(NOGROUP|ERR no such key)/.test(error.message);
+    show(this.facts, isGone ? make("p.empty", "There is no such group.") : problem(error));
+    for (const place of [this.parkedHead, this.parked, this.consumers]) place.replaceChildren();
+  }
+
+  drawParked(items, total) {
+    const again = () => this.act("XGROUP", "DELCONSUMER", this.key, this.name, PARKED);
+    const shown = items.size < total ? ` These are the first ${items.size} of ${count(total)}.` : "";
+    show(this.parkedHead, items.size > 0 && [
+      make("h2", "Parked events"),
+      make("p.act",
+        make("span.dim", "The group has given up on them. Later events of their streams wait behind them." + shown),
+        total > 1 && make("button.quiet", {type: "button", onclick: again}, "Try all again"))
+    ]);
+    const wanted = [...items.values()];
+    for (const element of [...this.parked.children])
+      if (!wanted.includes(element)) element.remove();
+    wanted.forEach((element, i) => this.parked.children[i] === element ||
+        this.parked.insertBefore(element, this.parked.children[i] ?? null));
+    this.items = items;
+  }
+
+  async item(id, tries) {
+    if (this.items.has(id)) return this.items.get(id);
+    const {key, name} = this, event = await eventOf(key, id).catch(() => null);
+    const again = () => this.act("XNACK", key, name, "SILENT", "IDS", 1, id);
+    const skip = () =>
+      confirm(`Skip the event ${id}? This group will never get it.`) && this.act("XACK", key, name, id);
+    const button = (text, onclick) =>
+      make("button.quiet", {type: "button", "aria-label": `${text}: ${id}`, onclick}, text);
+    return make("div.parked", event && eventRow(event, true),
+      make("p.act", make("span.dim", make("code", id), ` was given ${tries === 1 ? "once" : some(tries, "time")}`),
+        button("Try again", again), button("Skip", skip)));
+  }
+
+  async act(...words) {
+    try {
+      await command("%W~" + this.key, ...words);
+      show(this.refusal);
+      this.facts.closest("main")?.focus({preventScroll: true});  // the button is about to go
+    } catch (error) {
+      show(this.refusal, problem(error));
+    }
+    this.look();
+  }
+}
+
+// Only groups of keys with $ park events. Those of one partition have other ids than those of many.
+async function eventOf(key, id) {
+  const [first, second] = id.split("-").map(Number), [, only] = key.match(/^\$partition-(\d+)$/) ?? [];
+  const [partition, sequence] = only ? [only, first] : [first, second - 1];
+  return pairs(pairs(await command("", "EPSCAN", partition, sequence, sequence)).events[0]);
+}
+
+const facts = group => make("dl.facts", [
+  ["Lag", count(group.lag)], ["Pending", count(group.pending)], ["Parked", parked(group)], ["Oldest", oldest(group)]
+].map(([name, value]) => make("div", make("dt", name), make("dd", value))));
+
+function workers(consumers) {
+  if (consumers.length === 0) return make("p.dim", "Nobody has asked for events within a day.");
+  consumers.sort((a, b) => b.pending - a.pending);
+  const row = ({name,
+    pending,
+    idle}) => [visible(textOf(name)), count(pending), idle < 2000 ? "just now" : seconds(idle / 1000) + " ago"];
+  return [
+    table("Consumers", ["Consumer", "Pending#", "Last asked#"], consumers.slice(0, CONSUMERS_MAX).map(row)),
+    consumers.length > CONSUMERS_MAX &&
+      make("p.dim", `${count(consumers.length - CONSUMERS_MAX)} more have fewer events.`)
+  ];
+}

@@ -1,0 +1,56 @@
+// JSON as it is stored. JSON.parse would change numbers, the order of keys, and keys that come twice: here it stays
+// text.
+
+export const isJson = text => {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+};
+
+// json: one that isJson.
+function tokensOf(json) {
+  const next = /["[\]{},:]|[-+.\w]+/g, tokens = [];
+  for (let match; (match = next.exec(json));) {
+    if (match[0] === "\"") {
+      let end = match.index + 1;
+      while (json[end] !== "\"") end += json[end] === "\\" ? 2 : 1;
+      next.lastIndex = end + 1;
+    }
+    tokens.push(json.slice(match.index, next.lastIndex));
+  }
+  return tokens;
+}
+
+// In lines, in parts: [text, kind]. depth: of the first line.
+export function indented(json, depth = 0) {
+  const tokens = tokensOf(json), parts = [];
+  tokens.forEach((token, i) => {
+    const closes = "}]".includes(token), before = tokens[i - 1] ?? ":";
+    const beginsLine = closes ? !"{[".includes(before) : "{[,".includes(before);
+    if (closes) depth--;
+    if (beginsLine) parts.push([`\n${"  ".repeat(Math.min(depth, 40))}`]);
+    if ("{[".includes(token)) depth++;
+    if (token[0] === "\"") parts.push([token, tokens[i + 1] === ":" ? "key" : "text"]);
+    else parts.push([token, /^[-\w]/.test(token) && "number"]);
+    if (token === ":") parts.push([" "]);
+  });
+  return parts;
+}
+
+// [[key, value], ...] of an object, both as JSON; null: the text is something else.
+export function membersOf(text) {
+  if (!/^\s*\{/.test(text) || !isJson(text)) return null;
+  const members = [];
+  let depth = 0;
+  for (const token of tokensOf(text).slice(1, -1)) {
+    const last = members.at(-1);
+    if (depth === 0 && (last === undefined || last.ended)) members.push({key: token, value: ""});
+    else if (depth === 0 && token === ",") last.ended = true;
+    else if (depth > 0 || token !== ":") last.value += token;
+    depth += "{[".includes(token) - "}]".includes(token);
+  }
+  return members.map(({key, value}) => [key, value]);
+}

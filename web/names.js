@@ -1,0 +1,89 @@
+// Which events there are: their names with counts, sizes and times, and the newest ones of a name.
+
+import {ENTRY, eventRow} from "./events.js";
+import {sierradb} from "./node.js";
+import {ago, bytes, clockSeconds, count, make, show, some, table, visible} from "./parts.js";
+import {progress, Search} from "./search.js";
+
+export const title = "Events";
+const ROWS = 200, EVENTS = 50;
+const NAMELESS = "\"\"";  // in the address
+
+const nameOf = argument => (argument === NAMELESS ? "" : argument);
+export const shell = name => (name ? sierradb("find", "--event", nameOf(name), "-n", EVENTS) : sierradb("events"));
+
+const label = name => (name === ENTRY ? "Entries with fields of their own" : visible(name) || "Without a name");
+export const nameLink = (name, ...rest) =>
+  make("a.row", {href: "#events/" + encodeURIComponent(name || NAMELESS)}, make("span", label(name)), rest);
+
+// A search that adds its pages up in `names`.
+export function counting(names, changed) {
+  const take = row => {
+    const sum = names.get(row.event_name) ?? {...row, events: 0, bytes: 0};
+    sum.events += row.events;
+    sum.bytes += row.bytes;
+    sum.first_timestamp = Math.min(sum.first_timestamp, row.first_timestamp);
+    sum.last_timestamp = Math.max(sum.last_timestamp, row.last_timestamp);
+    names.set(row.event_name, sum);
+  };
+  return new Search(["ENAMES"], page => page.forEach(take), changed);
+}
+
+export const open = (main, name) => (name ? openNewest(main, nameOf(name)) : openAll(main));
+
+function openAll(main) {
+  const names = new Map(), search = counting(names, () => draw());
+  let rows = ROWS;
+  const more = () => {
+    rows += ROWS;
+    draw();
+  };
+  function draw() {
+    const all = [...names.values()].sort((a, b) => b.events - a.events), sum = of => all.reduce((n, e) => n + e[of], 0);
+    const summary = `${some(sum("events"), "event")} with ${some(all.length, "name")} take ${bytes(sum("bytes"))}`;
+    const row = e => [nameLink(e.event_name), count(e.events),
+      make("span.share", {"aria-hidden": "true", "--part": (e.events / all[0].events).toFixed(3)}), bytes(e.bytes),
+      bytes(e.bytes / e.events), clockSeconds(e.first_timestamp),
+      make("span", {title: clockSeconds(e.last_timestamp)}, ago(e.last_timestamp))];
+    const columns = ["Name", "Events#", "Share", "Size#", "Each#", "First#", "Latest#"];
+    show(main, make("div.top", make("h1", title), make("div", progress([search], "events can be counted"))),
+      make("p.lead", all.length > 0 && summary + (search.done ? " in the log." : " so far.")),
+      all.length > 0 && table("Names of events", columns, all.slice(0, rows).map(row)),
+      all.length > rows && make("button.quiet.more", {type: "button", onclick: more}, "More"),
+      search.done && all.length === 0 &&
+        make("div.empty", make("h2", "There are no events yet"),
+          make("p", "An event's name says what has happened, such as OrderPaid. Here you will see all names.")));
+  }
+  search.go(() => false);
+  return () => search.close();
+}
+
+// Events that a search finds, some at a time: {element, search, found()}. text: is marked in them.
+export function eventList(args, changed, text) {
+  const rows = make("div.events"), more = make("button.quiet", {type: "button", hidden: true}, "Older events");
+  const found = () => rows.childElementCount;
+  const search = new Search(
+    ["EFIND", ...args, "COUNT", EVENTS], page => rows.append(...page.map(e => eventRow(e, true, text))), () => {
+      more.hidden = search.done || search.running || search.stopped || search.error !== null;
+      changed();
+    });
+  const go = (more.onclick = () => {
+    const wanted = found() + EVENTS;
+    search.go(() => found() >= wanted);
+  });
+  return {element: make("div.of-all", rows, more), search, found, go};
+}
+
+function openNewest(main, name) {
+  const how = make("div"), end = make("div");
+  const list = eventList(["EVENT", 1, name], () => {
+    show(how, progress([list.search]));
+    show(end, list.search.done && list.found() === 0 && make("p.empty", {role: "status"}, "No event has this name."));
+  });
+  main.append(make("a", {href: "#events"}, "All events"), make("div.top", make("h1", label(name)), how),
+    make("p.lead", "The newest ones first. ",
+      /^[^,*]+$/.test(name) && make("a", {href: "#live/?events=" + encodeURIComponent(name)}, "Follow them live")),
+    list.element, end);
+  list.go();
+  return () => list.search.close();
+}

@@ -1,0 +1,92 @@
+// A command with a cursor, asked page by page: how far it is, and a way to stop it.
+
+import {buckets, glob, isStuck, pairs, run} from "./node.js";
+import {make, visible} from "./parts.js";
+
+const AGAIN_MS = 1000;
+// Asking again wouldn't help.
+const FINAL = /^(This user|INVALIDARG|ERR|READERR|TRYAGAIN node \d+ runs)/;
+
+export class Search {
+  // command: without its cursor. take(rows) gets each page; changed() is called whenever there is news.
+  constructor([name, ...args], take, changed) {
+    Object.assign(this, {name, args, take, changed, cursor: "0", percent: 0});
+    Object.assign(this, {running: false, asking: false, done: false, stopped: false, closed: false, error: null});
+  }
+
+  // Goes on until enough() or the end. Who doesn't answer is asked again.
+  async go(enough = this.enough) {
+    Object.assign(this, {enough, running: true, stopped: false, error: null});
+    if (this.asking) return this.changed();  // it was stopped and goes on before its page has come
+    this.asking = true;
+    this.changed();
+    while (this.running && !this.done && !this.enough()) {
+      await this.page();
+      if (this.closed) return;
+      this.changed();
+      if (this.error && this.running) await new Promise(done => setTimeout(done, AGAIN_MS));
+    }
+    this.running = this.asking = false;
+    if (!this.closed) this.changed();
+  }
+
+  async page() {
+    try {
+      const reply = await run(this.name, this.cursor, ...this.args);
+      if (this.closed) return;
+      const isScan = this.name === "SCAN", {cursor = reply[0], percent} = isScan ? {} : pairs(reply);
+      Object.assign(this, {cursor, percent: Math.max(percent, this.percent), done: cursor === "0", error: null});
+      this.take(isScan ? reply[1].map(stream => ({stream})) : reply.at(-1).map(pairs));
+    } catch (error) {
+      this.error = error.message;
+      this.running &&= !FINAL.test(error.message);
+    }
+  }
+
+  stop() {
+    this.stopped = this.running;
+    this.running = false;
+    this.changed();
+  }
+
+  // Nobody looks any more.
+  close() {
+    this.running = false;
+    this.closed = true;
+  }
+}
+
+// A search goes through all buckets, so it waits for each.
+function stuck() {
+  const which = buckets().map(p => p.index).filter(isStuck);
+  if (which.length === 0) return "";
+  return which.length === 1 ? `bucket ${which[0]} doesn't answer` : `buckets ${which.join(", ")} don't answer`;
+}
+
+// How far some searches are together; null where they are neither at work nor stopped. what: "streams can be listed".
+export function progress(searches, what = "events can be searched") {
+  const open = searches.filter(search => search.running || search.stopped);
+  const failed = searches.find(search => search.error && !search.stopped);
+  const button = (text, does) => make("button.quiet", {type: "button", onclick: () => open.forEach(does)}, text);
+  if (failed && !failed.running)
+    return make("p.progress.wrong", {role: "alert"}, visible(failed.error.replace(/^[A-Z]{3,} /, "")));
+  if (open.length === 0) return null;
+  const percent = Math.min(...open.map(search => search.percent)), known = !isNaN(percent);
+  const running = open.some(search => search.running), far = known ? ` ${percent} %` : "";
+  const text = failed ? `Not all ${what}: ${stuck() || visible(failed.error)}. Trying again …` :
+    running ? `Searching …${far}` :
+              `Stopped${known ? " at" : ""}${far}.`;
+  return make(running && !failed ? "div.progress.late" : "div.progress",
+    make("progress", {max: 100, value: known && percent, "aria-label": "Searched"}),
+    make("span", {role: "status"}, text),
+    running ? button("Stop", search => search.stop()) : button("Go on", search => search.go()));
+}
+
+// Names that have the text in them. With a *, which stands for anything, the whole name must fit.
+export const namesLike = text => (text.includes("*") ? glob(text) : `*${glob(text)}*`.replace("**", "*"));
+
+// The same, in capital or small letters, as far as a pattern has room for that.
+export function anyCase(pattern) {
+  const both = pattern.replace(/[a-z]/gi, c => `[${c.toLowerCase()}${c.toUpperCase()}]`);
+  return new Blob([both]).size <= 256 ? both : pattern;
+}

@@ -1,0 +1,185 @@
+// One stream: its events from the newest one on, as a line of time, and its state at any of them.
+
+import {coloured, eventRow, members} from "./events.js";
+import {indented} from "./json.js";
+import {pairs, redisCli, run} from "./node.js";
+import {ago, clock, clockSeconds, copyable, copying, count, make, show, some, stamp, visible} from "./parts.js";
+import {write} from "./write.js";
+
+export const EVENTS = 50;
+const PAGE = 500;          // events that are merged at a time
+const UNASKED_MAX = 2000;  // so many are read for the state without somebody asking for it
+const KEYS_MAX = 1000;     // of a state that is shown, or kept for later
+const FIELDS = ["event_id", "stream_version", "event_name", "timestamp", "payload"];
+
+// --- the state ---
+
+// Later payloads replace the keys of earlier ones. A state is {next, keys, others}: the version that comes next, for
+// each key [key, value, version that has set it], and how many payloads were no objects.
+class Merge {
+  constructor(stream) {
+    Object.assign(this, {stream, kept: [{next: 0, keys: new Map(), others: 0}], page: []});
+  }
+
+  nearest(version) {
+    return this.kept.reduce((best, state) => (state.next <= version && state.next > best.next ? state : best));
+  }
+
+  // goesOn(next) is asked before each page; null: it has said no.
+  async upTo(version, goesOn) {
+    const from = this.nearest(version), state = {...from, keys: new Map(from.keys)};
+    while (state.next <= version) {
+      if (!goesOn(state.next)) return null;
+      if (state.keys.size <= KEYS_MAX && !this.kept.some(kept => kept.next === state.next))
+        this.kept.push({...state, keys: new Map(state.keys)});
+      const page = await this.read(state.next);
+      if (page.length === 0) break;
+      for (const e of page.slice(0, version - state.next + 1)) {
+        for (const [key, value] of e.members ?? []) state.keys.set(JSON.parse(key), [key, value, e.stream_version]);
+        state.others += e.members === null;
+        Object.assign(state, {next: e.stream_version + 1, last: e});
+      }
+    }
+    return state;
+  }
+
+  async read(from) {
+    if (this.page[0]?.stream_version === from) return this.page;
+    const reply = await run("ESCAN", this.stream, from, "+", "COUNT", PAGE, "FIELDS", FIELDS.length, ...FIELDS);
+    const page = pairs(reply).events.map(values => Object.fromEntries(FIELDS.map((name, i) => [name, values[i]])));
+    for (const e of page) e.members = await members(e);
+    return (this.page = page);
+  }
+}
+
+const jsonOf = state => `{${[...state.keys.values()].map(([key, value]) => `${key}:${value}`).join(",")}}`;
+
+// What the last event has set is marked.
+function lines(state) {
+  const all = [...state.keys.values()];
+  const line = ([key, value, version], i) => make(version === state.next - 1 ? "span.member.set" : "span.member",
+    coloured([["  "], [key, "key"], [": "], ...indented(value, 1), [i < all.length - 1 ? "," : ""]]));
+  const rest =
+    all.length > KEYS_MAX && make("span.member.dim", `  … ${count(all.length - KEYS_MAX)} more: Copy has all`);
+  return make("pre", {tabindex: "0"}, "{", all.slice(0, KEYS_MAX).map(line), rest, "}");
+}
+
+// {element, choose(version)}; chosen(version) is told of each choice.
+function statePanel(stream, last, chosen) {
+  const merge = new Merge(stream), label = make("h3"), body = make("div");
+  const slider = make("input", {type: "range", min: 0, max: last, value: last, "aria-label": "Version of the state"});
+  let state = null, turn = 0;
+  const button = (text, onclick) => make("button.quiet", {type: "button", onclick}, text);
+  const ask = version => show(body, make("p.dim", `It takes reading ${some(version + 1, "event")}.`),
+    button("Merge them", () => choose(version, true)));
+
+  async function choose(version, asked) {
+    const mine = ++turn, first = merge.nearest(version).next;
+    slider.value = version;
+    label.textContent = `State at version ${count(version)}`;
+    chosen(version);
+    if (!asked && version - first > UNASKED_MAX) return ask(version);
+    const goesOn = next => {
+      if (mine === turn && next > first)
+        show(body,
+          make("div.progress", make("progress", {max: version, value: next, "aria-label": "Merged"}),
+            button("Stop", () => (turn++, ask(version)))));
+      return mine === turn && element.isConnected;
+    };
+    try {
+      const merged = await merge.upTo(version, goesOn);
+      if (mine !== turn || !merged) return;
+      state = merged;
+      const {event_name: name, timestamp} = state.last;
+      body.replaceChildren(make("p.dim.after", `${stamp(timestamp)}, after ${visible(name) || "an event"}`),
+        state.keys.size > 0 ? lines(state) : make("p.none", "No payload so far is a JSON object with keys."),
+        make("small", "A plain merge of the payloads: a later value replaces an earlier one. Your program may see it ",
+          "otherwise.",
+          state.others > 0 &&
+            ` Left out: ${some(state.others, "payload")} that ${state.others === 1 ? "is" : "are"} no JSON object.`));
+    } catch (error) {
+      if (mine === turn) body.replaceChildren(make("p.wrong", {role: "alert"}, error.message));
+    }
+  }
+  slider.oninput = () => choose(Number(slider.value));
+  const element = make("section.merged", {"aria-label": "State"},
+    make("div.head", label, copying(async () => jsonOf(state))), last > 0 && slider, body);
+  return {element, choose};
+}
+
+// --- the line of time ---
+
+// Of the events that are shown. A click chooses the nearest one; the slider does the same for keys.
+function strip(all, version, choose) {
+  const times = all.map(e => e.timestamp), first = Math.min(...times), last = Math.max(...times);
+  const place = e => (last > first ? (e.timestamp - first) / (last - first) : 0.5);
+  const dot = e => make(e.stream_version === version ? "i.chosen" :
+      e.stream_version > version                     ? "i.later" :
+                                                       "i",
+    {"--at": place(e).toFixed(4), title: `${e.stream_version} ${visible(e.event_name)}, ${clock(e.timestamp)}`});
+  const onclick = ({clientX, currentTarget}) => {
+    const {left, width} = currentTarget.getBoundingClientRect(),
+                 off = e => Math.abs(place(e) - (clientX - left) / width);
+    choose(all.reduce((best, e) => (off(e) < off(best) ? e : best)).stream_version);
+  };
+  const part = all.at(-1).stream_version > 0 ? `the last ${count(all.length)} events` : "";
+  return [
+    make("div", {onclick}, all.map(dot)), make("small", clockSeconds(first)), make("small", part),
+    make("small", clockSeconds(last))
+  ];
+}
+
+// --- all of it ---
+
+// Fills `place`, unless isShown() says that somebody has gone on meanwhile. written(stream): an event was stored.
+export async function read(place, stream, isShown, written) {
+  const events = make("div.events"), line = make("div.strip", {"aria-hidden": "true"});
+  const older = make("button.quiet", {type: "button"}, "Older events"), all = [];
+  let panel, version;
+  const mark = chosen => {
+    version = chosen;
+    all.forEach((e, i) => events.children[i].classList.toggle("chosen", e.stream_version === version));
+    if (all.length > 1) show(line, strip(all, version, panel.choose));
+  };
+  async function page() {
+    older.disabled = true;
+    const from = all.length > 0 ? all.at(-1).stream_version - 1 : "+";
+    for (const e of pairs(await run("ESCAN", stream, from, "-", "COUNT", EVENTS)).events.map(pairs)) {
+      const row = eventRow(e);
+      row.addEventListener("toggle", () => row.open && panel.choose(e.stream_version));
+      events.append(row);
+      all.push(e);
+    }
+    older.disabled = false;
+    older.hidden = !(all.at(-1)?.stream_version > 0);
+  }
+  const fail = error => {
+    const again =
+      make("button.quiet", {type: "button", onclick: () => read(place, stream, isShown, written)}, "Try again");
+    if (isShown()) place.replaceChildren(make("p.wrong", {role: "alert"}, error.message), again);
+  };
+  older.onclick = () => page().then(() => mark(version), fail);
+  place.replaceChildren(make("p.empty.late", {role: "status"}, "Reading …"));
+  try {
+    await page();
+  } catch (error) {
+    return fail(error);
+  }
+  if (!isShown()) return;
+  if (all.length === 0) return place.replaceChildren(heading(stream, null, written), nothing(stream));
+  panel = statePanel(stream, all[0].stream_version, mark);
+  place.replaceChildren(
+    heading(stream, all[0], written), line, make("div.story", make("div", events, older), panel.element));
+  panel.choose(all[0].stream_version);
+}
+
+const heading = (stream, newest, written) =>
+  make("header", make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(stream)),
+    newest && make("p.dim", `${some(newest.stream_version + 1, "event")}, the last one ${ago(newest.timestamp)}`),
+    make("div.buttons",
+      make("button.second", {type: "button", onclick: () => write(stream, newest?.stream_version, written)},
+        "Write an event"),
+      newest && make("a.button", {href: "#live/" + encodeURIComponent(stream)}, "Follow live")));
+
+const nothing = stream => make("div.empty", make("p", "This stream has no events. The first one makes it:"),
+  make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));

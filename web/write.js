@@ -1,0 +1,72 @@
+// A form that appends one event.
+
+import {isJson} from "./json.js";
+import {pairs, run} from "./node.js";
+import {make, visible} from "./parts.js";
+
+const BYTES_MAX = 60000;  // of all that is sent: the console takes no larger requests
+
+// version: the stream's last one, null where it has none. done(stream) is called when the event is stored.
+export function write(stream, version, done) {
+  const plain = {autocomplete: "off", spellcheck: "false"};
+  const field = (label, control, hint) => make("label", label, control, hint && make("small", hint));
+  const kind = make("span"), wrong = make("p.wrong", {role: "alert"}), store = make("button", "Store it");
+  const form = make("form", make("h2", "Write an event"),
+    make("div.two",
+      field("Stream", make("input", {...plain, name: "stream", value: stream, required: true, autofocus: !stream})),
+      field("Event",
+        make(
+          "input", {...plain, name: "event", placeholder: "OrderPaid", required: true, autofocus: Boolean(stream)}))),
+    field("Payload", make("textarea", {...plain, name: "payload", rows: 6, placeholder: "{\"amount\": 12.50}"}), kind),
+    field("Metadata", make("textarea", {...plain, name: "metadata", rows: 1})),
+    field("Expected version",
+      make("input",
+        {...plain, name: "expected", value: version ?? "empty", required: true, pattern: "\\d+|any|exists|empty"}),
+      "Of the stream's last event; or empty, exists, any. If the stream has another one, nothing is stored."),
+    wrong,
+    make("div.buttons", make("small", "An event can't be changed or removed."),
+      make("button.quiet", {type: "button", onclick: () => dialog.close()}, "Cancel"), store));
+  const dialog = make("dialog.write", {"aria-label": "Write an event"}, form);
+
+  // The same event is stored once, however often it is sent.
+  let token;
+  form.oninput = () => {
+    const {value} = form.elements.payload;
+    token = crypto.getRandomValues(new Uint32Array(4)).join("-");
+    kind.textContent =
+      value === "" || isJson(value) ? "It is stored as it stands here." : "This isn't JSON: it is stored as text.";
+  };
+  form.onsubmit = async event => {
+    event.preventDefault();
+    store.disabled = true;
+    try {
+      await append(form.elements, token);
+      dialog.close();
+      done(form.elements.stream.value);
+    } catch (error) {
+      wrong.textContent = visible(explain(error.message));
+    }
+    store.disabled = false;
+  };
+  form.oninput();
+  dialog.addEventListener("close", () => dialog.remove());
+  document.body.append(dialog);
+  dialog.showModal();
+}
+
+async function append({stream, event, payload, metadata, expected}, token) {
+  const command = [
+    "EAPPEND", stream.value, event.value, "EXPECTED_VERSION", expected.value, "IDEMPOTENCY_KEY", token, "PAYLOAD",
+    payload.value, "METADATA", metadata.value
+  ];
+  if (new Blob([JSON.stringify(command)]).size > BYTES_MAX)
+    throw new Error("This is too large for the console. `sierradb append` stores it.");
+  return pairs(await run(...command));
+}
+
+function explain(error) {
+  const [, current] = error.match(/^WRONGVER current stream version is (\S+)/) ?? [];
+  if (current === undefined) return error.replace("right to see this", "right to store this").replace("%R~", "%W~");
+  const why = /\d/.test(current) ? `the stream's last version is ${current}` : "the stream is empty";
+  return `Nothing was stored: ${why}.`;
+}
