@@ -30,3 +30,10 @@ bool text_is_utf8(struct span text)
     }
     return true;
 }
+
+unsigned utf8_control_len(const uint8_t *at, const uint8_t *end)
+{
+    if (*at < ' ' || *at == 0x7f)
+        return 1;
+    return *at == 0xc2 && at + 1 < end && at[1] < 0xa0 ? 2 : 0;
+}

@@ -4,3 +4,6 @@
 #include "common/bytes.h"
 
 bool text_is_utf8(struct span text);
+/* How many bytes the control character has that stands here: U+0000 to U+001F, or U+007F to U+009F.
+ * 0: there is none. */
+unsigned utf8_control_len(const uint8_t *at, const uint8_t *end);

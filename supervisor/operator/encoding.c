@@ -1,8 +1,6 @@
 /* Tells encodings apart as RFC 4627 does: JSON begins with two ASCII characters. */
 #include "supervisor/operator/encoding.h"
 
-#include <jansson.h>
-
 /* A byte order mark in UTF-8. */
 #define MARK_LEN 3u
 
@@ -10,13 +8,6 @@ static bool begins_with(struct span text, const char *bytes, size_t len);
 static void find_encoding(struct decoder *decoder);
 static size_t decode_utf16(struct span input, bool is_big, bool at_end, struct buf *out);
 static uint32_t unit_at(const uint8_t *p, bool is_big);
-
-bool utf8_is_valid(struct span text)
-{
-    json_t *string = json_stringn(text.len > 0 ? (const char *)text.ptr : "", text.len);
-    json_decref(string);
-    return string != NULL;
-}
 
 void utf8_put(struct buf *out, uint32_t character)
 {
@@ -28,16 +19,9 @@ void utf8_put(struct buf *out, uint32_t character)
     to[0] = (uint8_t)(heads[more] | character);
 }
 
-unsigned utf8_control_len(const uint8_t *at, const uint8_t *end)
-{
-    if (*at < ' ' || *at == 0x7f)
-        return 1;
-    return *at == 0xc2 && at + 1 < end && at[1] < 0xa0 ? 2 : 0;
-}
-
 void utf8_put_visible(struct buf *out, struct span bytes)
 {
-    bool is_utf8 = utf8_is_valid(bytes);
+    bool is_utf8 = text_is_utf8(bytes);
     for (const uint8_t *p = bytes.ptr, *end = bytes.ptr + bytes.len; p < end;) {
         unsigned control = utf8_control_len(p, end);
         unsigned hidden = control > 0 ? control : *p >= 0x80 && !is_utf8;

@@ -2,14 +2,11 @@
 #pragma once
 
 #include "common/buf.h"
+#include "common/utf8.h"
 
-bool utf8_is_valid(struct span text);
 /* Appends a character. Half of one, a surrogate, becomes bytes that aren't valid. */
 void utf8_put(struct buf *out, uint32_t character);
 
-/* How many bytes the control character has that stands here: U+0000 to U+001F, or U+007F to U+009F.
- * 0: there is none. */
-unsigned utf8_control_len(const uint8_t *at, const uint8_t *end);
 /* Appends any bytes as text for people: nothing that clients store may give orders to a terminal.
  */
 void utf8_put_visible(struct buf *out, struct span bytes);

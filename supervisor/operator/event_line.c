@@ -117,7 +117,7 @@ static bool is_embeddable(struct span text)
     const char *wrong;
     size_t column;
     bool looks_so = (first == '{' && last == '}') || (first == '[' && last == ']');
-    return looks_so && !json_text_has_controls(text) && utf8_is_valid(text) &&
+    return looks_so && !json_text_has_controls(text) && text_is_utf8(text) &&
            json_text_check(text, &wrong, &column);
 }
 
@@ -156,7 +156,7 @@ static bool are_members(struct span items, uint64_t count)
     for (uint64_t i = 0; i < count / 2; i++) {
         names[i] = next_text(&items);
         next_text(&items);
-        ok = ok && utf8_is_valid(names[i]);
+        ok = ok && text_is_utf8(names[i]);
     }
     qsort(names, count / 2, sizeof *names, compare_texts);
     for (uint64_t i = 1; i < count / 2; i++)
@@ -248,7 +248,7 @@ bool event_line_parse(struct span line, struct event_memory *memory, struct even
     size_t column;
     struct span value, members, name;
     *ret_event = (struct event_line){.version = EVENT_NOT_GIVEN, .timestamp_ms = EVENT_NOT_GIVEN};
-    if (!utf8_is_valid(line)) {
+    if (!text_is_utf8(line)) {
         buf_printf(error, "this isn't UTF-8: save the file with this encoding");
         return false;
     }

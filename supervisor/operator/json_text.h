@@ -3,7 +3,7 @@
  * grammar: so they stay as they are. Pure. */
 #pragma once
 
-#include "common/buf.h"
+#include "common/json_quote.h"
 
 /* Whether the text is one value, with blanks around it at most. False: *ret_expected says what
  * should stand in this column, which counts characters from 1 on. */
@@ -18,10 +18,5 @@ struct span json_text_inside(struct span value);
 /* Appends what a valid string means, which is never longer. False: half of a character stands there
  * alone, as in "\ud83d". */
 bool json_text_unquote(struct span string, struct buf *out);
-/* Appends the text as a string that no terminal can take for an order. False: it isn't UTF-8, and
- * nothing was appended. */
-bool json_text_quote(struct span text, struct buf *out);
-/* The same, or {"hex":"ff00"} where it isn't UTF-8. */
-void json_text_quote_any(struct span bytes, struct buf *out);
 /* Whether a terminal could take something in this text for an order. */
 bool json_text_has_controls(struct span text);

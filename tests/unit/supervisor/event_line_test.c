@@ -201,7 +201,7 @@ START_TEST(files_of_other_encodings_are_read)
             }
             decoder_run(&decoder, true, &out);
             ck_assert(cases[i].text != NULL ? span_equal(buf_span(&out), span_str(cases[i].text))
-                                            : !utf8_is_valid(buf_span(&out)));
+                                            : !text_is_utf8(buf_span(&out)));
             decoder_release(&decoder);
             buf_release(&out);
         }
