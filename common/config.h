@@ -56,6 +56,10 @@ struct config {
         uint64_t replace_after_ms, copy_bytes_per_s;
     } cluster;
     struct {
+        char *streams, *rules; /* common/retention.h */
+        uint64_t within_ms, bytes_per_s;
+    } deletion;
+    struct {
         uint64_t lease_ms, max_deliveries, max_pending;
     } groups;
     struct {

@@ -12,6 +12,7 @@
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
+#include "common/retention.h"
 
 /* A shorter one could be guessed from a single recorded frame. */
 #define SECRET_LEN_MIN        16u
@@ -36,6 +37,7 @@ static enum err check_birth(const struct config *config, struct buf *error);
 static enum err check_cluster(const struct config *config, struct buf *error);
 static enum err check_secrets(const struct config *config, struct buf *error);
 static enum err check_times(const struct config *config, struct buf *error);
+static enum err check_rules(const struct config *config, struct buf *error);
 static enum err check_ids(const struct config *config, const char *section, const uint32_t *ids,
                           unsigned count, uint32_t bound, struct buf *error);
 static enum err bound_by_segment(struct config *config, const char *name, uint64_t *bytes,
@@ -164,6 +166,8 @@ static enum err check_relations(struct config *config, struct buf *error)
         err = check_cluster(config, error);
     if (err == ERR_OK)
         err = check_times(config, error);
+    if (err == ERR_OK)
+        err = check_rules(config, error);
     if (err == ERR_OK)
         err = bound_by_segment(config, "max_event_bytes", &config->append.max_event_bytes, error);
     if (err == ERR_OK)
@@ -394,6 +398,17 @@ static enum err check_times(const struct config *config, struct buf *error)
                              config->replication.election_timeout_ms,
                              config->replication.stale_after_ms);
     return ERR_OK;
+}
+
+static enum err check_rules(const struct config *config, struct buf *error)
+{
+    struct retention_rules rules;
+    struct span word;
+    const char *expected = retention_parse(span_str(config->deletion.rules), &rules, &word);
+    if (expected == NULL)
+        return ERR_OK;
+    return config_refuse(config, error, "deletion", "rules", "%s, got '%.*s'", expected,
+                         (int)word.len, (const char *)word.ptr);
 }
 
 static enum err check_ids(const struct config *config, const char *section, const uint32_t *ids,

@@ -18,6 +18,8 @@ enum data_format {
     DATA_FORMAT_FIND,    /* find_req; nothing is stored for that, too */
     /* meta.json has a list of the nodes (common/roster.h), and copies of buckets move. */
     DATA_FORMAT_GROWTH,
+    /* `$deletions`, events without content, streams that have lost their first events. */
+    DATA_FORMAT_DELETION,
     DATA_FORMAT_END
 };
 /* The newest that this program knows. */
@@ -30,7 +32,7 @@ static inline const char *data_format_version(unsigned format)
         [DATA_FORMAT_FIRST] = "0.1.0",  [DATA_FORMAT_LONG_NAMES] = "0.2.0",
         [DATA_FORMAT_TLS] = "0.2.0",    [DATA_FORMAT_FILTERS] = "0.2.0",
         [DATA_FORMAT_GROUPS] = "0.2.0", [DATA_FORMAT_FIND] = "0.2.0",
-        [DATA_FORMAT_GROWTH] = "0.2.0",
+        [DATA_FORMAT_GROWTH] = "0.2.0", [DATA_FORMAT_DELETION] = "0.2.0",
     };
     return format < DATA_FORMAT_END && versions[format] != 0 ? versions[format] : "a newer one";
 }

@@ -18,6 +18,7 @@ enum append_flags {
     APPEND_RETRY = 1,     /* sent before: look for its ids first */
     APPEND_GIVEN_ID = 2,  /* a client chose an id: look for it first */
     APPEND_NAMES_KEY = 4, /* the partition key is the one that the streams' names have */
+    APPEND_DELETES = 8,   /* its one event is for `$deletions` (proto/deletion.h) */
 };
 
 enum read_mode {

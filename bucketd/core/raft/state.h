@@ -20,5 +20,6 @@ struct replica_state {
     bool feeds;   /* leads, and a replica without a vote needs entries from the files */
     bool leaving; /* it isn't wanted, and has asked to be let go */
     uint64_t disk_id;
+    uint64_t erased_idx, erasing_ms; /* as in the message replica_state */
     uint64_t lag; /* committed entries that it hasn't committed yet */
 };

@@ -1,0 +1,76 @@
+/* Patterns and rules are words, with blanks between them. */
+#include "common/retention.h"
+
+#include "common/glob.h"
+
+/* Far more than anybody keeps; so no product of these overflows. */
+#define DIGITS_MAX 11U
+
+static bool next_word(struct span *text, struct span *ret_word);
+static bool parse_rule(struct span word, struct retention_rule *ret_rule);
+
+const char *retention_parse(struct span text, struct retention_rules *ret_rules,
+                            struct span *ret_word)
+{
+    ret_rules->count = 0;
+    while (next_word(&text, ret_word)) {
+        if (ret_rules->count == RETENTION_RULES_MAX)
+            return "64 rules at most";
+        if (!parse_rule(*ret_word, &ret_rules->list[ret_rules->count++]))
+            return "PATTERN=DAYSd or PATTERN=EVENTS with a number from 1 on, such as "
+                   "session-*=30d or sensor-*=1000";
+    }
+    return NULL;
+}
+
+const struct retention_rule *retention_find(const struct retention_rules *rules, struct span stream)
+{
+    for (uint32_t i = 0; i < rules->count; i++) {
+        if (glob_match(rules->list[i].pattern, stream))
+            return &rules->list[i];
+    }
+    return NULL;
+}
+
+bool retention_allows(struct span patterns, struct span stream)
+{
+    struct span pattern;
+    while (next_word(&patterns, &pattern)) {
+        if (glob_match(pattern, stream))
+            return true;
+    }
+    return false;
+}
+
+static bool next_word(struct span *text, struct span *ret_word)
+{
+    size_t begin = 0;
+    while (begin < text->len && text->ptr[begin] <= ' ')
+        begin++;
+    size_t end = begin;
+    while (end < text->len && text->ptr[end] > ' ')
+        end++;
+    if (end == begin)
+        return false;
+    *ret_word = span_of(text->ptr + begin, end - begin);
+    *text = span_of(text->ptr + end, text->len - end);
+    return true;
+}
+
+static bool parse_rule(struct span word, struct retention_rule *ret_rule)
+{
+    const bool days = word.ptr[word.len - 1] == 'd';
+    const size_t end = word.len - days;
+    size_t begin = end;
+    while (begin > 0 && word.ptr[begin - 1] >= '0' && word.ptr[begin - 1] <= '9')
+        begin--;
+    if (begin < 2 || word.ptr[begin - 1] != '=' || end - begin > DIGITS_MAX)
+        return false;
+    uint64_t number = 0;
+    for (size_t i = begin; i < end; i++)
+        number = number * 10 + (uint64_t)(word.ptr[i] - '0');
+    *ret_rule = (struct retention_rule){.pattern = span_of(word.ptr, begin - 1),
+                                        .count = days ? 0 : number,
+                                        .age_ms = days ? number * RETENTION_DAY_MS : 0};
+    return number > 0;
+}

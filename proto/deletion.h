@@ -1,0 +1,53 @@
+/* Deletions, as netd asks for them and as clients read them. docs/deletion.md has their rules.
+ *
+ * XDEL, DEL and XTRIM are appends of one event to the stream `$deletions` of the partition. netd
+ * writes its name and its payload, which says who asked. The leader finds out what goes, and writes
+ * that as the event's metadata:
+ *
+ *   {"entry":812,"streams":[{"stream":"person-7","erased":[3,5]}]}
+ *   {"entry":813,"streams":[{"stream":"person-8","first":6,"erased_below":6}]}
+ *   {"entry":814,"streams":[{"stream":"order-17","first":100}]}
+ *
+ * `entry` is the event's idx in the bucket's log: a replica whose erased_idx has reached it has
+ * none of the erased content on its disk. */
+#pragma once
+
+#include "common/uuid.h"
+
+#define DELETIONS_STREAM "$deletions"
+/* The name of an event that has lost its own, with its metadata and its payload. */
+#define ERASED_NAME "$erased"
+/* The names of the events of `$deletions`. */
+#define DELETION_NAME_ERASED  "Erased"  /* XDEL */
+#define DELETION_NAME_DELETED "Deleted" /* DEL */
+#define DELETION_NAME_TRIMMED "Trimmed" /* XTRIM, and rules by age */
+
+/* Of one XDEL. */
+#define DELETION_VERSIONS_MAX 10000U
+
+enum deletion_kind {
+    DELETION_KEEP,   /* all but the newest `number` events are trimmed */
+    DELETION_BELOW,  /* the versions below `number` are trimmed */
+    DELETION_STREAM, /* all events are trimmed, and erased */
+    DELETION_EVENTS, /* `versions` are erased */
+};
+
+/* The partition key of a partition's `$deletions`: all ones, but for the bits of uuid_hash. */
+static inline struct uuid deletions_key(uint32_t partition)
+{
+    struct uuid key;
+    memset(key.bytes, 0xff, sizeof key.bytes);
+    key.bytes[8] = (uint8_t)(0xc0 | partition >> 10);
+    key.bytes[9] = (uint8_t)(partition >> 2);
+    key.bytes[10] = (uint8_t)(partition << 6 | 0x3f);
+    return key;
+}
+
+/* Version 0.1.0 let clients write a stream of this name, too. That one has another key. */
+static inline bool is_deletions(const struct uuid *key, struct span stream)
+{
+    if (!span_equal(stream, span_str(DELETIONS_STREAM)))
+        return false;
+    const struct uuid own = deletions_key(uuid_hash(key));
+    return uuid_equal(key, &own);
+}
