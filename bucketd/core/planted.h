@@ -34,6 +34,7 @@ enum planted {
     PLANT_ONE_TO_TWO,             /* ... goes from one voter to two */
     PLANT_OLD_WANTED,             /* ... goes on with the nodes that were wanted before it led */
     PLANT_LET_GO_AT_ONCE,         /* ... lets a copy go while its removal isn't committed */
+    PLANT_TERMS_NOT_COMPARED,     /* ... lets a copy go that is in a later term, and it goes */
     PLANT_NEWCOMER_FOUNDS,        /* a newcomer begins a log from its settings, and votes with it */
     PLANT_SHOWN_UNCOMMITTED,      /* the shelf shows an event before it is committed */
     PLANT_DEPOSED_SHOWS,          /* ... and of a deposed leader it is still believed */

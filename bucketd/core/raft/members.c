@@ -211,7 +211,8 @@ enum log_verdict members_judge(const struct raft *raft, const struct peer *peer)
     bool committed = wal_config_idx(raft->log) <= wal_commit_idx(raft->log) ||
                      PLANTED(&raft->config.wal, PLANT_LET_GO_AT_ONCE);
     bool needless = settled && committed && members_find(raft, peer->node) == NULL &&
-                    peer->term <= wal_term(raft->log);
+                    (peer->term <= wal_term(raft->log) ||
+                     PLANTED(&raft->config.wal, PLANT_TERMS_NOT_COMPARED));
     if (needless && peer->health == HEALTH_GIVEN_UP)
         return JUDGED_DISMISSED;
     if (needless && raft->wanted.told && !raft_wants(raft, peer->node))
@@ -223,7 +224,8 @@ enum log_verdict members_judge(const struct raft *raft, const struct peer *peer)
  * own node wants stays: one of the two nodes will soon have newer news. */
 void members_on_verdict(struct raft *raft, const struct msg_tick *tick)
 {
-    bool current = tick->term >= wal_term(raft->log);
+    bool current =
+        tick->term >= wal_term(raft->log) || PLANTED(&raft->config.wal, PLANT_TERMS_NOT_COMPARED);
     bool unwanted = raft->wanted.told && !raft_wants(raft, raft->config.wal.node);
     if (tick->verdict == JUDGED_OLD_COPY) {
         members_disown(raft, "this disk has held more before: it is an old copy");

@@ -241,7 +241,10 @@ static bool search_plant(const struct arguments *args, int plant)
 {
     /* Rare ones are looked for from where they were found last. When the simulator changes, that
      * only takes longer. */
-    static const uint64_t first_seeds[PLANT_COUNT] = {[PLANT_TRUST_COMMITTED] = 440};
+    static const uint64_t first_seeds[PLANT_COUNT] = {
+        [PLANT_TRUST_COMMITTED] = 440,
+        [PLANT_TERMS_NOT_COMPARED] = 560,
+    };
     struct cl_options options = args->options;
     options.plant = plant;
     options.seed = max_u64(options.seed, first_seeds[plant]);

@@ -113,6 +113,7 @@ struct oracle_node {
     struct replica_state state;    /* after its last turn */
     struct oracle_voters in_force; /* ... and its voters then */
     uint64_t released_disk_id;     /* of the last copy that it has removed */
+    uint64_t unwanted_term;        /* the latest in which a leader has told it to go */
     uint64_t *marks;               /* watermarks by partition, of this boot */
     struct durable_log durable;
     bool blind;                     /* damage hides what is durable */
@@ -211,6 +212,7 @@ void oracle_log_at_rest(struct oracle *oracle);
 /* --- cl_oracle_voters.c --- */
 /* After a turn, before oracle_node.state is renewed. */
 void oracle_voters_step(struct oracle *oracle, uint32_t node, const struct replica_state *now);
+void oracle_voters_tick(struct oracle *oracle, uint32_t to, const struct msg_tick *tick);
 void oracle_voters_entries(struct oracle *oracle, uint32_t from, uint32_t to,
                            const struct msg_entries *m);
 /* The nodes of this mask are a majority of the node's voters, before or after its last turn. */

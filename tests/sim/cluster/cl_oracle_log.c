@@ -470,6 +470,7 @@ void oracle_log_message(struct oracle *oracle, uint32_t from, uint32_t to, const
     switch ((int)msg->tag) {
     case TAG_tick:
         check_term_said(oracle, from, msg->u.tick.term, "a tick");
+        oracle_voters_tick(oracle, to, &msg->u.tick);
         break;
     case TAG_vote_req:
         if (!msg->u.vote_req.pre)

@@ -3,6 +3,7 @@
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/raft/internal.h"
 
 static void check_change(struct oracle *oracle, uint32_t node, const struct replica_state *now,
                          const struct oracle_voters *next);
@@ -25,6 +26,17 @@ void oracle_voters_step(struct oracle *oracle, uint32_t node, const struct repli
     if (config.idx <= now->commit_idx && !now->damaged)
         on_committed(oracle, &config);
     self->in_force = config;
+    /* The leader of a later term may count on this copy. */
+    if (now->leaving && !self->state.leaving && self->unwanted_term < self->state.term)
+        inside_fail(oracle, "released", "node %u leaves in term %lu, at the word of term %lu", node,
+                    self->state.term, self->unwanted_term);
+}
+
+void oracle_voters_tick(struct oracle *oracle, uint32_t to, const struct msg_tick *tick)
+{
+    struct oracle_node *other = &oracle->nodes[to];
+    if (tick->verdict == JUDGED_UNWANTED)
+        other->unwanted_term = max_u64(other->unwanted_term, tick->term);
 }
 
 static void check_change(struct oracle *oracle, uint32_t node, const struct replica_state *now,

@@ -54,6 +54,7 @@ const char *const cl_plant_names[] = {
     [PLANT_ONE_TO_TWO] = "one-to-two",
     [PLANT_OLD_WANTED] = "old-wanted",
     [PLANT_LET_GO_AT_ONCE] = "let-go-at-once",
+    [PLANT_TERMS_NOT_COMPARED] = "terms-not-compared",
     [PLANT_NEWCOMER_FOUNDS] = "newcomer-founds",
     [PLANT_SHOWN_UNCOMMITTED] = "shown-uncommitted",
     [PLANT_DEPOSED_SHOWS] = "deposed-shows",
