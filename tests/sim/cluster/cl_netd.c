@@ -260,8 +260,10 @@ void cl_client_on_link_up(struct cl_client *client, uint32_t node)
 void cl_client_on_link_lost(struct cl_client *client, uint32_t node)
 {
     struct cl_netd *netd = &client->netd;
-    /* Where the node's netd lives on, it tells that only the bucket's process has ended. */
-    if (netd->reaches[node] && !is_home(client, node) && cl_has_netd(client->cluster, node)) {
+    /* Where the node's netd lives on, it tells that only the bucket's process has ended. Of a
+     * copy that is removed, all hear that it is no longer there. */
+    if (netd->reaches[node] && !is_home(client, node) && cl_has_netd(client->cluster, node) &&
+        !client->cluster->nodes[node].node.released) {
         netd->linked[node] = false;
         router_remote_lost(netd->router, node, netd->bucket);
     } else {
