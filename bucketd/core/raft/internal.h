@@ -30,15 +30,6 @@ struct entries_flight {
     uint32_t bytes;
 };
 
-/* What a replica says of its log, and others of it: in ticks. */
-enum log_health { HEALTH_WHOLE, HEALTH_DAMAGED, HEALTH_GIVEN_UP /* it asks to be let go */ };
-enum log_verdict {
-    JUDGED_FINE,
-    JUDGED_OLD_COPY,  /* the disk has held more before */
-    JUDGED_DISMISSED, /* the group does without this log: it may be set aside */
-    JUDGED_UNWANTED,  /* the node has no vote and isn't wanted: it should ask to be let go */
-};
-
 /* An entry, as the log's comparison knows it. */
 struct log_point {
     uint64_t idx, term, chain;

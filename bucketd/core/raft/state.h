@@ -4,6 +4,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* What a replica says of its log, and others of it: in ticks. */
+enum log_health { HEALTH_WHOLE, HEALTH_DAMAGED, HEALTH_GIVEN_UP /* it asks to be let go */ };
+enum log_verdict {
+    JUDGED_FINE,
+    JUDGED_OLD_COPY,  /* the disk has held more before */
+    JUDGED_DISMISSED, /* the group does without this log: it may be set aside */
+    JUDGED_UNWANTED,  /* the node has no vote and isn't wanted: it should ask to be let go */
+};
+
 enum replica_role { ROLE_FOLLOWER, ROLE_CANDIDATE, ROLE_LEADER };
 struct replica_state {
     enum replica_role role;

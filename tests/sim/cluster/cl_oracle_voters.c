@@ -3,7 +3,6 @@
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
-#include "bucketd/core/raft/internal.h"
 
 static void check_change(struct oracle *oracle, uint32_t node, const struct replica_state *now,
                          const struct oracle_voters *next);
