@@ -27,6 +27,14 @@ static uint64_t posix_now_ns(struct env *env)
     return uv_hrtime();
 }
 
+static uint64_t posix_clock_ms(struct env *env)
+{
+    (void)env;
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
 /* A few bytes are wanted whenever a leader is heard: they are taken from the kernel many at a
  * time. */
 static void posix_random(struct env *env, void *to, size_t len)
@@ -141,6 +149,7 @@ static void posix_fatal(struct env *env, enum err err, const char *what)
 
 static const struct env_ops posix_ops = {
     .now_ns = posix_now_ns,
+    .clock_ms = posix_clock_ms,
     .random = posix_random,
     .submit = posix_submit,
     .outbox = posix_outbox,

@@ -165,6 +165,13 @@ static void on_damage_found(void *ctx, uint64_t segment)
     bucket_on_damage_found(d->bucket, segment);
 }
 
+static void on_format_raised(void *ctx, uint64_t format)
+{
+    struct daemon *d = ctx;
+    if (format >= DATA_FORMAT_DELETION)
+        bucket_allow_deletions(d->bucket);
+}
+
 static struct buf *find_outbox(void *ctx, uint32_t number)
 {
     struct daemon *d = ctx;
@@ -228,7 +235,8 @@ int main(int argc, char **argv)
                                         .on_link_dial = on_link_dial,
                                         .on_stop = on_stop,
                                         .on_stats = on_stats,
-                                        .on_damage_found = on_damage_found};
+                                        .on_damage_found = on_damage_found,
+                                        .on_format_raised = on_format_raised};
     struct disk *disk = open_disk(d); /* makes the directory that remains to it */
     if (disk == NULL)
         return EXIT_FAILURE;
@@ -287,6 +295,9 @@ static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret
         .deliveries_max = c->groups.max_deliveries,
         .pending_max = c->groups.max_pending,
         .may_have_groups = d->args.format >= DATA_FORMAT_GROUPS,
+        .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
+        .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
+        .may_have_deletions = d->args.format >= DATA_FORMAT_DELETION,
         .cache_bytes = c->cache.capacity_bytes / sharers,
         .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
         .boot = d->args.boot,
@@ -301,6 +312,9 @@ static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret
     };
     ret_config->replica_count = placement_replicas(ret_config->bucket, c->node.count,
                                                    c->replication.factor, ret_config->replicas);
+    struct span word;
+    const char *expected = retention_parse(span_str(c->deletion.rules), &ret_config->rules, &word);
+    ASSERT(expected == NULL); /* the configuration was checked */
 }
 
 static void init_relay(struct daemon *d, const struct bucket_config *config)

@@ -45,6 +45,11 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
     histogram_print(&s.syncs, "fsync_us", out);
     buf_printf(out, "scrub_rounds %lu\nscrub_bytes %lu\nscrub_damaged %lu\n", s.scrub_rounds,
                s.scrub_bytes, s.scrub_damaged);
+    buf_printf(out,
+               "erasures_waiting %lu\nerasing_since_ms %lu\nerasing_late %d\n"
+               "erasing_lacks_room %d\nrewritten_segments %lu\nfreed_bytes %lu\n",
+               s.erasures_waiting, r.erasing_ms, s.erasing_late, s.erasing_lacks_room,
+               s.rewritten_segments, s.freed_bytes);
     report_groups(bucket, out);
     struct backup_point point;
     if (bucket_get_backup_point(bucket, &point))
@@ -80,6 +85,8 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .full = r.full,
         .feeds = r.feeds,
         .leaving = r.leaving,
+        .erased_idx = r.erased_idx,
+        .erasing_ms = r.erasing_ms,
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
@@ -87,6 +94,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
                 now.ready == last->ready && now.stale == last->stale &&
                 now.damaged == last->damaged && now.voter == last->voter &&
                 now.full == last->full && now.feeds == last->feeds && now.leaving == last->leaving;
+    same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;

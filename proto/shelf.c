@@ -258,6 +258,15 @@ void shelf_add(struct shelf *shelf, const struct rec_stored_event *event)
     atomic_store_explicit(slot, place == 0 ? 0 : slot_make(place, tag), memory_order_release);
 }
 
+void shelf_hide(struct shelf *shelf, uint64_t partition, struct span stream)
+{
+    uint64_t tag, place = 0;
+    struct event_head head;
+    _Atomic uint64_t *slot = find(shelf, partition, stream, &tag, &place, &head);
+    if (place != 0)
+        atomic_store_explicit(slot, 0, memory_order_release);
+}
+
 uint64_t shelf_put(struct shelf *shelf, const struct rec_stored_event *event, uint64_t previous)
 {
     struct uuid key = stream_name_key(&event->partition_key, event->stream);

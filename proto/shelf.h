@@ -48,6 +48,8 @@ void shelf_set_level(struct shelf *shelf, uint64_t until_ns);
 bool shelf_shows(const struct shelf *shelf, uint64_t partition, struct span stream);
 /* The next event of a stream that is shown. */
 void shelf_add(struct shelf *shelf, const struct rec_stored_event *event);
+/* Events of this stream are deleted: it isn't there any more. */
+void shelf_hide(struct shelf *shelf, uint64_t partition, struct span stream);
 /* All events of a commit are there: from now on they are answered. */
 void shelf_set_watermark(struct shelf *shelf, uint64_t partition, uint64_t watermark);
 /* For a stream that was read, event by event: returns the place of this one, or 0. previous: that

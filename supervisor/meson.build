@@ -16,7 +16,7 @@ operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'opera
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
   'backup/adopt.c', 'backup/backup.c', 'backup/copy.c', 'backup/names.c', 'backup/points.c', 'backup/restore.c',
-  'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/tree.c',
+  'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/running.c', 'files/tree.c',
   'files/verify_bucket.c', 'files/verify_streams.c', 'files/whole_end.c',
   'node/control.c', 'node/gather.c', 'node/grow.c', 'node/join.c', 'node/node.c', 'node/ports.c',
   'node/process.c', 'node/report.c',

@@ -27,10 +27,11 @@ ROOMS = {
     "bucketd/core/log": "bucketd/core/env.h bucketd/core/planted.h",
     "bucketd/core/index": "bucketd/core/env.h bucketd/core/log",
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
-    "bucketd/core/repair": "bucketd/core/env.h bucketd/core/index bucketd/core/log",
+    "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
+    "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log",
     "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
-                           " bucketd/core/index bucketd/core/log",
+                           " bucketd/core/deletion bucketd/core/index bucketd/core/log",
     "bucketd/core": "bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
                     " bucketd/core/index bucketd/core/log",
     "bucketd": "bucketd/core",

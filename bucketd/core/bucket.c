@@ -100,6 +100,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
                env);
     init_events(bucket);
     init_groups(bucket);
+    deleting_init(bucket);
     return bucket;
 }
 
@@ -116,15 +117,19 @@ static void init_events(struct bucket *bucket)
         .config = &bucket->wal_config,
         .raft = raft,
         .segments = &bucket->segments,
+        .deletions = &bucket->deletions,
+        .rules = &config->rules,
         .fetch = {.env = env,
                   .wal = wal,
                   .cache = bucket->cache,
+                  .deletions = &bucket->deletions,
                   .salt = bucket->salt,
                   .ctx = bucket,
                   .on_damage = repair_on_damage},
         .partitions = {.env = env,
                        .log = wal,
                        .raft = raft,
+                       .deletions = &bucket->deletions,
                        .salt = bucket->salt,
                        .bucket = config->bucket,
                        .bucket_count = config->bucket_count,
@@ -200,6 +205,8 @@ void bucket_free(struct bucket *bucket)
     append_release(&bucket->events);
     groups_release(&bucket->events);
     ledger_release(&bucket->ledger);
+    reclaim_release(&bucket->reclaim);
+    deletions_release(&bucket->deletions);
     commit_release(&bucket->events.partitions);
     gate_release(&bucket->events.gate);
     answers_release(&bucket->events.answers);
@@ -241,6 +248,7 @@ enum err bucket_open(struct bucket *bucket)
                   recovery.damage_offset);
     if (!raft_is_alone(bucket->raft))
         repair_open(bucket, &bucket->wal_config, &recovery);
+    deleting_open(bucket);
     raft_open(bucket->raft, recovery.damaged);
     if (raft_is_alone(bucket->raft))
         (void)raft_begin_alone(bucket->raft);
@@ -388,7 +396,10 @@ uint64_t bucket_turn(struct bucket *bucket)
     else if (bucket->copy == COPY_KEPT)
         next = group_turn(bucket, env->ops->now_ns(env));
     uint64_t sealed = wal_durable(bucket->wal).segment;
-    if (sealed > 0 && !bucket->stopping)
+    if (bucket->deletions.possible && !bucket->stopping)
+        next = min_u64(next, deleting_turn(bucket, env->ops->now_ns(env)));
+    /* Both read in the background; only one of them has a deadline. */
+    if (sealed > 0 && !bucket->stopping && bucket->reclaim.phase <= RECLAIM_LEAVE)
         next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
     if (!bucket->stopping)
         naming_turn(&bucket->segments);
@@ -413,7 +424,8 @@ static uint64_t group_turn(struct bucket *bucket, uint64_t now)
     uint64_t next = raft_turn(bucket->raft, now);
     answers_send(&bucket->events.answers, &bucket->events.answers.refusals);
     next = min_u64(next, gate_turn(&bucket->events.gate, now));
-    next = min_u64(next, repairer_turn(bucket->repairer, now));
+    if (!bucket->reclaim.running)
+        next = min_u64(next, repairer_turn(bucket->repairer, now));
     repair_find_groups(bucket, now);
     replica_show_level(bucket);
     return raft_end_turn(bucket->raft, now, next);
@@ -475,7 +487,7 @@ bool bucket_idle(const struct bucket *bucket)
 {
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
     return !wal_busy(bucket->wal) && written && !segments_busy(&bucket->segments) &&
-           !ledger_busy(&bucket->ledger) &&
+           !ledger_busy(&bucket->ledger) && !bucket->reclaim.running &&
            bucket->events.queries_len == 0 && !bucket->events.lists.walk.running &&
            bucket->events.waiting.len == bucket->events.waiting_at && !raft_busy(bucket->raft) &&
            !repair_busy(bucket) && !bucket->scrub.running && !search_busy(&bucket->events);
@@ -488,6 +500,8 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     /* Damage that another replica can't make good stays. */
     bool damaged = raft_is_alone(bucket->raft) && bucket->scrub.counts.damaged > 0;
     ret_state->holed = bucket->segments.holed || damaged;
+    ret_state->erased_idx = bucket->deletions.done.idx;
+    ret_state->erasing_ms = bucket->deletions.since_ms;
 }
 
 bool bucket_chain_at(const struct bucket *bucket, uint64_t idx, uint64_t *ret_term,
@@ -516,6 +530,8 @@ static void wal_on_entry(void *ctx, const struct wal_entry *entry)
 {
     struct bucket *bucket = ctx;
     ledger_on_entry(&bucket->ledger, entry);
+    deletions_on_commit(&bucket->deletions, entry->commit_idx);
+    deletions_on_entry(&bucket->deletions, entry);
     segments_on_entry(&bucket->segments, entry);
     raft_on_recovered(bucket->raft, entry);
 }
@@ -524,6 +540,7 @@ static void wal_on_cut(void *ctx, uint64_t from_idx)
 {
     struct bucket *bucket = ctx;
     ledger_on_cut(&bucket->ledger, from_idx);
+    deletions_on_cut(&bucket->deletions, from_idx);
     segments_on_cut(&bucket->segments, from_idx);
     raft_on_recovered_cut(bucket->raft, from_idx);
 }

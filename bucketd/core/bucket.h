@@ -9,6 +9,7 @@
 #include "bucketd/core/raft/state.h"
 #include "common/histogram.h"
 #include "common/limits.h"
+#include "common/retention.h"
 
 struct bucket;
 
@@ -30,6 +31,11 @@ struct bucket_config {
     /* Consumer groups: the keys groups.* of the configuration. */
     uint64_t lease_ns, deliveries_max, pending_max;
     bool may_have_groups; /* the data's format allows that the log has some */
+    /* Deletions: the keys deletion.* of the configuration; 0: their defaults. */
+    uint64_t erase_within_ns, erase_bytes_per_s;
+    uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
+    struct retention_rules rules; /* their text must outlive the bucket */
+    bool may_have_deletions;      /* as for groups; later: bucket_allow_deletions */
 
     /* Replication; all of it may be 0 where this node is the only replica. */
     uint32_t replicas[REPLICAS_MAX]; /* nodes that held this bucket at the cluster's birth; the same
@@ -66,6 +72,8 @@ struct bucket_stats {
     struct histogram commits; /* leading: from taking a transaction to its commit */
     struct histogram syncs;   /* each flush of the log */
     uint64_t scrub_rounds, scrub_bytes, scrub_damaged;
+    uint64_t erasures_waiting, rewritten_segments, freed_bytes;
+    bool erasing_late, erasing_lacks_room;
 };
 
 /* Up to where the log can be copied while the bucket works. */
@@ -104,6 +112,9 @@ bool bucket_idle(const struct bucket *bucket);
 
 /* This copy isn't wanted, the others do without it, and its files are removed: the process ends. */
 bool bucket_is_released(const struct bucket *bucket);
+
+/* The data's format allows deletions from now on, so rules apply. */
+void bucket_allow_deletions(struct bucket *bucket);
 
 /* Somebody else has read this segment and found damage: it is looked at, and repaired. */
 void bucket_on_damage_found(struct bucket *bucket, uint64_t segment);

@@ -4,6 +4,7 @@
 #include "bucketd/core/bucket.h"
 #include "bucketd/core/events/events.h"
 #include "bucketd/core/repair/lend.h"
+#include "bucketd/core/repair/reclaim.h"
 #include "bucketd/core/repair/repair.h"
 #include "bucketd/core/repair/scrub.h"
 
@@ -29,11 +30,13 @@ struct bucket {
     struct cache *cache;
     struct segments segments;
     struct ledger ledger;
+    struct deletions deletions;
     struct raft *raft;
     struct events events;
     struct repairer *repairer; /* NULL: alone */
     struct lender *lender;
     struct scrub scrub;
+    struct reclaim reclaim;
     uint64_t opened_ns;
     uint64_t flush_started_ns, flush_took_ns; /* the last one */
     uint64_t reads_at_flush;                  /* counts.reads when it began */
@@ -77,3 +80,13 @@ void repair_on_damage(void *ctx, uint64_t segment);
 void repair_find_groups(struct bucket *bucket, uint64_t now);
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg);
 bool repair_busy(const struct bucket *bucket);
+/* A file was written anew, by a repair or without what was deleted. */
+bool repair_may_replace(void *ctx, uint64_t segment);
+void repair_on_replaced(void *ctx, uint64_t segment, struct index *index);
+
+/* --- deleting.c --- */
+/* Before wal_open, and after it. */
+void deleting_init(struct bucket *bucket);
+void deleting_open(struct bucket *bucket);
+/* Returns the next wanted time. */
+uint64_t deleting_turn(struct bucket *bucket, uint64_t now);

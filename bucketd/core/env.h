@@ -96,6 +96,8 @@ struct env {
 struct env_ops {
     /* Monotonic time in nanoseconds; drives timers only. */
     uint64_t (*now_ns)(struct env *);
+    /* The clock, in milliseconds since the epoch. It may jump. */
+    uint64_t (*clock_ms)(struct env *);
     void (*random)(struct env *, void *to, size_t len);
     /* The job begins after what the core has packed in this step has left. */
     void (*submit)(struct env *, struct job *);

@@ -43,6 +43,15 @@ enum planted {
     PLANT_ACKS_FIRST,             /* acknowledgements are looked at before duplicates */
     PLANT_GROUPS_OF_OTHER_FILE,   /* a start takes the groups from the file of another segment */
     PLANT_GROUP_LOOKS_TOO_FAR,    /* the place behind events that are passed over is too far on */
+    PLANT_RISE_EARLY,             /* readers see that a stream is trimmed before it is committed */
+    PLANT_FIRST_NOT_CARRIED,      /* an event doesn't tell where its trimmed stream begins */
+    PLANT_ERASED_NOTED_EARLY,     /* segments/erased is written before the files are exchanged */
+    PLANT_ERASED_KEPT_AFTER_REPAIR, /* ... isn't taken back when a segment is repaired */
+    PLANT_CUTS_KEPT,                /* entries that were cut keep erased content */
+    PLANT_END_NOT_COMPARED,         /* a new file takes the old one's place with a wrong chain */
+    PLANT_ERASURES_NOT_LOADED,      /* a start forgets the erasures that wait */
+    PLANT_RETRY_UNERASES,           /* a repeated append stores an erased event again */
+    PLANT_IDLE_SEGMENT_STAYS,       /* a round doesn't leave the newest segment */
     /* Of netd, as what it sends and is told shows them. */
     PLANT_RETRY_UNMARKED,     /* an append that is sent again isn't marked as such */
     PLANT_ORDER_LOST,         /* ... changes places with the next one */

@@ -2,8 +2,7 @@
  * parts when a segment was written anew. */
 #include "bucketd/core/bucket_internal.h"
 
-static bool may_replace(void *ctx, uint64_t segment);
-static void on_replaced(void *ctx, uint64_t segment, struct index *index);
+static void on_repaired(void *ctx, uint64_t segment, struct index *index);
 static uint32_t peers(void *ctx, uint32_t ret_nodes[static ENV_PEERS_MAX]);
 static bool led_by_another(void *ctx);
 static void give_way(void *ctx);
@@ -22,8 +21,8 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
     };
     struct repairer_callbacks callbacks = {
         .ctx = bucket,
-        .may_replace = may_replace,
-        .on_replaced = on_replaced,
+        .may_replace = repair_may_replace,
+        .on_replaced = on_repaired,
         .peers = peers,
         .led_by_another = led_by_another,
         .give_way = give_way,
@@ -80,22 +79,35 @@ void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *m
                         bucket->segments.list[0].number);
 }
 
-/* Its index files aren't being written, nor a summary that is made of them. */
-static bool may_replace(void *ctx, uint64_t segment)
+/* Its index files aren't being written, nor a file that is made of them. */
+bool repair_may_replace(void *ctx, uint64_t segment)
 {
     const struct bucket *bucket = ctx;
     for (uint32_t i = 0; i < bucket->segments.count; i++) {
         if (bucket->segments.list[i].number == segment && bucket->segments.list[i].sealing)
             return false;
     }
-    return bucket->segments.summary_jobs == NULL;
+    return bucket->segments.summary_jobs == NULL && bucket->segments.naming == NULL;
 }
 
-static void on_replaced(void *ctx, uint64_t segment, struct index *index)
+/* What other replicas have sent may have erased content: all deletions are looked at again. */
+static void on_repaired(void *ctx, uint64_t segment, struct index *index)
 {
     struct bucket *bucket = ctx;
     log_info(bucket->env->log, "segment.repaired", "segment=%lu", segment);
     bucket->stats.repairs++;
+    repair_on_replaced(bucket, segment, index);
+    if (!bucket->deletions.possible ||
+        PLANTED(&bucket->wal_config, PLANT_ERASED_KEPT_AFTER_REPAIR))
+        return;
+    progress_clear(&bucket->deletions.done);
+    deletes_load(&bucket->events);
+    reclaim_look_soon(&bucket->reclaim, bucket->env->ops->now_ns(bucket->env));
+}
+
+void repair_on_replaced(void *ctx, uint64_t segment, struct index *index)
+{
+    struct bucket *bucket = ctx;
     bucket->events.fetch.layout++;
     scrub_on_replaced(&bucket->scrub, segment);
     cache_drop(bucket->cache, segment);

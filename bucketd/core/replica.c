@@ -80,6 +80,7 @@ static void on_appended(void *ctx, const struct wal_entry *entry)
 {
     struct bucket *bucket = ctx;
     ledger_on_entry(&bucket->ledger, entry);
+    deletions_on_entry(&bucket->deletions, entry);
     segments_index_entry(&bucket->segments, entry);
     bucket->events.counts.stored += entry->head->count;
 }
@@ -90,6 +91,7 @@ static void on_cut(void *ctx, uint64_t from_idx)
     struct bucket *bucket = ctx;
     struct index *index = segments_open_index(&bucket->segments);
     ledger_on_cut(&bucket->ledger, from_idx);
+    deletions_on_cut(&bucket->deletions, from_idx);
     for (uint64_t idx = wal_last_idx(bucket->wal); idx >= from_idx; idx--) {
         const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
         for (uint32_t i = 0; i < entry->count; i++)

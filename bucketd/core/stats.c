@@ -26,6 +26,14 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->scrub_rounds = bucket->scrub.counts.rounds;
     ret_stats->scrub_bytes = bucket->scrub.counts.bytes;
     ret_stats->scrub_damaged = bucket->scrub.counts.damaged;
+    uint64_t since_ms = bucket->deletions.since_ms;
+    ret_stats->erasures_waiting = erasures_count(&bucket->deletions.waiting);
+    ret_stats->rewritten_segments = bucket->reclaim.segments;
+    ret_stats->freed_bytes = bucket->reclaim.freed_bytes;
+    ret_stats->erasing_late =
+        since_ms != 0 && since_ms + bucket->reclaim.config.within_ns / NS_PER_MS <
+                             bucket->env->ops->clock_ms(bucket->env);
+    ret_stats->erasing_lacks_room = bucket->reclaim.lacks_room;
 }
 
 void bucket_get_groups(struct bucket *bucket, size_t count, struct buf *out)
@@ -91,6 +99,9 @@ void bucket_answer_info(struct bucket *bucket, uint32_t link, const struct msg_i
     bucket->events.counts.reads++;
     bucket_get_stats(bucket, &stats);
     uint64_t streams = segments_streams(&bucket->segments);
+    const struct buf *lengths = &bucket->deletions.lengths;
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, lengths); i++)
+        streams -= streams > 0 && BUF_ITEMS(uint64_t, lengths)[i] > 0; /* `$deletions` */
     struct buf *out = bucket->env->ops->outbox(bucket->env, link);
     if (out != NULL)
         msg_pack_info_reply(out, &(struct msg_info_reply){.req_id = req->req_id,

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/random.h>
+#include <time.h>
 
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
@@ -110,6 +111,7 @@ static enum err write_segment(struct disk *disk, const struct wal_config *config
 {
     struct format_salt salt = wal_salt(config, segment);
     struct segment_header header = wal_header_make(config, segment, disk_id);
+    header.begun_ms = (uint64_t)time(NULL) * 1000;
     struct file *file = NULL;
     char path[48], dir[32];
     wal_data_path(segment, true, path);

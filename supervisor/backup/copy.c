@@ -32,7 +32,8 @@ static bool find_last(const struct copy *copy, const char *name, char last[stati
 static bool link_last(struct copy *copy, const char *name);
 static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
-static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin, uint64_t disk_id);
+static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
+                        const struct segment_header *header);
 static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,
                              struct rewrite *rewrite);
 static bool note_copied(struct copy *copy, const char *name);
@@ -111,7 +112,7 @@ static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret
         bucket->last_idx = front.footer.last_idx;
         bucket->events = front.checkpoint.events + front.footer.events;
     } else if (front.checkpoint.last_idx < bucket->point->idx) {
-        copied = copy_newest(bucket, &pass, front.header.disk_id);
+        copied = copy_newest(bucket, &pass, &front.header);
     }
     wal_pass_close(&pass);
     return copied;
@@ -180,8 +181,8 @@ static bool link_last(struct copy *copy, const char *name)
     return true;
 }
 
-/* The header tells whose log it is and has a checksum; the footer has the chain over all entries,
- * and how many batches they are in. */
+/* The header tells whose log it is and which edition of the file, and has a checksum; the footer
+ * has the chain over all entries, and how many batches they are in. */
 static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes)
 {
     const char *paths[] = {one, other};
@@ -207,11 +208,13 @@ static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes
 
 /* It is being written. What stands before the point is final: the chain proves that it is what the
  * bucket has committed. `begin`: the state at the segment's beginning. */
-static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin, uint64_t disk_id)
+static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
+                        const struct segment_header *header)
 {
     const struct point *point = bucket->point;
     const struct rewrite_start start = {.segment = begin->salt.segment,
-                                        .disk_id = disk_id,
+                                        .disk_id = header->disk_id,
+                                        .begun_ms = header->begun_ms,
                                         .state = begin->state,
                                         .config = *wal_undo_in_force(&begin->undo)};
     struct rewrite rewrite = {0};

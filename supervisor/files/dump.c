@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "bucketd/core/log/deletion.h"
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/format.h"
 #include "bucketd/core/log/log.h"
@@ -37,6 +38,7 @@ static void on_record(void *ctx, uint64_t offset, const struct wal_record *recor
 static void on_entry(void *ctx, const struct wal_entry *entry);
 static void dump_config(const struct wal_entry *entry);
 static void dump_events(struct dump *dump, const struct wal_entry *entry);
+static void dump_deleted(const struct event_view *event);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
 static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, const char *path);
 static void print_line(void *ctx, const char *text);
@@ -130,6 +132,8 @@ static void dump_header(const struct segment_header *header)
            header->segment, id, header->node, header->bucket, header->bucket_count,
            header->partition_count, header->version, header->data_start, header->segment_bytes,
            header->disk_id);
+    if (header->edition != 0)
+        printf("    written anew: edition %016" PRIx64 "\n", header->edition);
 }
 
 static void dump_checkpoint(struct disk *disk, struct file *file,
@@ -258,6 +262,7 @@ static void dump_events(struct dump *dump, const struct wal_entry *entry)
         print_bytes(", stream ", event.stream);
         print_bytes(", name ", event.name);
         printf(", metadata %zu, payload %zu\n", event.metadata.len, event.payload.len);
+        dump_deleted(&event);
         if (dump->payload && event.metadata.len > 0) {
             print_bytes("        metadata ", event.metadata);
             printf("\n");
@@ -266,6 +271,23 @@ static void dump_events(struct dump *dump, const struct wal_entry *entry)
             print_bytes("        payload ", event.payload);
             printf("\n");
         }
+    }
+}
+
+static void dump_deleted(const struct event_view *event)
+{
+    struct span list = event->deletes;
+    struct deletion deletion;
+    if (event->first > 0)
+        printf("        first version %" PRIu64 ", before %" PRIu64 "\n", event->first,
+               event->first_before);
+    while (deletion_next(&list, &deletion)) {
+        print_bytes("        deletes in ", deletion.stream);
+        printf(": first version %" PRIu64 ", before %" PRIu64 ", erased below %" PRIu64,
+               deletion.first, deletion.first_before, deletion.erased_below);
+        for (size_t i = 0; i < deletion_version_count(deletion.versions); i++)
+            printf("%s %" PRIu64, i == 0 ? " and" : "", deletion_version(deletion.versions, i));
+        printf("\n");
     }
 }
 
@@ -287,6 +309,10 @@ static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, cons
     /* The magics of index files are text: "SRDB" and four more. */
     if (magic == GROUPS_MAGIC) {
         status = dump_groups_file(buf_span(&bytes));
+    } else if (magic == ERASED_MAGIC && bytes.len >= sizeof(struct erased_header)) {
+        printf("erasures are carried out up to idx %" PRIu64 "\n",
+               load_u64(bytes.ptr + offsetof(struct erased_header, idx)));
+        status = 0;
     } else if (memcmp(&magic, "SRDB", 4) == 0 && magic != NEWEST_MAGIC) {
         enum err err = index_dump(buf_span(&bytes), print_line, NULL);
         status = err == ERR_OK ? 0 : 1;

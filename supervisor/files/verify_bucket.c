@@ -1,12 +1,10 @@
 /* `sierradb verify`, one bucket: every segment is scanned (CRCs, chain, idx, sequences), then its
  * events are followed across segments and looked up in the index files. */
-#include <fcntl.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include "common/assert.h"
@@ -15,6 +13,7 @@
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
+#include "supervisor/files/running.h"
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/files/verify_streams.h"
 #include "supervisor/files/whole_end.h"
@@ -33,7 +32,7 @@ struct walk {
     bool index_bad;
     uint64_t disk_id;              /* says segments/newest */
     struct index_summary *summary; /* of the segments around this one; NULL: none */
-    uint64_t segment, batch_offset;
+    uint64_t segment, edition, batch_offset;
     /* Entries that a CUT may still make dead: copies, in order, checked when the batch after the
      * one that says they are committed begins, or at the segment's end. */
     struct buf held;               /* held_entry, its bytes, ... */
@@ -53,7 +52,6 @@ struct numbers {
     struct buf list; /* uint64_t */
 };
 
-static int lock_bucket(const char *dir);
 static void numbers_each(void *ctx, const char *name);
 static enum err walk_segments(struct walk *walk, const struct numbers *numbers);
 static void segments_missing(struct walk *walk, uint64_t first, uint64_t last);
@@ -86,7 +84,7 @@ static void index_problem(struct walk *walk, const char *format, ...)
 
 enum err verify_bucket(struct verify_bucket *out)
 {
-    int lock = lock_bucket(out->dir);
+    int lock = running_lock(out->dir);
     out->running = lock < 0 && errno == EWOULDBLOCK;
     if (lock < 0 && errno != ENOENT && !out->running)
         return ERR_IO;
@@ -130,19 +128,6 @@ void verify_bucket_release(struct verify_bucket *out)
         free(out->list[i].what);
     free(out->list);
     out->list = NULL;
-}
-
-/* A bucketd holds an exclusive lock on its directory. */
-static int lock_bucket(const char *dir)
-{
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) != 0) {
-        int reason = errno;
-        close(fd);
-        errno = reason;
-        return -1;
-    }
-    return fd;
 }
 
 /* --- segments --- */
@@ -431,6 +416,8 @@ static void check_stream(struct walk *walk, const struct event_view *event, uint
     if (!uuid_equal(&stream->key, &event->partition_key))
         problem(walk, offset, "stream %s has a second partition key", name_of(walk, event));
     stream->next_version = event->version + 1;
+    if (!verify_streams_trim(walk->streams, stream, event) && !walk->hole)
+        problem(walk, offset, "stream %s: a wrong first version", name_of(walk, event));
 }
 
 /* --- the index files --- */
@@ -443,6 +430,7 @@ static void open_index(struct walk *walk, bool sealed)
     walk->batch_offset = 0;
     if (!sealed)
         return;
+    walk->edition = running_edition(walk->disk, &walk->salt);
     wal_segment_dir(walk->segment, dir);
     enum err err = index_open(walk->disk, dir, &walk->salt, &walk->index);
     if (err == ERR_OK) {
@@ -575,6 +563,8 @@ static void problem(struct walk *walk, uint64_t offset, const char *format, ...)
 
 static void index_problem(struct walk *walk, const char *format, ...)
 {
+    if (walk->out->running && running_has_replaced(walk->disk, &walk->salt, walk->edition))
+        return;
     va_list args;
     va_start(args, format);
     walk->out->harmless++;

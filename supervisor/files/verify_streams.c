@@ -3,6 +3,7 @@
 
 #include <xxhash.h>
 
+#include "bucketd/core/log/deletion.h"
 #include "common/assert.h"
 #include "supervisor/files/verify_streams.h"
 
@@ -59,6 +60,23 @@ struct verify_stream *verify_streams_find(struct verify_streams *streams, uint32
     streams->count++;
     *ret_known = false;
     return &streams->slots[at];
+}
+
+bool verify_streams_trim(struct verify_streams *streams, struct verify_stream *stream,
+                         const struct event_view *event)
+{
+    bool follows = stream->first == event->first_before, known;
+    struct span list = event->deletes;
+    struct deletion deletion;
+    stream->first = event->first;
+    while (deletion_next(&list, &deletion)) {
+        stream = verify_streams_find(streams, event->partition, deletion.stream, &known);
+        follows &= stream->first == deletion.first_before && stream->next_version == deletion.next;
+        if (!known)
+            stream->key = deletion.partition_key;
+        stream->first = deletion.first;
+    }
+    return follows;
 }
 
 static void grow(struct verify_streams *streams)

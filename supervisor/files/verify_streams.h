@@ -1,8 +1,7 @@
 /* The versions of all streams of a bucket, for `sierradb verify`. */
 #pragma once
 
-#include "common/buf.h"
-#include "common/uuid.h"
+#include "bucketd/core/log/log.h"
 
 struct verify_streams;
 
@@ -14,7 +13,7 @@ uint64_t verify_streams_count(const struct verify_streams *streams);
  * what it is then. `key` is the partition key of the stream's first event. */
 struct verify_stream {
     uint64_t hash;
-    uint64_t next_version;
+    uint64_t next_version, first;
     struct uuid key;
     uint64_t name_at; /* in the names' buffer */
     uint32_t partition;
@@ -22,3 +21,6 @@ struct verify_stream {
 };
 struct verify_stream *verify_streams_find(struct verify_streams *streams, uint32_t partition,
                                           struct span name, bool *ret_known);
+/* Takes what an event of this stream trims. False: that doesn't follow what was before. */
+bool verify_streams_trim(struct verify_streams *streams, struct verify_stream *stream,
+                         const struct event_view *event);

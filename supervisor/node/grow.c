@@ -175,6 +175,13 @@ void grow_turn(struct node *node, uint64_t now_ms)
         restart_alone(node, now_ms);
 }
 
+void grow_tell_format(const struct node_child *child)
+{
+    if (child->link_up)
+        msg_pack_format_raised(link_outbox(child->link),
+                               &(struct msg_format_raised){.format = child->node->meta->format});
+}
+
 /* One write for all that has changed meanwhile. A full disk is tried again. netd waits for the
  * format before it lets through what older programs can't read. */
 static void save_meta(struct node *node, uint64_t now_ms)
@@ -184,13 +191,13 @@ static void save_meta(struct node *node, uint64_t now_ms)
         log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
                  (char *)error.ptr); /* without its newline */
         node->meta_save_ms = now_ms + META_RETRY_MS;
-    } else if (node->children[0].link_up) {
-        msg_pack_format_raised(link_outbox(node->children[0].link),
-                               &(struct msg_format_raised){.format = node->meta->format});
-        if (node->claim_untold)
+    } else {
+        for (unsigned i = 0; i < node->supervisor.count; i++)
+            grow_tell_format(&node->children[i]);
+        if (node->claim_untold && node->children[0].link_up)
             roster_pack_message(&node->meta->roster, node->meta->directory,
                                 link_outbox(node->children[0].link));
-        node->claim_untold = false;
+        node->claim_untold &= !node->children[0].link_up;
     }
     buf_release(&error);
 }

@@ -318,6 +318,8 @@ static void on_link_up(void *ctx, struct link *link)
     (void)link;
     struct node_child *child = ctx;
     child->link_up = true;
+    if (child->number > 0)
+        grow_tell_format(child); /* it may have risen since the bucket's process was started */
     supervisor_on_linked(&child->node->supervisor, child->number);
 }
 

@@ -29,6 +29,7 @@ static void wake_at(struct node *node, uint64_t local_ns);
 static bool is_paused(struct node *node, void (*fn)(void *ctx, uint64_t arg), uint64_t arg);
 static void bury(struct node *node);
 static uint64_t env_now(struct env *env);
+static uint64_t env_clock_ms(struct env *env);
 static void env_random(struct env *env, void *to, size_t len);
 static void env_submit(struct env *env, struct job *job);
 static struct buf *env_outbox(struct env *env, uint32_t link);
@@ -38,6 +39,7 @@ static void log_line(void *ctx, enum log_level level, const char *line);
 
 static const struct env_ops env_ops = {
     .now_ns = env_now,
+    .clock_ms = env_clock_ms,
     .random = env_random,
     .submit = env_submit,
     .outbox = env_outbox,
@@ -518,6 +520,11 @@ static uint64_t error_chance(const struct node *node, enum disk_op op)
 static uint64_t env_now(struct env *env)
 {
     return node_now(node_of(env));
+}
+
+static uint64_t env_clock_ms(struct env *env)
+{
+    return 1800000000000 + env_now(env) / 1000000;
 }
 
 static void env_random(struct env *env, void *to, size_t len)

@@ -25,13 +25,6 @@ bool acks_check(struct events *events, uint32_t link, const struct msg_append_re
     return err == ERR_OK;
 }
 
-void acks_on_stored(struct events *events)
-{
-    struct span changes = events->append.events[0].acks;
-    if (changes.len > 0)
-        ledger_on_decided(events->groups.ledger, changes, events->groups.decision.now_ns);
-}
-
 static enum err check_group(struct events *events, const struct msg_append_req *req,
                             const struct rec_group_acks *acks, struct groups *groups)
 {

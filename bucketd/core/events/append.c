@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/log/event.h"
 #include "common/assert.h"
 #include "common/stream_name.h"
 
@@ -27,6 +28,7 @@ static enum err find_stored(struct events *events, const struct uuid *event_id,
                             struct event_view *ret_event);
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
 static void encode(struct events *events, uint32_t link, const struct msg_append_req *req);
+static void read_back(struct events *events);
 static void reply_appended(struct events *events, uint32_t link, uint64_t req_id,
                            uint64_t first_seq, uint32_t count, bool duplicate);
 
@@ -38,6 +40,9 @@ void append_release(struct events *events)
     free(scratch->positions);
     free(scratch->streams);
     buf_release(&scratch->reply);
+    buf_release(&scratch->deletes);
+    buf_release(&scratch->versions);
+    buf_release(&scratch->description);
     fetcher_release(&scratch->fetcher);
     *scratch = (struct append_scratch){0};
 }
@@ -46,7 +51,7 @@ void append_on_request(struct events *events, uint32_t link, const struct msg *m
 {
     const struct msg_append_req *req = &msg->u.append_req;
     if (events->waiting.len - events->waiting_at + req->events.len + req->guards.len +
-            req->acks.len >
+            req->acks.len + req->deletes.len >
         WAITING_BYTES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_BUSY, "bucket %u: too many appends wait",
                      events->config->bucket);
@@ -172,7 +177,8 @@ static bool may_be_stored(struct events *events, uint32_t link, const struct msg
         return false;
     if (req->acks.len > 0 && !acks_check(events, link, req))
         return false;
-    return versions_check(events, link, req);
+    return versions_check(events, link, req) &&
+           ((req->flags & APPEND_DELETES) == 0 || deletes_check(events, link, req));
 }
 
 static enum err store(struct events *events, uint32_t link, const struct msg_append_req *req)
@@ -257,6 +263,9 @@ static bool is_valid(struct events *events, uint32_t link, const struct msg_appe
         if (problem == NULL && (req->flags & APPEND_GIVEN_ID) != 0 &&
             repeats_an_id(scratch, (uint32_t)req->count))
             problem = "an event id occurs twice in the transaction";
+        if (problem == NULL && (req->deletes.len > 0 || (req->flags & APPEND_DELETES) != 0))
+            problem = deletes_problem(req, scratch->records);
+        scratch->deleted = 0;
     }
     if (problem != NULL)
         request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
@@ -338,7 +347,8 @@ static bool answer_duplicate(struct events *events, uint32_t link, const struct 
     for (uint32_t i = 0; i < req->count; i++) {
         struct event_view stored;
         enum err err = find_stored(events, &scratch->records[i].event_id, &stored);
-        if (err == ERR_NOTFOUND) {
+        if (err == ERR_NOTFOUND || (PLANTED(events->config, PLANT_RETRY_UNERASES) &&
+                                    err == ERR_OK && (stored.more & MORE_EMPTIED) != 0)) {
             same = false;
             if (found == NULL && i + 1 == req->count)
                 return false;
@@ -369,6 +379,8 @@ static bool answer_duplicate(struct events *events, uint32_t link, const struct 
         if (!PLANTED(events->config, PLANT_REPEATED_ANEW))
             scratch->events[i].version = stored.version;
         scratch->events[i].timestamp_ms = stored.timestamp_ms;
+        for (struct deletion deletion; deletion_next(&stored.deletes, &deletion);)
+            scratch->deleted += deletion.count;
         if (!same)
             break;
     }
@@ -411,8 +423,11 @@ static enum err find_stored(struct events *events, const struct uuid *event_id,
     return err;
 }
 
+/* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored)
 {
+    if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0)
+        return span_equal(asked->stream, stored->stream);
     return span_equal(asked->stream, stored->stream) && span_equal(asked->name, stored->name) &&
            span_equal(asked->metadata, stored->metadata) &&
            span_equal(asked->payload, stored->payload);
@@ -428,10 +443,13 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
         (req->flags & APPEND_NAMES_KEY) != 0 ? &(const struct uuid){{0}} : &req->partition_key;
     (void)wal_append_tx(events->wal, partition, key, id, scratch->events, count,
                         scratch->positions);
-    if (req->acks.len > 0)
-        acks_on_stored(events);
+    if (scratch->events[0].acks.len > 0)
+        ledger_on_decided(events->groups.ledger, scratch->events[0].acks,
+                          events->groups.decision.now_ns);
+    if (scratch->deletes_or_trims)
+        read_back(events);
     struct index *index = segments_open_index(events->segments);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count && !scratch->deletes_or_trims; i++) {
         index_add(index, &(struct index_event){
                              .event_id = scratch->events[i].event_id,
                              .partition = partition,
@@ -445,6 +463,40 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
     events->counts.appends++;
     events->counts.stored += count;
     reply_appended(events, link, req->req_id, first_seq, count, false);
+}
+
+/* The index and the deletions take the log's last entry as they do on followers. */
+static void read_back(struct events *events)
+{
+    const struct tail_entry *last = wal_tail_entry(events->wal, wal_last_idx(events->wal));
+    const struct entry_head head = wal_tail_head(last);
+    const struct wal_entry entry = {
+        .segment = last->at.segment,
+        .offset = last->at.offset,
+        .head = &head,
+        .bytes = wal_tail_bytes(events->wal, last->at.segment, last->at.offset, last->len)};
+    segments_index_entry(events->segments, &entry);
+    deletions_on_entry(events->deletions, &entry);
+}
+
+enum err append_own(struct events *events, uint32_t partition, const struct uuid *key,
+                    struct wal_event *event)
+{
+    uint32_t i, position;
+    struct index_stream found = {.partition_key = *key};
+    enum err err = segments_find_stream(events->segments, partition, event->stream,
+                                        events->segments->count, &i, &found, NULL);
+    if (err == ERR_OK || err == ERR_NOTFOUND)
+        err = uuid_equal(&found.partition_key, key) ? ERR_OK : ERR_EXISTS;
+    if (err == ERR_OK)
+        err = events_find_room(events, wal_entry_bound(event, 1));
+    if (err != ERR_OK)
+        return err;
+    event->version = found.first_version + found.count;
+    (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
+    read_back(events);
+    events->counts.stored++;
+    return ERR_OK;
 }
 
 static void reply_appended(struct events *events, uint32_t link, uint64_t req_id,
@@ -468,6 +520,7 @@ static void reply_appended(struct events *events, uint32_t link, uint64_t req_id
                                    .count = count,
                                    .duplicate = duplicate,
                                    .events = buf_span(&scratch->reply),
+                                   .deleted = scratch->deleted,
                                });
     answers_end(&events->answers);
 }

@@ -63,6 +63,8 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
             continue;
         struct partition *p = commit_partition(partitions, entry->partition);
         ASSERT(p != NULL && p->watermark == entry->first_seq);
+        if (deletions_are_queued(partitions->deletions))
+            deletions_on_commit(partitions->deletions, i);
         p->watermark += entry->count;
         events += entry->count;
         bool followed = p->followers_len > 0;

@@ -2,6 +2,7 @@
  * the partition's watermark. Links that follow a partition get its events as they are committed. */
 #pragma once
 
+#include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/raft/raft.h"
 #include "proto/shelf.h"
 
@@ -20,6 +21,7 @@ struct partitions {
     struct env *env;
     struct wal *log;
     const struct raft *raft;
+    struct deletions *deletions;
     struct format_salt salt;
     uint32_t bucket, bucket_count; /* partition i * bucket_count + bucket is list[i] */
     struct partition *list;

@@ -3,6 +3,8 @@
  *   append.c    transactions: duplicates, encoding
  *   versions.c  what they demand of streams: watched ones unchanged, expected versions
  *   acks.c      what they acknowledge in consumer groups
+ *   deletes.c   XDEL, DEL and XTRIM
+ *   expiry.c    what goes by its age
  *   order.c     the order of a sender's appends across leader changes
  *   answers.c   answers to appends, which wait until their entries are committed
  *   commit.c    watermarks; new events for the links that follow a partition
@@ -17,6 +19,7 @@
  *   requests.c  answers that say why a request failed */
 #pragma once
 
+#include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/events/answers.h"
 #include "bucketd/core/events/commit.h"
 #include "bucketd/core/events/fetch.h"
@@ -27,12 +30,16 @@
 #include "bucketd/core/groups/rules.h"
 #include "bucketd/core/index/catalog.h"
 #include "common/limits.h"
+#include "common/retention.h"
+#include "proto/deletion.h"
 #include "proto/filter.h"
 
 enum query_kind { QUERY_GET, QUERY_PARTITION, QUERY_STREAM, QUERY_VERSION };
 
 /* Gets the answer of a scan in place of the link. NULL: the link was told that it has failed. */
 typedef void query_reader(void *ctx, const struct msg_events_reply *reply);
+
+#define FIRST_UNKNOWN UINT64_MAX
 
 /* A read that may have to wait for the disk. */
 struct query {
@@ -52,6 +59,8 @@ struct query {
     struct filter *filter; /* NULL: all events are wanted */
     uint64_t filtered;     /* what looking at events has taken so far: filter_cost */
     uint64_t watermark;
+    uint64_t first;   /* where its stream began when it was asked; FIRST_UNKNOWN: not looked up */
+    uint64_t changes; /* of the deletions, then */
     bool stale;                  /* as was the watermark when it was taken */
     uint64_t found, found_bytes; /* with the parts that are omitted */
     struct buf records;          /* packed stored_event */
@@ -61,12 +70,16 @@ struct query {
     struct fetcher fetcher;
 };
 
+/* The versions from `first` on and below `next` can be read. */
+struct stream_ends {
+    uint64_t first, next;
+};
+
 /* A stream as a transaction leaves it so far. */
 struct tx_stream {
     struct span stream; /* ptr NULL: empty slot */
-    bool exists;
-    uint64_t version; /* last, where it exists */
-    struct uuid owner;
+    struct stream_ends ends;
+    struct uuid owner; /* where it ever had an event */
 };
 
 /* Scratch memory of one append, kept from one to the next. */
@@ -80,6 +93,21 @@ struct append_scratch {
     uint64_t streams_seed;
     struct buf reply;
     struct fetcher fetcher;
+    bool deletes_or_trims; /* or carries where a stream begins */
+    uint64_t deleted;      /* for append_reply */
+    struct buf deletes, versions, description;
+};
+
+struct expiry {
+    uint64_t shortest_ms; /* of the ages */
+    uint64_t every_ns, next_ns, paused_until_ns;
+    uint64_t looked_ns, looked_ms; /* when the clock was last looked at, and what it said */
+    /* The leader's: */
+    uint64_t term;
+    uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: segments that it has trimmed */
+    uint32_t rule;                            /* at hand; as many as there are: none */
+    bool walks;                               /* the cursor is in a segment */
+    struct stream_cursor cursor;
 };
 
 struct stream_lists {
@@ -107,6 +135,7 @@ struct events {
     const struct wal_config *config; /* the log's: which bucket, how many partitions */
     struct raft *raft;
     struct segments *segments;
+    struct deletions *deletions;
     struct fetch fetch;
     struct partitions partitions;
     struct gate gate;
@@ -122,6 +151,9 @@ struct events {
     struct buf waiting; /* requests that don't fit now: {link u32, len u32, packed message} */
     size_t waiting_at;  /* consumed part of it */
     struct append_scratch append;
+    const struct retention_rules *rules;
+    bool rules_apply; /* there are some, and all nodes can read what they store */
+    struct expiry expiry;
 
     struct query *queries; /* waiting for the disk */
     struct query *queries_free;
@@ -170,6 +202,10 @@ void append_on_request(struct events *events, uint32_t link, const struct msg *m
 void append_retry_waiting(struct events *events);
 /* This replica doesn't lead any more: fails those that wait, and names the new leader. */
 void append_fail_waiting(struct events *events);
+/* Leading, after events_may_write: stores an event that nobody has asked for, with the next version
+ * of its stream. ERR_AGAIN: not now. */
+enum err append_own(struct events *events, uint32_t partition, const struct uuid *key,
+                    struct wal_event *event) MUST_CHECK;
 
 /* --- versions.c: both fail the request and return false where a demand isn't met --- */
 /* The streams that it names must be as long as it says. */
@@ -178,16 +214,31 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
  */
 bool versions_check(struct events *events, uint32_t link, const struct msg_append_req *req);
 
-/* The events of a stream, committed or not; 0, too, where it has another partition key. */
-enum err versions_length(struct events *events, uint32_t partition, const struct uuid *key,
-                         struct span name, uint64_t *ret_length) MUST_CHECK;
+/* Those of a stream, committed or not; 0, too, where it has another partition key. */
+enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,
+                       struct span name, struct stream_ends *ret_ends) MUST_CHECK;
+/* Where a stream with this next version is to begin, at least. */
+uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next);
+
+/* --- deletes.c --- */
+/* What is wrong with what a request asks to delete; NULL: nothing. events: its own. */
+const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events);
+/* APPEND_DELETES: completes the request's event. False: the request is answered. */
+bool deletes_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* Gives these deletions to the event that is stored next, and its metadata, which tells of them. */
+void deletes_describe(struct events *events, struct span deletes, struct wal_event *event);
+/* Reads the committed deletions that aren't carried out yet. */
+void deletes_load(struct events *events);
+
+/* --- expiry.c --- */
+void expiry_init(struct events *events, uint64_t now);
+/* Returns the next wanted time. */
+uint64_t expiry_turn(struct events *events, uint64_t now);
 
 /* --- acks.c --- */
 /* The events that an append names must be pending. False: the request is failed. Otherwise its
  * first event has the changes, which are valid until the next decision. */
 bool acks_check(struct events *events, uint32_t link, const struct msg_append_req *req);
-/* That append is the log's last entry now. */
-void acks_on_stored(struct events *events);
 
 /* --- groups.c --- */
 void groups_on_request(struct events *events, uint32_t link, const struct msg_group_req *req);

@@ -63,6 +63,8 @@ enum err fetch_event(struct fetch *fetch, struct fetcher *fetcher, uint64_t segm
 {
     take_place(fetch, fetcher, segment, position);
     enum err err = fetch_at(fetch, fetcher, segment, position, ret_event);
+    if (err == ERR_OK && erasures_count(&fetch->deletions->waiting) > 0)
+        deletions_hide(fetch->deletions, ret_event);
     if (err == ERR_CORRUPT || err == ERR_IO)
         fetch->on_damage(fetch->ctx, segment);
     return err;

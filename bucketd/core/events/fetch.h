@@ -3,6 +3,7 @@
  * for the search for duplicates). */
 #pragma once
 
+#include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/events/cache.h"
 #include "bucketd/core/log/log.h"
 
@@ -62,6 +63,7 @@ struct fetch {
     struct env *env;
     struct wal *wal;
     struct cache *cache;
+    const struct deletions *deletions;
     struct format_salt salt; /* of the bucket */
     void *ctx;
     void (*on_damage)(void *ctx, uint64_t segment); /* an event in it can't be read */
@@ -77,8 +79,9 @@ void fetcher_release(struct fetcher *fetcher);
 void fetcher_forget(struct fetcher *fetcher);
 /* Goes on with reads that waited until fewer bytes are read or wait to leave. */
 void fetch_resume(struct fetch *fetch);
-/* Decodes the event at this position. ERR_AGAIN: a read was submitted, fetcher->done will be
- * called. ERR_CORRUPT: the bytes are damaged. The view lives until the next fetch. */
+/* Decodes the event at this position; one whose erasure waits has no content. ERR_AGAIN: a read was
+ * submitted, fetcher->done will be called. ERR_CORRUPT: the bytes are damaged. The view lives until
+ * the next fetch. */
 enum err fetch_event(struct fetch *fetch, struct fetcher *fetcher, uint64_t segment,
                      uint32_t position, struct event_view *ret_event) MUST_CHECK;
 /* Events that will be fetched in this order, one after the other: those that are in the cache begin

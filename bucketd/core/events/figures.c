@@ -47,11 +47,12 @@ static void describe(struct events *events, const struct group *group, bool with
     uint64_t unread = 0;
     for (uint32_t i = 0; i < group->part_count; i++) {
         const struct part *part = &group->parts[i];
-        uint64_t end = commit_partition(&events->partitions, part->partition)->watermark;
+        struct stream_ends ends = {
+            .next = commit_partition(&events->partitions, part->partition)->watermark};
         if (key->kind == KEY_STREAM &&
-            versions_length(events, key->partition, &key->partition_key, key->name, &end) != ERR_OK)
-            end = 0;
-        unread += end - min_u64(end, part->next);
+            versions_ends(events, key->partition, &key->partition_key, key->name, &ends) != ERR_OK)
+            ends.next = 0;
+        unread += ends.next - min_u64(ends.next, max_u64(ends.first, part->next));
     }
     rules_describe(group, unread, with_consumers, events->env->ops->now_ns(events->env), out);
 }

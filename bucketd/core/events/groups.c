@@ -191,12 +191,14 @@ static void read_wish(struct group_task *task)
     if (wish->is_new)
         key_pack_filter(&task->key, &filter);
     uint64_t count = min_u64(wish->count, LOOKED_MAX);
+    /* Deleted events are passed over; those behind the pending ones may not be of the key. */
+    uint64_t to = wish->is_new ? UINT64_MAX : wish->from.number + count - 1;
     uint64_t bytes = filter.len > 0 ? SCAN_CHUNK_BYTES : task->req.bytes - task->known.records.len;
     struct msg scan = {.tag = TAG_scan_partition_req};
     scan.u.scan_partition_req = (struct msg_scan_partition_req){.req_id = task->req.req_id,
                                                                 .partition = wish->from.partition,
                                                                 .from = wish->from.number,
-                                                                .to = UINT64_MAX,
+                                                                .to = to,
                                                                 .count = count,
                                                                 .bytes = bytes,
                                                                 .watermark = UINT64_MAX,
@@ -209,7 +211,7 @@ static void read_wish(struct group_task *task)
                                          .partition_key = task->key.partition_key,
                                          .stream = task->key.name,
                                          .from = wish->from.number,
-                                         .to = UINT64_MAX,
+                                         .to = to,
                                          .count = count,
                                          .bytes = bytes,
                                          .watermark = UINT64_MAX,
@@ -225,7 +227,7 @@ static void on_read(void *ctx, const struct msg_events_reply *reply)
     struct group_task *task = ctx;
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished++;
     task->reads = false;
-    if (reply != NULL && reply->count == 0 && !wish->is_new) {
+    if (reply != NULL && reply->next <= wish->from.number && !wish->is_new) {
         request_fail(task->events->env, task->link, task->req.req_id, ERR_READ,
                      "a pending event isn't in the log; sierradb verify tells why");
         reply = NULL;
@@ -234,7 +236,7 @@ static void on_read(void *ctx, const struct msg_events_reply *reply)
     if (reply != NULL) {
         known_add(&task->known, &task->key, wish->from, reply);
         task->spent |= reply->more && reply->count < wish->count;
-        if (!reply->more && task->key.kind == KEY_STREAM)
+        if (!reply->more && wish->is_new && task->key.kind == KEY_STREAM)
             *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;
     }
     if (!task->stepping)
@@ -340,12 +342,13 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
 static enum err find_no_group(struct group_task *task, const struct groups *groups)
 {
     size_t first;
-    uint64_t length = 1;
+    struct stream_ends ends = {.next = 1};
     enum err err = ERR_OK;
     if (task->key.kind == KEY_STREAM && groups_of_key(groups, task->req.key, &first) == 0)
-        err = versions_length(task->events, task->key.partition, &task->key.partition_key,
-                              task->key.name, &length);
-    task->events->groups.decision.reply.outcome = length > 0 ? GROUP_NO_GROUP : GROUP_NO_KEY;
+        err = versions_ends(task->events, task->key.partition, &task->key.partition_key,
+                            task->key.name, &ends);
+    task->events->groups.decision.reply.outcome =
+        ends.first < ends.next ? GROUP_NO_GROUP : GROUP_NO_KEY;
     return err;
 }
 
@@ -396,10 +399,12 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
     }
     if (key->kind != KEY_STREAM)
         return ERR_OK;
-    uint64_t *end = BUF_ITEMS(uint64_t, ends);
-    *end = UINT64_MAX;
-    return gives ? ERR_OK
-                 : versions_length(events, key->partition, &key->partition_key, key->name, end);
+    struct stream_ends stream = {.next = UINT64_MAX};
+    const enum err err =
+        gives ? ERR_OK
+              : versions_ends(events, key->partition, &key->partition_key, key->name, &stream);
+    *BUF_ITEMS(uint64_t, ends) = stream.next;
+    return err;
 }
 
 static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group)

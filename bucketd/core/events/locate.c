@@ -9,6 +9,10 @@ static enum err find_sequence(struct events *events, const struct query *query,
 static enum err locate_in_stream(struct events *events, struct query *query, struct cursor *cursor,
                                  uint32_t *ret_position);
 static enum err find_version(struct events *events, struct query *query, struct cursor *cursor);
+static bool pass_over_trimmed(struct events *events, struct query *query,
+                              const struct index_stream *newest);
+static enum err read_now(struct events *events, uint64_t segment, uint32_t position,
+                         struct event_view *ret_event);
 static bool is_readable(struct index *index, const struct query *query);
 static enum err find_behind(struct index *index, const struct query *query,
                             const struct cursor *cursor, uint64_t place, uint32_t *ret_i);
@@ -176,6 +180,8 @@ static enum err find_version(struct events *events, struct query *query, struct 
             return err;
         if (!uuid_equal(&found->partition_key, &query->partition_key))
             return ERR_NOTFOUND;
+        if (!pass_over_trimmed(events, query, found))
+            return ERR_NOTFOUND;
         uint64_t last = found->first_version + found->count - 1;
         if (query->at > last && holed) /* a newer version may lie there */
             return ERR_CORRUPT;
@@ -196,6 +202,80 @@ static enum err find_version(struct events *events, struct query *query, struct 
     range.below_version = found->first_version;
     return segments_find_version(events->segments, query->partition, stream, query->at, &range,
                                  &cursor->i, found);
+}
+
+/* Narrows the query's range to what is left of its stream. False: nothing of the range is. A query
+ * keeps what it has met first, as it does with its watermark. */
+static bool pass_over_trimmed(struct events *events, struct query *query,
+                              const struct index_stream *newest)
+{
+    if (query->first == FIRST_UNKNOWN)
+        query->first = newest->first == 0
+                           ? 0
+                           : deletions_first(events->deletions, query->partition,
+                                             span_of(query->stream, query->stream_len),
+                                             newest->first);
+    uint64_t *low = query->reverse ? &query->end : &query->at;
+    *low = max_u64(*low, query->first);
+    return query->reverse ? query->at >= query->end : query->at <= query->end;
+}
+
+/* --- single events, at once --- */
+
+enum err locate_read(struct events *events, uint32_t partition, const struct uuid *key,
+                     struct span stream, uint64_t number, struct event_view *ret_event)
+{
+    struct query query = {.kind = stream.len > 0 ? QUERY_STREAM : QUERY_PARTITION,
+                          .partition = partition,
+                          .stream_len = (uint8_t)stream.len,
+                          .at = number,
+                          .end = number,
+                          .watermark = wal_next_seq(events->wal, partition)};
+    struct cursor cursor = {0};
+    uint32_t position;
+    if (stream.len > 0) {
+        query.partition_key = *key;
+        memcpy(query.stream, stream.ptr, stream.len);
+    }
+    enum err err = locate(events, &query, &cursor, &position);
+    if (err == ERR_OK)
+        err = read_now(events, events->segments->list[cursor.i].number, position, ret_event);
+    if (err == ERR_OK && (stream.len > 0 ? ret_event->version : ret_event->sequence) != number)
+        return ERR_CORRUPT;
+    return err;
+}
+
+enum err locate_last(struct events *events, uint64_t segment, struct event_view *ret_event)
+{
+    uint32_t i, last = 0;
+    struct index *index;
+    if (!segments_find_part(events->segments, segment, &i) || events->segments->list[i].damaged)
+        return ERR_CORRUPT;
+    enum err err = segments_index(events->segments, i, &index);
+    for (uint32_t partition = events->config->bucket;
+         err == ERR_OK && partition < events->config->partition_count;
+         partition += events->config->bucket_count) {
+        struct index_partition found;
+        uint32_t position = 0;
+        err = index_find_partition(index, partition, &found);
+        if (err == ERR_OK)
+            err = index_partition_position(index, &found, found.count - 1, &position);
+        last = (uint32_t)max_u64(last, position);
+        err = err == ERR_NOTFOUND ? ERR_OK : err;
+    }
+    if (err != ERR_OK)
+        return err;
+    return last > 0 ? read_now(events, segment, last, ret_event) : ERR_NOTFOUND;
+}
+
+static enum err read_now(struct events *events, uint64_t segment, uint32_t position,
+                         struct event_view *ret_event)
+{
+    struct fetcher *fetcher = &events->append.fetcher;
+    fetcher->synchronous = true;
+    fetcher->ahead = CACHE_BLOCK_BYTES;
+    fetcher->range.len = fetcher->range.bytes.len = 0;
+    return fetch_event(&events->fetch, fetcher, segment, position, ret_event);
 }
 
 /* --- with names of events --- */

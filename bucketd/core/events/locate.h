@@ -30,3 +30,11 @@ enum err locate_next(struct events *events, struct query *query, struct cursor *
  * that one may have such a name. */
 bool locate_pass_over(struct events *events, struct query *query, struct cursor *cursor,
                       uint32_t position);
+
+/* Both read at once, and also what isn't committed or is trimmed. The view lives until the next
+ * one, or the next append. With an empty stream, `number` is a sequence. */
+enum err locate_read(struct events *events, uint32_t partition, const struct uuid *key,
+                     struct span stream, uint64_t number, struct event_view *ret_event) MUST_CHECK;
+/* The last event of a segment; ERR_NOTFOUND: it has none. */
+enum err locate_last(struct events *events, uint64_t segment,
+                     struct event_view *ret_event) MUST_CHECK;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/log/event.h"
 #include "common/assert.h"
 
 #define READ_AHEAD     (256u << 10)
@@ -40,6 +41,11 @@ static void put_on_shelf(struct events *events, struct query *query, const struc
                          const struct event_view *event);
 static void add_record(struct query *query, const struct event_view *event);
 static void answer_events(struct events *events, struct query *query, bool more);
+
+static uint64_t first_of(const struct query *query)
+{
+    return query->first == FIRST_UNKNOWN ? 0 : query->first;
+}
 
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg)
 {
@@ -190,6 +196,8 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
     query->link = link;
     query->req_id = req_id;
     query->watermark = UINT64_MAX;
+    query->first = FIRST_UNKNOWN;
+    query->changes = events->deletions->changes;
     query->stream_len = 0;
     query->found = query->found_bytes = query->shown = 0;
     query->omit = 0;
@@ -393,7 +401,7 @@ static enum err run_scan(struct events *events, struct query *query)
             answer_events(events, query, true);
             return ERR_OK;
         }
-        if (readable && (query->filter == NULL || passes(query, &event))) {
+        if (readable && ((query->filter == NULL && event.more == 0) || passes(query, &event))) {
             add_record(query, &event);
             put_on_shelf(events, query, &cursor, &event);
         }
@@ -405,10 +413,18 @@ static enum err run_scan(struct events *events, struct query *query)
     }
 }
 
-/* Whether the asker's filter lets it through. */
+/* Whether the asker's filter lets it through. Consumer groups get no erased events. */
 static bool passes(struct query *query, const struct event_view *event)
 {
     const struct filter *filter = query->filter;
+    if ((event->more & MORE_EMPTIED) != 0 && query->reader != NULL) {
+        query->shown = 0;
+        query->changes = UINT64_MAX; /* without it, the stream can't go to the shelf */
+        query_add_cost(query, FILTER_COST_EVENT);
+        return false;
+    }
+    if (filter == NULL)
+        return true;
     query_add_cost(query, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
                               filter_cost(filter, event->stream));
     return filter_passes(filter, event->stream, event->name);
@@ -416,7 +432,8 @@ static bool passes(struct query *query, const struct event_view *event)
 
 /* The end of a stream that is read goes there event by event. It is shown when the index has no
  * further one: later ones are added as they are committed. Of a stream that is read backwards the
- * newest event is enough: often it is the only one wanted. */
+ * newest event is enough: often it is the only one wanted. The shelf can't tell where a trimmed
+ * stream begins, and what was read before a deletion may be erased now. */
 static void put_on_shelf(struct events *events, struct query *query, const struct cursor *cursor,
                          const struct event_view *event)
 {
@@ -426,6 +443,10 @@ static void put_on_shelf(struct events *events, struct query *query, const struc
         left >= (query->reverse ? 1 : SHELF_STRETCH_MAX / 2) ||
         commit_partition(&events->partitions, query->partition)->end_unknown)
         return;
+    if (query->first > 0 || query->changes != events->deletions->changes) {
+        query->shown = 0;
+        return;
+    }
     struct rec_stored_event record = commit_record(event, 0);
     query->shown = shelf_put(shelf, &record, query->shown);
     if (query->reverse && query->shown != 0)
@@ -453,7 +474,7 @@ static enum err run_version(struct events *events, struct query *query)
             if (err != ERR_OK)
                 return err;
             if (event.sequence >= query->watermark) {
-                if (query->at == 0)
+                if (query->at == query->end)
                     break;
                 query->at--;
                 continue;
@@ -469,7 +490,8 @@ static enum err run_version(struct events *events, struct query *query)
                                                               .present = present,
                                                               .value = present ? query->at : 0,
                                                               .watermark = query->watermark,
-                                                              .stale = query->stale});
+                                                              .stale = query->stale,
+                                                              .first = first_of(query)});
     return ERR_OK;
 }
 
@@ -512,6 +534,7 @@ static void answer_events(struct events *events, struct query *query, bool more)
                                      .next = next,
                                      .watermark = query->watermark,
                                      .stale = query->stale,
+                                     .first = first_of(query),
                                      .events = buf_span(&query->records)};
     query_reader *reader = query->reader;
     query->reader = NULL;

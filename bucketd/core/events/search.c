@@ -269,6 +269,8 @@ static void job_done(struct job *job)
         events->fetch.on_damage(events->fetch.ctx, searches->salt.segment);
         fail_damaged(searches, search, searches->err);
     } else {
+        if (erasures_count(&events->deletions->waiting) > 0)
+            sieve_drop_erased(&search->sieve, &events->deletions->waiting);
         search->place = searches->window.before;
         if (search->place.need == 0 || sieve_is_full(&search->sieve) || now_ns >= search->answer_ns)
             answer(searches, search);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <xxhash.h>
 
+#include "bucketd/core/log/event.h"
 #include "common/assert.h"
 
 /* The answer is full with so many names. One segment's file may add as many at once. */
@@ -32,7 +33,7 @@ enum err sieve_init(struct sieve *sieve, const struct msg_find_req *req, uint64_
     *sieve = (struct sieve){.what = (enum find_what)req->what,
                             .since_ms = req->since_ms,
                             .until_ms = req->until_ms,
-                            .omit = req->omit,
+                            .omit = req->omit & ~(uint64_t)PART_STREAM, /* for sieve_drop_erased */
                             .count_max = max_u64(1, min_u64(req->count, FIND_COUNT_MAX)),
                             .bytes_max = max_u64(1, min_u64(req->bytes, SCAN_CHUNK_BYTES)),
                             .hash_seed = hash_seed,
@@ -121,6 +122,8 @@ static bool passes(const struct sieve *sieve, const struct event_view *event, ui
 {
     const struct filter *const filters[] = {sieve->filter, sieve->readable};
     *cost += event->metadata.len + event->payload.len;
+    if ((event->more & MORE_EMPTIED) != 0 && sieve->what != FIND_NAMES)
+        return false;
     if (event->timestamp_ms < sieve->since_ms || event->timestamp_ms > sieve->until_ms)
         return false;
     for (unsigned i = 0; i < 2; i++) {
@@ -221,6 +224,22 @@ void sieve_add_count(struct sieve *sieve, const struct rec_name_count *count)
     tally->bytes += count->bytes;
     tally->first_ms = min_u64(tally->first_ms, count->first_ms);
     tally->last_ms = max_u64(tally->last_ms, count->last_ms);
+}
+
+void sieve_drop_erased(struct sieve *sieve, const struct erasures *erasures)
+{
+    struct span list = buf_span(&sieve->found);
+    struct rec_stored_event event;
+    sieve->found.len = 0;
+    for (const uint8_t *at = list.ptr; rec_next_stored_event(&list, &event) == ERR_OK;
+         at = list.ptr) {
+        if (erasures_have(erasures, (uint32_t)event.partition, event.stream, event.version)) {
+            sieve->count--;
+        } else {
+            memmove(sieve->found.ptr + sieve->found.len, at, (size_t)(list.ptr - at));
+            sieve->found.len += (size_t)(list.ptr - at);
+        }
+    }
 }
 
 struct span sieve_finish(struct sieve *sieve)

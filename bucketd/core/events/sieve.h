@@ -26,6 +26,8 @@ struct sieve {
 enum err sieve_init(struct sieve *sieve, const struct msg_find_req *req,
                     uint64_t hash_seed) MUST_CHECK;
 void sieve_release(struct sieve *sieve);
+/* Searches find no erased events. A job can't know those whose erasure waits. */
+void sieve_drop_erased(struct sieve *sieve, const struct erasures *erasures);
 /* The answer has no room for more. */
 bool sieve_is_full(const struct sieve *sieve);
 

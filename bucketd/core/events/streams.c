@@ -25,6 +25,7 @@ static struct lsn committed_end(const struct events *events);
 static bool answer(struct events *events, const struct list_request *request);
 static void reply(struct events *events, const struct list_request *request,
                   const struct begun_list *page);
+static bool is_listed(struct events *events, const struct begun_stream *stream);
 
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req)
 {
@@ -160,6 +161,8 @@ static void reply(struct events *events, const struct list_request *request,
     for (uint32_t i = 0; i < page->count; i++) {
         const struct begun_stream *stream = &page->streams[i];
         struct span name = span_of(stream->name, stream->name_len);
+        if (events->deletions->possible && !is_listed(events, stream))
+            continue;
         if (pattern.len > 0) {
             printed.len = 0;
             stream_name_print(&printed, &stream->partition_key, name);
@@ -175,4 +178,27 @@ static void reply(struct events *events, const struct list_request *request,
                                                             .streams = buf_span(&names)});
     buf_release(&names);
     buf_release(&printed);
+}
+
+/* It is a client's, and something committed is left of it, or may be. */
+static bool is_listed(struct events *events, const struct begun_stream *stream)
+{
+    struct segments *segments = events->segments;
+    struct span name = span_of(stream->name, stream->name_len);
+    struct uuid key = stream_name_key(&stream->partition_key, name);
+    uint32_t partition = uuid_hash(&key) % events->config->partition_count, i, position;
+    struct index_stream found;
+    if (is_deletions(&key, name))
+        return false;
+    if (segments_find_stream(segments, partition, name, segments->count, &i, &found, NULL) !=
+        ERR_OK)
+        return true;
+    uint64_t first = deletions_first(events->deletions, partition, name, found.first);
+    if (first == found.first_version + found.count)
+        return false;
+    struct lsn end = committed_end(events);
+    return first < found.first_version || segments->list[i].number < end.segment ||
+           index_stream_position(segments->list[i].index, &found,
+                                 (uint32_t)(first - found.first_version), &position) != ERR_OK ||
+           (segments->list[i].number == end.segment && position < end.offset);
 }

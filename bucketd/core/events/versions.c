@@ -8,7 +8,9 @@
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req);
 static enum err look_up_stream(struct events *events, uint64_t partition, struct tx_stream *stream);
 static struct tx_stream *tx_stream_slot(struct append_scratch *scratch, struct span stream);
-static uint64_t length_of(const struct tx_stream *stream);
+static bool may_own(struct events *events, uint32_t link, const struct msg_append_req *req,
+                    const struct tx_stream *stream);
+static void trim(struct events *events, uint32_t i, struct span *asks, struct stream_ends *ends);
 static bool expectation_holds(const struct rec_new_event *event, const struct tx_stream *stream);
 static void fail_version(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint32_t i, const struct tx_stream *stream);
@@ -23,13 +25,13 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
             wal_next_seq(events->wal, (uint32_t)req->partition))
         return true;
     while ((err = rec_next_guard(&list, &guard)) == ERR_OK) {
-        uint64_t length;
-        if (versions_length(events, (uint32_t)req->partition, &req->partition_key, guard.stream,
-                            &length) != ERR_OK) {
+        struct stream_ends ends;
+        if (versions_ends(events, (uint32_t)req->partition, &req->partition_key, guard.stream,
+                          &ends) != ERR_OK) {
             fail_read(events, link, req);
             return false;
         }
-        if (guard.length == length)
+        if (guard.length == ends.next && guard.gone == (ends.next > 0 && ends.first == ends.next))
             continue;
         events->counts.conflicts++;
         answers_refuse(&events->answers, link,
@@ -60,6 +62,9 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
      */
     scratch->streams_seed = load_u64(req->transaction_id.bytes);
     memset(scratch->streams, 0, scratch->streams_cap * sizeof *scratch->streams);
+    scratch->deletes_or_trims = (req->flags & APPEND_DELETES) != 0;
+    bool may_trim = !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules_apply);
+    struct span asks = req->deletes;
     for (uint32_t i = 0; i < req->count; i++) {
         const struct rec_new_event *event = &scratch->records[i];
         struct tx_stream *stream = tx_stream_slot(scratch, event->stream);
@@ -69,43 +74,87 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
                 fail_read(events, link, req);
                 return false;
             }
-        }
-        if (stream->exists && !uuid_equal(&stream->owner, &req->partition_key)) {
-            char expected[UUID_TEXT_LEN + 1] = {0}, got[UUID_TEXT_LEN + 1] = {0}, text[192];
-            uuid_format(&stream->owner, expected);
-            uuid_format(&req->partition_key, got);
-            int len = snprintf(
-                text, sizeof text,
-                "partition key must be the same for all events in a stream: expected %s, got %s",
-                expected, got);
-            answers_refuse(&events->answers, link,
-                           &(struct msg_fail_reply){.req_id = req->req_id,
-                                                    .error = ERR_INVALID,
-                                                    .text = span_of(text, (size_t)len)},
-                           true);
-            return false;
+            if (!may_own(events, link, req, stream))
+                return false;
         }
         if (!expectation_holds(event, stream)) {
             events->counts.conflicts++;
             fail_version(events, link, req, i, stream);
             return false;
         }
-        stream->version = stream->exists ? stream->version + 1 : 0;
-        stream->owner = req->partition_key;
-        stream->exists = true;
-        scratch->events[i].version = stream->version;
+        scratch->events[i].version = stream->ends.next++;
+        if (may_trim || stream->ends.first > 0)
+            trim(events, i, &asks, &stream->ends);
     }
     return true;
 }
 
-enum err versions_length(struct events *events, uint32_t partition, const struct uuid *key,
-                         struct span name, uint64_t *ret_length)
+enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,
+                       struct span name, struct stream_ends *ret_ends)
 {
     struct tx_stream stream = {.stream = name};
     enum err err = look_up_stream(events, partition, &stream);
     if (err == ERR_OK)
-        *ret_length = stream.exists && uuid_equal(&stream.owner, key) ? length_of(&stream) : 0;
+        *ret_ends = uuid_equal(&stream.owner, key) ? stream.ends : (struct stream_ends){0};
     return err;
+}
+
+uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next)
+{
+    if (ask->kind == DELETION_KEEP)
+        return next - min_u64(next, ask->number);
+    if (ask->kind == DELETION_BELOW)
+        return min_u64(next, ask->number);
+    return ask->kind == DELETION_STREAM ? next : 0;
+}
+
+/* A stream has one partition key. `$deletions` is the bucket's, unless version 0.1.0 has let a
+ * client begin it. */
+static bool may_own(struct events *events, uint32_t link, const struct msg_append_req *req,
+                    const struct tx_stream *stream)
+{
+    char text[192];
+    int len = 0;
+    if (stream->ends.next > 0 && !uuid_equal(&stream->owner, &req->partition_key)) {
+        char expected[UUID_TEXT_LEN + 1] = {0}, got[UUID_TEXT_LEN + 1] = {0};
+        uuid_format(&stream->owner, expected);
+        uuid_format(&req->partition_key, got);
+        len = snprintf(
+            text, sizeof text,
+            "partition key must be the same for all events in a stream: expected %s, got %s",
+            expected, got);
+    } else if (span_equal(stream->stream, span_str(DELETIONS_STREAM)) &&
+               (req->flags & APPEND_DELETES) == 0 &&
+               (stream->ends.next == 0 || is_deletions(&stream->owner, stream->stream))) {
+        len = snprintf(text, sizeof text, "only deletions write to %s: choose another name",
+                       DELETIONS_STREAM);
+    }
+    if (len > 0)
+        answers_refuse(&events->answers, link,
+                       &(struct msg_fail_reply){.req_id = req->req_id,
+                                                .error = ERR_INVALID,
+                                                .text = span_of(text, (size_t)len)},
+                       true);
+    return len == 0;
+}
+
+/* The i-th event tells where its stream begins: by what was trimmed before, by the asks about it,
+ * which are taken off the list, and by a rule. */
+static void trim(struct events *events, uint32_t i, struct span *asks, struct stream_ends *ends)
+{
+    struct wal_event *event = &events->append.events[i];
+    const struct retention_rule *rule =
+        events->rules_apply ? retention_find(events->rules, event->stream) : NULL;
+    struct rec_deletion_ask ask;
+    event->first_before = ends->first;
+    if (rule != NULL && rule->count > 0)
+        ends->first = max_u64(ends->first, ends->next - min_u64(ends->next, rule->count));
+    for (struct span rest = *asks; rec_next_deletion_ask(&rest, &ask) == ERR_OK && ask.event == i;
+         *asks = rest)
+        ends->first = max_u64(ends->first, versions_first_asked(&ask, ends->next));
+    if (!PLANTED(events->config, PLANT_FIRST_NOT_CARRIED) || ends->first > event->first_before)
+        event->first = ends->first;
+    events->append.deletes_or_trims |= event->first > 0;
 }
 
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req)
@@ -120,9 +169,8 @@ static enum err look_up_stream(struct events *events, uint64_t partition, struct
     struct index_stream found;
     enum err err = segments_find_stream(events->segments, (uint32_t)partition, stream->stream,
                                         events->segments->count, &i, &found, NULL);
-    stream->exists = err == ERR_OK;
     if (err == ERR_OK) {
-        stream->version = found.first_version + found.count - 1;
+        stream->ends = (struct stream_ends){found.first, found.first_version + found.count};
         stream->owner = found.partition_key;
     }
     return err == ERR_NOTFOUND ? ERR_OK : err;
@@ -141,22 +189,18 @@ static struct tx_stream *tx_stream_slot(struct append_scratch *scratch, struct s
     return &scratch->streams[at];
 }
 
-static uint64_t length_of(const struct tx_stream *stream)
-{
-    return stream->exists ? stream->version + 1 : 0;
-}
-
 static bool expectation_holds(const struct rec_new_event *event, const struct tx_stream *stream)
 {
+    const struct stream_ends *ends = &stream->ends;
     switch ((enum expect)event->expect) {
     case EXPECT_ANY:
         return true;
     case EXPECT_EXISTS:
-        return stream->exists;
+        return ends->first < ends->next;
     case EXPECT_EMPTY:
-        return !stream->exists;
+        return event->expect_version == 1 ? ends->next == 0 : ends->first == ends->next;
     case EXPECT_VERSION:
-        return stream->exists && stream->version == event->expect_version;
+        return ends->next > 0 && ends->next - 1 == event->expect_version;
     }
     return false;
 }
@@ -165,9 +209,10 @@ static void fail_version(struct events *events, uint32_t link, const struct msg_
                          uint32_t i, const struct tx_stream *stream)
 {
     const struct rec_new_event *event = &events->append.records[i];
-    char current[24] = "empty", expected[24], key[UUID_TEXT_LEN + 1] = {0}, text[320];
-    if (stream->exists)
-        snprintf(current, sizeof current, "%lu", stream->version);
+    char current[24] = "empty", expected[24], key[UUID_TEXT_LEN + 1] = {0};
+    char text[192 + STREAM_ID_LEN_MAX];
+    if (stream->ends.next > 0 && event->expect != EXPECT_EXISTS)
+        snprintf(current, sizeof current, "%lu", stream->ends.next - 1);
     if (event->expect == EXPECT_VERSION)
         snprintf(expected, sizeof expected, "%lu", event->expect_version);
     else
@@ -183,6 +228,6 @@ static void fail_version(struct events *events, uint32_t link, const struct msg_
                                             .error = ERR_WRONGVER,
                                             .text = span_of(text, (size_t)len),
                                             .event = i,
-                                            .length = length_of(stream)},
+                                            .length = stream->ends.next},
                    true);
 }

@@ -35,6 +35,8 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
 static void add(struct giving *giving, const struct known_event *event);
 static void judge_fullness(struct decision *decision);
 static void claim(struct giving *giving, struct group_place place, const struct pending *event);
+static bool is_deleted(struct giving *giving, struct group_place place);
+static void drop(struct giving *giving, struct group_place place);
 static bool has_room(struct giving *giving);
 static bool answer_with(struct giving *giving, struct group_place place);
 static void hand_over(struct giving *giving, struct change change, uint64_t deliveries);
@@ -117,7 +119,7 @@ static void repeat(struct giving *giving, const struct part *part)
         struct group_place place = {part->partition, event->number};
         if (!is_repeated(giving, event) || tags_have(&decision->tags, event->tag))
             tags_add(&decision->tags, event->tag);
-        else if (answer_with(giving, place))
+        else if (!is_deleted(giving, place) && answer_with(giving, place))
             BUF_PUSH(struct group_place, &decision->touched, place);
     }
 }
@@ -136,6 +138,8 @@ static void give_pending(struct giving *giving, const struct part *part)
         if (!is_free(decision, event) || tags_have(&decision->tags, event->tag) ||
             !has_room(giving)) {
             tags_add(&decision->tags, event->tag);
+        } else if (is_deleted(giving, change.place)) {
+            drop(giving, change.place);
         } else if (ordered && deliveries >= decision->settings->deliveries_max) {
             change.holding = (struct holding){.holder = HOLDER_PARKED, .deliveries = deliveries};
             if (!is_guessing(giving))
@@ -244,6 +248,10 @@ static void claim(struct giving *giving, struct group_place place, const struct 
                          (idle || is_repeated(giving, event));
     if (!may || !has_room(giving))
         return;
+    if (is_deleted(giving, place)) {
+        drop(giving, place);
+        return;
+    }
     if (just_id) {
         place_pack(&decision->found, place);
         giving->given++;
@@ -255,6 +263,21 @@ static void claim(struct giving *giving, struct group_place place, const struct 
     else
         hand_over(giving, (struct change){.kind = CHANGE_HOLD, .place = place},
                   just_id ? holding->deliveries : one_more(holding->deliveries));
+}
+
+/* --- deleted events count as acknowledged --- */
+
+/* A pending one was asked for, and the read has passed over it. */
+static bool is_deleted(struct giving *giving, struct group_place place)
+{
+    const struct known_event *event = known_find(giving->decision->known, place);
+    return event != NULL && event->len == 0;
+}
+
+static void drop(struct giving *giving, struct group_place place)
+{
+    if (!is_guessing(giving))
+        decision_change(giving->decision, (struct change){.kind = CHANGE_DONE, .place = place});
 }
 
 /* --- the answer --- */

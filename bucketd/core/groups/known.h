@@ -9,7 +9,7 @@ struct known_event {
     struct group_place place;
     uint64_t end; /* the number behind it, or behind all that it stands for */
     uint32_t tag; /* 0 where the key is a stream */
-    uint32_t len; /* of its record; 0: it stands for events that the key doesn't show */
+    uint32_t len; /* of its record; 0: for events that are deleted, or not of the key */
     size_t at;    /* in `records` */
 };
 

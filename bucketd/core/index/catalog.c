@@ -299,7 +299,7 @@ void index_add_entry(struct index *index, const struct wal_entry *entry)
     struct event_view event;
     uint64_t at = 0;
     uint32_t position;
-    while (wal_entry_event(entry, &at, NULL, &event, &position) == ERR_OK)
+    while (wal_entry_event(entry, &at, NULL, &event, &position) == ERR_OK) {
         index_add(index, &(struct index_event){.event_id = event.event_id,
                                                .partition = event.partition,
                                                .sequence = event.sequence,
@@ -307,6 +307,14 @@ void index_add_entry(struct index *index, const struct wal_entry *entry)
                                                .partition_key = event.partition_key,
                                                .stream = event.stream,
                                                .position = position});
+        struct deletion deletion = {.stream = event.stream, .first = event.first};
+        if (event.first > 0)
+            index_trim(index, event.partition, &deletion);
+        while (deletion_next(&event.deletes, &deletion)) {
+            if (deletion.first > deletion.first_before)
+                index_trim(index, event.partition, &deletion);
+        }
+    }
 }
 
 /* Builds the index of a sealed segment in memory. Rot in it splits it into parts, which stay in

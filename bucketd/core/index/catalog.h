@@ -203,6 +203,9 @@ struct stream_walk {
 /* Calls walk->done later. Damaged indexes are built anew. */
 void segments_walk(struct segments *segments, struct stream_walk *walk);
 void segments_walk_release(struct stream_walk *walk);
+/* The next stream of the cursor's segment. ERR_NOTFOUND: there is none; ERR_CORRUPT: the segment
+ * isn't whole. */
+enum err segments_next_stream(struct segments *segments, struct stream_cursor *cursor) MUST_CHECK;
 
 /* --- summaries.c --- */
 void summaries_open(struct segments *segments);

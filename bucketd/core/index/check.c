@@ -186,7 +186,9 @@ static enum err check_stream(struct index_file *file, uint32_t bucket, uint32_t 
 {
     const struct index_layout *layout = &file->layout;
     struct span name = index_file_name(file, entry);
-    if (name.ptr == NULL || name.len > STREAM_ID_LEN_MAX || entry->reserved != 0)
+    if (name.ptr == NULL || name.len > STREAM_ID_LEN_MAX ||
+        entry->trimmed > (file->header.version == INDEX_VERSION_TRIMMED) ||
+        index_file_first(entry, name) > entry->first_version + entry->count)
         return ERR_CORRUPT;
     uint64_t hash = index_hash_stream(file->header.hash_seed, entry->partition, name);
     uint32_t tag = load_u32(file->bytes + layout->tags + i * sizeof tag);
@@ -219,7 +221,7 @@ static enum err check_streams(struct index_file *file, uint64_t *per_partition,
             if (entry.name != name ||
                 check_list(file, entry.list, entry.count, &listed, &tally) != ERR_OK)
                 return ERR_CORRUPT;
-            name += align_up(entry.name_len, INDEX_NAME_UNIT) / INDEX_NAME_UNIT;
+            name += index_name_units(entry.name_len, entry.trimmed);
             if (per_partition != NULL)
                 per_partition[entry.partition] += entry.count;
         }
@@ -350,6 +352,8 @@ static enum err print_streams(const struct printer *printer, struct index_file *
         format_uuid(&entry.partition_key, key);
         print(printer, "stream \"%s\" partition=%u key=%s versions=%lu..%lu", name, entry.partition,
               key, entry.first_version, entry.first_version + entry.count - 1);
+        if (entry.trimmed)
+            print(printer, "  first=%lu", index_file_first(&entry, index_file_name(file, &entry)));
         if (print_list(printer, file, "version", entry.first_version, entry.list, entry.count) !=
             ERR_OK)
             return ERR_CORRUPT;

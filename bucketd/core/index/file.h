@@ -52,6 +52,11 @@ enum err index_file_partition(struct index_file *file, uint32_t slot,
                               struct pidx_entry *ret_entry) MUST_CHECK;
 /* The name of an entry; ptr NULL: damaged. */
 struct span index_file_name(struct index_file *file, const struct sidx_entry *entry);
+/* Where its stream begins; `name` is that one. */
+static inline uint64_t index_file_first(const struct sidx_entry *entry, struct span name)
+{
+    return entry->trimmed ? load_u64(name.ptr + name.len) : 0;
+}
 /* The i-th of the names of events. ERR_CORRUPT. */
 enum err index_file_named(struct index_file *file, uint32_t i, struct nidx_entry *ret_entry,
                           struct span *ret_name) MUST_CHECK;

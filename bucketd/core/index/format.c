@@ -17,14 +17,16 @@ bool index_layout(const struct index_header *header, enum index_kind kind,
 {
     bool streams = kind == INDEX_STREAMS;
     /* A list is kept apart only where it has two positions or more. */
-    if (header->keys > header->events || header->listed > header->events)
+    if (header->listed > header->events && kind != INDEX_SUMMARY)
+        return false;
+    if (header->keys > header->events && !(streams && header->version == INDEX_VERSION_TRIMMED))
         return false;
     if (kind == INDEX_EVENTS && (header->keys != header->events || header->listed != 0))
         return false;
     if (header->begun > (streams ? header->keys : 0))
         return false;
     const uint32_t name_bytes_max[INDEX_KINDS] = {
-        [INDEX_STREAMS] = STREAM_ID_LEN_MAX + INDEX_NAME_UNIT,
+        [INDEX_STREAMS] = STREAM_ID_LEN_MAX + INDEX_NAME_UNIT + sizeof(uint64_t),
         [INDEX_NAMES] = EVENT_NAME_LEN_MAX,
     };
     if (header->name_bytes > (uint64_t)header->keys * name_bytes_max[kind])

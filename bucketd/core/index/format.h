@@ -43,8 +43,10 @@
 #include "proto/messages.h"
 
 #define INDEX_VERSION 2u
-#define INDEX_PAGE    4096u
-#define INDEX_SECTION 64u
+/* Of a stream.sidx that has trimmed streams. All other files stay as older programs read them. */
+#define INDEX_VERSION_TRIMMED 3u
+#define INDEX_PAGE            4096u
+#define INDEX_SECTION         64u
 
 enum index_kind { INDEX_EVENTS, INDEX_PARTITIONS, INDEX_STREAMS, INDEX_SUMMARY, INDEX_NAMES };
 #define INDEX_KINDS 5u
@@ -89,7 +91,7 @@ struct sidx_entry {
     uint32_t name; /* in the names, in units of INDEX_NAME_UNIT */
     uint16_t partition;
     uint8_t name_len;
-    uint8_t reserved;
+    uint8_t trimmed; /* 1: its first version stands behind its name, u64; count may be 0 then */
 };
 _Static_assert(sizeof(struct sidx_entry) == 40, "fixed layout");
 
@@ -102,6 +104,13 @@ _Static_assert(sizeof(struct sidx_begun) == 8, "fixed layout");
 
 /* So that 32 bits reach all names that a largest segment can hold. */
 #define INDEX_NAME_UNIT 2u
+
+/* What a stream takes in the names. */
+static inline uint32_t index_name_units(size_t name_len, bool trimmed)
+{
+    size_t len = name_len + (trimmed ? sizeof(uint64_t) : 0);
+    return (uint32_t)(len + INDEX_NAME_UNIT - 1) / INDEX_NAME_UNIT;
+}
 
 struct pidx_entry {
     uint64_t first_seq;

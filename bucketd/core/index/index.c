@@ -31,6 +31,12 @@ void index_add(struct index *index, const struct index_event *event)
     index_memory_add(index->memory, event);
 }
 
+void index_trim(struct index *index, uint32_t partition, const struct deletion *deletion)
+{
+    ASSERT(index->memory != NULL);
+    index_memory_trim(index->memory, partition, deletion);
+}
+
 void index_pop(struct index *index)
 {
     ASSERT(index->memory != NULL);
@@ -117,5 +123,32 @@ enum err index_partition_position(struct index *index, const struct index_partit
     if (index->files != NULL)
         return index_files_partition_position(index->files, partition, i, ret_position);
     *ret_position = index_memory_partition_position(index->memory, partition->slot, i);
+    return ERR_OK;
+}
+
+enum err index_next_stream(struct index *index, struct stream_cursor *cursor)
+{
+    struct span name;
+    if (cursor->in_files != index_in_files(index))
+        cursor->at = 0;
+    cursor->in_files = index_in_files(index);
+    if (cursor->in_files) {
+        enum err err = index_files_next_stream(index->files, cursor, &name);
+        if (err != ERR_OK)
+            return err;
+    } else {
+        struct index_memory_stream found = {0};
+        if (cursor->at > 0)
+            found = index_memory_stream(index->memory, cursor->at - 1);
+        if (!index_memory_next_stream(index->memory, &found))
+            return ERR_NOTFOUND;
+        name = found.name;
+        cursor->at = found.slot + 1;
+        cursor->partition = found.partition;
+        cursor->stream = (struct index_stream){found.partition_key, found.first_version,
+                                               found.count, found.slot, found.first};
+    }
+    cursor->name_len = (uint8_t)name.len;
+    memcpy(cursor->name, name.ptr, name.len);
     return ERR_OK;
 }

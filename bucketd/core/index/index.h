@@ -7,6 +7,8 @@
  * Streams are found by (partition, stream id); the partition key is stored with them: a stream has
  * one owner key in its partition. A segment knows only the versions of a stream that lie in it:
  * first_version .. first_version + count - 1, without holes. The same for a partition's sequences.
+ * The newest segment that knows a stream also tells where it begins. One in which a stream is
+ * trimmed knows it even without any of its events: then first_version is its next one.
  *
  * Files: header, bloom filter, tables; a CRC32C per 4 KiB page in a table at the end, itself CRC'd.
  * A page is read and checked when it is first wanted, and kept in memory from then on, so that
@@ -15,6 +17,7 @@
 #pragma once
 
 #include "bucketd/core/env.h"
+#include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/format.h"
 
 struct index;
@@ -35,7 +38,8 @@ struct index_stream {
     struct uuid partition_key;
     uint64_t first_version;
     uint32_t count;
-    uint32_t slot; /* for index_stream_position */
+    uint32_t slot;  /* for index_stream_position */
+    uint64_t first; /* the versions below it are trimmed, as of the segment's end */
 };
 
 struct index_partition {
@@ -51,7 +55,9 @@ struct index *index_new(uint64_t hash_seed, const struct format_salt *salt);
 /* Events come in log order: versions and sequences ascend by one within a stream and a partition
  * (ASSERTed). */
 void index_add(struct index *index, const struct index_event *event);
-/* Takes the newest event back (used when a tail is cut). */
+/* With the newest event, a stream of its partition begins at `first`. */
+void index_trim(struct index *index, uint32_t partition, const struct deletion *deletion);
+/* Takes the newest event back, with what it has trimmed (used when a tail is cut). */
 void index_pop(struct index *index);
 uint32_t index_event_count(const struct index *index);
 /* Adds the streams that begin here (begun.h), with their first event below this offset in
@@ -106,6 +112,24 @@ enum err index_stream_position(struct index *index, const struct index_stream *s
                                uint32_t *ret_position) MUST_CHECK;
 enum err index_partition_position(struct index *index, const struct index_partition *partition,
                                   uint32_t i, uint32_t *ret_position) MUST_CHECK;
+
+/* A walk over the streams of one segment, in no order. All but `segment` begins as zeros. */
+struct stream_cursor {
+    uint64_t segment;
+    uint32_t at;
+    bool in_files; /* what `at` counts in. If the index changes its form, the walk begins again */
+    /* The stream that it has come to. */
+    uint32_t partition;
+    struct index_stream stream;
+    uint8_t name_len;
+    uint8_t name[STREAM_ID_LEN_MAX];
+};
+static inline struct span stream_cursor_name(const struct stream_cursor *cursor)
+{
+    return span_of(cursor->name, cursor->name_len);
+}
+/* Moves on to the next one. ERR_NOTFOUND: there is none; ERR_CORRUPT. */
+enum err index_next_stream(struct index *index, struct stream_cursor *cursor) MUST_CHECK;
 
 /* --- names of events --- */
 

@@ -17,6 +17,8 @@ struct index {
 struct index_memory *index_memory_new(uint64_t hash_seed, uint64_t walk_seed);
 void index_memory_free(struct index_memory *memory);
 void index_memory_add(struct index_memory *memory, const struct index_event *event);
+void index_memory_trim(struct index_memory *memory, uint32_t partition,
+                       const struct deletion *deletion);
 void index_memory_pop(struct index_memory *memory);
 size_t index_memory_bytes(const struct index_memory *memory);
 uint32_t index_memory_begun(const struct index_memory *memory);
@@ -40,7 +42,7 @@ struct index_memory_stream {
     uint32_t partition;
     struct uuid partition_key;
     struct span name;
-    uint64_t first_version;
+    uint64_t first_version, first;
     const uint32_t *positions;
     uint32_t count;
 };
@@ -76,4 +78,6 @@ enum err index_files_stream_position(struct index_files *files, const struct ind
 enum err index_files_partition_position(struct index_files *files,
                                         const struct index_partition *partition, uint32_t i,
                                         uint32_t *ret_position) MUST_CHECK;
+enum err index_files_next_stream(struct index_files *files, struct stream_cursor *cursor,
+                                 struct span *ret_name) MUST_CHECK;
 enum err index_files_check(struct index_files *files) MUST_CHECK;

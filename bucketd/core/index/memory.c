@@ -21,18 +21,18 @@ _Static_assert(sizeof(struct event_record) == 24, "one for each event");
 /* Followed by the name, padded to STREAM_UNIT. A stream's slot is its place in units, so that
  * finding one costs one cache miss for the table and one for the record with its name. */
 struct stream_record {
-    uint32_t count;     /* never 0: a zero says that the rest of a chunk is unused */
+    uint32_t count;     /* 0: it is only trimmed here */
     uint16_t partition; /* slot */
     uint8_t name_len;
-    uint8_t reserved;
+    bool used; /* false: the rest of a chunk isn't */
     struct uuid partition_key;
-    uint64_t first_version;
+    uint64_t first_version, first;
     union {
         uint32_t few[INLINE_POSITIONS]; /* count <= INLINE_POSITIONS */
         uint32_t *many;                 /* room for the next power of two, at least LIST_ROOM_MIN */
     } positions;
 };
-_Static_assert(sizeof(struct stream_record) == 40, "one for each stream");
+_Static_assert(sizeof(struct stream_record) == 48, "one for each stream");
 
 #define STREAM_UNIT 8u
 
@@ -54,6 +54,12 @@ struct begun_record {
 #define CHAIN_BITS  12u
 #define CHAIN_SHIFT (STREAM_HASH_BITS - CHAIN_BITS)
 
+/* What a cut takes back: with this event, the stream's first version has risen. */
+struct rise_record {
+    uint32_t event, stream;
+    uint64_t first_before;
+};
+
 #define NO_SLOT UINT32_MAX
 
 struct index_memory {
@@ -61,6 +67,7 @@ struct index_memory {
     struct chunked events;  /* of event_record */
     struct chunked streams; /* of STREAM_UNIT */
     struct chunked begun;   /* of begun_record */
+    struct buf rises;       /* of rise_record */
     uint32_t stream_count;
     struct table event_table, stream_table;
     struct partition_record *partitions;
@@ -81,6 +88,7 @@ static uint32_t make_stream(struct index_memory *memory, uint32_t tag, uint32_t 
                             const struct index_event *event);
 static void begin_stream(struct index_memory *memory, uint32_t partition, struct span name,
                          uint32_t slot);
+static void drop_if_unused(struct index_memory *memory, uint32_t slot);
 static void unbegin_stream(struct index_memory *memory);
 static uint32_t make_partition(struct index_memory *memory, uint32_t partition, uint64_t first_seq);
 static void stream_push(struct index_memory *memory, struct stream_record *stream,
@@ -138,6 +146,7 @@ void index_memory_free(struct index_memory *memory)
     chunked_release(&memory->events);
     chunked_release(&memory->streams);
     chunked_release(&memory->begun);
+    buf_release(&memory->rises);
     free(memory);
 }
 
@@ -171,6 +180,27 @@ void index_memory_add(struct index_memory *memory, const struct index_event *eve
     *record = (struct event_record){event->event_id, event->position, slot};
 }
 
+void index_memory_trim(struct index_memory *memory, uint32_t partition,
+                       const struct deletion *deletion)
+{
+    uint32_t tag = table_tag(hash_stream(memory, partition, deletion->stream));
+    uint32_t slot = find_stream(memory, tag, partition, deletion->stream);
+    if (slot == NO_SLOT) {
+        table_make_room(&memory->stream_table);
+        slot = make_stream(memory, tag, find_partition(memory, partition),
+                           &(struct index_event){.partition = partition,
+                                                 .version = deletion->next,
+                                                 .partition_key = deletion->partition_key,
+                                                 .stream = deletion->stream});
+    }
+    struct stream_record *stream = stream_at(memory, slot);
+    if (deletion->first <= stream->first)
+        return;
+    BUF_PUSH(struct rise_record, &memory->rises,
+             ((struct rise_record){memory->events.count - 1, slot, stream->first}));
+    stream->first = deletion->first;
+}
+
 /* Streams and partitions are numbered in the order of their first events: one that becomes empty is
  * the newest. */
 void index_memory_pop(struct index_memory *memory)
@@ -180,20 +210,19 @@ void index_memory_pop(struct index_memory *memory)
     const struct event_record *event = event_at(memory, number);
     table_remove(&memory->event_table, table_tag(hash_event(memory, &event->id)), number);
 
+    for (struct buf *rises = &memory->rises; rises->len > 0;
+         rises->len -= sizeof(struct rise_record)) {
+        const struct rise_record *rise = (void *)(rises->ptr + rises->len - sizeof *rise);
+        if (rise->event != number)
+            break;
+        stream_at(memory, rise->stream)->first = rise->first_before;
+        drop_if_unused(memory, rise->stream);
+    }
     struct stream_record *stream = stream_at(memory, event->stream);
     struct partition_record *partition = &memory->partitions[stream->partition];
     partition->count--;
     stream_pop(memory, stream);
-    if (stream->count == 0) {
-        struct span name = stream_name(stream);
-        ASSERT(event->stream + stream_units(name.len) <= memory->streams.count);
-        table_remove(&memory->stream_table,
-                     table_tag(hash_stream(memory, partition->partition, name)), event->stream);
-        if (stream->first_version == 0)
-            unbegin_stream(memory);
-        chunked_truncate(&memory->streams, event->stream);
-        memory->stream_count--;
-    }
+    drop_if_unused(memory, event->stream);
     if (partition->count == 0) {
         ASSERT(partition == &memory->partitions[memory->partition_count - 1]);
         memory->partition_slots[partition->partition] = 0;
@@ -203,13 +232,28 @@ void index_memory_pop(struct index_memory *memory)
     chunked_truncate(&memory->events, number);
 }
 
+static void drop_if_unused(struct index_memory *memory, uint32_t slot)
+{
+    const struct stream_record *stream = stream_at(memory, slot);
+    if (stream->count > 0 || stream->first > 0)
+        return;
+    struct span name = stream_name(stream);
+    uint32_t partition = memory->partitions[stream->partition].partition;
+    ASSERT(slot + stream_units(name.len) <= memory->streams.count);
+    table_remove(&memory->stream_table, table_tag(hash_stream(memory, partition, name)), slot);
+    if (stream->first_version == 0)
+        unbegin_stream(memory);
+    chunked_truncate(&memory->streams, slot);
+    memory->stream_count--;
+}
+
 size_t index_memory_bytes(const struct index_memory *memory)
 {
     return sizeof *memory + chunked_bytes(&memory->events) + chunked_bytes(&memory->streams) +
            chunked_bytes(&memory->begun) + table_bytes(&memory->event_table) +
            table_bytes(&memory->stream_table) + memory->partition_cap * sizeof *memory->partitions +
            memory->partition_slot_cap * sizeof *memory->partition_slots +
-           lists_bytes(&memory->lists);
+           lists_bytes(&memory->lists) + memory->rises.len;
 }
 
 /* --- lookups
@@ -241,8 +285,8 @@ enum err index_memory_find_stream(const struct index_memory *memory, uint32_t pa
     if (slot == NO_SLOT)
         return ERR_NOTFOUND;
     const struct stream_record *found = stream_at(memory, slot);
-    *ret_stream =
-        (struct index_stream){found->partition_key, found->first_version, found->count, slot};
+    *ret_stream = (struct index_stream){found->partition_key, found->first_version, found->count,
+                                        slot, found->first};
     return ERR_OK;
 }
 
@@ -348,8 +392,8 @@ struct uuid index_memory_event(const struct index_memory *memory, uint32_t i,
 
 bool index_memory_next_stream(const struct index_memory *memory, struct index_memory_stream *stream)
 {
-    uint32_t slot = stream->count == 0 ? 0 : stream->slot + stream_units(stream->name.len);
-    if (slot < memory->streams.count && stream_at(memory, slot)->count == 0)
+    uint32_t slot = stream->name.ptr == NULL ? 0 : stream->slot + stream_units(stream->name.len);
+    if (slot < memory->streams.count && !stream_at(memory, slot)->used)
         slot += CHUNK_ITEMS - slot % CHUNK_ITEMS;
     if (slot >= memory->streams.count)
         return false;
@@ -366,6 +410,7 @@ struct index_memory_stream index_memory_stream(const struct index_memory *memory
         .partition_key = stream->partition_key,
         .name = stream_name(stream),
         .first_version = stream->first_version,
+        .first = stream->first,
         .positions = stream_positions(stream),
         .count = stream->count,
     };
@@ -426,6 +471,7 @@ static uint32_t make_stream(struct index_memory *memory, uint32_t tag, uint32_t 
     *stream = (struct stream_record){
         .partition = (uint16_t)partition_slot,
         .name_len = (uint8_t)event->stream.len,
+        .used = true,
         .partition_key = stream_name_key(&event->partition_key, event->stream),
         .first_version = event->version,
     };

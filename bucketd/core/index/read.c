@@ -135,11 +135,29 @@ enum err index_files_find_stream(struct index_files *files, uint32_t partition, 
             return ERR_CORRUPT;
         if (entry.partition != partition || !span_equal(name, stream))
             continue;
-        *ret_stream =
-            (struct index_stream){entry.partition_key, entry.first_version, entry.count, i};
+        *ret_stream = (struct index_stream){entry.partition_key, entry.first_version, entry.count,
+                                            i, index_file_first(&entry, name)};
         return ERR_OK;
     }
     return ERR_NOTFOUND;
+}
+
+enum err index_files_next_stream(struct index_files *files, struct stream_cursor *cursor,
+                                 struct span *ret_name)
+{
+    struct index_file *file = &files->file[INDEX_STREAMS];
+    struct sidx_entry entry;
+    if (cursor->at >= file->header.keys)
+        return ERR_NOTFOUND;
+    if (index_file_stream(file, cursor->at, &entry) != ERR_OK)
+        return ERR_CORRUPT;
+    *ret_name = index_file_name(file, &entry);
+    if (ret_name->ptr == NULL)
+        return ERR_CORRUPT;
+    cursor->partition = entry.partition;
+    cursor->stream = (struct index_stream){entry.partition_key, entry.first_version, entry.count,
+                                           cursor->at++, index_file_first(&entry, *ret_name)};
+    return ERR_OK;
 }
 
 enum err index_files_find_partition(struct index_files *files, uint32_t partition,
@@ -252,7 +270,9 @@ static enum err take_header(struct index_file *file, const uint8_t *page, uint64
     file->salt = (struct format_salt){header->cluster_id, header->bucket, header->segment, 0};
     bool own = salt == NULL || (uuid_equal(&salt->cluster_id, &header->cluster_id) &&
                                 salt->bucket == header->bucket && salt->segment == header->segment);
-    if (!own || header->magic != index_magic(file->kind) || header->version != INDEX_VERSION ||
+    bool known = header->version == INDEX_VERSION ||
+                 (header->version == INDEX_VERSION_TRIMMED && file->kind == INDEX_STREAMS);
+    if (!own || header->magic != index_magic(file->kind) || !known ||
         header->crc != index_header_crc(&file->salt, file->kind, page) ||
         !index_layout(header, file->kind, &file->layout) || header->file_bytes != size ||
         file->layout.file_bytes != size)
@@ -387,7 +407,8 @@ enum err index_file_stream(struct index_file *file, uint32_t slot, struct sidx_e
     if (at == NULL)
         return ERR_CORRUPT;
     memcpy(&entry, at, sizeof entry);
-    if (!list_fits(file, entry.first_version, entry.list, entry.count))
+    bool only_trimmed = entry.count == 0 && entry.trimmed && entry.first_version > 0;
+    if (!only_trimmed && !list_fits(file, entry.first_version, entry.list, entry.count))
         return ERR_CORRUPT;
     *ret_entry = entry;
     return ERR_OK;
@@ -411,10 +432,10 @@ enum err index_file_partition(struct index_file *file, uint32_t slot, struct pid
 struct span index_file_name(struct index_file *file, const struct sidx_entry *entry)
 {
     uint64_t offset = entry->name * (uint64_t)INDEX_NAME_UNIT;
-    if (offset > file->header.name_bytes || entry->name_len > file->header.name_bytes - offset)
+    uint64_t len = entry->name_len + (entry->trimmed ? sizeof(uint64_t) : 0);
+    if (offset > file->header.name_bytes || len > file->header.name_bytes - offset)
         return span_of(NULL, 0);
-    return span_of(index_file_at(file, file->layout.names + offset, entry->name_len),
-                   entry->name_len);
+    return span_of(index_file_at(file, file->layout.names + offset, len), entry->name_len);
 }
 
 enum err index_file_position(struct index_file *file, uint32_t list, uint32_t count, uint32_t i,

@@ -1,5 +1,5 @@
 /* What the in-memory index is built from: a hash table of numbers, an array that grows without
- * moving, and memory for very many short lists. Only memory.c includes this. */
+ * moving, and memory for very many short lists. */
 #pragma once
 
 #include <stdlib.h>

@@ -47,6 +47,21 @@ void segments_walk_release(struct stream_walk *walk)
     walk->numbers = NULL;
 }
 
+enum err segments_next_stream(struct segments *segments, struct stream_cursor *cursor)
+{
+    for (;;) {
+        uint32_t i;
+        struct index *index;
+        if (!segments_find_part(segments, cursor->segment, &i) || segments->list[i].damaged)
+            return ERR_CORRUPT;
+        enum err err = segments_index(segments, i, &index);
+        if (err == ERR_OK)
+            err = index_next_stream(index, cursor);
+        if (err != ERR_CORRUPT || (err = segments_rebuild(segments, i, &i)) != ERR_OK)
+            return err;
+    }
+}
+
 /* What is in memory now may be in files when the job ends: it is listed first. */
 static void start(struct stream_walk *walk)
 {

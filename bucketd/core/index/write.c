@@ -62,17 +62,15 @@ enum err index_write(const struct index *index, struct disk *disk, const char *d
     return disk->ops->sync_dir(disk, dir);
 }
 
-static uint32_t name_units(size_t len)
-{
-    return (uint32_t)(len + INDEX_NAME_UNIT - 1) / INDEX_NAME_UNIT;
-}
-
 static void count_streams(const struct index_memory *memory, struct index_header *header)
 {
     struct index_memory_stream stream = {0};
     header->keys = index_memory_streams(memory);
     while (index_memory_next_stream(memory, &stream)) {
-        header->name_bytes += name_units(stream.name.len) * (uint64_t)INDEX_NAME_UNIT;
+        header->name_bytes +=
+            index_name_units(stream.name.len, stream.first > 0) * (uint64_t)INDEX_NAME_UNIT;
+        if (stream.first > 0)
+            header->version = INDEX_VERSION_TRIMMED;
         header->listed += stream.count > 1 ? stream.count : 0;
         header->begun += stream.first_version == 0;
     }
@@ -164,8 +162,8 @@ static bool next_stream(struct key_cursor *at, uint64_t *ret_hash, uint32_t *ret
 static uint32_t put_list(struct index_image *image, uint32_t *listed, const uint32_t *positions,
                          uint32_t count)
 {
-    if (count == 1)
-        return positions[0];
+    if (count <= 1)
+        return count == 1 ? positions[0] : 0;
     uint32_t first = *listed;
     ASSERT(count > 1 && count <= image->header.listed - first);
     memcpy(image->bytes + image->layout.lists + first * sizeof *positions, positions,
@@ -204,10 +202,13 @@ static void build_streams(struct index_image *image, const struct index_memory *
             .name = name,
             .partition = (uint16_t)stream.partition,
             .name_len = (uint8_t)stream.name.len,
+            .trimmed = stream.first > 0,
         };
-        memcpy(image->bytes + layout->names + name * (uint64_t)INDEX_NAME_UNIT, stream.name.ptr,
-               stream.name.len);
-        name += name_units(stream.name.len);
+        uint8_t *text = image->bytes + layout->names + name * (uint64_t)INDEX_NAME_UNIT;
+        memcpy(text, stream.name.ptr, stream.name.len);
+        if (stream.first > 0)
+            store_u64(text + stream.name.len, stream.first);
+        name += index_name_units(stream.name.len, stream.first > 0);
     }
     free(order);
 }
@@ -252,7 +253,8 @@ void index_image_begin(struct index_image *image, enum index_kind kind,
     image->bytes = calloc(1, image->layout.file_bytes);
     ASSERT(image->bytes != NULL);
     image->header.magic = index_magic(kind);
-    image->header.version = INDEX_VERSION;
+    if (image->header.version == 0)
+        image->header.version = INDEX_VERSION;
     image->header.cluster_id = salt->cluster_id;
     image->header.bucket = salt->bucket;
     image->header.segment = salt->segment;

@@ -130,7 +130,9 @@ static const char *transaction_read(struct span bytes, struct wal_point *point,
             view->partition != head->partition || view->sequence != head->first_seq + index ||
             view->sequence > WAL_NUMBER_MAX || head->term > WAL_NUMBER_MAX)
             return "event";
-        head->chain = wal_chain(head->chain, head->term, bytes.ptr + len, event.len);
+        head->chain = view->more & MORE_EMPTIED
+                          ? event.chain
+                          : wal_chain(head->chain, head->term, bytes.ptr + len, event.len);
         len += event.len;
     } while (++index < head->count);
     if (len > UINT32_MAX - sizeof *head)

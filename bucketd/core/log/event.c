@@ -3,6 +3,7 @@
 
 #include <lz4.h>
 
+#include "bucketd/core/log/deletion.h"
 #include "common/assert.h"
 #include "common/varint.h"
 
@@ -20,17 +21,54 @@ static uint8_t *put(uint8_t *to, struct span bytes)
     return to + bytes.len;
 }
 
+static unsigned more_of(const struct event_place *place, const struct wal_event *event)
+{
+    if (((uintptr_t)place->chain | event->first | event->acks.len | event->deletes.len) == 0)
+        return 0;
+    return (place->chain != NULL ? MORE_EMPTIED : 0) | (event->first > 0 ? MORE_FIRST : 0) |
+           (event->acks.len > 0 ? MORE_ACKS : 0) | (event->deletes.len > 0 ? MORE_DELETES : 0);
+}
+
+/* How many bytes put_more writes. */
+static size_t more_len(unsigned more, const struct wal_event *event)
+{
+    size_t len = more & MORE_EMPTIED ? 1 + sizeof(uint64_t) : 1;
+    if (more & MORE_FIRST)
+        len += varint_len(event->first_before) + varint_len(event->first - event->first_before);
+    if (more & MORE_ACKS)
+        len += varint_len(event->acks.len) + event->acks.len;
+    if (more & MORE_DELETES)
+        len += varint_len(event->deletes.len) + event->deletes.len;
+    return len;
+}
+
+static uint8_t *put_more(uint8_t *to, unsigned more, const struct event_place *place,
+                         const struct wal_event *event)
+{
+    *to++ = (uint8_t)more;
+    if (more & MORE_EMPTIED)
+        to = put(to, span_of(place->chain, sizeof *place->chain));
+    if (more & MORE_FIRST)
+        to = varint_put(varint_put(to, event->first_before), event->first - event->first_before);
+    if (more & MORE_ACKS)
+        to = put(varint_put(to, event->acks.len), event->acks);
+    if (more & MORE_DELETES)
+        to = put(varint_put(to, event->deletes.len), event->deletes);
+    return to;
+}
+
 size_t event_write(uint8_t *to, const struct event_place *place, const struct wal_event *event,
                    const struct span *packed)
 {
     ASSERT(event->stream.len <= STREAM_ID_LEN_MAX && event->name.len <= EVENT_NAME_LEN_MAX);
     uint8_t head[EVENT_BYTES_BOUND], *at = head;
     bool alone = place->count == 1 && uuid_equal(&place->transaction_id, &event->event_id);
+    unsigned more = more_of(place, event);
     unsigned flags = (place->term != 0 ? EVENT_TERM : 0) | (alone ? 0 : EVENT_SEVERAL) |
                      (event->timestamp_ms == time_of(&event->event_id) ? 0 : EVENT_TIME) |
                      (uuid_is_nil(&place->partition_key) ? 0 : EVENT_KEY) |
                      (event->metadata.len > 0 ? EVENT_METADATA : 0) |
-                     (packed != NULL ? EVENT_LZ4 : 0) | (event->acks.len > 0 ? EVENT_MORE : 0);
+                     (packed != NULL ? EVENT_LZ4 : 0) | (more != 0 ? EVENT_MORE : 0);
     *at++ = (uint8_t)(ENTRY_TX | flags);
     *at++ = (uint8_t)event->stream.len;
     *at++ = (uint8_t)event->name.len;
@@ -38,12 +76,7 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
     at = varint_put(at + sizeof event->event_id, place->partition);
     at = varint_put(at, place->sequence);
     at = varint_put(at, event->version);
-    size_t acks_at = 0;
-    if (flags & EVENT_MORE) {
-        *at++ = MORE_ACKS;
-        at = varint_put(at, event->acks.len);
-        acks_at = (size_t)(at - head);
-    }
+    size_t more_at = more != 0 ? (size_t)(at - head) : 0;
     if (flags & EVENT_TERM)
         at = varint_put(at, place->term);
     if (flags & EVENT_SEVERAL) {
@@ -62,27 +95,73 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
     if (flags & EVENT_LZ4)
         at = varint_put(at, event->metadata.len + event->payload.len);
 
-    const struct span parts[] = {span_of(head + acks_at, (size_t)(at - head) - acks_at),
+    const struct span parts[] = {span_of(head + more_at, (size_t)(at - head) - more_at),
                                  event->stream, event->name,
                                  packed != NULL ? *packed : event->metadata,
                                  packed != NULL ? (struct span){0} : event->payload};
-    size_t len = acks_at + event->acks.len;
+    size_t len = more != 0 ? more_at + more_len(more, event) : 0;
     for (size_t i = 0; i < 5; i++)
         len += parts[i].len;
     uint8_t *end = varint_put(to + RECORD_CRC_BYTES, len);
-    if (flags & EVENT_MORE)
-        end = put(put(end, span_of(head, acks_at)), event->acks);
+    if (more != 0)
+        end = put_more(put(end, span_of(head, more_at)), more, place, event);
     for (size_t i = 0; i < 5; i++)
         end = put(end, parts[i]);
     return (size_t)(end - to);
 }
 
-/* What EVENT_MORE says. */
-static struct span take_acks(struct varint_reader *at)
+size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t chain)
 {
-    at->bad |= varint_take(at) != MORE_ACKS;
+    const struct event_view *view = &event->view;
+    const struct event_place place = {.term = event->term,
+                                      .sequence = view->sequence,
+                                      .partition = view->partition,
+                                      .index = event->index,
+                                      .count = view->count,
+                                      .partition_key = view->partition_key,
+                                      .transaction_id = view->transaction_id,
+                                      .chain = &chain};
+    const struct wal_event head = {.event_id = view->event_id,
+                                   .version = view->version,
+                                   .timestamp_ms = view->timestamp_ms,
+                                   .stream = view->stream,
+                                   .acks = event->acks,
+                                   .first_before = view->first_before,
+                                   .first = view->first,
+                                   .deletes = view->deletes};
+    return event_write(to, &place, &head, NULL);
+}
+
+static struct span take_text(struct varint_reader *at)
+{
     uint64_t len = varint_take(at);
     return span_of(varint_take_bytes(at, len), len);
+}
+
+/* What EVENT_MORE says. Returns what is behind that; it is `bad` where no event says this. */
+__attribute__((noinline)) static struct varint_reader take_more(struct varint_reader at,
+                                                                struct event_read *ret)
+{
+    struct event_view *view = &ret->view;
+    uint64_t more = varint_take(&at);
+    const uint8_t *chain = more & MORE_EMPTIED ? varint_take_bytes(&at, sizeof ret->chain) : NULL;
+    view->more = (uint8_t)more;
+    ret->chain = chain != NULL ? load_u64(chain) : 0;
+    if (more & MORE_FIRST) {
+        view->first_before = varint_take(&at);
+        view->first = view->first_before + varint_take(&at);
+        at.bad |= view->first < view->first_before || view->first - 1 > view->version;
+    }
+    if (more & MORE_ACKS)
+        ret->acks = take_text(&at);
+    if (more & MORE_DELETES)
+        view->deletes = take_text(&at);
+    at.bad |= more == 0 || more > MORE_FLAGS;
+    struct span list = view->deletes;
+    struct deletion deletion;
+    while (!at.bad && list.len > 0)
+        at.bad = !deletion_next(&list, &deletion);
+    return at;
 }
 
 bool event_read(struct span bytes, struct event_read *ret)
@@ -104,7 +183,11 @@ bool event_read(struct span bytes, struct event_read *ret)
     view->partition = (uint32_t)varint_take(&at);
     view->sequence = varint_take(&at);
     view->version = varint_take(&at);
-    ret->acks = flags & EVENT_MORE ? take_acks(&at) : (struct span){0};
+    view->more = 0;
+    view->first_before = view->first = 0;
+    ret->acks = view->deletes = (struct span){0};
+    if (flags & EVENT_MORE)
+        at = take_more(at, ret);
     ret->term = flags & EVENT_TERM ? varint_take(&at) : 0;
     const uint8_t *transaction_id = NULL;
     ret->index = 0;
@@ -128,6 +211,11 @@ bool event_read(struct span bytes, struct event_read *ret)
     if (at.bad || (flags & ~(unsigned)EVENT_FLAGS) != ENTRY_TX || stream_len > STREAM_ID_LEN_MAX ||
         ret->index >= view->count || raw_len > EVENT_BYTES_MAX || metadata_len > raw_len)
         return false;
+    if (view->more & MORE_EMPTIED) {
+        if (name_len > 0 || raw_len > 0)
+            return false;
+        view->name = span_str(ERASED_NAME);
+    }
     view->transaction_id = view->event_id;
     if (transaction_id != NULL)
         memcpy(&view->transaction_id, transaction_id, id_len);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "bucketd/core/log/log.h"
+#include "proto/deletion.h"
 
 enum event_flag {
     EVENT_TERM = 1,      /* term, where it isn't that of the entry before */
@@ -24,7 +25,12 @@ enum event_flag {
 
 /* An event with any other one is of a later version. */
 enum more_flag {
-    MORE_ACKS = 4, /* length | changes of consumer groups; in a transaction's first event only */
+    /* The chain behind it, u64: it was deleted, and has no name, metadata and payload any more. */
+    MORE_EMPTIED = 1,
+    MORE_FIRST = 2,   /* its stream's first version before it | by how much that rises with it */
+    MORE_ACKS = 4,    /* length | changes of consumer groups; in a transaction's first event only */
+    MORE_DELETES = 8, /* length | deletions (deletion.h); in events of `$deletions` only */
+    MORE_FLAGS = 15,
 };
 
 /* More than its fields ever take. */
@@ -36,6 +42,7 @@ struct event_place {
     uint64_t sequence;
     uint32_t partition, index, count;
     struct uuid partition_key, transaction_id;
+    const uint64_t *chain; /* of an emptied event; else NULL */
 };
 
 /* Its bytes but for the crc. `packed`: metadata and payload as one lz4 block; NULL: as they are.
@@ -53,6 +60,7 @@ struct event_read {
     uint32_t metadata_len, raw_len; /* raw_len: of metadata and payload, uncompressed */
     struct span data;               /* metadata and payload as they are stored */
     struct span acks;
+    uint64_t chain; /* MORE_EMPTIED */
 };
 /* `bytes` begins at the event and may be longer. False: no event has such bytes. Its CRC isn't
  * checked. */
@@ -67,3 +75,13 @@ static inline bool event_has_more(struct span bytes)
 }
 /* Adds the data to event->view. What is compressed is put into scratch. */
 enum err event_complete(struct event_read *event, struct buf *scratch) MUST_CHECK;
+
+/* What is left of an event that is deleted, as event_write. chain: the one behind it. */
+size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t chain);
+/* What readers get of such an event. */
+static inline void event_show_emptied(struct event_view *event)
+{
+    event->more |= MORE_EMPTIED;
+    event->name = span_str(ERASED_NAME);
+    event->metadata.len = event->payload.len = 0;
+}

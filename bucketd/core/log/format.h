@@ -25,6 +25,9 @@
  * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
  * end. It is a groups_header, and the changes that make them from nothing.
  *
+ * segments/erased tells how far deletions are carried out in these files: an erased_header, and for
+ * each partition of the bucket the first version of its `$deletions` that may not be, u64.
+ *
  * A record:  crc u32 | bytes that follow (varint) | enum record_kind u8 | what the kind has
  *   ENTRY_TX       an event, see event.h; a transaction of several is several records in a row
  *   ENTRY_NOOP     term
@@ -41,6 +44,7 @@
  * mark begins. The chain is a running hash over all entries of a bucket's log, independent of where
  * they stand:
  *   for each record:  chain = XXH3_64(the record behind its crc, seed: the chain before it + term)
+ * An event whose content was deleted stores the chain that was behind it.
  *
  * Every CRC is CRC32C started with the salt of where it belongs (format_salt: cluster, bucket,
  * segment, offset), so that bytes which are right but in the wrong place are wrong. */
@@ -57,6 +61,7 @@
 #define FOOTER_MAGIC     0x544f4f4642445253ull
 #define NEWEST_MAGIC     0x5453574e42445253ull
 #define GROUPS_MAGIC     0x5350524742445253ull
+#define ERASED_MAGIC     0x4453524542445253ull
 #define BATCH_MAGIC      0x5b10c5a1u
 /* Room for so many voters in a checkpoint (REPLICAS_MAX). */
 #define FORMAT_VOTERS_MAX 7u
@@ -76,8 +81,10 @@ struct segment_header {
     uint64_t segment_bytes;  /* configured size when it was made */
     uint64_t disk_id;        /* random, of the bucket's directory: a log with another one is
                               * another log; never 0 */
+    uint64_t begun_ms;       /* the clock when it was begun; 0 in files of version 0.1.0 */
+    uint64_t edition;        /* random each time it is written anew; 0: it never was */
 };
-_Static_assert(sizeof(struct segment_header) == 88, "fixed layout");
+_Static_assert(sizeof(struct segment_header) == 104, "fixed layout");
 
 /* One voter of a CONFIG. */
 struct config_voter {
@@ -162,10 +169,14 @@ struct config_body {
 };
 _Static_assert(sizeof(struct config_body) == 32, "fixed layout");
 
+/* Whether entries that were cut stand in a segment. */
+enum segment_cuts { CUTS_UNKNOWN, CUTS_NONE, CUTS_SOME };
+
 struct segment_footer {
     uint64_t magic;
-    uint32_t crc; /* of this struct with this field 0 */
-    uint32_t reserved;
+    uint32_t crc;          /* of this struct with this field 0 */
+    uint32_t cuts : 2;     /* enum segment_cuts */
+    uint32_t emptied : 30; /* events without content, at least */
     uint64_t data_end;
     uint64_t batches;
     uint64_t last_batch;
@@ -197,6 +208,16 @@ struct groups_header {
     uint64_t last_idx, last_chain; /* of the segment */
 };
 _Static_assert(sizeof(struct groups_header) == 32, "fixed layout");
+
+#define ERASED_FILE "erased"
+struct erased_header {
+    uint64_t magic;
+    uint32_t crc; /* of the whole file with this field 0; salt: segment 0, offset 0 */
+    uint32_t reserved;
+    uint64_t disk_id;
+    uint64_t idx, uncut; /* see struct progress */
+};
+_Static_assert(sizeof(struct erased_header) == 40, "fixed layout");
 
 /* What every CRC of a file of this bucket starts with. `where` is the offset in the file. */
 struct format_salt {

@@ -203,6 +203,26 @@ enum err wal_footer_read(struct wal_reader *reader, uint32_t base, struct wal_fr
     return ERR_OK;
 }
 
+enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
+                         struct segment_header *ret_header)
+{
+    char path[48];
+    struct wal_reader reader;
+    struct wal_front front;
+    struct buf what = {0};
+    wal_data_path(salt->segment, false, path);
+    enum err err = wal_reader_open(&reader, disk, path);
+    if (err != ERR_OK)
+        return err;
+    reader.size = min_u64(reader.size, FORMAT_BLOCK); /* nothing is read ahead */
+    err = header_read(&reader, salt, NULL, &front, &what);
+    if (err == ERR_OK)
+        *ret_header = front.header;
+    buf_release(&what);
+    wal_reader_close(&reader);
+    return err;
+}
+
 enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
                            uint32_t bucket_count, uint64_t *ret_next_seq)
 {
@@ -406,7 +426,8 @@ enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log)
         const char *name = (const char *)names.ptr + at;
         char entry[96];
         snprintf(entry, sizeof entry, "%s/%s", path, name);
-        bool is_dir = of_log && strcmp(name, "newest") != 0;
+        bool is_dir = of_log && strcmp(name, "newest") != 0 &&
+                      strncmp(name, ERASED_FILE, strlen(ERASED_FILE)) != 0;
         err = is_dir ? wal_dir_remove(disk, entry, false) : disk->ops->unlink(disk, entry);
         at += strlen(name) + 1;
     }

@@ -103,6 +103,8 @@ struct wal {
     uint32_t base; /* salt */
     bool sealed;   /* complete on disk: the next group must roll */
     bool witness_due;
+    bool has_cuts;
+    bool leaving; /* wal_leave */
 
     /* The next one. */
     struct wal_handles spare;

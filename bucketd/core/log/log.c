@@ -142,6 +142,12 @@ uint64_t wal_disk_bytes(const struct wal *wal)
     return wal->disk_bytes;
 }
 
+void wal_on_resized(struct wal *wal, uint64_t bytes_before, uint64_t bytes)
+{
+    wal->disk_bytes += bytes;
+    wal->disk_bytes -= min_u64(wal->disk_bytes, bytes_before);
+}
+
 uint64_t wal_next_seq(const struct wal *wal, uint32_t partition)
 {
     ASSERT(partition % wal->config.bucket_count == wal->config.bucket);
@@ -156,7 +162,7 @@ uint64_t wal_checkpoint_seq(const struct wal *wal, uint32_t partition)
 
 bool wal_pending(const struct wal *wal)
 {
-    return wal->open->batch.records > 0;
+    return wal->open->batch.records > 0 || wal->open->rolls;
 }
 
 bool wal_flushing(const struct wal *wal)

@@ -103,6 +103,9 @@ struct wal_event {
     uint64_t version, timestamp_ms;
     struct span stream, name, metadata, payload;
     struct span acks; /* a transaction's first event: what it acknowledges in consumer groups */
+    /* Where its stream begins, before it and with it; both 0 unless it was ever trimmed. */
+    uint64_t first_before, first;
+    struct span deletes; /* in `$deletions`: see deletion.h */
 };
 
 /* An entry as recovery and verify show it; events are read with wal_entry_event. */
@@ -141,6 +144,9 @@ struct event_view {
     uint32_t partition, count; /* events in its transaction */
     uint64_t sequence, version, timestamp_ms;
     struct span stream, name, metadata, payload;
+    uint64_t first_before, first; /* as in struct wal_event */
+    struct span deletes;
+    uint8_t more; /* enum more_flag (event.h) */
 };
 
 struct wal_callbacks {
@@ -302,6 +308,14 @@ enum err wal_peek_entry(struct span bytes, struct entry_head *ret_head) MUST_CHE
  * term that has none yet; in the open group. */
 void wal_append_vote(struct wal *wal, uint64_t term, uint64_t voted_for);
 
+/* The newest segment counts as full from now on, unless it has no events, not even dead ones.
+ * Returns the first segment that won't have any of today's. */
+uint64_t wal_leave(struct wal *wal);
+/* In each turn: leaves it as soon as it may, also where no further record comes. */
+void wal_go_on_leaving(struct wal *wal);
+/* A sealed segment was written anew, and has another size. */
+void wal_on_resized(struct wal *wal, uint64_t bytes_before, uint64_t bytes);
+
 /* Something waits to be flushed. */
 bool wal_pending(const struct wal *wal);
 bool wal_flushing(const struct wal *wal);
@@ -383,6 +397,9 @@ enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
  * few bytes are read and their CRC isn't checked: good for a guess that something else proves. */
 enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
                            uint32_t bucket_count, uint64_t *ret_next_seq) MUST_CHECK;
+/* The header of the salt's segment. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
+enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
+                         struct segment_header *ret_header) MUST_CHECK;
 /* Reads one data.evts whole in bounded pieces, checks every CRC, idx, chain and sequence,
  * decompresses every event. */
 enum err wal_scan_segment(struct disk *disk, uint64_t segment, const struct format_salt *salt,

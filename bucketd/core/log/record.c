@@ -21,7 +21,7 @@ uint64_t wal_entry_bound(const struct wal_event *events, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         const struct wal_event *event = &events[i];
         bound += EVENT_BYTES_BOUND + event->stream.len + event->name.len + event->metadata.len +
-                 event->payload.len + event->acks.len;
+                 event->payload.len + event->acks.len + event->deletes.len;
     }
     return bound;
 }
@@ -180,6 +180,7 @@ void wal_append_cut(struct wal *wal, uint64_t from_idx, uint64_t by_term)
     struct wal_point before = wal_state_point(&wal->tail);
     batch_add_cut(&wal->open->batch, wal->base, by_term, &before);
     record_added(wal);
+    wal->has_cuts = true;
     wal->segment_entries -= undone.entries;
     wal->segment_events -= undone.events;
     if (wal->segment_entries == 0)

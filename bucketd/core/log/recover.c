@@ -194,6 +194,7 @@ static enum err create_write(struct wal *wal, struct disk *disk)
     struct wal_group *group = wal->open;
     wal->disk_id = wal_new_disk_id(wal->env);
     struct segment_header header = wal_header_make(&wal->config, 0, wal->disk_id);
+    header.begun_ms = wal->env->ops->clock_ms(wal->env);
     wal_undo_begin(&wal->undo, &wal->tail, &(struct wal_config_at){0});
     wal_checkpoint_make(wal, &wal->roll.checkpoint);
     enum err err = wal_front_write(disk, wal->files.log, wal->base, &header, &wal->roll.checkpoint);
@@ -507,6 +508,7 @@ static enum err newest_mend(struct wal *wal, struct wal_front *front)
     struct segment_header header = front->header;
     struct buf checkpoint = {0};
     header.disk_id = front->checkpoint.disk_id = wal->disk_id;
+    header.begun_ms = wal->env->ops->clock_ms(wal->env); /* too late is harmless */
     wal_checkpoint_pack(&wal->config, &front->checkpoint, wal->checkpoint_seq, &checkpoint);
     enum err err = ERR_OK;
     if (front->header_bad)
@@ -563,6 +565,7 @@ static void recover_entry(void *ctx, const struct wal_entry *entry)
 static void recover_cut(void *ctx, uint64_t from_idx)
 {
     struct wal *wal = ctx;
+    wal->has_cuts = true;
     if (wal->callbacks.on_cut != NULL)
         wal->callbacks.on_cut(wal->callbacks.ctx, from_idx);
 }

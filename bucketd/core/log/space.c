@@ -28,7 +28,7 @@ enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room)
 {
     const struct wal_group *open = wal->open;
     uint64_t end = batch_next_offset(&open->batch) + bound + WAL_RESERVE_BYTES;
-    bool full = end > wal->data_limit || memory_used(wal) >= 100;
+    bool full = end > wal->data_limit || wal->leaving || memory_used(wal) >= 100;
     if (wal->sealed || (full && !may_grow(wal, room))) {
         if (open->batch.records > 0 || must_stay(wal))
             return ERR_AGAIN;
@@ -43,6 +43,21 @@ enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room)
         return ERR_OK;
     space_ahead(wal, end, true);
     return wal->disk_full ? ERR_FULL : ERR_AGAIN;
+}
+
+uint64_t wal_leave(struct wal *wal)
+{
+    wal->leaving = wal->segment_events > 0 || wal->has_cuts;
+    return wal->head.segment + wal->leaving;
+}
+
+/* The new segment begins with an empty batch. */
+void wal_go_on_leaving(struct wal *wal)
+{
+    if (!wal->leaving || wal->damaged || wal->failed || wal->no_room)
+        return;
+    enum err err = wal_space_fits(wal, 0, ROOM_WAIT);
+    (void)err; /* what it waits for brings a turn */
 }
 
 static unsigned memory_used(const struct wal *wal)
@@ -191,6 +206,7 @@ static void roll(struct wal *wal)
     roll->footer_needed = !wal->sealed;
     roll->footer = (struct segment_footer){
         .magic = FOOTER_MAGIC,
+        .cuts = wal->has_cuts ? CUTS_SOME : CUTS_NONE,
         .data_end = data_end,
         .batches = wal->segment_batches,
         .last_batch = wal->tail.batch_no,
@@ -212,6 +228,7 @@ static void roll(struct wal *wal)
     wal->spare_zeroed = 0;
     wal->spare_job.need = 0;
     roll->header = wal_header_make(&wal->config, wal->head.segment, wal->disk_id);
+    roll->header.begun_ms = wal->env->ops->clock_ms(wal->env);
     roll->salt = wal_salt(&wal->config, 0);
     wal_checkpoint_make(wal, &roll->checkpoint);
     wal_group_open(wal, wal->open);
@@ -228,7 +245,7 @@ void wal_segment_begin(struct wal *wal, uint64_t segment, struct wal_handles fil
     wal->zeroed_end = zeroed_end;
     wal->head = (struct lsn){.segment = segment, .offset = data_start};
     wal->base = wal_salt_base(&salt);
-    wal->sealed = false;
+    wal->sealed = wal->has_cuts = wal->leaving = false;
     wal->ahead.need = 0;
     wal->segment_batches = wal->segment_entries = wal->segment_events = wal->segment_first_idx = 0;
     wal->events_before = wal->tail.events;

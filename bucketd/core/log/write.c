@@ -7,7 +7,7 @@ static void flush_done(struct job *job);
 
 void wal_flush(struct wal *wal)
 {
-    if (!wal->flushing && !wal->failed && wal->open->batch.records > 0)
+    if (!wal->flushing && !wal->failed && wal_pending(wal))
         flush_start(wal);
 }
 

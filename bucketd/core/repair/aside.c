@@ -55,6 +55,17 @@ enum err aside_remove_all(struct disk *disk)
     return err == ERR_OK ? disk->ops->sync_dir(disk, ".") : err;
 }
 
+enum err aside_remove_logs(struct disk *disk, bool may)
+{
+    struct aside_list list = {0};
+    enum err err = disk->ops->list(disk, ".", on_name, &list);
+    if (err == ERR_OK && list.count > 0 && !may)
+        return ERR_AGAIN;
+    if (err == ERR_OK)
+        err = keep_newest(disk, 0);
+    return err == ERR_OK ? disk->ops->sync_dir(disk, ".") : err;
+}
+
 enum err aside_prune(struct disk *disk)
 {
     return keep_newest(disk, ASIDE_MAX);

@@ -3,6 +3,8 @@
 
 #include <lz4.h>
 
+#include "bucketd/core/deletion/progress.h"
+
 #define READ_BYTES (1u << 20)
 /* Largest size of decompressed entries: those of one transaction, with their heads. */
 #define PLAIN_BYTES_MAX (2 * TRANSACTION_BYTES_MAX)
@@ -10,6 +12,7 @@
 static const struct salvage_runs *runs_of(const struct repair_build *build);
 static enum err begin(struct repair_build *build, struct disk *disk);
 static enum err copy(struct repair_build *build, struct disk *disk);
+static enum err finish(struct repair_build *build, struct disk *disk);
 static enum err add_chunk(struct repair_build *build);
 static enum err add_entries(struct repair_build *build, struct span entries, bool *ret_fits);
 
@@ -32,8 +35,7 @@ void repair_build_work(struct job *job, struct disk *disk)
         build->err = add_chunk(build);
         break;
     case REPAIR_FINISH:
-        build->err =
-            build->salvage.newest ? rewrite_sync(&build->rewrite) : rewrite_seal(&build->rewrite);
+        build->err = finish(build, disk);
         break;
     }
 }
@@ -147,6 +149,15 @@ static enum err copy(struct repair_build *build, struct disk *disk)
         copied += read->entries.len;
     }
     return ERR_OK;
+}
+
+/* Entries of other replicas may have content that was erased here. */
+static enum err finish(struct repair_build *build, struct disk *disk)
+{
+    bool forgets = !PLANTED(&build->salvage.config, PLANT_ERASED_KEPT_AFTER_REPAIR);
+    enum err err =
+        build->salvage.newest ? rewrite_sync(&build->rewrite) : rewrite_seal(&build->rewrite);
+    return err == ERR_OK && forgets ? progress_remove(disk) : err;
 }
 
 static enum err add_chunk(struct repair_build *build)

@@ -208,7 +208,9 @@ static void begin(struct repairer *repairer, uint64_t segment, bool newest)
                     .segment = segment,
                     .disk_id =
                         forgot_votes ? wal_new_disk_id(repairer->env) : wal_disk_id(repairer->wal),
-                    .newest = newest},
+                    .newest = newest,
+                    .start = {.begun_ms = repairer->env->ops->clock_ms(repairer->env),
+                              .edition = repairer->config.boot}},
         .commit_idx = newest ? wal_commit_idx(repairer->wal) : UINT64_MAX,
         .hash_seed = repairer->config.hash_seed,
     };
@@ -533,7 +535,6 @@ static void confirm(struct repairer *repairer)
 static void place(struct repairer *repairer)
 {
     struct repair_build *build = &repairer->build;
-    struct disk *disk = repairer->env->disk;
     uint64_t segment = build->salvage.segment;
     if (build->salvage.newest) {
         place_newest(repairer);
@@ -544,9 +545,8 @@ static void place(struct repairer *repairer)
             repairer->env->ops->now_ns(repairer->env) + repairer->config.timeout_ns / 10;
         return;
     }
-    enum err err = rewrite_remove_index(disk, segment);
-    if (err == ERR_OK)
-        err = rewrite_publish(&build->rewrite);
+    struct index *index;
+    enum err err = rewrite_exchange(&build->rewrite, &index);
     if (err != ERR_OK) {
         repairer->phase = PHASE_ENDED;
         repairer->env->ops->fatal(repairer->env, err, "exchange of a repaired segment");
@@ -555,8 +555,6 @@ static void place(struct repairer *repairer)
     log_info(repairer->env->log, "repair.done",
              "segment=%" PRIu64 " entries=%" PRIu64 " fetched=%" PRIu64, segment,
              build->rewrite.entries, repairer->fetched);
-    struct index *index = build->rewrite.index;
-    build->rewrite.index = NULL;
     repairer->phase = PHASE_IDLE;
     repair_build_release(build);
     repairer->callbacks.on_replaced(repairer->callbacks.ctx, segment, index);

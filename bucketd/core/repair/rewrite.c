@@ -10,6 +10,19 @@
 static enum err write_batch(struct rewrite *rewrite);
 static void vote_add(struct rewrite *rewrite, uint64_t term, uint64_t voted_for);
 
+void rewrite_start_take(struct rewrite_start *start, const struct wal_config *config,
+                        const struct wal_pass *pass, const struct wal_front *front)
+{
+    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    if (!front->header_bad)
+        start->begun_ms = front->header.begun_ms;
+    start->state = pass->state;
+    start->config = *wal_undo_in_force(&pass->undo);
+    start->state.next_seq = malloc((slots + 1) * sizeof(uint64_t));
+    ASSERT(start->state.next_seq != NULL);
+    memcpy(start->state.next_seq, pass->state.next_seq, slots * sizeof(uint64_t));
+}
+
 enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct wal_config *config,
                        const struct rewrite_start *start, uint64_t commit_idx, struct index *index)
 {
@@ -36,6 +49,8 @@ enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct 
     if (err != ERR_OK)
         return err;
     struct segment_header header = wal_header_make(config, start->segment, start->disk_id);
+    header.begun_ms = start->begun_ms;
+    header.edition = start->edition;
     struct buf checkpoint = {0};
     wal_checkpoint_render(config, start->disk_id, &start->state, &start->config, &checkpoint);
     err = wal_front_write(disk, rewrite->file, rewrite->base, &header, &checkpoint);
@@ -116,6 +131,8 @@ enum err rewrite_seal(struct rewrite *rewrite)
         return err;
     struct segment_footer footer = {
         .magic = FOOTER_MAGIC,
+        .cuts = CUTS_NONE,
+        .emptied = rewrite->emptied & MARK_ENTRIES_MAX,
         .data_end = rewrite->batch.at.offset,
         .batches = rewrite->batches,
         .last_batch = rewrite->state.batch_no,
@@ -163,17 +180,29 @@ enum err rewrite_publish(struct rewrite *rewrite)
     return err == ERR_OK ? disk->ops->sync_dir(disk, REWRITE_DIR) : err;
 }
 
-enum err rewrite_remove_index(struct disk *disk, uint64_t segment)
+enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index)
 {
+    struct disk *disk = rewrite->disk;
     char dir[32], path[64];
-    wal_segment_dir(segment, dir);
+    wal_segment_dir(rewrite->salt.segment, dir);
     enum err err = disk->ops->mkdir(disk, dir); /* it may have been lost with its files */
-    for (unsigned i = 0; i < INDEX_FILES && err == ERR_OK; i++) {
-        snprintf(path, sizeof path, "%s/%s", dir, index_file_names[i]);
+    for (unsigned i = 0; i < INDEX_FILES + 2 && err == ERR_OK; i++) {
+        /* Names of events may be erased, too. */
+        const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new"};
+        snprintf(path, sizeof path, "%s/%s", dir,
+                 i < INDEX_FILES ? index_file_names[i] : others[i - INDEX_FILES]);
         err = disk->ops->unlink(disk, path);
         err = err == ERR_NOTFOUND ? ERR_OK : err;
     }
-    return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
+    if (err == ERR_OK)
+        err = disk->ops->sync_dir(disk, dir);
+    if (err == ERR_OK)
+        err = rewrite_publish(rewrite);
+    if (err == ERR_OK) {
+        *ret_index = rewrite->index;
+        rewrite->index = NULL;
+    }
+    return err;
 }
 
 /* --- batches --- */

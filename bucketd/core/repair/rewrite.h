@@ -21,15 +21,20 @@ struct rewrite {
     struct wal_state state; /* after what was added */
     struct batch batch;
     uint64_t batches, entries, events, first_idx;
+    uint32_t emptied;    /* for the footer; counted by who adds such events */
     struct index *index; /* of what was added; NULL: none is made */
 };
 
 /* Where a segment begins: what its checkpoint says. */
 struct rewrite_start {
     uint64_t segment, disk_id;
-    struct wal_state state; /* owns next_seq */
+    uint64_t begun_ms, edition; /* for its header */
+    struct wal_state state;     /* owns next_seq */
     struct wal_config_at config;
 };
+/* Takes what the front of the old file tells; `pass` has only been opened. */
+void rewrite_start_take(struct rewrite_start *start, const struct wal_config *config,
+                        const struct wal_pass *pass, const struct wal_front *front);
 
 /* Makes the file. `index`: taken, may be NULL. */
 enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct wal_config *config,
@@ -44,10 +49,10 @@ enum err rewrite_sync(struct rewrite *rewrite) MUST_CHECK;
 enum err rewrite_seal(struct rewrite *rewrite) MUST_CHECK;
 /* Completes the newest segment: with this term and vote. */
 enum err rewrite_end(struct rewrite *rewrite, uint64_t term, uint64_t voted_for) MUST_CHECK;
-/* Removes a segment's index files: they are about the file that will be replaced. */
-enum err rewrite_remove_index(struct disk *disk, uint64_t segment) MUST_CHECK;
 /* The file, complete and synced, takes the old one's place. */
 enum err rewrite_publish(struct rewrite *rewrite) MUST_CHECK;
+/* The same for a sealed one, whose index files are removed before. Hands over the new index. */
+enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index) MUST_CHECK;
 void rewrite_release(struct rewrite *rewrite);
 /* Removes what a crash has left. */
 enum err rewrite_remove(struct disk *disk) MUST_CHECK;

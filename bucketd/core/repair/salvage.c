@@ -8,7 +8,6 @@ static void take_end(struct salvage *salvage, const struct wal_pass *pass,
                      const struct wal_front *front);
 static enum err read_before(struct salvage *salvage, struct disk *disk);
 static void read_behind(struct salvage *salvage, struct disk *disk);
-static void take_start(struct salvage *salvage, const struct wal_pass *pass);
 static void on_entry(void *ctx, const struct wal_entry *entry);
 static void on_record(void *ctx, uint64_t offset, const struct wal_record *record);
 static void on_cut(void *ctx, uint64_t from_idx);
@@ -50,7 +49,7 @@ static enum err read_segment(struct salvage *salvage, struct disk *disk)
     if (err != ERR_OK)
         return err == ERR_NOTFOUND || err == ERR_IO ? ERR_CORRUPT : err;
     pass.complete = front.sealed || !salvage->newest;
-    take_start(salvage, &pass);
+    rewrite_start_take(&salvage->start, &salvage->config, &pass, &front);
     err = wal_pass_run(&pass);
     bool sound = err == ERR_OK && pass.rots == 0 && !front.header_bad && !front.checkpoint_bad[0] &&
                  !front.checkpoint_bad[1];
@@ -104,19 +103,6 @@ static void read_behind(struct salvage *salvage, struct disk *disk)
     salvage->end_idx = front.checkpoint.last_idx;
     salvage->end_chain = front.checkpoint.last_chain;
     wal_pass_close(&pass);
-}
-
-/* Keeps the state of the log at the beginning of the segment. */
-static void take_start(struct salvage *salvage, const struct wal_pass *pass)
-{
-    const struct wal_config *config = &salvage->config;
-    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
-    struct rewrite_start *start = &salvage->start;
-    start->state = pass->state;
-    start->config = *wal_undo_in_force(&pass->undo);
-    start->state.next_seq = malloc((slots + 1) * sizeof(uint64_t));
-    ASSERT(start->state.next_seq != NULL);
-    memcpy(start->state.next_seq, pass->state.next_seq, slots * sizeof(uint64_t));
 }
 
 static void on_entry(void *ctx, const struct wal_entry *entry)

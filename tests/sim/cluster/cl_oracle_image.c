@@ -60,6 +60,7 @@ static void image_log(void *ctx, enum log_level level, const char *line)
 
 static const struct env_ops image_ops = {
     .now_ns = image_now,
+    .clock_ms = image_now,
     .random = image_random,
     .submit = image_submit,
     .outbox = image_outbox,

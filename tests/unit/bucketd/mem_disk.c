@@ -521,6 +521,7 @@ static void mem_fatal(struct env *env, enum err err, const char *what)
 
 static const struct env_ops mem_env_ops = {
     .now_ns = mem_now_ns,
+    .clock_ms = mem_now_ns,
     .random = mem_random,
     .submit = mem_submit,
     .outbox = mem_outbox,

@@ -194,6 +194,7 @@ struct world *world_new(uint64_t seed, uint64_t segment_bytes, size_t data_max)
         node->number = i;
         node->mem = mem_disk_new();
         node->ops = (struct env_ops){.now_ns = node_now,
+                                     .clock_ms = node_now,
                                      .random = node_random,
                                      .submit = node_submit,
                                      .peer = node_peer,

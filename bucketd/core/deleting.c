@@ -1,0 +1,91 @@
+/* Joins a bucket with deletion/ and repair/reclaim.c: what a start must know of deletions, and when
+ * their content is taken off the disk. */
+#include "bucketd/core/bucket_internal.h"
+
+#define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)
+#define BYTES_PER_S_DEFAULT (8ULL << 20)
+#define ERASURES_DEFAULT    1000000U
+
+static bool is_whole(void *ctx);
+static void load(void *ctx);
+
+static uint64_t or_default(uint64_t value, uint64_t otherwise)
+{
+    return value != 0 ? value : otherwise;
+}
+
+void deleting_init(struct bucket *bucket)
+{
+    const struct bucket_config *config = &bucket->config;
+    bucket->deletions =
+        (struct deletions){.wal = bucket->wal,
+                           .shelf = config->shelf,
+                           .erasures_max = or_default(config->erasures_max, ERASURES_DEFAULT),
+                           .recovering = true,
+                           .waiting.seed = bucket->hash_seed};
+    const struct reclaim_config reclaim = {
+        .env = bucket->env,
+        .wal = bucket->wal,
+        .segments = &bucket->segments,
+        .deletions = &bucket->deletions,
+        .within_ns = or_default(config->erase_within_ns, WITHIN_NS_DEFAULT),
+        .bytes_per_s = or_default(config->erase_bytes_per_s, BYTES_PER_S_DEFAULT),
+        .ctx = bucket,
+        .may_replace = repair_may_replace,
+        .on_replaced = repair_on_replaced,
+        .on_damage = repair_on_damage,
+        .is_whole = is_whole,
+        .load = load};
+    reclaim_init(&bucket->reclaim, &reclaim);
+    if (config->may_have_deletions)
+        bucket_allow_deletions(bucket);
+}
+
+void bucket_allow_deletions(struct bucket *bucket)
+{
+    bucket->deletions.possible = true;
+    bucket->events.rules_apply = bucket->config.rules.count > 0;
+}
+
+void deleting_open(struct bucket *bucket)
+{
+    struct deletions *deletions = &bucket->deletions;
+    struct env *env = bucket->env;
+    deletions_on_commit(deletions, wal_commit_idx(bucket->wal));
+    deletions->recovering = false;
+    deletions->possible |=
+        progress_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
+    expiry_init(&bucket->events, env->ops->now_ns(env));
+    if (!deletions->possible)
+        return;
+    const enum err err = rewrite_remove(env->disk); /* it may hold what is erased later */
+    if (err != ERR_OK)
+        log_warn(env->log, "deletion.leftover", "error=%s", err_name(err));
+    deletes_load(&bucket->events);
+    reclaim_look_soon(&bucket->reclaim, env->ops->now_ns(env));
+}
+
+uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
+{
+    const bool repairs = bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
+    const uint64_t next =
+        min_u64(expiry_turn(&bucket->events, now),
+                reclaim_turn(&bucket->reclaim, now, repairs || raft_is_damaged(bucket->raft)));
+    if (bucket->segments.sealing <= SEALING_MAX)
+        wal_go_on_leaving(bucket->wal);
+    return next;
+}
+
+static bool is_whole(void *ctx)
+{
+    const struct bucket *bucket = ctx;
+    struct replica_state state;
+    raft_get_state(bucket->raft, &state);
+    return (raft_is_alone(bucket->raft) || state.voter) && !bucket->segments.holed;
+}
+
+static void load(void *ctx)
+{
+    struct bucket *bucket = ctx;
+    deletes_load(&bucket->events);
+}

@@ -1,0 +1,66 @@
+/* What was deleted in a bucket, in step with its log.
+ *
+ * The index knows where each stream begins at the end of the log. What isn't committed yet waits in
+ * a queue, which tells readers where it began before. An erasure that is committed goes into a set,
+ * and hides its events until their files are written anew (repair/reclaim.h). */
+#pragma once
+
+#include "bucketd/core/deletion/erasures.h"
+#include "bucketd/core/deletion/progress.h"
+#include "bucketd/core/log/deletion.h"
+#include "proto/shelf.h"
+
+/* The first group is set by the bucket. */
+struct deletions {
+    const struct wal *wal;
+    struct shelf *shelf;   /* NULL: none */
+    uint64_t erasures_max; /* that may wait */
+    bool possible;         /* false: the data's format says that the log has none so far */
+    bool recovering;       /* what is committed will be read from `$deletions` afterwards */
+
+    struct buf queue; /* struct queued, its deletions, and so on */
+    size_t queue_at;  /* what is before has left */
+
+    /* Of those that are committed: */
+    uint64_t changes, rises; /* count all, and those that trim */
+    struct buf lengths;      /* uint64_t by slot: events of `$deletions` */
+    struct erasures waiting;
+    uint64_t since_ms; /* time of the oldest erasure that waits; 0: none does */
+    uint64_t newer_ms; /* the same of those since the last round began */
+    uint64_t newer;    /* events of `$deletions` since then */
+    bool incomplete;   /* some of them couldn't be read */
+    struct progress done;
+};
+
+void deletions_release(struct deletions *deletions);
+
+/* The log has an entry more. */
+void deletions_on_entry(struct deletions *deletions, const struct wal_entry *entry);
+void deletions_on_cut(struct deletions *deletions, uint64_t from_idx);
+/* Before readers see this entry. */
+void deletions_on_commit(struct deletions *deletions, uint64_t idx);
+static inline bool deletions_are_queued(const struct deletions *deletions)
+{
+    return deletions->queue.len > 0;
+}
+
+/* A committed event of `$deletions` that isn't carried out yet. */
+void deletions_take(struct deletions *deletions, const struct event_view *event);
+/* So many events of this partition's `$deletions` are committed. */
+void deletions_set_length(struct deletions *deletions, uint32_t partition, uint64_t length);
+
+/* Where a stream begins for readers. newest: what the index says. */
+uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,
+                         uint64_t newest);
+/* An entry that isn't committed yet erases or trims this event. */
+bool deletions_will_take(const struct deletions *deletions, uint32_t partition, struct span stream,
+                         uint64_t version);
+/* An event whose erasure waits loses its content, as it will in its file. */
+void deletions_hide(const struct deletions *deletions, struct event_view *event);
+/* How much of their room the waiting erasures take, in percent. */
+uint64_t deletions_fullness(const struct deletions *deletions);
+
+/* A round begins, which carries out all that is committed now: *ret_goal. */
+void deletions_begin_round(struct deletions *deletions, struct progress *ret_goal);
+/* It has come to its end, and the file says so. Takes *goal. */
+void deletions_end_round(struct deletions *deletions, struct progress *goal);

@@ -1,0 +1,37 @@
+/* A set of events, by stream and version: single ones, and all of a stream below a version. */
+#pragma once
+
+#include "bucketd/core/index/table.h"
+#include "bucketd/core/log/log.h"
+
+/* Zeroed is empty. */
+struct erasures {
+    uint64_t seed;  /* random: clients choose the names */
+    uint32_t round; /* what is added now is of this round */
+    struct table table;
+    struct buf records;
+};
+
+/* Leaves it empty, with its seed. */
+void erasures_clear(struct erasures *erasures);
+void erasures_add(struct erasures *erasures, uint32_t partition, struct span stream,
+                  uint64_t version);
+void erasures_add_below(struct erasures *erasures, uint32_t partition, struct span stream,
+                        uint64_t below);
+/* Forgets what was added before the present round. */
+void erasures_drop_older(struct erasures *erasures);
+
+/* Each call of erasures_add takes a place, and each stream of erasures_add_below. */
+static inline uint32_t erasures_count(const struct erasures *erasures)
+{
+    return erasures->table.used;
+}
+
+/* What erasures_add_below was told of this stream, at most. */
+uint64_t erasures_below(const struct erasures *erasures, uint32_t partition, struct span stream);
+/* erasures_add was told this. */
+bool erasures_have_single(const struct erasures *erasures, uint32_t partition, struct span stream,
+                          uint64_t version);
+/* In either way. */
+bool erasures_have(const struct erasures *erasures, uint32_t partition, struct span stream,
+                   uint64_t version);

@@ -1,0 +1,58 @@
+/* Reads and writes segments/erased (log/format.h). */
+#include "bucketd/core/deletion/progress.h"
+
+#include "bucketd/core/log/segment.h"
+
+#define ERASED_PATH "segments/" ERASED_FILE
+
+static uint32_t crc_of(const struct wal_config *config, const uint8_t *bytes, size_t len)
+{
+    const struct format_salt salt = wal_salt(config, 0);
+    return wal_crc_struct(wal_salt_base(&salt), 0, bytes, len, offsetof(struct erased_header, crc));
+}
+
+bool progress_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                   struct progress *progress)
+{
+    struct wal_reader reader;
+    struct erased_header header;
+    const uint8_t *bytes = NULL;
+    const size_t len =
+        sizeof header + sizeof(uint64_t) * wal_slot_count(config->bucket, config->bucket_count,
+                                                          config->partition_count);
+    progress_clear(progress);
+    const enum err err = wal_reader_open(&reader, disk, ERASED_PATH);
+    if (err != ERR_OK)
+        return err != ERR_NOTFOUND;
+    if (wal_reader_get(&reader, 0, len, &bytes) == ERR_OK) {
+        memcpy(&header, bytes, sizeof header);
+        if (header.magic == ERASED_MAGIC && header.crc == crc_of(config, bytes, len) &&
+            header.disk_id == disk_id) {
+            *progress = (struct progress){.idx = header.idx, .uncut = header.uncut};
+            buf_append(&progress->versions, bytes + sizeof header, len - sizeof header);
+        }
+    }
+    wal_reader_close(&reader);
+    return true;
+}
+
+enum err progress_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                        const struct progress *progress)
+{
+    const struct erased_header header = {
+        .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = progress->idx, .uncut = progress->uncut};
+    struct buf bytes = {0};
+    buf_append(&bytes, &header, sizeof header);
+    buf_append_span(&bytes, buf_span(&progress->versions));
+    store_u32(bytes.ptr + offsetof(struct erased_header, crc),
+              crc_of(config, bytes.ptr, bytes.len));
+    const enum err err = wal_file_write(disk, "segments", ERASED_FILE, buf_span(&bytes));
+    buf_release(&bytes);
+    return err == ERR_OK ? disk->ops->sync_dir(disk, "segments") : err;
+}
+
+enum err progress_remove(struct disk *disk)
+{
+    const enum err err = disk->ops->unlink(disk, ERASED_PATH);
+    return err == ERR_OK || err == ERR_NOTFOUND ? disk->ops->sync_dir(disk, "segments") : err;
+}

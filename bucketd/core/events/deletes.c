@@ -1,0 +1,249 @@
+/* XDEL, DEL and XTRIM on the leader: what they ask is resolved against the end of the log, and
+ * becomes a part of their event in `$deletions` (proto/deletion.h). */
+#include "bucketd/core/events/locate.h"
+
+#include <inttypes.h>
+
+#include "bucketd/core/log/event.h"
+#include "common/json_quote.h"
+#include "common/stream_name.h"
+
+/* Pending events that one deletion looks at. Groups pass over further ones when they meet them. */
+#define PENDING_MAX 2000U
+
+static bool ask_is_valid(const struct msg_append_req *req, const struct rec_deletion_ask *ask);
+static enum err resolve(struct events *events, uint32_t partition,
+                        const struct rec_deletion_ask *ask, struct deletion *ret_deletion);
+static enum err pick_versions(struct events *events, uint32_t partition, struct span asked,
+                              struct deletion *deletion);
+static struct span acknowledge(struct events *events, uint32_t partition,
+                               const struct deletion *deletion);
+static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
+                          const struct pending *pending, const struct deletion *deletion);
+static void describe_one(struct buf *text, const struct deletion *deletion);
+
+const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events)
+{
+    const bool deletes = (req->flags & APPEND_DELETES) != 0;
+    struct span list = req->deletes;
+    struct rec_deletion_ask ask;
+    uint64_t count = 0, event = 0;
+    for (; list.len > 0; count++, event = ask.event) {
+        if (rec_next_deletion_ask(&list, &ask) != ERR_OK || ask.event < event ||
+            !ask_is_valid(req, &ask))
+            return "what it asks to delete is malformed";
+    }
+    if (deletes && (count != 1 || req->count != 1 || req->acks.len > 0 ||
+                    (req->flags & APPEND_NAMES_KEY) != 0 ||
+                    !is_deletions(&req->partition_key, events[0].stream)))
+        return "a deletion is one event of " DELETIONS_STREAM;
+    return NULL;
+}
+
+static bool ask_is_valid(const struct msg_append_req *req, const struct rec_deletion_ask *ask)
+{
+    const size_t count = deletion_version_count(ask->versions);
+    if ((req->flags & APPEND_DELETES) == 0)
+        return ask->kind <= DELETION_BELOW && ask->event < req->count;
+    for (size_t i = 1; i < count; i++) {
+        if (deletion_version(ask->versions, i - 1) >= deletion_version(ask->versions, i))
+            return false;
+    }
+    return ask->kind <= DELETION_EVENTS && ask->stream.len > 0 &&
+           ask->stream.len <= STREAM_ID_LEN_MAX && count <= DELETION_VERSIONS_MAX &&
+           count * sizeof(uint64_t) == ask->versions.len &&
+           !is_deletions(&ask->partition_key, ask->stream);
+}
+
+bool deletes_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    struct append_scratch *scratch = &events->append;
+    const uint32_t partition = (uint32_t)req->partition;
+    struct span list = req->deletes;
+    struct rec_deletion_ask ask;
+    struct deletion deletion;
+    enum err err = rec_next_deletion_ask(&list, &ask);
+    if (err == ERR_OK)
+        err = resolve(events, partition, &ask, &deletion);
+    if (err != ERR_OK) {
+        request_fail(events->env, link, req->req_id, ERR_READ,
+                     "can't tell what there is to delete: stored data is damaged");
+        return false;
+    }
+    if (deletion.first == deletion.first_before && !deletion_erases(&deletion)) {
+        struct buf *out = answers_begin(&events->answers, link, req->req_id, true);
+        if (out != NULL)
+            msg_pack_append_reply(out, &(struct msg_append_reply){.req_id = req->req_id});
+        answers_end(&events->answers);
+        return false;
+    }
+    if (deletion_erases(&deletion) && deletions_fullness(events->deletions) >= 100) {
+        request_fail(events->env, link, req->req_id, ERR_BUSY,
+                     "bucket %u: too many erasures wait until their files are written anew",
+                     events->config->bucket);
+        return false;
+    }
+    scratch->deleted = deletion.count;
+    scratch->deletes.len = 0;
+    deletion_write(&scratch->deletes, &deletion);
+    scratch->events[0].acks = acknowledge(events, partition, &deletion);
+    deletes_describe(events, buf_span(&scratch->deletes), &scratch->events[0]);
+    return true;
+}
+
+static enum err resolve(struct events *events, uint32_t partition,
+                        const struct rec_deletion_ask *ask, struct deletion *ret_deletion)
+{
+    struct stream_ends ends;
+    const enum err err = versions_ends(events, partition, &ask->partition_key, ask->stream, &ends);
+    if (err != ERR_OK)
+        return err;
+    const uint64_t first = max_u64(ends.first, versions_first_asked(ask, ends.next));
+    *ret_deletion = (struct deletion){.stream = ask->stream,
+                                      .partition_key = ask->partition_key,
+                                      .next = ends.next,
+                                      .first_before = ends.first,
+                                      .first = first,
+                                      .erased_below = ask->kind == DELETION_STREAM ? first : 0,
+                                      .count = first - ends.first};
+    if (ask->kind != DELETION_EVENTS)
+        return ERR_OK;
+    return pick_versions(events, partition, ask->versions, ret_deletion);
+}
+
+/* Those that may have content on some disk. Trimmed ones may, too, but clients don't see them. */
+static enum err pick_versions(struct events *events, uint32_t partition, struct span asked,
+                              struct deletion *deletion)
+{
+    struct buf *versions = &events->append.versions;
+    versions->len = 0;
+    for (size_t i = 0; i < deletion_version_count(asked); i++) {
+        const uint64_t version = deletion_version(asked, i);
+        if (version >= deletion->next)
+            break;
+        if (version >= deletion->first) {
+            struct event_view event;
+            const enum err err = locate_read(events, partition, &deletion->partition_key,
+                                             deletion->stream, version, &event);
+            if (err != ERR_OK)
+                return err;
+            if ((event.more & MORE_EMPTIED) != 0 ||
+                deletions_will_take(events->deletions, partition, deletion->stream, version))
+                continue;
+            deletion->count++;
+        }
+        store_u64(buf_extend(versions, sizeof version), version);
+    }
+    deletion->versions = buf_span(versions);
+    return ERR_OK;
+}
+
+/* --- consumer groups --- */
+
+/* Its events count as acknowledged. A parked one would else hold up its stream for ever. */
+static struct span acknowledge(struct events *events, uint32_t partition,
+                               const struct deletion *deletion)
+{
+    struct decision *decision = &events->groups.decision;
+    const uint32_t tag = tag_of(&deletion->partition_key);
+    decision_begin(decision);
+    decision->now_ns = events->env->ops->now_ns(events->env);
+    const struct groups *groups = ledger_newest(events->groups.ledger, decision->now_ns);
+    uint32_t looked = 0;
+    for (size_t i = 0; groups != NULL && i < groups_count(groups); i++) {
+        const struct group *group = decision->group = groups_at(groups, i);
+        const struct part *part = group_find_part(group, partition);
+        if (part == NULL || (!group_is_ordered(group) &&
+                             (!span_equal(group->key.name, deletion->stream) ||
+                              !uuid_equal(&group->key.partition_key, &deletion->partition_key))))
+            continue;
+        for (uint32_t k = 0; k < part->count && looked < PENDING_MAX; k++) {
+            const struct pending *pending = &part->events[k];
+            if (group_is_ordered(group) && pending->tag != tag)
+                continue;
+            looked++;
+            if (takes_pending(events, partition, group, pending, deletion))
+                decision_change(decision, (struct change){.kind = CHANGE_DONE,
+                                                          .place = {partition, pending->number}});
+        }
+    }
+    return buf_span(&decision->changes.bytes);
+}
+
+static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
+                          const struct pending *pending, const struct deletion *deletion)
+{
+    struct event_view event;
+    if (!group_is_ordered(group))
+        return deletion_takes(deletion, pending->number);
+    return locate_read(events, partition, NULL, (struct span){0}, pending->number, &event) ==
+               ERR_OK &&
+           span_equal(event.stream, deletion->stream) && deletion_takes(deletion, event.version);
+}
+
+/* --- for those who read `$deletions` --- */
+
+void deletes_describe(struct events *events, struct span deletes, struct wal_event *event)
+{
+    struct buf *text = &events->append.description;
+    struct deletion deletion;
+    /* That may add entries, and so it can't be left to the search for room. */
+    if (raft_is_alone(events->raft))
+        (void)raft_begin_alone(events->raft);
+    text->len = 0;
+    buf_printf(text, "{\"entry\":%" PRIu64 ",\"streams\":", wal_last_idx(events->wal) + 1);
+    event->deletes = deletes;
+    for (char before = '['; deletion_next(&deletes, &deletion); before = ',') {
+        buf_append(text, &before, 1);
+        describe_one(text, &deletion);
+    }
+    buf_printf(text, "]}");
+    event->metadata = buf_span(text);
+}
+
+static void describe_one(struct buf *text, const struct deletion *deletion)
+{
+    struct buf name = {0};
+    stream_name_print(&name, &deletion->partition_key, deletion->stream);
+    buf_printf(text, "{\"stream\":");
+    json_text_quote_any(buf_span(&name), text);
+    buf_release(&name);
+    if (deletion->versions.len == 0)
+        buf_printf(text, ",\"first\":%" PRIu64, deletion->first);
+    if (deletion->erased_below > 0)
+        buf_printf(text, ",\"erased_below\":%" PRIu64, deletion->erased_below);
+    for (size_t i = 0; i < deletion_version_count(deletion->versions); i++)
+        buf_printf(text, "%s%" PRIu64, i == 0 ? ",\"erased\":[" : ",",
+                   deletion_version(deletion->versions, i));
+    buf_printf(text, deletion->versions.len > 0 ? "]}" : "}");
+}
+
+/* --- a start --- */
+
+void deletes_load(struct events *events)
+{
+    struct deletions *deletions = events->deletions;
+    const struct span name = span_str(DELETIONS_STREAM);
+    deletions->incomplete = false;
+    for (uint32_t slot = 0; slot < events->partitions.count; slot++) {
+        const uint32_t partition = events->config->bucket + slot * events->config->bucket_count;
+        const struct uuid key = deletions_key(partition);
+        struct stream_ends ends = {0};
+        deletions->incomplete |= versions_ends(events, partition, &key, name, &ends) != ERR_OK;
+        uint64_t version = min_u64(progress_version(&deletions->done, slot), ends.next);
+        for (; version < ends.next; version++) {
+            struct event_view event;
+            if (locate_read(events, partition, &key, name, version, &event) != ERR_OK)
+                deletions->incomplete = true;
+            else if (event.sequence >= events->partitions.list[slot].watermark)
+                break;
+            else if (!PLANTED(events->config, PLANT_ERASURES_NOT_LOADED))
+                deletions_take(deletions, &event);
+        }
+        deletions_set_length(deletions, partition, version);
+    }
+    if (deletions->incomplete)
+        log_error(events->env->log, "deletion.unreadable",
+                  "effect=\"erased events may be shown, and stay on the disk\" help=\"%s\"",
+                  "sierradb verify tells which part of the log is damaged");
+}

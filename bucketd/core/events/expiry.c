@@ -1,0 +1,216 @@
+/* Rules by age. Events have times that clients choose, so their age is that of their segment: what
+ * stands in it was stored before the next one began. Once an hour the leader walks the streams of
+ * the segments that have become old enough, and trims those of a rule to behind them. Each replica
+ * leaves a segment after a quarter of the shortest age, so events live 1 to 1.25 times their age.
+ */
+#include "bucketd/core/events/locate.h"
+
+#include <inttypes.h>
+
+#include "bucketd/core/log/segment.h"
+#include "common/json_quote.h"
+
+#define HOUR_NS (3600ULL * 1000 * NS_PER_MS)
+/* A clock that moves so much more or less than time passes may be wrong: rules pause for a day. */
+#define JUMP_MS_MAX (600ULL * 1000)
+/* Streams that are looked at in one step, and so the most that one deletion trims. */
+#define STEP_STREAMS 256U
+#define REST_NS      (2 * NS_PER_MS)
+
+static bool look(struct events *events, uint64_t now);
+static uint64_t begun_ms(struct events *events, uint64_t segment);
+static uint64_t ended_ms(struct events *events, uint64_t segment);
+static enum err step(struct events *events);
+static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists);
+static enum err store(struct events *events, uint32_t partition, struct span deletes);
+
+void expiry_init(struct events *events, uint64_t now)
+{
+    struct expiry *expiry = &events->expiry;
+    const struct retention_rules *rules = events->rules;
+    *expiry = (struct expiry){.shortest_ms = UINT64_MAX, .rule = rules->count};
+    for (uint32_t i = 0; i < rules->count; i++) {
+        if (rules->list[i].age_ms > 0)
+            expiry->shortest_ms = min_u64(expiry->shortest_ms, rules->list[i].age_ms);
+    }
+    if (expiry->shortest_ms == UINT64_MAX) {
+        expiry->next_ns = UINT64_MAX;
+        return;
+    }
+    /* Shorter ages than a day are for tests. */
+    expiry->every_ns = min_u64(expiry->shortest_ms, RETENTION_DAY_MS) * NS_PER_MS / 24;
+    expiry->looked_ns = now;
+    expiry->looked_ms = events->env->ops->clock_ms(events->env);
+    expiry->next_ns = now + expiry->every_ns;
+}
+
+uint64_t expiry_turn(struct events *events, uint64_t now)
+{
+    struct expiry *expiry = &events->expiry;
+    const struct retention_rules *rules = events->rules;
+    if (now < expiry->next_ns)
+        return expiry->next_ns;
+    /* What it has decided under another term may have been cut. */
+    if (expiry->term != wal_term(events->wal) || !raft_leads(events->raft)) {
+        memset(expiry->done_below, 0, sizeof expiry->done_below);
+        expiry->term = wal_term(events->wal);
+        expiry->rule = rules->count;
+    }
+    if (expiry->rule == rules->count && look(events, now) && raft_leads(events->raft)) {
+        expiry->rule = 0;
+        expiry->walks = false;
+    }
+    const enum err err = expiry->rule < rules->count ? step(events) : ERR_OK;
+    if (err != ERR_OK && err != ERR_AGAIN) {
+        log_warn(events->env->log, "deletion.rule_waits", "segment=%" PRIu64 " error=%s",
+                 expiry->cursor.segment, err_name(err));
+        expiry->rule = rules->count;
+    }
+    expiry->next_ns = expiry->rule < rules->count
+                          ? now + REST_NS
+                          : max_u64(now, expiry->looked_ns + expiry->every_ns);
+    return expiry->next_ns;
+}
+
+/* At the clock, and at the age of the newest segment. False: no rule may be applied now. */
+static bool look(struct events *events, uint64_t now)
+{
+    struct expiry *expiry = &events->expiry;
+    const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
+    const uint64_t due_ms = expiry->looked_ms + (now - expiry->looked_ns) / NS_PER_MS;
+    expiry->looked_ns = now;
+    expiry->looked_ms = clock_ms;
+    if (max_u64(clock_ms, due_ms) - min_u64(clock_ms, due_ms) > JUMP_MS_MAX) {
+        log_warn(events->env->log, "deletion.clock_jumped",
+                 "by_s=%" PRId64 " effect=\"rules by age pause for a day\"",
+                 (int64_t)(clock_ms - due_ms) / 1000);
+        expiry->paused_until_ns = now + 24 * HOUR_NS;
+    }
+    if (now < expiry->paused_until_ns || !events->rules_apply || raft_is_damaged(events->raft))
+        return false;
+    const struct lsn end = wal_durable(events->wal);
+    if (end.segment == wal_segment(events->wal) &&
+        begun_ms(events, end.segment) + expiry->shortest_ms / 4 <= clock_ms)
+        (void)wal_leave(events->wal);
+    return true;
+}
+
+/* 0: its header doesn't tell. */
+static uint64_t begun_ms(struct events *events, uint64_t segment)
+{
+    struct segment_header header;
+    const struct format_salt salt = wal_salt(events->config, segment);
+    return wal_header_peek(events->env->disk, &salt, &header) == ERR_OK ? header.begun_ms : 0;
+}
+
+/* In files of version 0.1.0, only the last event tells. UINT64_MAX: nothing does. */
+static uint64_t ended_ms(struct events *events, uint64_t segment)
+{
+    struct segment_header next;
+    const struct format_salt salt = wal_salt(events->config, segment + 1);
+    if (wal_header_peek(events->env->disk, &salt, &next) != ERR_OK)
+        return UINT64_MAX;
+    struct event_view event;
+    const enum err err = next.begun_ms == 0 ? locate_last(events, segment, &event) : ERR_NOTFOUND;
+    if (err == ERR_NOTFOUND)
+        return next.begun_ms;
+    return err == ERR_OK ? event.timestamp_ms : UINT64_MAX;
+}
+
+/* ERR_AGAIN: the log takes nothing now. */
+static enum err step(struct events *events)
+{
+    struct expiry *expiry = &events->expiry;
+    const uint64_t age_ms = events->rules->list[expiry->rule].age_ms;
+    uint64_t *segment = &expiry->done_below[expiry->rule];
+    if (!expiry->walks) {
+        expiry->walks = age_ms > 0 && age_ms <= expiry->looked_ms &&
+                        *segment < wal_durable(events->wal).segment &&
+                        ended_ms(events, *segment) <= expiry->looked_ms - age_ms;
+        expiry->cursor = (struct stream_cursor){.segment = *segment};
+        expiry->rule += !expiry->walks;
+        return ERR_OK;
+    }
+    if (!events_may_write(events))
+        return ERR_AGAIN;
+    const uint32_t slots = events->partitions.count;
+    struct buf *lists = calloc(slots, sizeof *lists);
+    ASSERT(lists != NULL);
+    struct stream_cursor cursor = expiry->cursor;
+    const enum err gathered = gather(events, &cursor, lists);
+    enum err err = gathered == ERR_NOTFOUND ? ERR_OK : gathered;
+    for (uint32_t slot = 0; slot < slots; slot++) {
+        if (err == ERR_OK && lists[slot].len > 0)
+            err = store(events, events->config->bucket + slot * events->config->bucket_count,
+                        buf_span(&lists[slot]));
+        buf_release(&lists[slot]);
+    }
+    free(lists);
+    if (err != ERR_OK)
+        return err;
+    expiry->cursor = cursor;
+    expiry->walks = gathered == ERR_OK;
+    *segment += !expiry->walks;
+    return ERR_OK;
+}
+
+/* Adds the deletions of the next streams to the lists of their partitions. ERR_NOTFOUND: these were
+ * the segment's last ones. */
+static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists)
+{
+    const struct retention_rule *rule = &events->rules->list[events->expiry.rule];
+    /* Its description may take seven times as many, and a segment must hold both. */
+    const uint64_t bytes_max = wal_entry_max(events->wal) / 16;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < STEP_STREAMS && bytes < bytes_max; i++) {
+        enum err err = segments_next_stream(events->segments, cursor);
+        if (err != ERR_OK)
+            return err;
+        const struct span name = stream_cursor_name(cursor);
+        const struct uuid *key = &cursor->stream.partition_key;
+        if (retention_find(events->rules, name) != rule || is_deletions(key, name))
+            continue;
+        struct stream_ends ends;
+        err = versions_ends(events, cursor->partition, key, name, &ends);
+        if (err != ERR_OK)
+            return err;
+        const uint64_t first = cursor->stream.first_version + cursor->stream.count;
+        if (first <= ends.first || first > ends.next)
+            continue;
+        struct buf *list = &lists[cursor->partition / events->config->bucket_count];
+        bytes -= list->len;
+        deletion_write(list, &(struct deletion){.stream = name,
+                                                .partition_key = *key,
+                                                .next = ends.next,
+                                                .first_before = ends.first,
+                                                .first = first,
+                                                .count = first - ends.first});
+        bytes += list->len;
+    }
+    return ERR_OK;
+}
+
+static enum err store(struct events *events, uint32_t partition, struct span deletes)
+{
+    const struct retention_rule *rule = &events->rules->list[events->expiry.rule];
+    const struct uuid key = deletions_key(partition);
+    const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
+    struct buf text = {0}, payload = {0};
+    uint8_t random[16];
+    events->env->ops->random(events->env, random, sizeof random);
+    buf_append_span(&text, rule->pattern);
+    buf_printf(&text, "=%" PRIu64 "d", (uint64_t)(rule->age_ms / RETENTION_DAY_MS));
+    buf_printf(&payload, "{\"rule\":");
+    json_text_quote_any(buf_span(&text), &payload);
+    buf_printf(&payload, "}");
+    struct wal_event event = {.event_id = uuid_event_id(clock_ms, uuid_hash(&key), random),
+                              .timestamp_ms = clock_ms,
+                              .stream = span_str(DELETIONS_STREAM),
+                              .name = span_str(DELETION_NAME_TRIMMED),
+                              .payload = buf_span(&payload)};
+    deletes_describe(events, deletes, &event);
+    const enum err err = append_own(events, partition, &key, &event);
+    buf_release(&text);
+    buf_release(&payload);
+    return err;
+}

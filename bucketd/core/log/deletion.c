@@ -1,0 +1,62 @@
+/* Writes and reads the bytes of deletions. */
+#include "bucketd/core/log/deletion.h"
+
+#include "common/varint.h"
+
+static void put_number(struct buf *out, uint64_t number)
+{
+    varint_put(buf_extend(out, varint_len(number)), number);
+}
+
+void deletion_write(struct buf *out, const struct deletion *deletion)
+{
+    *buf_extend(out, 1) = (uint8_t)deletion->stream.len;
+    buf_append_span(out, deletion->stream);
+    buf_append(out, &deletion->partition_key, sizeof deletion->partition_key);
+    put_number(out, deletion->next);
+    put_number(out, deletion->first_before);
+    put_number(out, deletion->first - deletion->first_before);
+    put_number(out, deletion->erased_below);
+    put_number(out, deletion->count);
+    put_number(out, deletion_version_count(deletion->versions));
+    buf_append_span(out, deletion->versions);
+}
+
+bool deletion_next(struct span *list, struct deletion *ret_deletion)
+{
+    if (list->len == 0)
+        return false;
+    struct varint_reader at = {.at = list->ptr + 1, .end = list->ptr + list->len};
+    struct deletion read = {.stream = span_of(varint_take_bytes(&at, list->ptr[0]), list->ptr[0])};
+    const uint8_t *key = varint_take_bytes(&at, sizeof read.partition_key);
+    read.next = varint_take(&at);
+    read.first_before = varint_take(&at);
+    read.first = read.first_before + varint_take(&at);
+    read.erased_below = varint_take(&at);
+    read.count = varint_take(&at);
+    const uint64_t len = min_u64(varint_take(&at), list->len) * sizeof(uint64_t);
+    read.versions = span_of(varint_take_bytes(&at, len), len);
+    if (at.bad || key == NULL || read.stream.len == 0 || read.next == 0 ||
+        read.first < read.first_before || read.first > read.next || read.erased_below > read.first)
+        return false;
+    memcpy(&read.partition_key, key, sizeof read.partition_key);
+    *list = span_of(at.at, (size_t)(at.end - at.at));
+    *ret_deletion = read;
+    return true;
+}
+
+bool deletion_takes(const struct deletion *deletion, uint64_t version)
+{
+    size_t low = 0, high = deletion_version_count(deletion->versions);
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        const uint64_t found = deletion_version(deletion->versions, middle);
+        if (found == version)
+            return true;
+        if (found < version)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return version < deletion->first;
+}

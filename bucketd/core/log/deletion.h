@@ -1,0 +1,42 @@
+/* What a deletion does to one stream, as its event stores it (MORE_DELETES in event.h):
+ *
+ *   stream's length u8 | stream | partition key | next | first before | by how much it rises |
+ *   erased below | count | number of versions | versions, u64 each
+ *
+ * An event has one of these for each stream, all of its own partition. */
+#pragma once
+
+#include "common/buf.h"
+#include "common/uuid.h"
+
+struct deletion {
+    struct span stream;
+    struct uuid partition_key;
+    uint64_t next;                /* the stream's next version */
+    uint64_t first_before, first; /* the versions below `first` are trimmed */
+    uint64_t erased_below;        /* the versions below it are erased ... */
+    struct span versions;         /* ... and these: see deletion_version */
+    uint64_t count;               /* what the client is told */
+};
+
+void deletion_write(struct buf *out, const struct deletion *deletion);
+/* Takes the next one off the list. False: there is none, or no deletion has such bytes. */
+bool deletion_next(struct span *list, struct deletion *ret_deletion);
+
+static inline size_t deletion_version_count(struct span versions)
+{
+    return versions.len / sizeof(uint64_t);
+}
+
+static inline uint64_t deletion_version(struct span versions, size_t i)
+{
+    return load_u64(versions.ptr + i * sizeof(uint64_t));
+}
+
+static inline bool deletion_erases(const struct deletion *deletion)
+{
+    return deletion->erased_below > 0 || deletion->versions.len > 0;
+}
+
+/* Whether this version of its stream is trimmed or erased afterwards. */
+bool deletion_takes(const struct deletion *deletion, uint64_t version);

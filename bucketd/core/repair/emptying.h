@@ -1,0 +1,40 @@
+/* Writes a sealed segment anew, in pieces: deleted events lose their content, and entries that were
+ * cut are left out. A file in which nothing would change is only read, or not even that. */
+#pragma once
+
+#include "bucketd/core/deletion/erasures.h"
+#include "bucketd/core/log/history.h"
+#include "bucketd/core/repair/rewrite.h"
+
+enum emptying_state {
+    EMPTYING_NEW,
+    EMPTYING_LOOKS,    /* for something that must go */
+    EMPTYING_WRITES,   /* the new file */
+    EMPTYING_WRITTEN,  /* that is complete and synced */
+    EMPTYING_NEEDLESS, /* the old file stays */
+};
+
+/* Zeroed is valid to release. The first group is set before the first piece. */
+struct emptying {
+    struct wal_config config;
+    uint64_t segment, disk_id, edition, hash_seed;
+    struct erasures plan; /* the events that are deleted */
+    uint64_t planned;     /* how many they are */
+    bool has_erased;      /* some of them must go, however few they are */
+    bool minds_cuts;      /* and so must entries that were cut */
+
+    enum emptying_state state;
+    uint64_t piece_bytes; /* read and written by the last piece */
+    struct rewrite_start start;
+    struct segment_footer footer; /* the old one */
+    struct wal_reader old;        /* while it is open, its blocks aren't freed */
+    struct history_read read;
+    uint64_t next_idx;
+    struct buf entry;
+    struct rewrite rewrite;
+};
+
+/* In a job: the next piece. ERR_CORRUPT, ERR_NOTFOUND: the old file isn't whole. */
+enum err emptying_piece(struct emptying *emptying, struct disk *disk) MUST_CHECK;
+/* Leaves it zeroed. Where the new file has taken the old one's place, this takes long. */
+void emptying_release(struct emptying *emptying);

@@ -1,0 +1,321 @@
+/* Decides when a round comes, and which of its steps is the next. */
+#include "bucketd/core/repair/reclaim.h"
+
+#include <inttypes.h>
+
+#include "bucketd/core/repair/aside.h"
+
+#define NS_PER_S 1000000000ULL
+/* After a start or a failure, the next round comes so soon at the latest. */
+#define SOON_NS (600 * NS_PER_S)
+/* A plan is made in the core's thread, in steps of about a tenth of a millisecond with rests
+ * between them. The unit is a look at one version. */
+#define STEP_COST   2048U
+#define STREAM_COST 32U
+#define REST_NS     1000000U
+/* For trimmed events alone, a segment isn't left before it has this part of its size. */
+#define LEFT_PART 16U
+
+static void begin_round(struct reclaim *reclaim);
+static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
+static void step(struct reclaim *reclaim, uint64_t now);
+static void begin_segment(struct reclaim *reclaim, uint64_t segment);
+static void plan(struct reclaim *reclaim, uint64_t now);
+static void plan_stream(struct reclaim *reclaim);
+static void place(struct reclaim *reclaim, uint64_t now);
+static void fail_segment(struct reclaim *reclaim, enum err err);
+static void start(struct reclaim *reclaim, enum reclaim_phase phase);
+static void work(struct job *job, struct disk *disk);
+static void on_done(struct job *job);
+
+static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
+{
+    return now + min_u64(reclaim->config.within_ns / 8, SOON_NS);
+}
+
+void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
+{
+    *reclaim = (struct reclaim){.job = {.work = work, .done = on_done, .kind = JOB_BUILD},
+                                .config = *config,
+                                .due_ns = UINT64_MAX,
+                                .wal = *wal_settings(config->wal)};
+}
+
+void reclaim_release(struct reclaim *reclaim)
+{
+    emptying_release(&reclaim->emptying);
+    progress_clear(&reclaim->goal);
+}
+
+void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
+{
+    reclaim->due_ns = min_u64(reclaim->due_ns, soon(reclaim, now));
+    reclaim->rises = UINT64_MAX;
+}
+
+uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
+{
+    const struct deletions *deletions = reclaim->config.deletions;
+    if (deletions->changes != reclaim->changes)
+        reclaim->due_ns = min_u64(reclaim->due_ns, now + reclaim->config.within_ns / 2);
+    /* Before deletions are refused, and before a start has too many of them to read. */
+    if (deletions->newer > 0 &&
+        (deletions_fullness(deletions) >= 50 || deletions->newer >= deletions->erasures_max / 2))
+        reclaim->due_ns = 0;
+    if (reclaim->running)
+        return UINT64_MAX;
+    if (gives_way) {
+        if (reclaim->phase != RECLAIM_IDLE)
+            end_round(reclaim, now, ERR_AGAIN);
+        return UINT64_MAX;
+    }
+    if (reclaim->phase == RECLAIM_IDLE && now >= max_u64(reclaim->due_ns, reclaim->not_before_ns))
+        begin_round(reclaim);
+    if (reclaim->phase != RECLAIM_IDLE && now >= reclaim->not_before_ns)
+        step(reclaim, now);
+    if (reclaim->phase == RECLAIM_IDLE)
+        return max_u64(reclaim->due_ns, reclaim->not_before_ns);
+    bool waits = reclaim->running || reclaim->phase == RECLAIM_LEAVE;
+    return waits ? UINT64_MAX : max_u64(now, reclaim->not_before_ns);
+}
+
+/* --- a round --- */
+
+static void begin_round(struct reclaim *reclaim)
+{
+    struct deletions *deletions = reclaim->config.deletions;
+    struct wal *wal = reclaim->config.wal;
+    if (deletions->incomplete)
+        reclaim->config.load(reclaim->config.ctx);
+    deletions_begin_round(deletions, &reclaim->goal);
+    reclaim->due_ns = UINT64_MAX;
+    reclaim->changes = deletions->changes;
+    reclaim->goal_rises = deletions->rises;
+    reclaim->erases = erasures_count(&deletions->waiting) > 0;
+    reclaim->trims = deletions->rises != reclaim->rises;
+    reclaim->failed = deletions->incomplete ? ERR_CORRUPT : ERR_OK;
+    reclaim->disk_id = wal_disk_id(wal);
+    const bool large = wal_durable(wal).offset >= reclaim->wal.segment_bytes / LEFT_PART;
+    const bool leaves = (reclaim->erases || (reclaim->trims && large)) &&
+                        !PLANTED(&reclaim->wal, PLANT_IDLE_SEGMENT_STAYS);
+    reclaim->end = leaves ? wal_leave(wal) : wal_segment(wal);
+    if (reclaim->erases)
+        reclaim->goal.uncut = reclaim->end;
+    reclaim->phase = RECLAIM_LEAVE;
+}
+
+static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
+{
+    const struct env *env = reclaim->config.env;
+    if (reclaim->emptying.rewrite.disk != NULL) {
+        emptying_release(&reclaim->emptying);
+        const enum err removed = rewrite_remove(env->disk);
+        (void)removed; /* the next new file takes its place */
+    }
+    emptying_release(&reclaim->emptying);
+    reclaim->phase = RECLAIM_IDLE;
+    reclaim->lacks_room = err == ERR_FULL;
+    if (err != ERR_OK) {
+        reclaim->due_ns = reclaim->not_before_ns = soon(reclaim, now);
+        log_event(env->log, err == ERR_AGAIN ? LOG_INFO : LOG_WARN, "deletion.waits",
+                  "error=%s effect=\"tried again\"", err_name(err));
+        return;
+    }
+    reclaim->rises = reclaim->goal_rises;
+    log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
+    deletions_end_round(reclaim->config.deletions, &reclaim->goal);
+}
+
+static void step(struct reclaim *reclaim, uint64_t now)
+{
+    if (reclaim->phase == RECLAIM_LEAVE) {
+        reclaim->lacks_room = wal_disk_full(reclaim->config.wal);
+        if (wal_durable(reclaim->config.wal).segment < reclaim->end)
+            return;
+        if (PLANTED(&reclaim->wal, PLANT_ERASED_NOTED_EARLY) &&
+            progress_write(reclaim->config.env->disk, &reclaim->wal, reclaim->disk_id,
+                           &reclaim->goal) != ERR_OK)
+            reclaim->failed = ERR_IO;
+        begin_segment(reclaim, reclaim->erases || reclaim->trims ? 0 : reclaim->end);
+    }
+    if (reclaim->phase == RECLAIM_PLAN)
+        plan(reclaim, now);
+    else if (reclaim->emptying.state == EMPTYING_WRITTEN)
+        place(reclaim, now);
+    else
+        start(reclaim,
+              reclaim->emptying.state == EMPTYING_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
+}
+
+/* --- a segment --- */
+
+static void begin_segment(struct reclaim *reclaim, uint64_t segment)
+{
+    const uint64_t seed = reclaim->config.segments->config.hash_seed;
+    reclaim->phase = RECLAIM_PLAN;
+    reclaim->cursor = (struct stream_cursor){.segment = segment};
+    reclaim->version = 0;
+    emptying_release(&reclaim->emptying);
+    reclaim->emptying = (struct emptying){
+        .config = reclaim->wal,
+        .segment = segment,
+        .disk_id = reclaim->disk_id,
+        .hash_seed = seed,
+        .plan.seed = seed,
+        .minds_cuts = reclaim->erases && segment >= reclaim->config.deletions->done.uncut &&
+                      !PLANTED(&reclaim->wal, PLANT_CUTS_KEPT),
+    };
+}
+
+static void plan(struct reclaim *reclaim, uint64_t now)
+{
+    const struct erasures *waiting = &reclaim->config.deletions->waiting;
+    struct stream_cursor *cursor = &reclaim->cursor;
+    struct emptying *emptying = &reclaim->emptying;
+    for (uint32_t cost = 0; cost < STEP_COST && cursor->segment < reclaim->end; cost++) {
+        const struct span name = stream_cursor_name(cursor);
+        if (reclaim->version < cursor->stream.first_version + cursor->stream.count) {
+            if (erasures_have_single(waiting, cursor->partition, name, reclaim->version)) {
+                erasures_add(&emptying->plan, cursor->partition, name, reclaim->version);
+                emptying->planned++;
+                emptying->has_erased = true;
+            }
+            reclaim->version++;
+            continue;
+        }
+        cost += STREAM_COST;
+        const enum err err = segments_next_stream(reclaim->config.segments, cursor);
+        if (err == ERR_OK) {
+            plan_stream(reclaim);
+        } else if (err == ERR_NOTFOUND && (emptying->planned > 0 || emptying->minds_cuts)) {
+            emptying->edition = wal_new_disk_id(reclaim->config.env);
+            start(reclaim, RECLAIM_EMPTY);
+            return;
+        } else {
+            if (err != ERR_NOTFOUND)
+                fail_segment(reclaim, err);
+            begin_segment(reclaim, cursor->segment + 1);
+        }
+    }
+    if (cursor->segment < reclaim->end) {
+        reclaim->not_before_ns = now + REST_NS;
+    } else if (reclaim->failed != ERR_OK) {
+        end_round(reclaim, now, reclaim->failed);
+    } else {
+        reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
+        start(reclaim, RECLAIM_NOTE);
+    }
+}
+
+/* The versions of the cursor's stream that go together. Where the newest part of a stream can't be
+ * read, nothing counts as trimmed. */
+static void plan_stream(struct reclaim *reclaim)
+{
+    const struct deletions *deletions = reclaim->config.deletions;
+    const struct stream_cursor *cursor = &reclaim->cursor;
+    struct segments *segments = reclaim->config.segments;
+    struct emptying *emptying = &reclaim->emptying;
+    const struct span name = stream_cursor_name(cursor);
+    const uint64_t from = cursor->stream.first_version, end = from + cursor->stream.count;
+    const uint64_t erased = erasures_below(&deletions->waiting, cursor->partition, name);
+    uint64_t below = erased;
+    struct index_stream newest;
+    uint32_t i = 0;
+    if (reclaim->trims && below < end &&
+        segments_find_stream(segments, cursor->partition, name, segments->count, &i, &newest,
+                             NULL) == ERR_OK)
+        below = max_u64(below, deletions_first(deletions, cursor->partition, name, newest.first));
+    below = min_u64(below, end);
+    if (below > from) {
+        erasures_add_below(&emptying->plan, cursor->partition, name, below);
+        emptying->planned += below - from;
+        emptying->has_erased |= erased > from;
+    }
+    reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
+}
+
+static void place(struct reclaim *reclaim, uint64_t now)
+{
+    struct emptying *emptying = &reclaim->emptying;
+    struct env *env = reclaim->config.env;
+    if (!reclaim->config.may_replace(reclaim->config.ctx, emptying->segment)) {
+        reclaim->not_before_ns = now + 10ULL * REST_NS;
+        return;
+    }
+    struct index *index = NULL;
+    const uint64_t before = emptying->footer.data_end, after = emptying->rewrite.batch.at.offset;
+    const enum err err = rewrite_exchange(&emptying->rewrite, &index);
+    if (err != ERR_OK) {
+        reclaim->not_before_ns = UINT64_MAX;
+        env->ops->fatal(env, err, "exchange of a segment that was written anew");
+        return;
+    }
+    log_info(env->log, "segment.emptied", "segment=%" PRIu64 " bytes=%" PRIu64 " before=%" PRIu64,
+             emptying->segment, after, before);
+    reclaim->segments++;
+    reclaim->freed_bytes += before - min_u64(before, after);
+    wal_on_resized(reclaim->config.wal, before, after);
+    reclaim->config.on_replaced(reclaim->config.ctx, emptying->segment, index);
+    start(reclaim, RECLAIM_RELEASE);
+}
+
+/* The round goes on with the others. On a full disk, those that keep little may still find room. */
+static void fail_segment(struct reclaim *reclaim, enum err err)
+{
+    log_warn(reclaim->config.env->log, "segment.not_emptied", "segment=%" PRIu64 " error=%s",
+             reclaim->cursor.segment, err_name(err));
+    if (reclaim->failed != ERR_FULL)
+        reclaim->failed = err;
+    if (err == ERR_CORRUPT || err == ERR_NOTFOUND)
+        reclaim->config.on_damage(reclaim->config.ctx, reclaim->cursor.segment);
+}
+
+/* --- jobs --- */
+
+static void start(struct reclaim *reclaim, enum reclaim_phase phase)
+{
+    struct env *env = reclaim->config.env;
+    reclaim->phase = phase;
+    reclaim->running = true;
+    reclaim->not_before_ns = env->ops->now_ns(env);
+    env->ops->submit(env, &reclaim->job);
+}
+
+_Static_assert(offsetof(struct reclaim, job) == 0, "a job is its reclaim");
+
+static void work(struct job *job, struct disk *disk)
+{
+    struct reclaim *reclaim = (struct reclaim *)job;
+    if (reclaim->phase == RECLAIM_EMPTY) {
+        reclaim->err = emptying_piece(&reclaim->emptying, disk);
+    } else if (reclaim->phase == RECLAIM_RELEASE) {
+        emptying_release(&reclaim->emptying);
+        reclaim->err = rewrite_remove(disk);
+    } else {
+        reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
+        if (reclaim->err == ERR_OK)
+            reclaim->err = progress_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
+    }
+}
+
+static void on_done(struct job *job)
+{
+    struct reclaim *reclaim = (struct reclaim *)job;
+    struct env *env = reclaim->config.env;
+    reclaim->running = false;
+    if (reclaim->phase == RECLAIM_NOTE) {
+        end_round(reclaim, env->ops->now_ns(env), reclaim->err);
+        return;
+    }
+    if (reclaim->err != ERR_OK)
+        fail_segment(reclaim, reclaim->err);
+    if (reclaim->phase == RECLAIM_RELEASE) {
+        begin_segment(reclaim, reclaim->cursor.segment + 1);
+        return;
+    }
+    if (reclaim->err != ERR_OK)
+        reclaim->emptying.state = EMPTYING_NEEDLESS;
+    /* It is when the piece was begun. */
+    reclaim->not_before_ns +=
+        reclaim->emptying.piece_bytes * NS_PER_S / reclaim->config.bytes_per_s;
+}

@@ -1,0 +1,77 @@
+/* Takes what was deleted off this replica's disk, in rounds. Each replica does so in its own time.
+ *
+ * A round carries out all deletions that are committed when it begins:
+ *   1. The log leaves its newest segment, so that all their events stand in sealed ones.
+ *   2. For each segment, its index tells which of its events are erased or trimmed. It is written
+ *      anew (emptying.h) if it has erased content, or if half of its events with content are
+ *      trimmed. With erasures also if it has entries that were cut: their appends were usually
+ *      repeated, so they hold the same content.
+ *   3. With erasures, the logs that were set aside are removed.
+ *   4. segments/erased says so (deletion/progress.h).
+ * A crash, a repair or a full disk only makes the round come again. */
+#pragma once
+
+#include "bucketd/core/deletion/deletions.h"
+#include "bucketd/core/repair/emptying.h"
+
+struct reclaim_config {
+    struct env *env;
+    struct wal *wal;
+    struct segments *segments;
+    struct deletions *deletions;
+    uint64_t within_ns, bytes_per_s;
+    void *ctx;
+    /* As in struct repairer_callbacks. */
+    bool (*may_replace)(void *ctx, uint64_t segment);
+    void (*on_replaced)(void *ctx, uint64_t segment, struct index *index);
+    void (*on_damage)(void *ctx, uint64_t segment);
+    /* This replica has all that logs which were set aside may be needed for. */
+    bool (*is_whole)(void *ctx);
+    /* Deletions that couldn't be read are to be tried again. */
+    void (*load)(void *ctx);
+};
+
+enum reclaim_phase {
+    RECLAIM_IDLE,
+    RECLAIM_LEAVE,   /* the newest segment */
+    RECLAIM_PLAN,    /* which events of a segment are deleted */
+    RECLAIM_EMPTY,   /* jobs read it and write the new file */
+    RECLAIM_RELEASE, /* a job closes its files */
+    RECLAIM_NOTE,    /* a job ends the round */
+};
+
+struct reclaim {
+    struct job job; /* first */
+    struct reclaim_config config;
+    enum reclaim_phase phase;
+    bool running;
+    enum err err;                   /* of the job */
+    uint64_t due_ns;                /* of the next round; UINT64_MAX: none is needed */
+    uint64_t not_before_ns;         /* the next step */
+    uint64_t changes;               /* of the deletions, when the last round began */
+    uint64_t rises;                 /* when the last one began that came to its end */
+    uint64_t segments, freed_bytes; /* counts what was written anew */
+    bool lacks_room;
+
+    /* The round. */
+    struct progress goal;
+    uint64_t goal_rises, end; /* the segment behind its last one */
+    bool erases, trims;
+    bool is_whole;
+    enum err failed; /* a segment has been left as it is */
+    struct wal_config wal;
+    uint64_t disk_id;
+
+    /* The segment at hand. */
+    struct stream_cursor cursor;
+    uint64_t version; /* the next one of the cursor's stream to be looked at */
+    struct emptying emptying;
+};
+
+void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config);
+void reclaim_release(struct reclaim *reclaim);
+/* After a start or a repair, nobody knows what is left to do: a round comes soon. */
+void reclaim_look_soon(struct reclaim *reclaim, uint64_t now);
+/* Next steps; returns the next wanted time. gives_way: a repair needs REWRITE_DIR, or the log takes
+ * nothing. Then the round ends at once, unless a job runs. */
+uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way);
