@@ -41,7 +41,7 @@ netd_lib = static_library('netd', 'netd.c', 'services.c', 'shelves.c',
   'commands/group_work.c', 'commands/groups.c',
   'commands/range.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c', 'commands/streams.c',
   'commands/subscribe.c', 'commands/table.c', 'commands/unknown.c',
-  'commands/find.c',
+  'commands/deletion.c', 'commands/find.c',
   'routing/links.c', 'tls/server.c',
   include_directories: root, dependencies: [uv, ssl],
   link_with: [certificate_lib, peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib, common_lib])

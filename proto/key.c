@@ -2,9 +2,11 @@
 #include "proto/key.h"
 
 #include "common/stream_name.h"
+#include "proto/deletion.h"
 #include "proto/messages.h"
 
 #define PARTITION_PREFIX "$partition-"
+#define DELETIONS_PREFIX DELETIONS_STREAM "-"
 #define CATEGORY_PREFIX  "$ce-"
 #define TYPE_PREFIX      "$et-"
 
@@ -22,6 +24,12 @@ struct key key_parse(struct span text, uint32_t partition_count)
     } else if (take_prefix(text, PARTITION_PREFIX, &digits)) {
         if (parse_partition(digits, partition_count, &key.partition))
             key.kind = KEY_PARTITION;
+    } else if (take_prefix(text, DELETIONS_PREFIX, &digits)) {
+        if (parse_partition(digits, partition_count, &key.partition)) {
+            key.kind = KEY_STREAM;
+            key.partition_key = deletions_key(key.partition);
+            key.name = span_str(DELETIONS_STREAM);
+        }
     } else if (span_equal(text, span_str("$all")) ||
                take_prefix(text, CATEGORY_PREFIX, &key.name) ||
                take_prefix(text, TYPE_PREFIX, &key.name)) {
@@ -66,6 +74,8 @@ void key_print_name(const struct key *key, struct buf *out)
 {
     if (key->kind == KEY_PARTITION)
         buf_printf(out, PARTITION_PREFIX "%u", key->partition);
+    else if (key->kind == KEY_STREAM && is_deletions(&key->partition_key, key->name))
+        buf_printf(out, DELETIONS_PREFIX "%u", key->partition);
     else
         buf_append_span(out, key->kind == KEY_STREAM ? key->name : key->text);
 }

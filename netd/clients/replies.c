@@ -90,10 +90,12 @@ static void request_free(struct request *request)
     buf_clear(&request->out, KEEP_BYTES);
     buf_clear(&request->bytes, KEEP_BYTES);
     buf_clear(&request->lookup.body, KEEP_BYTES);
+    buf_clear(&request->trims, KEEP_BYTES);
     if (pool->count >= POOL_COUNT_MAX) {
         buf_release(&request->out);
         buf_release(&request->bytes);
         buf_release(&request->lookup.body);
+        buf_release(&request->trims);
         free(request);
         return;
     }

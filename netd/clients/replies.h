@@ -31,6 +31,7 @@ struct lookup {
     struct buf body;           /* the events, written as the command answers them */
     uint64_t seen;             /* the watermark of the last answer */
     uint64_t position;         /* of the event that was found */
+    uint64_t first;            /* of a stream, by the last answer: versions below are trimmed */
     uint64_t remaining, found; /* still wanted; answered so far */
     size_t key_at;             /* in request->bytes: the key as the client wrote it */
 
@@ -71,6 +72,7 @@ struct request {
     bool given_id;   /* a client chose an event's id, or a token for it */
     bool given_key;  /* ... or a partition key */
     uint32_t format; /* that its events need: common/data_format.h; 0: none does */
+    struct buf trims; /* deletion_ask records */
     uint64_t event_count;
     struct uuid partition_key;
     uint32_t partition;

@@ -25,7 +25,7 @@ void transaction_add(struct transaction *transaction, const struct command *comm
 }
 
 void transaction_watch(struct transaction *transaction, const struct uuid *key, struct span name,
-                       uint64_t length)
+                       uint64_t length, bool gone)
 {
     if (transaction->watched_count == transaction->watched_cap) {
         transaction->watched_cap = transaction->watched_cap == 0 ? 4 : transaction->watched_cap * 2;
@@ -36,6 +36,7 @@ void transaction_watch(struct transaction *transaction, const struct uuid *key, 
     transaction->watched[transaction->watched_count++] =
         (struct watched){.key = *key,
                          .length = length,
+                         .gone = gone,
                          .name_at = (uint32_t)transaction->names.len,
                          .name_len = (uint32_t)name.len};
     buf_append_span(&transaction->names, name);

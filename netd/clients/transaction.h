@@ -18,7 +18,8 @@ struct queued {
 /* A stream as WATCH met it. */
 struct watched {
     struct uuid key;
-    uint64_t length;  /* its events; 0: there was no such stream */
+    uint64_t length;  /* its next version; 0: there was no such stream */
+    bool gone;        /* it had had events, and none was left */
     uint32_t name_at; /* in the transaction's names */
     uint32_t name_len;
 };
@@ -43,7 +44,7 @@ static inline struct span watched_name(const struct transaction *transaction,
 void transaction_add(struct transaction *transaction, const struct command *command,
                      const struct resp_arg *args, uint32_t count);
 void transaction_watch(struct transaction *transaction, const struct uuid *key, struct span name,
-                       uint64_t length);
+                       uint64_t length, bool gone);
 void transaction_unwatch(struct transaction *transaction);
 /* Forgets all of it. */
 void transaction_end(struct transaction *transaction);

@@ -13,6 +13,7 @@
 
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error);
+static void add_trim(struct request *request, const struct trim_args *trim);
 static enum handled check_event(struct services *services, const struct append_args *event,
                                 struct buf *error);
 static bool check_expectation(const struct services *services, const struct append_args *event,
@@ -74,7 +75,21 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     request->appended = answer_entry;
     request->partition_key = xadd.event.partition_key;
     request->number = xadd.must_exist;
+    /* Many programs send ~ with each append. It allows that more events stay: so all may. */
+    if (xadd.trim.given && rights_may_trim(request, xadd.event.stream))
+        add_trim(request, &xadd.trim);
+    else if (xadd.trim.given && !xadd.trim.approximate)
+        return rights_refuse_deletion(request, xadd.event.stream);
     return add_event(request, &xadd.event, 0, args->error);
+}
+
+/* For the event that is added next. */
+static void add_trim(struct request *request, const struct trim_args *trim)
+{
+    rec_pack_deletion_ask(&request->trims, &(struct rec_deletion_ask){.kind = trim->kind,
+                                                                      .event = request->event_count,
+                                                                      .number = trim->number});
+    request->format = DATA_FORMAT_DELETION;
 }
 
 /* HANDLED_LATER: nothing is wrong with it. index: of the event in its command. */
@@ -99,7 +114,7 @@ static enum handled add_event(struct request *request, const struct append_args 
             .payload = event->payload,
         });
     request->event_count++;
-    if (event->stream.len > STREAM_SHORT_LEN_MAX)
+    if (event->stream.len > STREAM_SHORT_LEN_MAX && request->format == 0)
         request->format = DATA_FORMAT_LONG_NAMES;
     request->given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
     request->given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
@@ -223,6 +238,7 @@ void append_send(struct request *request, struct span guards, struct span acks,
         .events = buf_span(&request->bytes),
         .guards = guards,
         .acks = acks,
+        .deletes = buf_span(&request->trims),
     };
     router_submit(services->router, request->partition % services->config->bucket.count,
                   &request->call);
@@ -329,7 +345,7 @@ void append_error(struct request *request, const struct command *command, const 
         if (rec_next_new_event(&sent, &event) != ERR_OK)
             err = ERR_READ;
     if (err == ERR_WRONGVER && in_redis_words && request->exec == NULL && request->number != 0 &&
-        fail->length == 0) {
+        (fail->length == 0 || event.expect == EXPECT_EXISTS)) {
         resp_null(request_out(request), request->proto); /* XADD NOMKSTREAM */
         return;
     }

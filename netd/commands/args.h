@@ -8,6 +8,7 @@
 #include "netd/resp/events.h"
 #include "netd/resp/resp.h"
 #include "netd/subscriptions/start.h"
+#include "proto/deletion.h"
 #include "proto/key.h"
 #include "proto/messages.h"
 
@@ -64,8 +65,18 @@ struct entry_range {
     uint64_t from, to;
 };
 
+/* MAXLEN or MINID. */
+struct trim_args {
+    bool given;
+    bool approximate;        /* ~: more events may stay */
+    bool limited;            /* LIMIT was given */
+    enum deletion_kind kind; /* DELETION_KEEP or DELETION_BELOW */
+    uint64_t number;
+};
+
 struct xadd_args {
     struct append_args event;
+    struct trim_args trim;
     bool must_exist; /* NOMKSTREAM */
 };
 
@@ -160,6 +171,10 @@ bool args_xreadgroup(struct args *args, struct xread_args *ret_xread);
 /* XADD's arguments. A plain entry's payload is built in `entry`. */
 bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
                struct xadd_args *ret_xadd);
+/* XTRIM's arguments behind the key. */
+bool args_xtrim(struct args *args, struct trim_args *ret_trim);
+/* XDEL's ids: adds the versions that they name, as deletion_ask has them. */
+bool args_versions(struct args *args, struct buf *versions);
 /* One of a command's subcommands, and how many arguments follow it. */
 struct subcommand {
     const char *name;

@@ -1,4 +1,6 @@
-/* The grammar of Redis's commands for streams: keys, ids, and XADD. */
+/* The grammar of Redis's commands for streams: keys, ids, XADD and what deletes. */
+#include <stdlib.h>
+
 #include "common/limits.h"
 #include "common/stream_name.h"
 #include "netd/commands/args.h"
@@ -9,11 +11,14 @@ static bool parse_id(struct span text, uint64_t sub, struct entry_id *ret_id);
 static bool parse_number(struct span text, uint64_t *ret_value);
 static bool xread_options(struct args *args, bool of_group, struct xread_args *xread);
 static bool xadd_options(struct args *args, struct xadd_args *xadd);
-static bool xadd_trim(struct args *args);
 static bool xadd_id(struct args *args, struct xadd_args *xadd);
 static bool xadd_event(struct args *args, struct append_args *event);
 static bool xadd_field(struct args *args, struct append_args *event);
 static void build_entry(const struct args *args, struct buf *entry);
+static bool is_trim_option(const struct args *args);
+static bool trim_option(struct args *args, struct trim_args *trim);
+static bool trim_is_whole(struct args *args, const struct trim_args *trim);
+static int compare_versions(const void *a, const void *b);
 
 static const char bad_id[] = "Invalid stream ID specified as stream command argument";
 
@@ -51,7 +56,7 @@ bool args_no_virtual_key(struct args *args, uint32_t partition_count)
 {
     buf_printf(args->error,
                "no such virtual stream: expected $all, $partition-N (up to %u), "
-               "$ce-CATEGORY or $et-EVENT",
+               "$ce-CATEGORY or $et-EVENT; $deletions-N has no groups",
                partition_count - 1);
     return false;
 }
@@ -297,9 +302,8 @@ bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
 
 static bool xadd_options(struct args *args, struct xadd_args *xadd)
 {
-    static const char *const unsupported[] = {"MAXLEN", "MINID", "KEEPREF",
-                                              "DELREF", "ACKED", "IDMPAUTO"};
-    for (bool limited = false;;) {
+    static const char *const unsupported[] = {"KEEPREF", "DELREF", "ACKED", "IDMPAUTO"};
+    for (;;) {
         if (args_take_word(args, "NOMKSTREAM")) {
             xadd->must_exist = true;
         } else if (args->left > 2 && args_take_word(args, "IDMP")) {
@@ -307,47 +311,29 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd)
                 !args_token(args, "IDMP's token", 1, &xadd->event.token))
                 return false;
             xadd->event.given |= OPTION_TOKEN;
-        } else if (args->left > 2 && span_equal(args->at[1].value, span_str("~")) &&
-                   (text_is(args->at->value, "MAXLEN") || text_is(args->at->value, "MINID"))) {
-            if (limited)
-                return args_fail(args, "syntax error, MAXLEN and MINID options at the same time "
-                                       "are not compatible");
-            if (!xadd_trim(args))
+        } else if (is_trim_option(args)) {
+            if (!trim_option(args, &xadd->trim))
                 return false;
-            limited = true;
         } else {
             break;
         }
     }
     for (unsigned i = 0; i < sizeof unsupported / sizeof unsupported[0]; i++)
         if (args_take_word(args, unsupported[i])) {
-            buf_printf(args->error, "%s isn't supported: events are never deleted%s",
-                       unsupported[i], i < 2 ? ". With ~ it is accepted, and removes nothing" : "");
+            buf_printf(args->error, "%s isn't supported", unsupported[i]);
             return false;
         }
+    struct trim_args *trim = &xadd->trim;
+    if (!trim_is_whole(args, trim))
+        return false;
+    if (trim->kind != DELETION_BELOW || args_position_is_sound(args, trim->number))
+        return true;
+    if (!trim->approximate)
+        return false;
+    /* Frameworks send MINID ~ with a time. Taken as a version it would remove all events. */
+    args->error->len = 0;
+    trim->given = false;
     return true;
-}
-
-/* MAXLEN ~ n or MINID ~ id, which many frameworks send. `~` allows that more events stay: here all
- * do. */
-static bool xadd_trim(struct args *args)
-{
-    struct entry_id id;
-    int64_t number = 0;
-    bool by_id = text_is(args->at->value, "MINID");
-    args->at += 2;
-    args->left -= 2;
-    if (by_id && !parse_id(args->at->value, 0, &id))
-        return args_fail(args, bad_id);
-    args->at += by_id;
-    args->left -= by_id;
-    if (!by_id && !args_integer(args, NULL, &number))
-        return false;
-    if (number < 0)
-        return args_fail(args, "The MAXLEN argument must be >= 0.");
-    if (args->left > 1 && args_take_word(args, "LIMIT") && !args_integer(args, NULL, &number))
-        return false;
-    return number >= 0 || args_fail(args, "The LIMIT argument must be >= 0.");
 }
 
 /* "*", or the id that the event must get: 5-1, 5 or 5-*. */
@@ -376,6 +362,8 @@ static bool xadd_id(struct args *args, struct xadd_args *xadd)
     event->expect_version = id.number - 1;
     if (id.number == 0 && xadd->must_exist) /* no stream is there and has no event */
         event->expect = EXPECT_VERSION;
+    else if (id.number == 0) /* a deleted stream is empty, too, but its versions go on */
+        event->expect_version = 1;
     return true;
 }
 
@@ -436,4 +424,96 @@ static void build_entry(const struct args *args, struct buf *entry)
     resp_array(entry, args->left);
     for (uint32_t i = 0; i < args->left; i++)
         resp_bulk(entry, args->at[i].value);
+}
+
+/* --- XTRIM, XDEL --- */
+
+bool args_xtrim(struct args *args, struct trim_args *ret_trim)
+{
+    *ret_trim = (struct trim_args){0};
+    while (is_trim_option(args))
+        if (!trim_option(args, ret_trim))
+            return false;
+    if (args->left > 0)
+        return args_fail(args, "syntax error");
+    return trim_is_whole(args, ret_trim) &&
+           (ret_trim->given ||
+            args_fail(args, "syntax error, XTRIM must be called with a trimming strategy")) &&
+           (ret_trim->kind != DELETION_BELOW || args_position_is_sound(args, ret_trim->number));
+}
+
+static bool is_trim_option(const struct args *args)
+{
+    if (args->left < 2)
+        return false;
+    struct span word = args->at->value;
+    return text_is(word, "MAXLEN") || text_is(word, "MINID") || text_is(word, "LIMIT");
+}
+
+/* LIMIT bounds Redis's work. Here a trim is one write, however much goes. */
+static bool trim_option(struct args *args, struct trim_args *trim)
+{
+    int64_t number = 0;
+    if (args_take_word(args, "LIMIT")) {
+        trim->limited = true;
+        return args_integer(args, NULL, &number) &&
+               (number >= 0 || args_fail(args, "The LIMIT argument must be >= 0."));
+    }
+    if (trim->given)
+        return args_fail(args, "syntax error, MAXLEN and MINID options at the same time are not "
+                               "compatible");
+    trim->given = true;
+    trim->kind = text_is(args->at->value, "MINID") ? DELETION_BELOW : DELETION_KEEP;
+    args->at++;
+    args->left--;
+    if (args->left > 1 && !args_take_word(args, "="))
+        trim->approximate = args_take_word(args, "~");
+    if (trim->kind == DELETION_KEEP) {
+        if (!args_integer(args, NULL, &number))
+            return false;
+        trim->number = (uint64_t)number;
+        return number >= 0 || args_fail(args, "The MAXLEN argument must be >= 0.");
+    }
+    struct entry_id id;
+    if (!parse_id(args->at->value, 0, &id))
+        return args_fail(args, bad_id);
+    args->at++;
+    args->left--;
+    trim->number = id.number + (id.sub > 1 && id.number < UINT64_MAX); /* ids end in 1 */
+    return true;
+}
+
+static bool trim_is_whole(struct args *args, const struct trim_args *trim)
+{
+    if (!trim->limited || trim->approximate)
+        return true;
+    buf_printf(args->error, "syntax error, LIMIT cannot be used without %s",
+               trim->given ? "the special ~ option" : "specifying a trimming strategy");
+    return false;
+}
+
+bool args_versions(struct args *args, struct buf *versions)
+{
+    while (args->left > 0) {
+        struct entry_id id;
+        if (!args_entry_id(args, &id))
+            return false;
+        if (id.sub == 1)
+            store_u64(buf_extend(versions, sizeof(uint64_t)), id.number);
+    }
+    uint64_t *list = BUF_ITEMS(uint64_t, versions);
+    size_t count = BUF_COUNT(uint64_t, versions), kept = 0;
+    if (count > 1)
+        qsort(list, count, sizeof *list, compare_versions);
+    for (size_t i = 0; i < count; i++)
+        if (kept == 0 || list[i] != list[kept - 1])
+            list[kept++] = list[i];
+    versions->len = kept * sizeof *list;
+    return true;
+}
+
+static int compare_versions(const void *a, const void *b)
+{
+    uint64_t x = load_u64(a), y = load_u64(b);
+    return (x > y) - (x < y);
 }

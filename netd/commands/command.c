@@ -106,8 +106,9 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
     struct args args = {.at = arguments + 1, .left = count - 1, .error = &services->error};
     enum handled handled =
         queued ? queue(request, arguments, count) : command_handle(command, request, &args);
+    /* A deletion has sent its appends itself. */
     if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
-        (handled = append_check(request)) == HANDLED_LATER)
+        !request->appending && (handled = append_check(request)) == HANDLED_LATER)
         append_send(request, (struct span){0}, (struct span){0}, NULL);
     switch (handled) {
     case HANDLED_DONE:

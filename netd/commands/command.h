@@ -69,6 +69,12 @@ enum permission rights_ask(const struct user *user, const struct command *comman
 bool rights_refuse(struct request *request, const struct resp_arg *arguments, uint32_t count);
 /* For commands whose answers name streams that weren't in the question. rights: as user_may_key. */
 bool rights_show(const struct request *request, struct span stream, unsigned rights);
+/* The client is the operator, or deletion.streams names the stream. */
+bool rights_may_delete(const struct request *request, struct span stream);
+/* The same for XADD's MAXLEN and MINID: they also need the right to XTRIM. */
+bool rights_may_trim(const struct request *request, struct span stream);
+/* Writes why one of these two is false; HANDLED_DONE. */
+enum handled rights_refuse_deletion(struct request *request, struct span stream);
 
 /* --- unknown.c --- */
 /* Why there is no such command. */

@@ -267,7 +267,7 @@ static enum handled scan_one(struct request *request, struct span name)
     struct key key;
     if (!args_key(&args, request->services->config->partition.count, &key) ||
         key.kind != KEY_STREAM || /* no stream has such a name */
-        !rights_show(request, key.name, 0)) {
+        is_deletions(&key.partition_key, key.name) || !rights_show(request, key.name, 0)) {
         write_page(request, 0);
         return HANDLED_LATER;
     }

@@ -34,11 +34,15 @@ void lookups_send(struct request *request, void (*done)(struct call *, const str
 void lookup_finish(struct lookup *lookup);
 /* Keeps an answer, but for its lists. */
 void lookup_keep(struct lookup *lookup, const struct msg *reply);
-/* How many events the stream or partition has, by an answer to lookup_last. */
-static inline uint64_t lookup_length(const struct lookup *lookup)
+/* By an answer to lookup_last: the position of the next event; how many events can be read. */
+static inline uint64_t lookup_next(const struct lookup *lookup)
 {
     const struct msg_number_reply *last = &lookup->answer.u.number_reply;
-    return last->present ? last->value + 1 : 0;
+    return last->present ? last->value + 1 : last->first;
+}
+static inline uint64_t lookup_length(const struct lookup *lookup)
+{
+    return lookup_next(lookup) - lookup->answer.u.number_reply.first;
 }
 /* What wasn't asked yet isn't asked any more. */
 void lookups_stop(struct request *request);

@@ -117,6 +117,11 @@ enum handled cmd_watch(struct request *request, struct args *args)
     return HANDLED_LATER;
 }
 
+static bool is_gone(const struct lookup *lookup)
+{
+    return lookup_next(lookup) > 0 && lookup_length(lookup) == 0;
+}
+
 static void on_lengths(struct request *request)
 {
     struct transaction *transaction = &request->replies->client->transaction;
@@ -131,7 +136,7 @@ static void on_lengths(struct request *request)
             const struct lookup *lookup = &request->lookups[i];
             const struct msg_version_req *asked = &lookup->call.msg.u.version_req;
             transaction_watch(transaction, &asked->partition_key, asked->stream,
-                              lookup_length(lookup));
+                              lookup_next(lookup), is_gone(lookup));
         }
         resp_simple_str(request_out(request), "OK");
     }
@@ -253,7 +258,8 @@ static bool share_a_key(struct exec *exec, struct buf *error)
         same &= uuid_equal(key, &watched->key);
         rec_pack_guard(&exec->guards,
                        &(struct rec_guard){.stream = watched_name(transaction, watched),
-                                           .length = watched->length});
+                                           .length = watched->length,
+                                           .gone = watched->gone});
     }
     if (!same)
         buf_printf(error, "Keys in request don't hash to the same slot. Nothing was stored: give "
@@ -288,8 +294,11 @@ static void on_watched(struct request *request)
 {
     struct exec *exec = request->exec;
     bool known = lookups_succeeded(request, TAG_number_reply), changed = false;
-    for (uint32_t i = 0; known && i < request->lookup_count; i++)
-        changed |= lookup_length(&request->lookups[i]) != exec->transaction.watched[i].length;
+    for (uint32_t i = 0; known && i < request->lookup_count; i++) {
+        const struct watched *watched = &exec->transaction.watched[i];
+        changed |= lookup_next(&request->lookups[i]) != watched->length ||
+                   is_gone(&request->lookups[i]) != watched->gone;
+    }
     if (changed)
         resp_null_array(request_out(request), request->proto);
     lookups_end(request);

@@ -8,6 +8,8 @@
 #define LONG_REPLY_BYTES (1u << 20)
 /* With a filter: who doesn't wait for events gets an answer after this time, whatever was found. */
 #define FILTER_MS_MAX 1000u
+/* So many trimmed events are filled into a long reply before its client must have room again. */
+#define FILLED_MAX 2000u
 
 static void start(struct request *request);
 static void on_chunk(struct call *call, const struct msg *reply);
@@ -37,6 +39,9 @@ static void on_length(struct call *call, const struct msg *reply);
 static void open_reply(struct request *request);
 static void write_next(struct request *request);
 static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk);
+static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first);
+static uint64_t pass_to(struct span *events, uint64_t count, uint64_t version);
+static void move_by(struct lookup *lookup, uint64_t count);
 static void hang_up(struct request *request);
 
 void range_read(struct request *request, range_begin *begin, range_head *head)
@@ -105,6 +110,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
     const struct msg_events_reply *chunk = &reply->u.events_reply;
     lookup_saw(lookup, chunk->watermark);
     lookup->seen = chunk->watermark;
+    lookup->first = chunk->first;
     if (is_open(request)) {
         add_part(lookup, chunk);
         return;
@@ -189,7 +195,7 @@ static void begin_behind(struct lookup *lookup, const struct msg *reply)
     }
     const struct msg_number_reply *last = &reply->u.number_reply;
     lookup->call.msg = lookup->answer;
-    *scan_of(&lookup->call.msg).from = last->present ? last->value + 1 : 0;
+    *scan_of(&lookup->call.msg).from = last->present ? last->value + 1 : last->first;
     lookup_saw(lookup, last->watermark);
     lookup->seen = last->watermark;
     lookup->new_only = false;
@@ -254,7 +260,9 @@ static void go_on(struct lookup *lookup, const struct msg_events_reply *chunk, u
 {
     struct scan scan = scan_of(&lookup->call.msg);
     lookup->remaining -= count;
-    if (chunk->count == count) /* COUNT 0 takes no event */
+    /* COUNT 0 takes no event. Who waits for the last event of a deleted stream looks at its end
+     * again. */
+    if (chunk->count == count && (count > 0 || !scan.reverse || chunk->first == 0))
         *scan.from = chunk->next;
     *scan.watermark = chunk->watermark;
     *scan.count = max_u64(lookup->remaining, 1);
@@ -332,9 +340,12 @@ static void on_all(struct request *request)
     }
 }
 
-/* All events of the range are there, and a filter has let none through: waiting is no use. */
+/* All events of ESCAN's range are trimmed. Or all of EPSCAN's are there, and a filter has let none
+ * through. Waiting is no use. */
 static bool is_over(const struct request *request)
 {
+    if (!request->whole && request->lookup.call.msg.tag == TAG_scan_stream_req)
+        return request->lookup.first > request->lookup.call.msg.u.scan_stream_req.to;
     const struct msg_scan_partition_req *scan = &request->lookup.call.msg.u.scan_partition_req;
     return request->filter != NULL && scan->from > scan->to;
 }
@@ -386,13 +397,14 @@ static void on_length(struct call *call, const struct msg *reply)
     const struct msg_number_reply *last = &reply->u.number_reply;
     call->msg = lookup->answer;
     struct scan scan = scan_of(&call->msg);
-    uint64_t low = scan.reverse ? *scan.to : *scan.from;
+    uint64_t low = max_u64(scan.reverse ? *scan.to : *scan.from, last->first);
     uint64_t high = min_u64(scan.reverse ? *scan.from : *scan.to, last->value);
     uint64_t left = last->present && low <= high ? high - low + 1 : 0;
     if (lookup->new_only || !is_cut(lookup))
         left = 0;
     lookup->remaining = min_u64(lookup->remaining, left);
     lookup_saw(lookup, last->watermark);
+    *scan.from = scan.reverse ? high : low;
     *scan.watermark = last->watermark;
     *scan.count = lookup->remaining;
     lookup_finish(lookup);
@@ -438,14 +450,18 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
 {
     struct request *request = lookup->request;
     struct client *client = request->replies->client;
-    uint64_t count = min_u64(chunk->count, lookup->remaining);
+    struct span events = chunk->events;
+    uint64_t count = chunk->count, filled = fill_trimmed(lookup, chunk->first);
     enum err err;
-    go_on(lookup, chunk, count);
-    bool ahead = lookup->remaining > 0 && count > 0 && client_has_room(client);
+    if (filled > 0)
+        count = pass_to(&events, count, *scan_of(&lookup->call.msg).from);
+    count = min_u64(count, lookup->remaining);
+    move_by(lookup, count);
+    bool ahead = lookup->remaining > 0 && count + filled > 0 && client_has_room(client);
     if (ahead)
         ask_ahead(lookup);
-    if (count == 0 ||
-        reply_events(&request->replies->out, &lookup->form, chunk->events, count, &err) != count) {
+    if (count + filled == 0 ||
+        reply_events(&request->replies->out, &lookup->form, events, count, &err) != count) {
         hang_up(request);
         return;
     }
@@ -457,6 +473,42 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
     } else if (!ahead) {
         request->resume = ask_again;
     }
+}
+
+/* Events were trimmed after their number was promised. Returns how many it has written. */
+static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first)
+{
+    struct scan scan = scan_of(&lookup->call.msg);
+    uint64_t filled = 0;
+    for (; *scan.from < first && lookup->remaining > 0 && filled < FILLED_MAX; filled++) {
+        reply_event(&lookup->request->replies->out, &lookup->form,
+                    &(struct rec_stored_event){.version = *scan.from,
+                                               .name = span_str(ERASED_NAME)});
+        move_by(lookup, 1);
+    }
+    return filled;
+}
+
+/* Takes off the list of `count` events what stands before this version; returns how many are left.
+ */
+static uint64_t pass_to(struct span *events, uint64_t count, uint64_t version)
+{
+    struct span rest = *events;
+    struct rec_stored_event event;
+    for (; count > 0 && rec_next_stored_event(&rest, &event) == ERR_OK; count--) {
+        if (event.version == version)
+            return count;
+        *events = rest;
+    }
+    return 0;
+}
+
+static void move_by(struct lookup *lookup, uint64_t count)
+{
+    struct scan scan = scan_of(&lookup->call.msg);
+    lookup->remaining -= count;
+    *scan.from = scan.reverse ? *scan.from - count : *scan.from + count;
+    *scan.count = max_u64(lookup->remaining, 1);
 }
 
 /* An error can't stand in the middle of a reply. */

@@ -1,5 +1,7 @@
 /* What users may do: the one place that checks. Which streams a command is about is found by the
  * functions that the command itself parses its arguments with. */
+#include "common/operator_key.h"
+#include "common/retention.h"
 #include "netd/clients/accounts.h"
 #include "netd/commands/command.h"
 
@@ -91,6 +93,36 @@ bool rights_show(const struct request *request, struct span stream, unsigned rig
 {
     const struct user *user = request->replies->client->account;
     return user == NULL || user_may_key(user, stream, rights);
+}
+
+bool rights_may_delete(const struct request *request, struct span stream)
+{
+    return retention_allows(span_str(request->services->config->deletion.streams), stream) ||
+           strcmp(request->replies->client->user, OPERATOR_USER) == 0;
+}
+
+bool rights_may_trim(const struct request *request, struct span stream)
+{
+    const struct user *user = request->replies->client->account;
+    return rights_may_delete(request, stream) &&
+           (user == NULL || user->may_all ||
+            user_may(user, (unsigned)(command_find(span_str("XTRIM")) - commands)));
+}
+
+enum handled rights_refuse_deletion(struct request *request, struct span stream)
+{
+    struct client *client = request->replies->client;
+    struct buf *text = &request->services->error;
+    if (rights_may_delete(request, stream)) {
+        buf_printf(text, "this user has no permissions to run the 'xtrim' command, which MAXLEN "
+                         "and MINID need");
+        accounts_refused(client, span_str(client->user), "XTRIM");
+    } else {
+        buf_append_span(text, stream);
+        buf_printf(text, " matches none of deletion.streams");
+    }
+    request_error(request, "NOPERM", buf_span(text));
+    return HANDLED_DONE;
 }
 
 /* --- keys --- */

@@ -16,6 +16,7 @@ static void count_groups(struct request *request, struct lookup *lookup, const s
 static void keep_entry(struct call *call, const struct msg *reply);
 static void on_info(struct request *request);
 static void write_info(const struct request *request, struct buf *out, uint64_t groups);
+static void write_last_id(struct buf *out, const char *name, uint64_t count);
 static void write_entry(const struct request *request, struct buf *out, const char *name,
                         const struct lookup *lookup);
 
@@ -274,24 +275,29 @@ static void on_info(struct request *request)
 static void write_info(const struct request *request, struct buf *out, uint64_t groups)
 {
     const struct lookup *first = &request->lookups[0], *last = &request->lookups[1];
-    const uint64_t length = last->found > 0 ? last->position + 1 : 0;
+    const uint64_t trimmed = last->answer.u.events_reply.first;
+    const uint64_t added = last->found > 0 ? last->position + 1 : trimmed;
     resp_map(out, request->proto, 10);
-    resp_named_number(out, "length", length);
+    resp_named_number(out, "length", added - trimmed);
     resp_named_number(out, "radix-tree-keys", 0);
     resp_named_number(out, "radix-tree-nodes", 0);
-    resp_bulk_str(out, "last-generated-id");
-    if (length > 0)
-        reply_entry_id(out, last->position);
-    else
-        resp_bulk_str(out, "0-0");
-    resp_bulk_str(out, "max-deleted-entry-id");
-    resp_bulk_str(out, "0-0");
-    resp_named_number(out, "entries-added", length);
-    resp_bulk_str(out, "recorded-first-entry-id");
-    resp_bulk_str(out, length > 0 ? "0-1" : "0-0");
+    write_last_id(out, "last-generated-id", added);
+    write_last_id(out, "max-deleted-entry-id", trimmed);
+    resp_named_number(out, "entries-added", added);
+    write_last_id(out, "recorded-first-entry-id", added > trimmed ? trimmed + 1 : 0);
     resp_named_number(out, "groups", groups);
     write_entry(request, out, "first-entry", first);
     write_entry(request, out, "last-entry", last);
+}
+
+/* The id of the last one of a stream's first `count` events. */
+static void write_last_id(struct buf *out, const char *name, uint64_t count)
+{
+    resp_bulk_str(out, name);
+    if (count > 0)
+        reply_entry_id(out, count - 1);
+    else
+        resp_bulk_str(out, "0-0");
 }
 
 /* A stream that has only groups has none. */

@@ -6,7 +6,9 @@
 #define SHOWN_BYTES_MAX 128u
 
 static const char groups[] = "acknowledging deletes no event here: XACK does the rest";
-static const char stays[] = "events are never deleted, and streams keep their names";
+static const char stays[] = "streams keep their names, and their versions only go on";
+static const char deletes[] = "XDEL, XTRIM and DEL delete in the streams of deletion.streams";
+static const char expires[] = "streams don't expire: deletion.rules removes events by their age";
 static const char search[] = "SCAN lists the names of streams";
 static const char scripts[] = "there are no scripts: WATCH, MULTI and EXEC read, decide and append "
                               "without another writer in between";
@@ -22,11 +24,10 @@ static const char values[] = "only streams are kept here: XADD appends an event,
 static const struct {
     const char *name, *advice;
 } known[] = {
-    {"XACKDEL", groups},    {"DEL", stays},           {"UNLINK", stays},
-    {"XDEL", stays},        {"XDELEX", stays},        {"XTRIM", stays},
-    {"XSETID", stays},      {"EXPIRE", stays},        {"PEXPIRE", stays},
-    {"EXPIREAT", stays},    {"PEXPIREAT", stays},     {"RENAME", stays},
-    {"RENAMENX", stays},    {"FLUSHDB", stays},       {"FLUSHALL", stays},
+    {"XACKDEL", groups},    {"XDELEX", deletes},      {"FLUSHDB", deletes},
+    {"FLUSHALL", deletes},  {"EXPIRE", expires},      {"PEXPIRE", expires},
+    {"EXPIREAT", expires},  {"PEXPIREAT", expires},   {"RENAME", stays},
+    {"RENAMENX", stays},    {"XSETID", stays},
     {"KEYS", search},       {"RANDOMKEY", search},    {"EVAL", scripts},
     {"EVALSHA", scripts},   {"SCRIPT", scripts},      {"FCALL", scripts},
     {"FUNCTION", scripts},  {"SUBSCRIBE", channels},  {"PSUBSCRIBE", channels},

@@ -6,6 +6,7 @@
 #include "common/stream_name.h"
 #include "netd/resp/events.h"
 #include "netd/resp/put.h"
+#include "proto/deletion.h"
 
 /* Under a partition's key: stream_id and stream_version, with their names. */
 #define PARTITION_STRINGS 4u
@@ -101,7 +102,10 @@ static uint8_t *put_plain(uint8_t *p, bool in_partition, struct span payload)
 static uint8_t *put_stream(uint8_t *p, const struct rec_stored_event *event)
 {
     struct buf name = {0};
-    stream_name_print(&name, &event->partition_key, event->stream);
+    if (is_deletions(&event->partition_key, event->stream))
+        buf_printf(&name, DELETIONS_STREAM "-%lu", event->partition);
+    else
+        stream_name_print(&name, &event->partition_key, event->stream);
     p = put_bulk(PUT_TEXT(p, "$9\r\nstream_id\r\n"), buf_span(&name));
     p = put_digits_bulk(PUT_TEXT(p, "$14\r\nstream_version\r\n"), event->version);
     buf_release(&name);

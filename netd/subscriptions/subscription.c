@@ -338,7 +338,7 @@ static void on_version(struct call *call, const struct msg *reply)
         return;
     }
     const struct msg_number_reply *number = &reply->u.number_reply;
-    source->next = number->present ? number->value + 1 : 0;
+    source->next = number->present ? number->value + 1 : number->first;
     source->moved = source->subscription->filter != NULL;
     set_state(source, SOURCE_HISTORY);
     meet_seam(source, false, number->watermark);
@@ -423,6 +423,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
             source->next = chunk->next;
             source->moved = true;
         }
+        source->next = max_u64(source->next, chunk->first);
         meet_seam(source, chunk->more, chunk->watermark);
     }
     pump(source->subscription);

@@ -1,0 +1,218 @@
+/* XDEL, DEL, UNLINK and XTRIM. Each stream takes one append to `$deletions` of its partition
+ * (proto/deletion.h); the bucket's leader finds out what goes. */
+#include "proto/deletion.h"
+
+#include "common/data_format.h"
+#include "common/json_quote.h"
+#include "netd/commands/append.h"
+#include "netd/commands/lookup.h"
+
+/* What a command asks of each of its streams. */
+struct deletion {
+    struct args keys;
+    const char *event_name;
+    enum deletion_kind kind;
+    uint64_t number;
+    struct span versions;
+};
+
+static struct args take_keys(struct args *args, uint32_t count);
+static enum handled start(struct request *request, const struct deletion *deletion);
+static enum handled check_keys(struct request *request, struct args keys);
+static void print_payload(const struct request *request, struct buf *out);
+static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
+                    struct span payload);
+static void on_answer(struct call *call, const struct msg *reply);
+static void write_reply(struct request *request);
+static void write_error(struct request *request, const struct msg *reply);
+
+enum handled cmd_xdel(struct request *request, struct args *args)
+{
+    struct deletion deletion = {
+        .keys = take_keys(args, 1), .event_name = DELETION_NAME_ERASED, .kind = DELETION_EVENTS};
+    if (args->left > DELETION_VERSIONS_MAX) {
+        buf_printf(args->error, "%u ids: expected at most %u", args->left, DELETION_VERSIONS_MAX);
+        return HANDLED_TOO_BIG;
+    }
+    struct buf versions = {0};
+    enum handled handled = HANDLED_FAILED;
+    if (args_versions(args, &versions)) {
+        deletion.versions = buf_span(&versions);
+        handled = start(request, &deletion);
+    }
+    buf_release(&versions);
+    return handled;
+}
+
+enum handled cmd_del(struct request *request, struct args *args)
+{
+    if (!lookups_fit(args->left, args->error))
+        return HANDLED_TOO_BIG;
+    return start(request, &(struct deletion){.keys = take_keys(args, args->left),
+                                             .event_name = DELETION_NAME_DELETED,
+                                             .kind = DELETION_STREAM});
+}
+
+enum handled cmd_xtrim(struct request *request, struct args *args)
+{
+    const struct args keys = take_keys(args, 1);
+    struct trim_args trim;
+    if (!args_xtrim(args, &trim))
+        return HANDLED_FAILED;
+    return start(request, &(struct deletion){.keys = keys,
+                                             .event_name = DELETION_NAME_TRIMMED,
+                                             .kind = trim.kind,
+                                             .number = trim.number});
+}
+
+static struct args take_keys(struct args *args, uint32_t count)
+{
+    const struct args keys = {.at = args->at, .left = count, .error = args->error};
+    args->at += count;
+    args->left -= count;
+    return keys;
+}
+
+/* All appends enter their queues at once, so that no later one of this client passes them. */
+static enum handled start(struct request *request, const struct deletion *deletion)
+{
+    enum handled handled = check_keys(request, deletion->keys);
+    if (handled != HANDLED_LATER)
+        return handled;
+    if (deletion->kind == DELETION_EVENTS && deletion->versions.len == 0) {
+        resp_number(request_out(request), 0);
+        return HANDLED_DONE;
+    }
+    handled = append_check_format(request, DATA_FORMAT_DELETION);
+    if (handled != HANDLED_LATER)
+        return handled;
+    struct args keys = deletion->keys;
+    struct key key;
+    request->appending = true;
+    request->read_ns = 0; /* it is neither an append nor a read */
+    request->number = deletion->kind;
+    request->lookups_left = keys.left;
+    print_payload(request, &request->bytes);
+    struct lookup *lookup = lookups_new(request, keys.left);
+    while (keys.left > 0 && args_key(&keys, request->services->config->partition.count, &key)) {
+        prepare(lookup, deletion, &key, buf_span(&request->bytes));
+        lookup_send(lookup++, on_answer);
+    }
+    return HANDLED_LATER;
+}
+
+/* If one key is refused, nothing is deleted in any. */
+static enum handled check_keys(struct request *request, struct args keys)
+{
+    struct services *services = request->services;
+    bool has_room = true;
+    while (keys.left > 0) {
+        struct key key;
+        if (!args_key(&keys, services->config->partition.count, &key))
+            return HANDLED_FAILED;
+        if (key.kind != KEY_STREAM || is_deletions(&key.partition_key, key.name))
+            return command_refuse(request, "ERR",
+                                  "names that begin with $ are the server's: events are deleted "
+                                  "from streams");
+        if (!rights_may_delete(request, key.name))
+            return rights_refuse_deletion(request, key.name);
+        has_room &=
+            router_has_room(services->router, key.partition % services->config->bucket.count);
+    }
+    if (has_room)
+        return HANDLED_LATER;
+    clients_stall(services->clients, request->replies->client);
+    return HANDLED_STALL;
+}
+
+static void print_payload(const struct request *request, struct buf *out)
+{
+    const struct client *client = request->replies->client;
+    buf_printf(out, "{\"command\":\"%s\",\"user\":", request->command->name);
+    json_text_quote_any(span_str(client->user), out);
+    buf_printf(out, ",\"address\":");
+    json_text_quote_any(span_str(client->address), out);
+    buf_printf(out, "}");
+}
+
+/* The lookup's body holds the records until the answer comes. */
+static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
+                    struct span payload)
+{
+    struct services *services = lookup->request->services;
+    const struct uuid own_key = deletions_key(key->partition);
+    const uint64_t now_ms = services_wall_ms();
+    struct buf *body = &lookup->body;
+    rec_pack_new_event(body, &(struct rec_new_event){
+                                 .event_id = uuid_event_id(now_ms, uuid_hash(&own_key),
+                                                           services_random(services, 16)),
+                                 .expect = EXPECT_ANY,
+                                 .timestamp_ms = now_ms,
+                                 .stream = span_str(DELETIONS_STREAM),
+                                 .name = span_str(deletion->event_name),
+                                 .payload = payload,
+                             });
+    const size_t event_len = body->len;
+    rec_pack_deletion_ask(body, &(struct rec_deletion_ask){.kind = deletion->kind,
+                                                           .partition_key = key->partition_key,
+                                                           .stream = key->name,
+                                                           .number = deletion->number,
+                                                           .versions = deletion->versions});
+    lookup->partition = LOOKUP_BUCKET;
+    lookup->bucket = key->partition % services->config->bucket.count;
+    lookup->call.bytes = (uint32_t)body->len;
+    lookup->call.msg.tag = TAG_append_req;
+    lookup->call.msg.u.append_req = (struct msg_append_req){
+        .flags = APPEND_DELETES,
+        .partition = key->partition,
+        .partition_key = own_key,
+        .count = 1,
+        .events = span_of(body->ptr, event_len),
+        .deletes = span_of(body->ptr + event_len, body->len - event_len),
+    };
+}
+
+static void on_answer(struct call *call, const struct msg *reply)
+{
+    struct lookup *lookup = lookup_of_call(call);
+    struct request *request = lookup->request;
+    const bool has_client = request->replies != NULL;
+    lookup->partition = (uint32_t)call->msg.u.append_req.partition;
+    lookup_keep(lookup, reply);
+    if (has_client && reply->tag == TAG_append_reply)
+        lookup_saw(lookup, reply->u.append_reply.first_sequence + reply->u.append_reply.count);
+    if (--request->lookups_left > 0)
+        return;
+    request->appending = false;
+    if (has_client)
+        write_reply(request);
+    lookups_done(request);
+}
+
+static void write_reply(struct request *request)
+{
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < request->lookup_count; i++) {
+        const struct msg *answer = &request->lookups[i].answer;
+        if (answer->tag != TAG_append_reply) {
+            write_error(request, answer);
+            return;
+        }
+        const uint64_t deleted = answer->u.append_reply.deleted;
+        sum += request->number == DELETION_STREAM ? deleted > 0 : deleted;
+    }
+    resp_number(request_out(request), (int64_t)sum);
+}
+
+static void write_error(struct request *request, const struct msg *reply)
+{
+    struct msg answer = *reply;
+    struct buf *text = &request->services->error;
+    if (answer.tag == TAG_fail_reply && request->lookup_count > 1) {
+        buf_clear(text, 4096);
+        buf_append_span(text, answer.u.fail_reply.text);
+        buf_printf(text, ". Some of the streams may be deleted: send it again");
+        answer.u.fail_reply.text = buf_span(text);
+    }
+    request_error_reply(request, &answer);
+}
