@@ -57,6 +57,14 @@ groups:
         annotations:
           summary: "{{ $labels.process }} on {{ $labels.instance }} ends again and again"
 
+      # A node that was away begins to erase within 10 minutes.
+      - alert: ErasuresLate
+        expr: sierradb_erasing_late == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} still has erased content on its disk"
+
       # Each node tells of a group's events in the buckets that it leads.
       - alert: EventsParked
         expr: sum by (job, group) (sierradb_group_parked_events) > 0

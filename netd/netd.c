@@ -4,6 +4,8 @@
 #include <malloc.h>
 #include <sched.h>
 
+#include "common/data_format.h"
+#include "common/retention.h"
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
 
@@ -14,6 +16,7 @@
 #define TRIM_BYTES (16u << 20)
 
 static void on_tick(uv_timer_t *timer);
+static void ask_for_rules(struct netd *netd, uint64_t now_ms);
 static void end_turn(void *ctx);
 static void stay_awake(uv_idle_t *awake);
 static void give_back_memory(struct netd *netd, uint64_t now_ms);
@@ -201,6 +204,10 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
         return err;
     formats_init(&services->formats, cluster_peers(services->cluster), args->format,
                  config->network.request_timeout_ms);
+    struct retention_rules rules;
+    struct span word;
+    netd->has_rules =
+        retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
     uv_idle_init(loop, &netd->awake);
     netd->awake.data = netd;
     uv_timer_init(loop, &netd->tick);
@@ -266,6 +273,8 @@ static void on_tick(uv_timer_t *timer)
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
+    if (netd->has_rules)
+        ask_for_rules(netd, now);
     formats_tick(&netd->services.formats);
     subscriptions_tick(services->hubs, now);
     hubs_tick(services->hubs, now);
@@ -274,6 +283,15 @@ static void on_tick(uv_timer_t *timer)
     lines_tick(&netd->services.lines, now, config_has_others(services->config));
     if (now >= netd->trim_at_ms)
         give_back_memory(netd, now);
+}
+
+/* No command asks for the format that rules need. They wait until all nodes know it. */
+static void ask_for_rules(struct netd *netd, uint64_t now_ms)
+{
+    struct buf why = {0};
+    netd->has_rules =
+        formats_ask(&netd->services.formats, DATA_FORMAT_DELETION, now_ms, &why) != FORMAT_READY;
+    buf_release(&why);
 }
 
 /* Resident, but not in use. The heap keeps what lies below anything that is still in use: most of

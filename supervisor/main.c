@@ -11,6 +11,7 @@
 #include "supervisor/operator/append.h"
 #include "supervisor/operator/change.h"
 #include "supervisor/operator/config_show.h"
+#include "supervisor/operator/deletions.h"
 #include "supervisor/operator/events.h"
 #include "supervisor/operator/find.h"
 #include "supervisor/operator/help.h"

@@ -8,7 +8,7 @@ supervisor_files_lib = static_library('supervisor_files',
   'files/aside.c', 'files/escaped.c', 'operator/cluster_status.c', 'operator/encoding.c',
   'operator/event_line.c', 'operator/json_text.c', 'operator/progress.c', 'operator/reply_text.c',
   'operator/status.c', 'operator/table.c', 'operator/terminal.c', 'operator/text.c',
-  'operator/time_text.c',
+  'operator/time_text.c', 'operator/deletion_row.c',
   include_directories: root, dependencies: [jansson], link_with: [proto_lib, common_lib])
 # Asks a running node, and writes its answers as JSON.
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',
@@ -25,7 +25,7 @@ sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../buck
   'operator/connection.c', 'operator/help.c', 'operator/manual.c', 'operator/newest.c', 'operator/operate.c',
   'operator/options.c', 'operator/push.c', 'operator/remote.c', 'operator/run.c', 'operator/scan_reply.c',
   'operator/selection.c', 'operator/sources.c', 'operator/tail.c', 'operator/top.c', 'operator/verify.c',
-  'operator/events.c', 'operator/find.c', 'operator/search.c', 'operator/streams.c',
+  'operator/deletions.c', 'operator/events.c', 'operator/find.c', 'operator/search.c', 'operator/streams.c',
   c_args: '-DSIERRADB_LIBEXEC_DIR="' + get_option('prefix') / get_option('libexecdir') / 'sierradb' + '"',
   include_directories: root, dependencies: [uv, jansson, threads, crypto],
   link_with: [supervisor_core_lib, supervisor_files_lib, operator_lib, bucket_core_lib, link_lib,

@@ -32,9 +32,9 @@ class Merge {
       if (!goesOn(state.next)) return null;
       if (state.keys.size <= KEYS_MAX && !this.kept.some(kept => kept.next === state.next))
         this.kept.push({...state, keys: new Map(state.keys)});
-      const page = await this.read(state.next);
+      const page = (await this.read(state.next)).filter(e => e.stream_version <= version);
       if (page.length === 0) break;
-      for (const e of page.slice(0, version - state.next + 1)) {
+      for (const e of page) {
         for (const [key, value] of e.members ?? []) state.keys.set(JSON.parse(key), [key, value, e.stream_version]);
         state.others += e.members === null;
         Object.assign(state, {next: e.stream_version + 1, last: e});
@@ -89,6 +89,7 @@ function statePanel(stream, last, chosen) {
     try {
       const merged = await merge.upTo(version, goesOn);
       if (mine !== turn || !merged) return;
+      if (!merged.last) return body.replaceChildren(make("p.none", "The events up to this version were trimmed."));
       state = merged;
       const {event_name: name, timestamp} = state.last;
       body.replaceChildren(make("p.dim.after", `${stamp(timestamp)}, after ${visible(name) || "an event"}`),
@@ -144,14 +145,15 @@ export async function read(place, stream, isShown, written) {
   async function page() {
     older.disabled = true;
     const from = all.length > 0 ? all.at(-1).stream_version - 1 : "+";
-    for (const e of pairs(await run("ESCAN", stream, from, "-", "COUNT", EVENTS)).events.map(pairs)) {
+    const reply = pairs(await run("ESCAN", stream, from, "-", "COUNT", EVENTS));
+    for (const e of reply.events.map(pairs)) {
       const row = eventRow(e);
       row.addEventListener("toggle", () => row.open && panel.choose(e.stream_version));
       events.append(row);
       all.push(e);
     }
     older.disabled = false;
-    older.hidden = !(all.at(-1)?.stream_version > 0);
+    older.hidden = !reply.has_more;
   }
   const fail = error => {
     const again =

@@ -71,7 +71,7 @@ struct cluster {
 
     bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
     struct buf gossip;
-    uint64_t tick_at_ms, load_at_ms, load, commands, users;
+    uint64_t tick_at_ms, load_at_ms, load, commands, users, rules;
     uint64_t started_ms; /* loop time */
 
     struct buf report_nodes, report_replicas, report_problems, report_moving;
@@ -95,6 +95,8 @@ void moves_tick(struct cluster *cluster, uint64_t now_ms);
 /* --- report.c --- */
 /* Gives peers what this node tells the others. */
 void report_gossip(struct cluster *cluster);
+/* Of deletion.rules, whatever blanks stand between them; never 0. */
+uint64_t report_hash_rules(const struct config *config);
 /* Once a second. */
 void report_measure_speed(struct cluster *cluster, uint64_t now_ms);
 

@@ -43,6 +43,7 @@ enum err cluster_new(const struct cluster_config *config, struct cluster **ret_c
     cluster->self = c->node.index;
     cluster->bucket_count = c->bucket.count;
     cluster->started_ms = uv_now(config->loop);
+    cluster->rules = report_hash_rules(c);
     roster_take_records(&cluster->roster, config->nodes);
     c->listed = roster_size(&cluster->roster);
     cluster->locals = calloc(c->bucket.count, sizeof *cluster->locals);
@@ -280,6 +281,7 @@ static void on_replica_state(struct cluster *cluster, uint32_t bucket,
     cluster->gossip_changed = true;
     cluster->gossip_now |= !local->known || m->role != last->role || m->term != last->term ||
                            m->leader != last->leader || m->full != last->full ||
+                           m->erased_idx < last->erased_idx || m->erasing_ms != last->erasing_ms ||
                            (cluster_is_listed(cluster) && m->voter != last->voter);
     cluster->moves.stale |= !local->known || m->voter != last->voter;
     local->voteless = !m->voter;
@@ -420,7 +422,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
     if (cluster_is_listed(cluster))
         moves_tick(cluster, now);
     cluster->users = users;
-    peers_set_users(cluster->peers, users);
+    peers_set_hashes(cluster->peers, users, cluster->rules);
     if (cluster->gossip_changed)
         report_gossip(cluster);
     peers_tick(cluster->peers);

@@ -1,4 +1,6 @@
 /* What this node tells the others of itself, and what it shows of the cluster. */
+#include "common/crc32c.h"
+#include "common/retention.h"
 #include "netd/cluster/internal.h"
 
 #define GOSSIP_KEEP_BYTES 65536U
@@ -33,6 +35,10 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         .bucket = bucket, .state = local->state, .voteless = local->voteless};
     if (local->state == BUCKET_UP && !local->linked)
         out.state = BUCKET_STARTING;
+    if (local->linked && local->known) {
+        out.erased_idx = local->last.erased_idx;
+        out.erasing_ms = local->last.erasing_ms;
+    }
     /* The only replica leads, unless the end of its log is lost. */
     bool lost_end = cluster->config.config->replication.factor == 1 &&
                     !cluster_is_listed(cluster) && local->known && local->last.damaged &&
@@ -67,6 +73,23 @@ static enum node_health health_of(const struct cluster *cluster)
             return NODE_DEGRADED;
     }
     return NODE_HEALTHY;
+}
+
+uint64_t report_hash_rules(const struct config *config)
+{
+    struct retention_rules rules;
+    struct span word;
+    struct buf text = {0};
+    (void)retention_parse(span_str(config->deletion.rules), &rules, &word);
+    buf_printf(&text, "%u", rules.count);
+    for (uint32_t i = 0; i < rules.count; i++) {
+        const struct retention_rule *rule = &rules.list[i];
+        buf_printf(&text, " %.*s=%lu,%lu", (int)rule->pattern.len, (const char *)rule->pattern.ptr,
+                   rule->count, rule->age_ms);
+    }
+    uint64_t hash = (uint64_t)crc32c(0, text.ptr, text.len) + 1;
+    buf_release(&text);
+    return hash;
 }
 
 /* --- What is known --- */
@@ -152,6 +175,7 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
     node->health = health_of(cluster);
     node->load = cluster->load;
     node->users = cluster->users;
+    node->rules = cluster->rules;
 }
 
 static void view_peer(const struct cluster *cluster, const struct peer_info *info,
@@ -173,6 +197,11 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
     node->health = info->health;
     node->load = info->load;
     node->users = info->users;
+    node->rules = info->rules;
+    /* A node may come back with other files than it told of. With a list it may have any bucket,
+     * also one that others have taken over. */
+    node->holds_unknown =
+        info->alive ? !info->has_told : cluster_is_listed(cluster) && node->removed == 0;
     node->bytes_in = info->stats.bytes_in;
     node->bytes_out = info->stats.bytes_out;
     node->items_dropped = info->stats.items_dropped;

@@ -21,7 +21,7 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
 static void find_leader(struct cluster_view *view, struct view_bucket *bucket);
 static void find_moves(struct cluster_view *view, const struct view_bucket *bucket);
 static void find_node_problems(struct cluster_view *view);
-static void find_user_problems(struct cluster_view *view);
+static void find_differences(struct cluster_view *view, enum view_reason reason);
 static void find_bucket_problems(struct cluster_view *view, uint32_t index);
 static bool is_empty(const struct rec_report_replica *r);
 static void explain_faults(const struct cluster_view *view, const struct view_bucket *bucket,
@@ -109,9 +109,13 @@ struct rec_report_replica *view_replica(struct cluster_view *view, uint64_t buck
 void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip_bucket *heard)
 {
     struct rec_report_replica *r = view_replica(view, heard->bucket, node);
+    if (r == NULL && node < view->node_count && view->nodes[node].alive)
+        view->nodes[node].holds_unknown = 1;
     if (r == NULL)
         return;
     r->known = true;
+    r->erased_idx = heard->erased_idx;
+    r->erasing_ms = heard->erasing_ms;
     r->state = heard->state;
     r->role = heard->role;
     r->term = heard->term;
@@ -134,7 +138,8 @@ void view_finish(struct cluster_view *view)
     for (uint32_t i = 0; i < view->node_count; i++)
         view->nodes_shown += view_shows(view, i);
     find_node_problems(view);
-    find_user_problems(view);
+    find_differences(view, REASON_USERS_DIFFER);
+    find_differences(view, REASON_RULES_DIFFER);
     for (uint32_t i = 0; i < view->bucket_count; i++)
         find_bucket_problems(view, i);
     if (view->problem_count > PROBLEMS_MAX) {
@@ -228,7 +233,7 @@ void view_print_reasons(const struct cluster_view *view, struct buf *out)
         [REASON_NODE_AWAY] = "node_away",           [REASON_NO_LEADER] = "no_leader",
         [REASON_REPLICA_BEHIND] = "replica_behind", [REASON_PROCESS_DOWN] = "process_down",
         [REASON_LOG_DAMAGED] = "log_damaged",       [REASON_DISK_FULL] = "disk_full",
-        [REASON_USERS_DIFFER] = "users_differ",
+        [REASON_USERS_DIFFER] = "users_differ",     [REASON_RULES_DIFFER] = "rules_differ",
     };
     for (unsigned i = 0; i < VIEW_REASONS; i++)
         buf_printf(out, "problem_%s %u\n", names[i], view->reasons[i]);
@@ -273,31 +278,41 @@ static void find_node_problems(struct cluster_view *view)
     }
 }
 
-/* The next node from here on that is there and tells of its users. */
-static uint32_t next_with_users(const struct cluster_view *view, uint32_t i)
+/* Of a node's users or rules; 0: it isn't there, or doesn't tell. */
+static uint64_t hash_of(const struct cluster_view *view, enum view_reason reason, uint32_t i)
 {
-    while (i < view->node_count && !(view->nodes[i].alive && view->nodes[i].users != 0))
-        i++;
-    return i;
+    const struct rec_report_node *node = &view->nodes[i];
+    return !node->alive ? 0 : reason == REASON_USERS_DIFFER ? node->users : node->rules;
 }
 
-/* Names those that have other users than most: of a majority, one node is left when each two that
- * differ have cancelled each other. */
-static void find_user_problems(struct cluster_view *view)
+/* Names those that have other users or rules than most: of a majority, one node is left when each
+ * two that differ have cancelled each other. Rules change by restarts, one node after another, each
+ * when the state is ok: so they leave it so. */
+static void find_differences(struct cluster_view *view, enum view_reason reason)
 {
     uint32_t usual = 0, left = 0;
-    for (uint32_t i = 0; (i = next_with_users(view, i)) < view->node_count; i++) {
+    for (uint32_t i = 0; i < view->node_count; i++) {
+        if (hash_of(view, reason, i) == 0)
+            continue;
         if (left == 0)
             usual = i;
-        left = view->nodes[i].users == view->nodes[usual].users ? left + 1 : left - 1;
+        left = hash_of(view, reason, i) == hash_of(view, reason, usual) ? left + 1 : left - 1;
     }
-    for (uint32_t i = 0; (i = next_with_users(view, i)) < view->node_count; i++) {
+    for (uint32_t i = 0; i < view->node_count; i++) {
         char name[NAME_LEN];
+        uint64_t hash = hash_of(view, reason, i);
+        if (hash == 0 || hash == hash_of(view, reason, usual))
+            continue;
         print_name(&view->nodes[i], name);
-        if (view->nodes[i].users != view->nodes[usual].users)
-            add_problem(view, VIEW_DEGRADED, REASON_USERS_DIFFER,
+        if (reason == REASON_USERS_DIFFER)
+            add_problem(view, VIEW_DEGRADED, reason,
                         "node %u%s has other users than node %u: bring the same "
                         "network.users_file to all nodes",
+                        i, name, usual);
+        else
+            add_problem(view, VIEW_OK, reason,
+                        "node %u%s has other deletion.rules than node %u: each applies its own to "
+                        "the buckets that it leads",
                         i, name, usual);
     }
 }

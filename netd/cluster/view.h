@@ -20,9 +20,10 @@ enum view_reason {
     REASON_PROCESS_DOWN,
     REASON_LOG_DAMAGED,
     REASON_DISK_FULL,
-    REASON_USERS_DIFFER
+    REASON_USERS_DIFFER,
+    REASON_RULES_DIFFER
 };
-#define VIEW_REASONS 7u
+#define VIEW_REASONS 8u
 
 struct view_bucket {
     uint32_t first, count; /* of view.replicas, in the order of placement */

@@ -53,8 +53,9 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
         peers->nodes[node].gossip_due = peers->nodes[node].alive;
 }
 
-void peers_set_users(struct peers *peers, uint64_t users)
+void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules)
 {
+    peers->rules = rules;
     peers->users = users;
 }
 
@@ -75,6 +76,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       /* Passwords could be guessed by it. */
                                       .users = to->session.tls ? peers->users : 0,
                                       .list = peers->roster_hash,
+                                      .rules = peers->rules,
                                   });
     return buf_span(&peers->body);
 }
@@ -117,6 +119,8 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->health = gossip->health;
     node->load = gossip->load;
     node->users = gossip->users;
+    node->rules = gossip->rules;
+    node->has_told = true;
     node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
     peers_take_format(node, gossip->format, gossip->sends);
     measure_rtt(node, gossip);
@@ -207,6 +211,8 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .knows = at->knows,
         .format = at->format,
         .users = at->users,
+        .rules = at->rules,
+        .has_told = at->has_told,
         .directory = at->directory,
         .stats = at->stats,
         .health = at->health,

@@ -555,7 +555,7 @@ static void session_over(struct peer_node *node, const char *why)
 {
     struct peers *peers = node->peers;
     ASSERT(node->alive);
-    node->alive = false;
+    node->alive = node->has_told = false;
     node->changed_ms = uv_now(peers->loop);
     node->gossip_due = node->list_due = false;
     node->holds.len = 0;

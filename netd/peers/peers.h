@@ -87,7 +87,8 @@ struct peer_info {
     uint64_t rtt_us;     /* 0: not measured yet */
     uint64_t queued_bytes;
     uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
-    uint64_t users;         /* as in gossip */
+    uint64_t users, rules;  /* as in gossip */
+    bool has_told;          /* its last gossip is of this session */
     uint64_t directory;     /* of its last session */
     struct peer_stats stats;
     /* Its last gossip; kept when it dies. */
@@ -140,8 +141,8 @@ void peers_set_directory(struct peers *peers, uint64_t directory);
 void peers_send_hold(struct peers *peers, uint32_t node, uint32_t bucket);
 /* That node is away, and the copy that its last gossip named doesn't count any more. */
 void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket);
-/* The hash of this node's users, told with the next gossip. */
-void peers_set_users(struct peers *peers, uint64_t users);
+/* The hashes of this node's users and of its deletion.rules, told with the next gossip. */
+void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules);
 
 /* A log has begun on this node: where another node's settings differ, it is that one's that are
  * wrong (netd/peers/settings.h). */

@@ -67,8 +67,9 @@ static void print_values(const struct metric *metric, const struct metrics_telle
         }
         buf_printf(out, "sierradb_%s", metric->name);
         print_labels(metric, label, NULL, out);
-        print_number(stats_take_number(&value), matches("*_us", span_str(metric->stat), &label),
-                     out);
+        bool ms = matches("*_ms", span_str(metric->stat), &label);
+        print_number(stats_take_number(&value) * (ms ? 1000 : 1),
+                     ms || matches("*_us", span_str(metric->stat), &label), out);
     }
 }
 

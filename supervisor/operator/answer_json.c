@@ -231,6 +231,8 @@ static json_t *replica_json(const struct rec_report_replica *r)
     json_object_set_new(json, "last_idx",
                         known ? json_integer((json_int_t)r->last_idx) : json_null());
     json_object_set_new(json, "lag", known ? json_integer((json_int_t)r->lag) : json_null());
+    if (r->erasing_ms != 0)
+        json_object_set_new(json, "erasing_since_ms", json_integer((json_int_t)r->erasing_ms));
     static const char *const changes[] = {
         [COPY_COMES] = "comes", [COPY_GOES] = "goes", [COPY_SPARE] = "spare"};
     if (r->change != COPY_STAYS && r->change <= COPY_SPARE)

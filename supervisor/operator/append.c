@@ -37,6 +37,7 @@ struct append {
     uint64_t line;      /* the last one that was read */
     uint64_t stored;    /* events, of all batches before this one */
     uint64_t stored_to; /* the last line of them */
+    uint64_t deletions; /* lines of `$deletions`, which only the node writes */
     struct line batch[BATCH_LINES_MAX];
     unsigned count;
     struct buf commands; /* of the batch */
@@ -77,6 +78,11 @@ int append_run(const struct options *options)
         printf("%lu event%s stored\n", append->stored, append->stored == 1 ? "" : "s");
     else
         report(append);
+    if (append->deletions > 0)
+        fprintf(stderr,
+                "sierradb: %lu line%s of $deletions left out, and nothing deleted here: `sierradb "
+                "deletions` at the source prints the commands\n",
+                append->deletions, append->deletions == 1 ? "" : "s");
     connection_close(&append->connection);
     buf_release(&append->commands);
     buf_release(&append->error);
@@ -159,7 +165,9 @@ static bool add_line(struct append *append, struct span text)
                                : "stream is missing: name it there, or behind append");
         ok = false;
     }
-    if (ok) {
+    if (ok && event_line_is_deletion(&event)) {
+        append->deletions++;
+    } else if (ok) {
         ok = add_event(append, &event);
     } else if (send_batch(append)) { /* an earlier line's error comes first */
         append->error = error;

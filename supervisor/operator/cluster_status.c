@@ -5,6 +5,7 @@
 
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/text.h"
+#include "supervisor/operator/time_text.h"
 
 enum {
     NODE,
@@ -41,6 +42,7 @@ static void print_buckets(const json_t *buckets, unsigned columns, struct buf *o
 static void fill_bucket(const json_t *bucket, char row[BUCKET_COLUMNS][TABLE_CELL_LEN]);
 static size_t add_replica(const json_t *replica, const char *gap, char *cell, size_t len);
 static void print_spare(const json_t *status, unsigned columns, struct buf *out);
+static void print_erasures(const json_t *buckets, unsigned columns, struct buf *out);
 static void print_problems(const json_t *problems, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
@@ -71,6 +73,7 @@ void cluster_status_print(const json_t *status, unsigned columns, struct buf *ou
     buf_printf(out, "\n");
     cluster_status_print_moving(status, out);
     print_spare(status, columns, out);
+    print_erasures(json_object_get(status, "buckets"), columns, out);
     print_problems(json_object_get(status, "problems"), columns, out);
 }
 
@@ -203,6 +206,28 @@ static void print_spare(const json_t *status, unsigned columns, struct buf *out)
                        "node %lld has the events, but no vote: with a third node, any one may fail",
                        number_of(replica, "node"));
     }
+}
+
+static void print_erasures(const json_t *buckets, unsigned columns, struct buf *out)
+{
+    long long oldest_ms = 0, node = 0, count = 0;
+    char since[TIME_TEXT_LEN];
+    for (size_t i = 0; i < json_array_size(buckets); i++) {
+        const json_t *replicas = json_object_get(json_array_get(buckets, i), "replicas");
+        bool waits = false;
+        for (size_t k = 0; k < json_array_size(replicas); k++) {
+            long long ms = number_of(json_array_get(replicas, k), "erasing_since_ms");
+            waits |= ms != 0;
+            if (ms != 0 && (oldest_ms == 0 || ms < oldest_ms)) {
+                oldest_ms = ms;
+                node = number_of(json_array_get(replicas, k), "node");
+            }
+        }
+        count += waits;
+    }
+    if (count > 0)
+        text_print(out, columns, "erasures wait in %lld bucket%s, on node %lld since %s", count,
+                   count == 1 ? "" : "s", node, time_text_print((uint64_t)oldest_ms, since));
 }
 
 static void print_problems(const json_t *problems, unsigned columns, struct buf *out)

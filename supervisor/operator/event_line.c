@@ -7,6 +7,8 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/stream_name.h"
+#include "proto/deletion.h"
 #include "proto/resp_reply.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
@@ -49,6 +51,20 @@ static bool take_hex(struct span name, struct span value, struct event_memory *m
 static bool parse_fields(struct span name, struct span value, struct event_memory *memory,
                          struct span *ret_payload, struct buf *error);
 static bool parse_field_text(struct span value, struct event_memory *memory, struct span *ret_text);
+
+void event_line_print_stream(const struct uuid *key, struct span name, struct buf *out)
+{
+    if (is_deletions(key, name))
+        buf_printf(out, DELETIONS_STREAM "-%u", (unsigned)uuid_hash(key));
+    else
+        stream_name_print(out, key, name);
+}
+
+bool event_line_is_deletion(const struct event_line *event)
+{
+    const struct span prefix = span_str(DELETIONS_STREAM "-");
+    return event->stream.len > prefix.len && memcmp(event->stream.ptr, prefix.ptr, prefix.len) == 0;
+}
 
 /* --- JSON --- */
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "common/buf.h"
+#include "common/uuid.h"
 
 #define EVENT_NOT_GIVEN UINT64_MAX
 
@@ -18,6 +19,10 @@ struct event_line {
     struct span payload, metadata;
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
 };
+
+/* Appends a stream's name as lines have it. The deletions of a partition are $deletions-7. */
+void event_line_print_stream(const struct uuid *key, struct span name, struct buf *out);
+bool event_line_is_deletion(const struct event_line *event);
 
 /* Each ends with a newline. */
 void event_line_print_json(const struct event_line *event, struct buf *out);

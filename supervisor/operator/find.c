@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "common/limits.h"
-#include "common/stream_name.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/search.h"
@@ -117,7 +116,7 @@ static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX])
     struct uuid key = {{0}};
     struct buf stream = {0};
     if (uuid_parse(event[KEY], &key))
-        stream_name_print(&stream, &key, event[STREAM]);
+        event_line_print_stream(&key, event[STREAM], &stream);
     const struct event_line line = {.timestamp_ms = resp_text_number(event[TIMESTAMP]),
                                     .stream = buf_span(&stream),
                                     .version = resp_text_number(event[VERSION]),

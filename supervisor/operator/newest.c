@@ -249,11 +249,13 @@ static enum err read_next(struct newest *newest, struct resp_client *client, uns
     enum err err = resp_client_read(client, &reply);
     if (err == ERR_OK)
         err = scan_reply_begin(reply, &scan, why);
-    if (err == ERR_OK)
+    bool is_there = err == ERR_OK && scan.count > 0; /* else it was deleted meanwhile */
+    if (is_there)
         err = scan_reply_next(&scan, values, fields_count, why);
     if (err != ERR_OK)
         return err;
-    take(ctx, values);
+    if (is_there)
+        take(ctx, values);
     newest->read++;
     return ERR_OK;
 }

@@ -219,11 +219,6 @@ static void hide_progress(struct search *search)
 
 void search_print_time(struct buf *out, uint64_t ms)
 {
-    const time_t seconds = (time_t)(ms / 1000);
-    struct tm local;
-    char text[48];
-    if (localtime_r(&seconds, &local) != NULL && strftime(text, sizeof text, "%F %T", &local) > 0)
-        buf_printf(out, "%s", text);
-    else
-        buf_printf(out, "%19lu", ms);
+    char text[TIME_TEXT_LEN];
+    buf_printf(out, "%s", time_text_print(ms, text));
 }

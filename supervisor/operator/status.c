@@ -5,6 +5,7 @@
 
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/text.h"
+#include "supervisor/operator/time_text.h"
 
 enum {
     NAME,
@@ -38,6 +39,7 @@ static const uint8_t spare[] = {TERM, LINK, RESTARTS, PID, LEADER, UPTIME, FSYNC
 
 static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
+static void print_erasures(const json_t *process, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -76,6 +78,8 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
         text_print(out, columns, "! %s", json_string_value(json_array_get(problems, i)));
     for (size_t i = 0; i < json_array_size(processes); i++)
         print_set_aside(json_array_get(processes, i), columns, out);
+    for (size_t i = 0; i < json_array_size(processes); i++)
+        print_erasures(json_array_get(processes, i), columns, out);
 }
 
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out)
@@ -91,6 +95,25 @@ static void print_set_aside(const json_t *process, unsigned columns, struct buf 
                "looked at %s",
                text_of(process, "name"), (long long)count, count == 1 ? "" : "s", bytes,
                text_of(aside, "dir"), count == 1 ? "it" : "them");
+}
+
+static void print_erasures(const json_t *process, unsigned columns, struct buf *out)
+{
+    const json_t *stats = json_object_get(process, "stats");
+    json_int_t count = json_integer_value(json_object_get(stats, "erasures_waiting"));
+    json_int_t since_ms = json_integer_value(json_object_get(stats, "erasing_since_ms"));
+    bool late = json_integer_value(json_object_get(stats, "erasing_late")) != 0;
+    char since[TIME_TEXT_LEN];
+    if (count > 0)
+        text_print(out, columns, "%s%s: %lld %s since %s%s", late ? "! " : "",
+                   text_of(process, "name"), (long long)count,
+                   count == 1 ? "erasure waits" : "erasures wait",
+                   time_text_print((uint64_t)since_ms, since),
+                   late ? ", longer than deletion.within_ms" : "");
+    if (json_integer_value(json_object_get(stats, "erasing_lacks_room")) != 0)
+        text_print(out, columns,
+                   "! %s can't remove what was deleted: make room on the disk for one segment",
+                   text_of(process, "name"));
 }
 
 static void fill_ms(const json_t *us, char cell[TABLE_CELL_LEN])

@@ -7,6 +7,8 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "common/stream_name.h"
+#include "proto/deletion.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/scan_reply.h"
@@ -34,8 +36,9 @@ static void take_name(void *ctx, const struct span row[SEARCH_VALUES_MAX]);
 static struct span *copy_name(struct span name);
 static int compare_names(const void *a, const void *b);
 static int compare_pointed(const void *a, const void *b);
+static bool print_names(struct streams *streams, size_t count);
 static bool print_some(struct search *search, struct span *const names[], size_t count);
-static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX]);
+static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX], uint64_t length);
 
 int streams_run(const struct options *options)
 {
@@ -65,8 +68,10 @@ static bool list_latest(struct streams *streams)
     if (search->rows_max == UINT64_MAX)
         search->rows_max = LATEST_USUAL;
     search_add(search, "COUNT", search->rows_max <= 100 ? "100" : "1000");
-    bool done = search_run(search, "ESTREAMS", take_latest, streams);
+    bool done = search_run(search, "ESTREAMS", take_latest, streams) &&
+                print_names(streams, search->rows);
     tdestroy(streams->seen, free);
+    buf_release(&streams->names);
     return done;
 }
 
@@ -74,11 +79,15 @@ static bool list_latest(struct streams *streams)
 static void take_latest(void *ctx, const struct span row[SEARCH_VALUES_MAX])
 {
     struct streams *streams = ctx;
-    if (tfind(&row[STREAM], &streams->seen, compare_names) != NULL)
+    struct uuid key;
+    struct span name;
+    stream_name_parse(row[STREAM], &key, &name);
+    if (is_deletions(&key, name) || tfind(&row[STREAM], &streams->seen, compare_names) != NULL)
         return;
-    const void *added = tsearch(copy_name(row[STREAM]), &streams->seen, compare_names);
+    take_name(streams, row);
+    const struct span *copy = ((struct span **)streams->names.ptr)[streams->search.rows - 1];
+    const void *added = tsearch(copy, &streams->seen, compare_names);
     ASSERT(added != NULL);
-    print(&streams->search, row);
 }
 
 static bool list_by_name(struct streams *streams)
@@ -93,9 +102,7 @@ static bool list_by_name(struct streams *streams)
     const size_t shown = min_u64(count, wanted);
     if (count > 0)
         qsort((void *)names, count, sizeof(struct span *), compare_pointed);
-    search->rows = 0;
-    for (size_t at = 0; done && at < shown; at += ASKED_TOGETHER)
-        done = print_some(search, names + at, min_u64(shown - at, ASKED_TOGETHER));
+    done = done && print_names(streams, shown);
     for (size_t i = 0; i < count; i++)
         free(names[i]);
     buf_release(&streams->names);
@@ -134,6 +141,17 @@ static int compare_pointed(const void *a, const void *b)
     return strverscmp((const char *)left->ptr, (const char *)right->ptr);
 }
 
+/* Those of the first `count` names that still have events. */
+static bool print_names(struct streams *streams, size_t count)
+{
+    struct span *const *names = (struct span *const *)streams->names.ptr;
+    bool done = true;
+    streams->search.rows = 0;
+    for (size_t at = 0; done && at < count; at += ASKED_TOGETHER)
+        done = print_some(&streams->search, names + at, min_u64(count - at, ASKED_TOGETHER));
+    return done;
+}
+
 static bool print_some(struct search *search, struct span *const names[], size_t count)
 {
     static const char *const words[] = {
@@ -141,23 +159,29 @@ static bool print_some(struct search *search, struct span *const names[], size_t
     const size_t word_count = sizeof words / sizeof *words;
     struct buf commands = {0};
     for (size_t i = 0; i < count; i++) {
+        resp_command(&commands, (struct span[]){span_str("XLEN"), *names[i]}, 2);
         resp_command_head(&commands, 2 + word_count);
         resp_command_add(&commands, span_str("ESCAN"));
         resp_command_add(&commands, *names[i]);
         for (size_t k = 0; k < word_count; k++)
             resp_command_add(&commands, span_str(words[k]));
     }
+    struct resp_client *client = &search->connection.client;
+    /* Where the connection has ended, search_ask says so. */
+    (void)resp_client_send(client, buf_span(&commands));
     bool done = true;
     for (size_t i = 0; i < count && done; i++) {
         struct span reply;
         struct scan_reply scan;
         struct span row[SEARCH_VALUES_MAX] = {[STREAM] = *names[i]};
-        done = search_ask(search, buf_span(&commands), &reply);
-        commands.len = 0; /* all are sent with the first one */
+        uint64_t length = 0;
+        if (resp_client_read(client, &reply) == ERR_OK && reply.ptr[0] == ':')
+            length = resp_text_number(span_of(reply.ptr + 1, reply.len - 3)); /* :12\r\n */
+        done = search_ask(search, (struct span){0}, &reply);
         struct buf why = {0};
         if (done && scan_reply_begin(reply, &scan, &why) == ERR_OK &&
             scan_reply_next(&scan, row + VERSION, 3, &why) == ERR_OK)
-            print(search, row);
+            print(search, row, length);
         buf_release(&why);
     }
     search_flush(search);
@@ -165,11 +189,12 @@ static bool print_some(struct search *search, struct span *const names[], size_t
     return done;
 }
 
-/* The name stands last, so that no terminal is too narrow for it. */
-static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX])
+/* The name stands last, so that no terminal is too narrow for it. length: 0 where XLEN was refused.
+ */
+static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX], uint64_t length)
 {
     struct buf *out = &search->out;
-    const uint64_t events = resp_text_number(row[VERSION]) + 1;
+    const uint64_t events = length > 0 ? length : resp_text_number(row[VERSION]) + 1;
     const uint64_t ms = resp_text_number(row[TIMESTAMP]);
     if (search->json) {
         buf_printf(out, "{\"stream\":");

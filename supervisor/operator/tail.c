@@ -10,7 +10,6 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
-#include "common/stream_name.h"
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
@@ -26,6 +25,8 @@
 #define LAST_MAX      1000000u
 /* So long these ten are looked for, unless somebody asks for them. */
 #define TERMINAL_SECONDS 3u
+/* With --no-follow: after such a silence, a stream that is waited for may have been deleted. */
+#define SILENCE_MS 200
 
 /* What is asked of each event, in this order. */
 enum { PARTITION, SEQUENCE, KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
@@ -43,7 +44,9 @@ struct tail {
     bool json, follow, in_terminal, in_colours;
     size_t payload_max;
     struct newest newest;
-    unsigned steps_done; /* of print_all() */
+    unsigned steps_done;  /* of print_all() */
+    struct source *asked; /* ESVER is on its way for it */
+    uint32_t turn;        /* the source that is asked about next */
     struct buf out;
 };
 
@@ -60,6 +63,8 @@ static enum err announce(struct tail *tail);
 static enum err follow(struct tail *tail);
 static enum err subscribe(struct tail *tail);
 static void wait_for_events(struct tail *tail);
+static void ask_version(struct tail *tail);
+static void take_version(struct tail *tail, struct span reply);
 static void take(struct tail *tail, struct span reply);
 static void take_event(struct tail *tail, const struct span event[FIELDS]);
 static void print(void *ctx, const struct span event[]);
@@ -244,6 +249,7 @@ static enum err follow(struct tail *tail)
     struct resp_client *client = &tail->connection.client;
     struct span reply;
     enum err err = subscribe(tail);
+    tail->asked = NULL;
     while (err == ERR_OK && (tail->follow || tail->sources.unfinished > 0)) {
         if (!resp_client_has_reply(client)) {
             flush(tail);
@@ -252,6 +258,8 @@ static enum err follow(struct tail *tail)
         err = resp_client_read(client, &reply);
         if (err == ERR_OK && reply.ptr[0] == '>')
             take(tail, reply);
+        else if (err == ERR_OK && reply.ptr[0] != '+' && tail->asked != NULL)
+            take_version(tail, reply);
     }
     flush(tail);
     return err;
@@ -303,12 +311,36 @@ static void wait_for_events(struct tail *tail)
 {
     struct pollfd fds[] = {{.fd = tail->connection.client.fd, .events = POLLIN},
                            {.fd = STDOUT_FILENO}};
-    while (poll(fds, 2, -1) < 0 && errno == EINTR)
+    bool may_ask = !tail->follow && !tail->selection.by_partition && tail->asked == NULL;
+    int ready;
+    while ((ready = poll(fds, 2, may_ask ? SILENCE_MS : -1)) < 0 && errno == EINTR)
         ;
+    if (ready == 0)
+        ask_version(tail);
     if (fds[0].revents != 0 || (fds[1].revents & POLLERR) == 0)
         return;
     raise(SIGPIPE); /* as the next write would */
     exit(EXIT_FAILURE);
+}
+
+static void ask_version(struct tail *tail)
+{
+    struct buf command = {0};
+    do
+        tail->asked = &tail->sources.list[tail->turn++ % tail->sources.count];
+    while (tail->asked->next >= tail->asked->end);
+    resp_command(&command, (struct span[]){span_str("ESVER"), span_str(tail->asked->text)}, 2);
+    /* Where the connection has ended, the next read says so. */
+    (void)resp_client_send(&tail->connection.client, buf_span(&command));
+    buf_release(&command);
+}
+
+/* The events of a stream that is gone won't come. */
+static void take_version(struct tail *tail, struct span reply)
+{
+    if (reply.ptr[0] == RESP_ITEM_NULL)
+        sources_move(&tail->sources, tail->asked, tail->asked->end);
+    tail->asked = NULL;
 }
 
 static void take(struct tail *tail, struct span reply)
@@ -355,7 +387,7 @@ static void print(void *ctx, const struct span event[])
     struct uuid key;
     struct buf stream = {0};
     if (uuid_parse(event[KEY], &key))
-        stream_name_print(&stream, &key, event[STREAM]);
+        event_line_print_stream(&key, event[STREAM], &stream);
     struct event_line line = {.stream = buf_span(&stream),
                               .name = event[NAME],
                               .id = event[ID],

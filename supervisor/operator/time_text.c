@@ -1,6 +1,7 @@
-/* Reads dates with times. */
+/* Reads and writes dates with times. */
 #include "supervisor/operator/time_text.h"
 
+#include <stdio.h>
 #include <time.h>
 
 static const char shape[] = "0000-00-00T00:00:00";
@@ -101,4 +102,14 @@ static bool parse_zone(struct span text, int *ret_minutes)
     *ret_minutes = (text.ptr[0] == '-' ? -1 : 1) * (60 * hours + minutes);
     return (text.len == 3 || text.len == 5 || has_colon) && hours >= 0 && hours < 24 &&
            minutes >= 0 && minutes < 60;
+}
+
+const char *time_text_print(uint64_t ms, char text[static TIME_TEXT_LEN])
+{
+    const time_t seconds = (time_t)(ms / 1000);
+    struct tm local;
+    if (localtime_r(&seconds, &local) == NULL ||
+        strftime(text, TIME_TEXT_LEN, "%F %T", &local) == 0)
+        snprintf(text, TIME_TEXT_LEN, "%19lu", ms);
+    return text;
 }

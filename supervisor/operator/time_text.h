@@ -1,4 +1,4 @@
-/* Points in time as other programs write them. Pure. */
+/* Points in time as other programs write them. Pure, but for the time zone. */
 #pragma once
 
 #include <stdbool.h>
@@ -10,6 +10,9 @@
  * 3339 has it, or 2024-01-02 03:04:05.678901+01, as PostgreSQL writes it. What is shorter than a
  * millisecond is left out. False: the text is something else, has no zone, or is before 1970. */
 bool time_text_parse(struct span text, uint64_t *ret_ms);
+/* "2026-12-24 18:30:05" in this machine's zone. */
+#define TIME_TEXT_LEN 48u
+const char *time_text_print(uint64_t ms, char text[static TIME_TEXT_LEN]);
 /* A moment as people type it: the same, or so long before now (90s, 10m, 2h, 7d, 1w), or a day,
  * with or without a time, in this machine's zone (2024-01-02 03:04). */
 bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms);

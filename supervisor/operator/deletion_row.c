@@ -1,0 +1,129 @@
+/* Reads the JSON of netd and of the bucket, and compares it with how far the copies are. */
+#include "supervisor/operator/deletion_row.h"
+
+#include "common/assert.h"
+#include "common/glob.h"
+#include "common/json_quote.h"
+#include "common/stream_name.h"
+
+static bool is_named(const json_t *stream, const char *pattern);
+static bool has_copy_left(const json_t *row, const struct msg_cluster_reply *cluster,
+                          uint64_t bucket, uint64_t node);
+static void print_word(struct span word, struct buf *out);
+
+static json_int_t number_of(const json_t *object, const char *name)
+{
+    return json_integer_value(json_object_get(object, name));
+}
+
+static struct span text_of(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return span_str(text != NULL ? text : "");
+}
+
+bool deletion_rows_add(json_t *rows, const struct deletion_event *event, const char *pattern)
+{
+    json_t *asked = json_loadb((const char *)event->payload.ptr, event->payload.len, 0, NULL);
+    json_t *done = json_loadb((const char *)event->metadata.ptr, event->metadata.len, 0, NULL);
+    const json_t *streams = json_object_get(done, "streams");
+    const bool is_whole = json_is_array(streams) && number_of(done, "entry") > 0;
+    for (size_t i = 0; is_whole && i < json_array_size(streams); i++) {
+        json_t *stream = json_array_get(streams, i);
+        if (pattern != NULL && !is_named(stream, pattern))
+            continue;
+        json_t *row = json_pack("{s:I, s:I, s:I, s:I}", "timestamp",
+                                (json_int_t)event->timestamp_ms, "partition",
+                                (json_int_t)event->partition, "version", (json_int_t)event->version,
+                                "entry", number_of(done, "entry"));
+        ASSERT(row != NULL);
+        json_object_update_missing(row, asked);
+        json_object_update_missing(row, stream);
+        json_array_append_new(rows, row);
+    }
+    json_decref(asked);
+    json_decref(done);
+    return is_whole;
+}
+
+/* A name may have characters that mean something in a pattern, and a partition key before it. */
+static bool is_named(const json_t *stream, const char *pattern)
+{
+    const struct span text = text_of(stream, "stream");
+    struct uuid key;
+    struct span name;
+    stream_name_parse(text, &key, &name);
+    return span_equal(text, span_str(pattern)) || span_equal(name, span_str(pattern)) ||
+           glob_match(span_str(pattern), name);
+}
+
+void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, uint64_t bucket_count)
+{
+    if (json_object_get(row, "erased") == NULL && json_object_get(row, "erased_below") == NULL) {
+        json_object_set_new(row, "on_disk", json_null());
+        return;
+    }
+    const uint64_t bucket = (uint64_t)number_of(row, "partition") % bucket_count;
+    json_t *waits_for = json_array();
+    struct span nodes = cluster->nodes;
+    struct rec_report_node node;
+    while (rec_next_report_node(&nodes, &node) == ERR_OK) {
+        if (node.holds_unknown != 0 || has_copy_left(row, cluster, bucket, node.node))
+            json_array_append_new(waits_for, json_pack("{s:I, s:b}", "node", (json_int_t)node.node,
+                                                       "away", !node.alive));
+    }
+    json_object_set_new(row, "on_disk",
+                        json_string(json_array_size(waits_for) > 0 ? "waits" : "gone"));
+    json_object_set_new(row, "waits_for", waits_for);
+}
+
+/* What a copy said before it went away doesn't count: it may come back with older files. */
+static bool has_copy_left(const json_t *row, const struct msg_cluster_reply *cluster,
+                          uint64_t bucket, uint64_t node)
+{
+    struct span replicas = cluster->replicas;
+    struct rec_report_replica replica;
+    while (rec_next_report_replica(&replicas, &replica) == ERR_OK) {
+        if (replica.bucket == bucket && replica.node == node)
+            return !replica.alive || replica.erased_idx < (uint64_t)number_of(row, "entry");
+    }
+    return false;
+}
+
+void deletion_row_print_disk(const json_t *row, struct buf *out)
+{
+    const json_t *waits_for = json_object_get(row, "waits_for");
+    const struct span state = text_of(row, "on_disk");
+    buf_append_span(out, state.len > 0 ? state : span_str("-"));
+    for (size_t i = 0; i < json_array_size(waits_for); i++) {
+        const json_t *node = json_array_get(waits_for, i);
+        buf_printf(out, "%s node %lld%s", i == 0 ? ":" : ",", number_of(node, "node"),
+                   json_is_true(json_object_get(node, "away")) ? " is away" : "");
+    }
+}
+
+void deletion_row_print_command(const json_t *row, struct buf *out)
+{
+    const json_t *erased = json_object_get(row, "erased");
+    const bool is_del = json_object_get(row, "erased_below") != NULL;
+    if (erased != NULL)
+        buf_printf(out, "XDEL ");
+    else
+        buf_printf(out, is_del ? "DEL " : "XTRIM ");
+    print_word(text_of(row, "stream"), out);
+    for (size_t i = 0; i < json_array_size(erased); i++)
+        buf_printf(out, " %lld-1", json_integer_value(json_array_get(erased, i)));
+    if (erased == NULL && !is_del)
+        buf_printf(out, " MINID %lld", number_of(row, "first"));
+}
+
+static void print_word(struct span word, struct buf *out)
+{
+    bool is_plain = word.len > 0;
+    for (size_t i = 0; i < word.len; i++)
+        is_plain &= word.ptr[i] > ' ' && word.ptr[i] < 0x7f && strchr("\"'\\", word.ptr[i]) == NULL;
+    if (is_plain)
+        buf_append_span(out, word);
+    else
+        json_text_quote_any(word, out);
+}
