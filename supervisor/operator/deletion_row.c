@@ -32,10 +32,10 @@ bool deletion_rows_add(json_t *rows, const struct deletion_event *event, const c
         json_t *stream = json_array_get(streams, i);
         if (pattern != NULL && !is_named(stream, pattern))
             continue;
-        json_t *row = json_pack("{s:I, s:I, s:I, s:I}", "timestamp",
-                                (json_int_t)event->timestamp_ms, "partition",
-                                (json_int_t)event->partition, "version", (json_int_t)event->version,
-                                "entry", number_of(done, "entry"));
+        json_t *row =
+            json_pack("{s:I, s:I, s:I, s:I}", "timestamp", (json_int_t)event->timestamp_ms,
+                      "partition", (json_int_t)event->partition, "version",
+                      (json_int_t)event->version, "entry", number_of(done, "entry"));
         ASSERT(row != NULL);
         json_object_update_missing(row, asked);
         json_object_update_missing(row, stream);

@@ -69,7 +69,8 @@ static bool read_partition(struct search *search, uint32_t partition, json_t *ro
                 break;
             const struct deletion_event event = {.partition = partition,
                                                  .version = resp_text_number(values[VERSION]),
-                                                 .timestamp_ms = resp_text_number(values[TIMESTAMP]),
+                                                 .timestamp_ms =
+                                                     resp_text_number(values[TIMESTAMP]),
                                                  .payload = values[PAYLOAD],
                                                  .metadata = values[METADATA]};
             from = event.version + 1;

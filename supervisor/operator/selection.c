@@ -29,8 +29,8 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
         return false;
     }
     for (uint32_t i = 1; i <= named; i++)
-        ret_selection->by_partition |= is_pattern(options->words[i]) ||
-                                       strcmp(options->words[i], DELETIONS_STREAM) == 0;
+        ret_selection->by_partition |=
+            is_pattern(options->words[i]) || strcmp(options->words[i], DELETIONS_STREAM) == 0;
     if (!ret_selection->by_partition) {
         ret_selection->streams = (char **)calloc(named, sizeof *ret_selection->streams);
         ASSERT(ret_selection->streams != NULL);

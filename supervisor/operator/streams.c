@@ -68,8 +68,8 @@ static bool list_latest(struct streams *streams)
     if (search->rows_max == UINT64_MAX)
         search->rows_max = LATEST_USUAL;
     search_add(search, "COUNT", search->rows_max <= 100 ? "100" : "1000");
-    bool done = search_run(search, "ESTREAMS", take_latest, streams) &&
-                print_names(streams, search->rows);
+    bool done =
+        search_run(search, "ESTREAMS", take_latest, streams) && print_names(streams, search->rows);
     tdestroy(streams->seen, free);
     buf_release(&streams->names);
     return done;

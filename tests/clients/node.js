@@ -24,6 +24,15 @@ async function checkStreams(client, stream) {
   assert.deepStrictEqual(await addNext(), ["2-1"]);
 }
 
+async function checkDeletion(client, stream) {
+  const TRIM = { strategy: "MAXLEN", strategyModifier: "~", threshold: 3, limit: 10 };
+  for (let i = 0; i < 5; i++) await client.xAdd(stream, "*", { a: "b" }, { TRIM });
+  assert.strictEqual(await client.xTrim(stream, "MINID", 3), 1);
+  assert.strictEqual(await client.xDel(stream, ["2-1", "4-1"]), 1);
+  assert.strictEqual(await client.xLen(stream), 2);
+  assert.strictEqual(await client.del(stream), 1);
+}
+
 async function main([port, stream]) {
   const tls = process.env.CA ? { tls: true, ca: readFileSync(process.env.CA) } : {};
   const client = createClient({ socket: { host: "localhost", port: Number(port), ...tls } });
@@ -38,6 +47,7 @@ async function main([port, stream]) {
   assert(page.has_more === 0 && page.events.length === 1);
   assert.strictEqual(await client.sendCommand(["ESVER", stream]), 0);
   await checkStreams(client, stream + "-redis");
+  await checkDeletion(client, stream + "-deleted");
   await client.quit();
   console.log("ok");
 }

@@ -135,7 +135,7 @@ def main():
                         os.path.join(HERE, "hiredis.c"), "-lhiredis"], check=True)
     with tempfile.TemporaryDirectory() as folder:
         files = make_certificate(folder)
-        with Node(os.path.join(folder, "all"), port, files) as node:
+        with Node(os.path.join(folder, "all"), port, {**files, "deletion.streams": "*-deleted"}) as node:
             for name, (command, environment) in (programs | (FRAMEWORKS if programs is PROGRAMS else {})).items():
                 results.append(attempt(name, lambda: run_program(node, name, command, environment)))
             for name in [name for name in programs if programs is PROGRAMS and name not in WITHOUT_TLS]:

@@ -1,5 +1,5 @@
-"""Stands between Redis's own test suite and a node. The suite begins its tests by deleting keys, which an event store
-doesn't do. So a deleted key gets a new name here, and the suite sees an empty stream under the old one."""
+"""Stands between Redis's own test suite and a node. The suite begins its tests by deleting keys, and expects ids to
+begin anew. So a deleted key gets a new name here, and the suite sees an empty stream under the old one."""
 
 import select
 import socket

@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.dirname(HERE))
 import proxy  # noqa: E402
 from support.node import Node, first_port  # noqa: E402
 
-# All others delete or trim events, choose ids freely, use other types, or need the server's files.
+# All others expect deleted events to vanish, choose ids freely, use other types, or need the server's files.
 TESTS = {
     "unit/type/stream": [
         "XADD wrong number of args",

@@ -28,9 +28,16 @@ def ask_in_vain(nodes: Iterable[ClusterNode], old: str, result: Result) -> None:
         (("EPSCAN", 0, "-", "+", "MATCH", "*"), "INVALIDARG unexpected string 'MATCH'"),
         (("EPSUB", "*", "FROM", 0, "EVENT", 1, "TooEarly"), "INVALIDARG unexpected string 'EVENT'"),
         (("EFIND", 0, "TEXT", "early"), "[A-Z]+ "),
+        (("XDEL", "open-1", "0-1"), "ERR unknown command"),
+        (("DEL", "open-1"), "ERR unknown command"),
+        (("XTRIM", "open-1", "MAXLEN", 0), "ERR unknown command"),
+        (("XADD", "open-1", "MAXLEN", 1, "*", "event_name", "TooEarly"), "ERR MAXLEN "),
     ]
     for node in nodes:
         with node.client() as client:
+            if node.build != old:  # only the operator may delete here
+                with open(os.path.join(node.dir, "run", "operator.key"), encoding="ascii") as key:
+                    client.ok("AUTH", "operator", key.read().strip())
             for command, refused in commands:
                 reply = client.cmd(*command)
                 wanted = refused if node.build == old else r"TRYAGAIN node \d runs 0\.1\.0: upgrade it first$"

@@ -204,6 +204,21 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "the certificate of a ends in 13d 23h 59m 0s"}
 
+  - name: one bucket's erasures stay late, another one catches up after a start
+    interval: 1m
+    input_series:
+      - series: 'sierradb_erasing_late{instance="a", bucket="1"}'
+        values: '1x40'
+      - series: 'sierradb_erasing_late{instance="b", bucket="1"}'
+        values: '1x15 0x25'
+    alert_rule_test:
+      - {eval_time: 29m, alertname: ErasuresLate}
+      - eval_time: 30m
+        alertname: ErasuresLate
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, bucket: "1"}
+            exp_annotations: {summary: "bucket 1 on a still has erased content on its disk"}
+
   # Time begins in 1970 here: the last backup of `orders` was 50 hours before.
   - name: no node of one cluster makes backups, one node of another cluster does
     interval: 1m

@@ -187,7 +187,7 @@ def test_redis_pys_methods(node, name, protocol):
         assert r.object("encoding", name) == "stream" and r.memory_usage(name) is None
         assert r.config_get("databases") == {"databases": "1"}
         assert r.info("clients")["blocked_clients"] == 0 and r.info("keyspace")["db0"]["keys"] == r.dbsize()
-        with pytest.raises(redis.ResponseError, match="unknown command 'DEL'"):
+        with pytest.raises(redis.ResponseError, match="matches none of deletion.streams"):
             r.delete(name)
 
 

@@ -262,8 +262,8 @@ def test_unknown_command(client):
     """Word by word as in Redis 7: clients compare it."""
     text = "ERR unknown command '{}', with args beginning with: {}"
     assert client.cmd("NOPE", "a", "b").text == text.format("NOPE", "'a' 'b' ")
-    assert client.cmd("del", "a", "b").text == text.format(
-        "del", "'a' 'b' (events are never deleted, and streams keep their names)")
+    assert client.cmd("rename", "a", "b").text == text.format(
+        "rename", "'a' 'b' (streams keep their names, and their versions only go on)")
     assert "SCAN" in client.cmd("KEYS", "*").text
     assert client.cmd("nope").text == text.format("nope", "")
     assert client.cmd("NO\r\nPE").text == text.format("NO  PE", "")

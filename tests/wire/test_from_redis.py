@@ -17,8 +17,8 @@ def error(client: Client, *command: object) -> str:
 
 @pytest.mark.parametrize(("command", "advice"), [
     ("XACKDEL s g IDS 1 0-1", "XACK"),
-    ("DEL s", "never deleted"), ("XTRIM s MAXLEN 1", "never deleted"), ("KEYS *", "SCAN"),
-    ("FLUSHALL", "never deleted"), ("SET a b", "XADD"),
+    ("EXPIRE s 1", "deletion.rules"), ("RENAME s t", "keep their names"), ("KEYS *", "SCAN"),
+    ("FLUSHALL", "deletion.streams"), ("SET a b", "XADD"),
     ("PUBLISH a b", "XREAD BLOCK"), ("EVAL x 0", "MULTI"), ("BGSAVE", "sierradb backup"), ("SHUTDOWN", "sierradb"),
 ])
 def test_a_refusal_says_what_to_do(client: Client, command: str, advice: str) -> None:

@@ -245,7 +245,7 @@ def test_an_approximate_limit_removes_nothing(either: Client, name: str) -> None
         either.send("XADD", name, *limit, "*", "a", "b")
     assert [either.reply() for _ in range(300)] == [b"%d-1" % version for version in range(300)]
     for limit in ("MAXLEN", 1), ("MAXLEN", "=", 1), ("MINID", 1):
-        assert "never deleted" in error(either, "XADD", name, *limit, "*", "a", "b")
+        assert "deletion.streams" in error(either, "XADD", name, *limit, "*", "a", "b")
     assert len(either.ok("XRANGE", name, "-", "+")) == 300
 
 

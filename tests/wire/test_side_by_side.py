@@ -72,7 +72,7 @@ def redis_server(tmp_path_factory, next_port):
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("file", ["redis_commands.txt", "redis_group_commands.txt"])
 def test_side_by_side(start, redis_server, file, protocol):
-    node = start({"bucket.count": 1})
+    node = start({"bucket.count": 1, "deletion.streams": "old*"})
     different = []
     with node.client(protocol) as ours, redis_server.client(protocol) as theirs:
         theirs.ok("FLUSHALL")

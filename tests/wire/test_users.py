@@ -98,7 +98,8 @@ WITHOUT_KEYS = [line.split() for line in (
 WITH_KEYS = [line.split() for line in (
     "XADD KEY * f v|XRANGE KEY - +|XREVRANGE KEY + -|XREAD STREAMS KEY 0|XREAD COUNT 1 STREAMS a1 KEY 0 0|XLEN KEY|"
     "XINFO STREAM KEY|XINFO GROUPS KEY|XINFO CONSUMERS KEY g|EXISTS KEY|EXISTS a1 KEY|TYPE KEY|TTL KEY|PTTL KEY|"
-    "OBJECT ENCODING KEY|MEMORY USAGE KEY|WATCH KEY|WATCH b1 KEY").split("|")]
+    "OBJECT ENCODING KEY|MEMORY USAGE KEY|WATCH KEY|WATCH b1 KEY|XTRIM KEY MAXLEN 1|XDEL KEY 0-1|DEL a1 KEY|"
+    "UNLINK KEY").split("|")]
 KEYS = ["a1", "b1", "b12", "c1", "d1", "e1", "f1", "g1", "gx", "z"]
 
 
@@ -146,7 +147,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "ESCAN": ["S - +", "S - + PARTITION_KEY K", "{K}S - +", "S + - COUNT 5", "S - + FIELDS 1 payload"],
         "EPSCAN": ["P - +", "K - +", "P + -", "P - + MATCH order-*", "P - + MATCH order-* MATCH S",
                    "P - + EVENT 1 HiddenEvent"],
-        "XRANGE": ["S - +", "{K}S - +", "$partition-P - +", "$partition-0P - +"],
+        "XRANGE": ["S - +", "{K}S - +", "$partition-P - +", "$partition-0P - +", "$deletions-P - +"],
         "XREVRANGE": ["S + -", "{K}S + -", "$partition-P + -"],
         "XREAD": ["STREAMS S 0", "STREAMS order-1 S 0 0", "COUNT 5 BLOCK 1 STREAMS {K}S 0", "STREAMS $partition-P 0",
                   "STREAMS order-1 $partition-0P 0 0", "STREAMS S +"],
@@ -177,6 +178,10 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "OBJECT": ["ENCODING S", "HELP"],
         "MEMORY": ["USAGE S", "HELP"],
         "WATCH": ["S", "order-1 S", "{K}S"],
+        "XDEL": ["S 0-1", "{K}S 0-1", "order-1 0-1"],
+        "DEL": ["S", "order-1 S", "{K}S", "order-1"],
+        "UNLINK": ["S"],
+        "XTRIM": ["S MAXLEN 0", "order-1 MINID 1"],
     }
     plain = [
         "PING", "ECHO", "HELLO", "AUTH", "SELECT", "MULTI", "DISCARD", "UNWATCH", "EXEC", "CLIENT", "COMMAND",
@@ -210,13 +215,15 @@ def take(client: Client, replies: int) -> bytes:
 @pytest.mark.parametrize("hello", [2, 3])
 def test_a_user_sees_only_own_streams(users: Callable[..., Users], hello: int) -> None:
     """%R~order-* +@all tries each row of commands.def in every way: no event and no name of another stream comes."""
-    ours = users("user reader on nopass %R~order-* +@all\n")
+    ours = users("user reader on nopass %R~order-* +@all\n", **{"deletion.streams": "*"})
     with ours.client() as admin:
         secret = "secret-1"
         admin.ok("EAPPEND", "order-1", "OrderPlaced", "PAYLOAD", "mine")
         stored = as_dict(admin.ok("EAPPEND", secret, "HiddenEvent", "PAYLOAD", "hidden-payload", "PARTITION_KEY", UUID))
         admin.ok("EAPPEND", secret, "HiddenEvent", "PAYLOAD", "hidden-payload")  # under its own key, too
         admin.ok("EAPPEND", "unknown-name-1", "HiddenEvent", "PAYLOAD", "hidden-payload")
+        admin.ok("EAPPEND", "unknown-name-2", "HiddenEvent", "PARTITION_KEY", UUID)
+        admin.ok("DEL", f"{{{UUID}}}unknown-name-2")
         event, partition = stored["event_id"].decode(), str(stored["partition_id"])
         for key in secret, "$all":  # groups with events to read, and with events to claim
             admin.ok("XGROUP", "CREATE", key, "g", 0)

@@ -24,6 +24,7 @@ static inline void one_client_release(struct client *client)
         next = request->next;
         buf_release(&request->bytes);
         buf_release(&request->lookup.body);
+        buf_release(&request->trims);
         free(request);
     }
     buf_release(&client->replies.out);

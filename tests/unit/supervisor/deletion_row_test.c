@@ -1,0 +1,71 @@
+/* When `sierradb deletions` says that content is gone. */
+#include "supervisor/operator/deletion_row.h"
+#include "tests/unit/run.h"
+
+/* An erasure in entry 812 of bucket 1. Node 0 has carried it out; these are of node 1. */
+static const struct {
+    struct rec_report_node node;
+    struct rec_report_replica replica;
+    const char *text;
+} cases[] = {
+    {{.alive = true}, {.bucket = 1, .alive = true, .erased_idx = 812}, "gone"},
+    {{.alive = true}, {.bucket = 1, .alive = true, .erased_idx = 811}, "waits: node 1"},
+    {{.alive = true}, {.bucket = 1, .erased_idx = 900}, "waits: node 1"},
+    {{.alive = true}, {.bucket = 1, .alive = true, .change = COPY_GOES}, "waits: node 1"},
+    {{.alive = true}, {.bucket = 1, .alive = true, .change = COPY_COMES}, "waits: node 1"},
+    {{.alive = false}, {.bucket = 1, .erased_idx = 900}, "waits: node 1 is away"},
+    {{.alive = false}, {.bucket = 0}, "gone"},
+    {{.holds_unknown = 1}, {.bucket = 0}, "waits: node 1 is away"},
+};
+
+START_TEST(every_copy_counts)
+{
+    const struct deletion_event event = {
+        .partition = 3,
+        .payload = span_str("{\"command\":\"XDEL\"}"),
+        .metadata = span_str("{\"entry\":812,\"streams\":[{\"stream\":\"a\",\"erased\":[3]}]}")};
+    struct rec_report_node node = cases[_i].node;
+    struct rec_report_replica replica = cases[_i].replica;
+    struct buf nodes = {0};
+    struct buf replicas = {0};
+    struct buf text = {0};
+    json_t *rows = json_array();
+    node.node = replica.node = 1;
+    rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true});
+    rec_pack_report_node(&nodes, &node);
+    rec_pack_report_replica(
+        &replicas, &(struct rec_report_replica){.bucket = 1, .alive = true, .erased_idx = 900});
+    rec_pack_report_replica(&replicas, &replica);
+    ck_assert(deletion_rows_add(rows, &event, NULL));
+    deletion_row_judge(
+        json_array_get(rows, 0),
+        &(struct msg_cluster_reply){.nodes = buf_span(&nodes), .replicas = buf_span(&replicas)}, 2);
+    deletion_row_print_disk(json_array_get(rows, 0), &text);
+    buf_append_zeros(&text, 1);
+    ck_assert_str_eq((char *)text.ptr, cases[_i].text);
+    json_decref(rows);
+    buf_release(&nodes);
+    buf_release(&replicas);
+    buf_release(&text);
+}
+END_TEST
+
+START_TEST(nothing_is_guessed)
+{
+    const struct deletion_event event = {
+        .payload = span_str("{}"),
+        .metadata = span_str("{\"streams\":[{\"stream\":\"a\",\"erased\":[3]}]}")};
+    json_t *rows = json_array();
+    ck_assert(!deletion_rows_add(rows, &event, NULL));
+    ck_assert_uint_eq(json_array_size(rows), 0);
+    json_decref(rows);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("deletion_row");
+    tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
+    tcase_add_test(tcase, nothing_is_guessed);
+    return run_case(tcase);
+}
