@@ -103,6 +103,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['holes', ['bucketd/holes_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['deletion', ['bucketd/deletion_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['full', ['bucketd/full_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['scrub', ['bucketd/scrub_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],

@@ -28,11 +28,18 @@ static uint64_t run_now_ns(struct env *env)
     return run_of_env(env)->now_ns;
 }
 
+static uint64_t run_clock_ms(struct env *env)
+{
+    return run_of_env(env)->clock_ms + run_now_ns(env) / 1000000;
+}
+
 static enum err run_open(struct disk *disk, const char *path, enum open_mode mode,
                          struct file **ret_file)
 {
     struct bucket_run *run = run_of_disk(disk);
     bool index = strstr(path, "idx") != NULL || strstr(path, ".sum") != NULL;
+    if (mode == OPEN_CREATE && run->no_room_in != NULL && strstr(path, run->no_room_in) == path)
+        return ERR_FULL;
     enum err err = run->inner->open(disk, path, mode, ret_file);
     if (mode == OPEN_READ && err == ERR_OK && strstr(path, "data.evts") != NULL)
         run->data_file = *ret_file;
@@ -79,9 +86,15 @@ static enum err run_allocate(struct disk *disk, struct file *file, uint64_t offs
 
 struct bucket_run *bucket_run_new(void)
 {
+    return bucket_run_on(mem_disk_new());
+}
+
+struct bucket_run *bucket_run_on(struct mem_disk *mem)
+{
     struct bucket_run *run = calloc(1, sizeof *run);
     ASSERT(run != NULL);
-    run->mem = mem_disk_new();
+    run->mem = mem;
+    run->clock_ms = 1800000000000;
     run->event_name = "Tested";
     run->inner = run->mem->disk.ops;
     run->disk_ops = *run->inner;
@@ -94,6 +107,7 @@ struct bucket_run *bucket_run_new(void)
     run->env_ops = *run->mem->env.ops;
     run->env_ops.outbox = run_outbox;
     run->env_ops.now_ns = run_now_ns;
+    run->env_ops.clock_ms = run_clock_ms;
     run->mem->env.ops = &run->env_ops;
     run->config = (struct bucket_config){.bucket_count = 1,
                                          .partition_count = 1,

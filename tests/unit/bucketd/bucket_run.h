@@ -15,6 +15,7 @@ struct bucket_run {
     struct bucket *bucket;
     struct buf out;
     uint64_t now_ns;
+    uint64_t clock_ms; /* when now_ns was 0 */
     uint32_t appended;
     const char *event_name; /* of what is appended, and when it says that it happened */
     uint64_t event_ms;
@@ -24,10 +25,13 @@ struct bucket_run {
     uint64_t data_reads;     /* of blocks of such files */
     bool index_unreadable;   /* reads of index files fail */
     bool no_room;            /* writes find none, wherever they go, after the first half */
+    const char *no_room_in;  /* nor do new files whose paths begin so; NULL: none */
 };
 
 /* One partition, small segments; `config` may be changed before bucket_run_open. */
 struct bucket_run *bucket_run_new(void);
+/* The same on this disk, which it takes. */
+struct bucket_run *bucket_run_on(struct mem_disk *mem);
 void bucket_run_open(struct bucket_run *run);
 /* Frees the bucket, keeps the disk. */
 void bucket_run_close(struct bucket_run *run);
