@@ -6,7 +6,9 @@
 #define SHOWN_BYTES_MAX 128u
 
 static const char groups[] = "acknowledging deletes no event here: XACK does the rest";
-static const char stays[] = "events are never deleted, and streams keep their names";
+static const char stays[] = "streams keep their names, and their versions only go on";
+static const char deletes[] = "XDEL, XTRIM and DEL delete in the streams of deletion.streams";
+static const char expires[] = "streams don't expire: deletion.rules removes events by their age";
 static const char search[] = "SCAN lists the names of streams";
 static const char scripts[] = "there are no scripts: WATCH, MULTI and EXEC read, decide and append "
                               "without another writer in between";
@@ -22,29 +24,27 @@ static const char values[] = "only streams are kept here: XADD appends an event,
 static const struct {
     const char *name, *advice;
 } known[] = {
-    {"XACKDEL", groups},    {"DEL", stays},           {"UNLINK", stays},
-    {"XDEL", stays},        {"XDELEX", stays},        {"XTRIM", stays},
-    {"XSETID", stays},      {"EXPIRE", stays},        {"PEXPIRE", stays},
-    {"EXPIREAT", stays},    {"PEXPIREAT", stays},     {"RENAME", stays},
-    {"RENAMENX", stays},    {"FLUSHDB", stays},       {"FLUSHALL", stays},
-    {"KEYS", search},       {"RANDOMKEY", search},    {"EVAL", scripts},
-    {"EVALSHA", scripts},   {"SCRIPT", scripts},      {"FCALL", scripts},
-    {"FUNCTION", scripts},  {"SUBSCRIBE", channels},  {"PSUBSCRIBE", channels},
-    {"PUBLISH", channels},  {"SSUBSCRIBE", channels}, {"SPUBLISH", channels},
-    {"PUBSUB", channels},   {"SAVE", disk},           {"BGSAVE", disk},
-    {"BGREWRITEAOF", disk}, {"LASTSAVE", disk},       {"SHUTDOWN", operators},
-    {"MONITOR", operators}, {"SLOWLOG", operators},   {"LATENCY", operators},
-    {"CLUSTER", cluster},   {"REPLICAOF", cluster},   {"SLAVEOF", cluster},
-    {"FAILOVER", cluster},  {"WAIT", cluster},        {"WAITAOF", cluster},
-    {"ROLE", cluster},      {"READONLY", cluster},    {"SET", values},
-    {"GET", values},        {"SETEX", values},        {"SETNX", values},
-    {"MGET", values},       {"MSET", values},         {"INCR", values},
-    {"DECR", values},       {"APPEND", values},       {"HSET", values},
-    {"HGET", values},       {"HGETALL", values},      {"LPUSH", values},
-    {"RPUSH", values},      {"LPOP", values},         {"RPOP", values},
-    {"BLPOP", values},      {"BRPOP", values},        {"LRANGE", values},
-    {"SADD", values},       {"SMEMBERS", values},     {"ZADD", values},
-    {"ZRANGE", values},
+    {"XACKDEL", groups},      {"XDELEX", deletes},      {"FLUSHDB", deletes},
+    {"FLUSHALL", deletes},    {"EXPIRE", expires},      {"PEXPIRE", expires},
+    {"EXPIREAT", expires},    {"PEXPIREAT", expires},   {"RENAME", stays},
+    {"RENAMENX", stays},      {"XSETID", stays},        {"KEYS", search},
+    {"RANDOMKEY", search},    {"EVAL", scripts},        {"EVALSHA", scripts},
+    {"SCRIPT", scripts},      {"FCALL", scripts},       {"FUNCTION", scripts},
+    {"SUBSCRIBE", channels},  {"PSUBSCRIBE", channels}, {"PUBLISH", channels},
+    {"SSUBSCRIBE", channels}, {"SPUBLISH", channels},   {"PUBSUB", channels},
+    {"SAVE", disk},           {"BGSAVE", disk},         {"BGREWRITEAOF", disk},
+    {"LASTSAVE", disk},       {"SHUTDOWN", operators},  {"MONITOR", operators},
+    {"SLOWLOG", operators},   {"LATENCY", operators},   {"CLUSTER", cluster},
+    {"REPLICAOF", cluster},   {"SLAVEOF", cluster},     {"FAILOVER", cluster},
+    {"WAIT", cluster},        {"WAITAOF", cluster},     {"ROLE", cluster},
+    {"READONLY", cluster},    {"SET", values},          {"GET", values},
+    {"SETEX", values},        {"SETNX", values},        {"MGET", values},
+    {"MSET", values},         {"INCR", values},         {"DECR", values},
+    {"APPEND", values},       {"HSET", values},         {"HGET", values},
+    {"HGETALL", values},      {"LPUSH", values},        {"RPUSH", values},
+    {"LPOP", values},         {"RPOP", values},         {"BLPOP", values},
+    {"BRPOP", values},        {"LRANGE", values},       {"SADD", values},
+    {"SMEMBERS", values},     {"ZADD", values},         {"ZRANGE", values},
 };
 
 void command_print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count)
