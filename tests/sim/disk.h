@@ -85,6 +85,10 @@ void sim_disk_each_file(struct sim_disk *disk,
 struct span sim_disk_peek(struct sim_disk *disk, const char *path);
 /* The same of what a power cut leaves for sure. */
 struct span sim_disk_peek_durable(struct sim_disk *disk, const char *path);
+/* Calls each(ctx, path, bytes) with all that can be read now, and with what else a power cut may
+ * bring back: files whose removal isn't durable, and durable bytes that were written over. */
+void sim_disk_each_content(const struct sim_disk *disk,
+                           void (*each)(void *ctx, const char *path, struct span bytes), void *ctx);
 void sim_disk_flip(struct sim_disk *disk, const char *path, uint64_t offset, uint8_t mask);
 void sim_disk_cut_file(struct sim_disk *disk, const char *path, uint64_t size);
 void sim_disk_remove(struct sim_disk *disk, const char *path);

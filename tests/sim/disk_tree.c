@@ -178,6 +178,44 @@ static void walk(struct sim_disk *disk, uint32_t dir, char *path, size_t len,
     }
 }
 
+struct content_walk {
+    const struct sim_disk *disk;
+    void (*each)(void *ctx, const char *path, struct span bytes);
+    void *ctx;
+    char path[256];
+};
+
+static void walk_content(struct content_walk *walk, uint32_t at, size_t len)
+{
+    const struct inode *inode = &walk->disk->inodes[at];
+    if (!inode->is_dir) {
+        struct span now = span_of(inode->cached, inode->size);
+        struct span durable = span_of(inode->durable, inode->durable_size);
+        walk->each(walk->ctx, walk->path, now);
+        if (!span_equal(now, durable))
+            walk->each(walk->ctx, walk->path, durable);
+        return;
+    }
+    for (unsigned i = 0; i < inode->now.count + inode->kept.count; i++) {
+        bool kept = i >= inode->now.count;
+        const struct dir_entry *entry =
+            kept ? &inode->kept.entries[i - inode->now.count] : &inode->now.entries[i];
+        const struct dir_entry *same = kept ? dir_find(&inode->now, entry->name) : NULL;
+        if (same != NULL && same->inode == entry->inode)
+            continue;
+        int more = snprintf(walk->path + len, sizeof walk->path - len, "%s%s%s", len > 0 ? "/" : "",
+                            entry->name, kept ? " (durable)" : "");
+        ASSERT(more > 0 && len + (size_t)more < sizeof walk->path);
+        walk_content(walk, entry->inode, len + (size_t)more);
+    }
+}
+
+void sim_disk_each_content(const struct sim_disk *disk,
+                           void (*each)(void *ctx, const char *path, struct span bytes), void *ctx)
+{
+    walk_content(&(struct content_walk){.disk = disk, .each = each, .ctx = ctx}, 0, 0);
+}
+
 struct span sim_disk_peek(struct sim_disk *disk, const char *path)
 {
     uint32_t at = tree_find(disk, path, NULL, NULL);

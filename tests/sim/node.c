@@ -524,7 +524,7 @@ static uint64_t env_now(struct env *env)
 
 static uint64_t env_clock_ms(struct env *env)
 {
-    return 1800000000000 + env_now(env) / 1000000;
+    return NODE_EPOCH_MS + node_of(env)->sched->now_ns / MS;
 }
 
 static void env_random(struct env *env, void *to, size_t len)

@@ -13,6 +13,8 @@
 #define NODE_LINKS_MAX 128u
 #define NODE_PEERS_MAX REPLICAS_MAX
 #define NODE_JOBS_MAX  1024u
+/* What wall clocks show when a run begins. They all show the true time. */
+#define NODE_EPOCH_MS 1700000000000ULL
 
 enum node_end { NODE_KILLED, NODE_POWER_CUT, NODE_STOPPED };
 

@@ -145,7 +145,8 @@ static bool on_append_answer(struct cl_request *request, const struct msg *reply
     struct cl_client *client = request->client;
     struct msg_append_req *req = &request->call.msg.u.append_req;
     if (reply->tag == TAG_append_reply) {
-        saw(request, reply->u.append_reply.first_sequence + req->count);
+        if (reply->u.append_reply.count > 0)
+            saw(request, reply->u.append_reply.first_sequence + req->count);
         return false;
     }
     enum err err = (enum err)reply->u.fail_reply.error;
@@ -153,7 +154,7 @@ static bool on_append_answer(struct cl_request *request, const struct msg *reply
         return false;
     if (err_class(err) == ERR_CLASS_UNKNOWN) {
         request->unknown = true;
-        req->flags = APPEND_GIVEN_ID;
+        req->flags = APPEND_GIVEN_ID | (req->flags & APPEND_DELETES);
         oracle_on_resend(client->cluster->oracle, request->tx);
     }
     bool told = err_class(err) == ERR_CLASS_NONE && err != ERR_READ && err != ERR_CORRUPT;
@@ -210,5 +211,6 @@ static void end_request(struct cl_request *request)
     buf_release(&request->events);
     buf_release(&request->guards);
     buf_release(&request->acks);
+    buf_release(&request->deletes);
     free(request);
 }

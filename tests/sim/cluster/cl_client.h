@@ -28,6 +28,9 @@ struct cl_workload {
     uint64_t move_mean_ns;       /* until a subscription is ended and begun anew; 0: never */
     uint64_t patience_ns;        /* for an answer */
     bool groups;                 /* each client has a consumer */
+    uint64_t delete_chance;      /* of an append, to be a deletion; 0: there are none */
+    uint64_t erase_chance;       /* of a deletion, to erase */
+    uint64_t trim_chance;        /* of an event, to trim its stream */
 };
 /* Before it, the swarm's config, clients, storms and ops are drawn. */
 void cl_workload_draw(struct cl_workload *workload, const struct cl_swarm *swarm,

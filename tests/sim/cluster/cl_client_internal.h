@@ -3,6 +3,7 @@
  *   cl_netd.c       its netd: the real router and subscriptions, between links and time
  *   cl_client.c     its users: what they do in each turn, and what they make of answers
  *   cl_requests.c   the requests that they make up
+ *   cl_delete.c     what these delete
  *   cl_subscribe.c  their subscriptions
  *   cl_worker.c     their consumer
  *   cl_finish.c     what they do when faults have ended */
@@ -47,6 +48,7 @@ struct cl_request {
     struct buf events; /* an append's */
     struct buf guards; /* ... streams that it watches */
     struct buf acks;   /* ... an event of a group that it acknowledges */
+    struct buf deletes; /* ... what it deletes */
     bool waits;        /* it failed, and is sent again in the next turn */
     bool unknown;      /* it may be stored, and has been sent again since */
     bool final;        /* one of the end's scans, which are never given up */
@@ -110,6 +112,7 @@ struct cl_client {
     enum cl_finish finish;
     uint32_t finish_reads;                     /* made so far */
     uint32_t finish_replica, finish_partition; /* whose log is read next */
+    uint64_t finish_events;                    /* committed when it began with the logs */
 };
 
 static inline uint64_t client_now(const struct cl_client *client)
@@ -146,6 +149,13 @@ struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream);
 struct cl_request *request_invent_read(struct cl_client *client);
 /* All that is committed of a partition. */
 struct cl_request *request_new_log_scan(struct cl_client *client, uint32_t partition);
+
+/* --- cl_delete.c --- */
+/* The one event of this transaction becomes a deletion. */
+void delete_invent(struct cl_client *client, struct tx *tx, uint32_t stream);
+/* Event `i` gets its marks, and may trim its stream. */
+void delete_prepare_event(struct cl_client *client, struct tx *tx, uint32_t i);
+void delete_pack_asks(const struct model *model, const struct tx *tx, struct buf *out);
 
 /* --- cl_subscribe.c --- */
 void subscriptions_init(struct cl_client *client);

@@ -6,8 +6,8 @@
 #include "tests/sim/cluster/model.h"
 
 static void add_name(const struct model *model, struct prng *prng, struct buf *words);
-static bool passes(const struct model *model, const struct filter *filter, uint32_t partition,
-                   uint64_t sequence);
+static bool passes(const struct model *model, const struct filter *filter,
+                   const struct tx_event *event, struct span name);
 
 const struct filter *model_keep_filter(struct model *model, struct span packed)
 {
@@ -67,24 +67,30 @@ static void add_name(const struct model *model, struct prng *prng, struct buf *w
     rec_pack_filter_word(words, &(struct rec_filter_word){.is_name = true, .text = name});
 }
 
-uint64_t model_count_passing(const struct model *model, const struct filter *filter,
-                             uint32_t partition, uint32_t stream, uint64_t from, uint64_t end)
+struct passing model_count_passing(const struct model *model, const struct filter *filter,
+                                   uint32_t partition, uint32_t stream, uint64_t from, uint64_t end)
 {
     const uint64_t *sequences =
         stream == NO_STREAM ? NULL : model->slots[model->streams[stream].slot].sequences;
-    uint64_t count = 0;
-    for (uint64_t at = from; at < end; at++)
-        count += passes(model, filter, partition, sequences != NULL ? sequences[at] : at);
+    struct passing count = {0};
+    for (uint64_t at = from; at < end; at++) {
+        struct slot slot =
+            model->partitions[partition].slots[sequences != NULL ? sequences[at] : at];
+        const struct tx *tx = model->txs[slot.tx];
+        const struct tx_event *event = &tx->events[slot.event];
+        bool whole = passes(model, filter, event, tx_bytes(tx, event->name_at, event->name_len));
+        bool emptied = whole;
+        if (event->doubtful || event_is_deleted(event, NEVER - 1))
+            emptied = passes(model, filter, event, span_str(ERASED_NAME));
+        count.least += whole && emptied && (stream == NO_STREAM || event->trimmed_at == NEVER);
+        count.most += whole || emptied;
+    }
     return count;
 }
 
-static bool passes(const struct model *model, const struct filter *filter, uint32_t partition,
-                   uint64_t sequence)
+static bool passes(const struct model *model, const struct filter *filter,
+                   const struct tx_event *event, struct span name)
 {
-    struct slot slot = model->partitions[partition].slots[sequence];
-    const struct tx *tx = model->txs[slot.tx];
-    const struct tx_event *event = &tx->events[slot.event];
     const struct model_stream *stream = &model->streams[event->stream];
-    return filter_passes(filter, span_of(stream->name, stream->name_len),
-                         tx_bytes(tx, event->name_at, event->name_len));
+    return filter == NULL || filter_passes(filter, span_of(stream->name, stream->name_len), name);
 }

@@ -5,12 +5,13 @@
 #define FINAL_READS 12u
 
 static bool all_have_appended(const struct cl_client *client);
+static void begin_logs(struct cl_client *client);
+static uint64_t count_committed(const struct cl_client *client);
 static void read_next_log(struct cl_client *client);
 
 void cl_client_finish(struct cl_client *client)
 {
     client->finish = FINISH_OUTCOMES;
-    client->finish_partition = client->cluster->swarm.config.bucket;
     netd_reach(client, CL_NO_NODE);
     client_plan_turn(client, MS);
 }
@@ -33,13 +34,16 @@ void finish_turn(struct cl_client *client)
         if (client->finish_reads++ < FINAL_READS)
             client_send(client, request_invent_read(client));
         else
-            client->finish = FINISH_LOGS;
+            begin_logs(client);
         return;
     case FINISH_LOGS:
         read_next_log(client);
         return;
-    case FINISH_NOT:
     case FINISH_DONE:
+        if (client->finish_events != count_committed(client)) /* a rule by age has deleted */
+            begin_logs(client);
+        return;
+    case FINISH_NOT:
         return;
     }
 }
@@ -52,6 +56,25 @@ static bool all_have_appended(const struct cl_client *client)
             return false;
     }
     return true;
+}
+
+static void begin_logs(struct cl_client *client)
+{
+    client->finish = FINISH_LOGS;
+    client->finish_replica = 0;
+    client->finish_partition = client->cluster->swarm.config.bucket;
+    client->finish_events = count_committed(client);
+    client->worker.drained = 0;
+    client->worker.drains = false;
+}
+
+static uint64_t count_committed(const struct cl_client *client)
+{
+    uint64_t count = 0;
+    for (uint32_t p = 0; p < client->model->partition_count && client->workload->delete_chance > 0;
+         p++)
+        count += oracle_committed(client->cluster->oracle, p);
+    return count;
 }
 
 /* The clients share the replicas. Each is read while its client reaches no other. */
@@ -79,6 +102,7 @@ static void read_next_log(struct cl_client *client)
 bool cl_client_idle(const struct cl_client *client)
 {
     return client->finish == FINISH_DONE && client->request_count == 0 &&
+           client->finish_events == count_committed(client) &&
            subscriptions_find_behind(client) == NULL && worker_is_idle(client);
 }
 

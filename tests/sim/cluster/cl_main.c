@@ -243,7 +243,7 @@ static bool search_plant(const struct arguments *args, int plant)
      * only takes longer. */
     static const uint64_t first_seeds[PLANT_COUNT] = {
         [PLANT_TRUST_COMMITTED] = 440,
-        [PLANT_TERMS_NOT_COMPARED] = 560,
+        [PLANT_TERMS_NOT_COMPARED] = 914,
     };
     struct cl_options options = args->options;
     options.plant = plant;
@@ -281,6 +281,8 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
            sum->notices, oracle->elections);
     printf("lists=%lu changes=%lu one_to_three=%lu released=%lu\n", sum->lists, oracle->changes,
            oracle->one_to_three, oracle->released);
+    printf("deletions=%lu emptied=%lu searches=%lu\n", oracle->deletions, oracle->emptied,
+           oracle->searches);
     printf("ops=%lu acked_txs=%lu acked_events=%lu refusals=%lu unknown=%lu reads=%lu shown=%lu "
            "tails=%lu group_answers=%lu; "
            "node-hours per minute of CPU: %.1f, operations per second of CPU: %.0f\n",

@@ -27,6 +27,7 @@ struct oracle *oracle_new(struct cluster *cluster)
     oracle->prng = prng_fork(&cluster->prng);
     oracle->partition_count = config->partition_count;
     model_init(&oracle->model, &cluster->trace, config->partition_count);
+    oracle->model.rules = &config->rules;
     cl_workload_add_streams(&oracle->model, &cluster->swarm, &oracle->prng);
     oracle->partitions = calloc(config->partition_count, sizeof *oracle->partitions);
     ASSERT(oracle->partitions != NULL);
@@ -65,6 +66,7 @@ void oracle_free(struct oracle *oracle)
     free(oracle->txs);
     free(oracle->claims);
     free(oracle->reads);
+    buf_release(&oracle->erasures);
     free(oracle);
 }
 
@@ -123,6 +125,8 @@ void oracle_on_start(struct oracle *oracle, uint32_t node)
 {
     if (!oracle_failed(oracle))
         oracle_log_start(oracle, node);
+    if (!oracle_failed(oracle) && has_deletions(oracle))
+        oracle_delete_step(oracle, node, false);
 }
 
 void oracle_on_end(struct oracle *oracle, uint32_t node, enum node_end how)
@@ -136,9 +140,13 @@ void oracle_on_end(struct oracle *oracle, uint32_t node, enum node_end how)
 
 void oracle_after_step(struct oracle *oracle, uint32_t node)
 {
-    oracle->nodes[node].turns++;
+    struct oracle_node *self = &oracle->nodes[node];
+    bool damaged = self->state.damaged;
+    self->turns++;
     if (!oracle_failed(oracle))
         oracle_log_step(oracle, node);
+    if (!oracle_failed(oracle) && has_deletions(oracle) && self->runs)
+        oracle_delete_step(oracle, node, damaged && !self->state.damaged);
 }
 
 void oracle_on_peer_message(struct oracle *oracle, uint32_t from, uint32_t to,
@@ -272,6 +280,7 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
     const struct replica_state *state = &oracle->nodes[node].state;
     op->arrived_ns = oracle_now(oracle);
     op->low = oracle->partitions[op->partition].committed;
+    op->node_low = oracle->nodes[node].marks[op->partition];
     op->last_idx = state->last_idx;
     op->term = state->role == ROLE_LEADER ? state->term : 0;
     return op;
@@ -396,4 +405,6 @@ void oracle_at_rest(struct oracle *oracle)
         oracle_read_at_rest(oracle);
     if (!oracle_failed(oracle))
         oracle_groups_at_rest(oracle);
+    if (!oracle_failed(oracle) && has_deletions(oracle))
+        oracle_delete_at_rest(oracle);
 }

@@ -7,6 +7,7 @@
  *   cl_oracle_append.c  transactions: acknowledged, refused, unknown; their order in time
  *   cl_oracle_read.c    reads, watermarks, followers
  *   cl_oracle_groups.c  consumer groups
+ *   cl_oracle_delete.c  what is shown of deleted events, and what is left of them on disks
  *   cl_oracle_rewind.c  old copies of all disks are put back
  *
  * `committed` of a partition is the number of its events that some replica has committed; it is
@@ -33,6 +34,7 @@ struct oracle_op {
     const struct filter *filter; /* NULL: none */
     uint64_t arrived_ns;
     uint64_t low;      /* committed events of its partition when it came */
+    uint64_t node_low; /* ... those that this node had committed */
     uint64_t last_idx; /* of the node's log when it came */
     uint64_t term;     /* in which the node led when it came; 0: it didn't */
     bool tx_was_acked; /* before it came */
@@ -64,6 +66,7 @@ struct oracle_tx {
     uint32_t stored_by; /* attempt + 1, as its answer says; 0: not known */
     uint64_t maybe;     /* bit i: attempt i may have had its effect; those from 63 on share one */
     uint64_t low;       /* committed events of its partition when its first attempt came */
+    uint64_t came_ns;   /* ... and the time */
     bool checked;       /* its place was compared with low */
     bool old;           /* sent before old copies of the disks were put back */
     bool acks;          /* it acknowledges an event of a group */
@@ -83,6 +86,10 @@ struct oracle_read {
     bool more; /* of a version or sequence: present; of a list of streams: listed */
     uint64_t first, found, watermark;
     uint64_t next; /* of a scan: where it says to go on */
+    bool passed_over; /* by a subscription */
+    uint64_t begin;   /* of a stream: its first version, as the answer says */
+    /* Committed events of its partition when the answer left: at its node, and anywhere. */
+    uint64_t node_high, high;
 };
 
 struct oracle_entry {
@@ -135,10 +142,13 @@ struct oracle_node {
     uint64_t settled_term;       /* the last term that it led with an entry committed */
     uint64_t *covered;           /* by partition: read at the end, from its first event on */
     bool was_damaged, was_wiped; /* at any time */
+    /* When its disk was last searched for marks: up to which erasure, and in which boot. */
+    uint64_t searched_idx, searched_boots;
 };
 
 struct oracle_mark {
     uint64_t time_ns, count;
+    uint64_t idx; /* committed then */
 };
 
 struct oracle_partition {
@@ -148,6 +158,7 @@ struct oracle_partition {
     struct oracle_mark *marks;
     uint64_t mark_count, mark_cap;
     struct buf fates[CL_GROUPS]; /* of its events */
+    uint64_t deletions_judged;   /* versions of its `$deletions` */
 };
 
 struct oracle {
@@ -171,6 +182,8 @@ struct oracle {
     struct oracle_read *reads;
     uint32_t read_count, read_cap;
     struct buf givings;
+    struct buf erasures;          /* uint64_t: for each that is known, its idx at the latest */
+    uint64_t resting_ns;          /* since when only erasures are waited for; 0: not yet */
     uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
     struct prng prng;
     struct oracle_totals totals;
@@ -231,9 +244,28 @@ void oracle_append_answered(struct oracle *oracle, const struct oracle_op *op,
                             const struct msg_append_reply *reply);
 void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
                           const struct msg_fail_reply *reply);
-/* An answer showed this event. */
-void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event);
+/* An answer showed this event. The node had committed `low` events of the partition before. */
+void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event,
+                      uint64_t low);
 void oracle_append_at_rest(struct oracle *oracle);
+
+/* --- cl_oracle_delete.c --- */
+static inline bool has_deletions(const struct oracle *oracle)
+{
+    return oracle->cluster->swarm.faults[CL_DELETE];
+}
+/* As oracle_see_event: `event` is event i of the transaction. */
+void oracle_delete_see(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event,
+                       struct tx *tx, uint32_t i, uint64_t low);
+void oracle_delete_answered(struct oracle *oracle, const struct oracle_op *op,
+                            const struct msg_append_reply *reply);
+/* Whether it is deleted by what is committed now, or the log isn't known far enough to tell. */
+bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint32_t stream,
+                           uint64_t position);
+/* After a turn of the node. repaired: it has repaired its log in this turn. */
+void oracle_delete_step(struct oracle *oracle, uint32_t node, bool repaired);
+void oracle_delete_rewind(struct oracle *oracle);
+void oracle_delete_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_groups.c --- */
 void oracle_groups_release(struct oracle *oracle);

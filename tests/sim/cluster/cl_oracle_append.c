@@ -7,6 +7,10 @@
 #include "bucketd/core/log/format.h"
 #include "common/assert.h"
 
+static void on_stored(struct oracle *oracle, const struct oracle_op *op,
+                      const struct msg_append_reply *reply);
+static void on_nothing_deleted(struct oracle *oracle, const struct oracle_op *op,
+                               const struct msg_append_reply *reply);
 static bool is_young(const struct oracle *oracle, uint32_t index);
 static bool came_before_it(struct oracle *oracle, const struct oracle_op *op);
 static bool refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op, enum err err);
@@ -49,6 +53,7 @@ void oracle_append_arrives(struct oracle *oracle, struct oracle_op *op,
     if (own->attempts++ == 0) {
         own->client = op->client;
         own->low = op->low;
+        own->came_ns = op->arrived_ns;
         own->acks = op->acks;
     }
     if (tx->invalid || tx->copy_of != NO_TX)
@@ -60,6 +65,19 @@ void oracle_append_arrives(struct oracle *oracle, struct oracle_op *op,
 
 void oracle_append_answered(struct oracle *oracle, const struct oracle_op *op,
                             const struct msg_append_reply *reply)
+{
+    bool deletes = oracle->model.txs[op->tx]->deletes;
+    if (deletes && reply->count == 0) {
+        on_nothing_deleted(oracle, op, reply);
+        return;
+    }
+    on_stored(oracle, op, reply);
+    if (deletes && !oracle_failed(oracle))
+        oracle_delete_answered(oracle, op, reply);
+}
+
+static void on_stored(struct oracle *oracle, const struct oracle_op *op,
+                      const struct msg_append_reply *reply)
 {
     struct model *model = &oracle->model;
     struct tx *tx = model->txs[op->tx];
@@ -123,6 +141,21 @@ void oracle_append_answered(struct oracle *oracle, const struct oracle_op *op,
 }
 
 /* --- refusals --- */
+
+/* Like a refusal, it rests on what is stored. */
+static void on_nothing_deleted(struct oracle *oracle, const struct oracle_op *op,
+                               const struct msg_append_reply *reply)
+{
+    const struct tx *tx = oracle->model.txs[op->tx];
+    if (reply->deleted != 0 || (tx->placed && !came_before_it(oracle, op))) {
+        oracle_fail(oracle, "deletions", "node %u: tx %u is %s, and the answer says 0 and %lu",
+                    op->node, op->tx, tx->placed ? "stored" : "not stored", reply->deleted);
+        return;
+    }
+    settle(oracle, op, true);
+    check_tail_committed(oracle, op);
+    add_claim(oracle, op, ERR_OK, span_str("nothing is to be deleted"));
+}
 
 void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
                           const struct msg_fail_reply *reply)
@@ -270,7 +303,8 @@ static void add_claim(struct oracle *oracle, const struct oracle_op *op, enum er
 
 /* --- what is stored --- */
 
-void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event)
+void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event,
+                      uint64_t low)
 {
     struct tx *tx;
     uint32_t i;
@@ -282,8 +316,11 @@ void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_sto
                     node, event->partition, event->sequence, mark);
     if (!oracle_failed(oracle))
         model_see(&oracle->model, event);
-    if (!oracle_failed(oracle) && model_match(&oracle->model, event, &tx, &i))
-        check_place(oracle, node, tx);
+    if (oracle_failed(oracle) || !model_match(&oracle->model, event, &tx, &i))
+        return;
+    check_place(oracle, node, tx);
+    if (has_deletions(oracle))
+        oracle_delete_see(oracle, node, event, tx, i, low);
 }
 
 /* What came when so many events were committed can't stand before them. */
@@ -315,7 +352,7 @@ void oracle_append_at_rest(struct oracle *oracle)
     }
     for (uint32_t i = 0; i < model->tx_count && !oracle_failed(oracle); i++) {
         const struct tx *tx = model->txs[i];
-        if (tx->placed && !tx->acked && !oracle_tx_of(oracle, i)->old)
+        if (tx->placed && !tx->acked && !tx->by_rule && !oracle_tx_of(oracle, i)->old)
             oracle_fail(oracle, "outcomes",
                         "tx %u is stored at p%u seq %lu, and its client was "
                         "never told",
@@ -360,7 +397,7 @@ static bool may_be_late(const struct oracle *oracle, const struct tx *tx)
 {
     const bool *faults = oracle->cluster->swarm.faults;
     bool refusable = faults[CL_READ_ERROR] || faults[CL_ROT] || tx->guard_count > 0 ||
-                     oracle->txs[tx->index].acks;
+                     oracle->txs[tx->index].acks || tx->deletes;
     for (uint32_t i = 0; i < tx->count; i++)
         refusable = refusable || tx->events[i].expect != EXPECT_ANY;
     return refusable && oracle->txs[tx->index].attempts > 1;
@@ -377,15 +414,17 @@ static void check_client_order(struct oracle *oracle)
             const struct tx *tx = model->txs[log->slots[at].tx];
             const struct oracle_tx *own = oracle_tx_of(oracle, tx->index);
             uint32_t client = own->client;
+            at += tx->count;
+            if (tx->by_rule)
+                continue;
             bool late = tx->index + 1 < last[client] && !own->old && !own->resent;
             if (late && !may_be_late(oracle, tx))
                 oracle_fail(oracle, "client order",
                             "p%u: client %u sent tx %u before tx %u, and it "
                             "stands behind it at seq %lu",
-                            p, client, tx->index, last[client] - 1, at);
+                            p, client, tx->index, last[client] - 1, tx->first_seq);
             if (!late)
                 last[client] = tx->index + 1;
-            at += tx->count;
         }
     }
 }

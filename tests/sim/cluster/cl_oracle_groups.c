@@ -27,11 +27,14 @@ struct giving {
     struct group_place place;
     uint64_t from; /* behind the event of its partition key that stood before it in the answer */
     uint64_t time_ns;
+    uint64_t committed; /* events of its partition then */
 };
 
 static struct fate *fate_of(struct oracle *oracle, enum cl_group group, struct group_place place);
 static void note_ack(struct oracle *oracle, enum cl_group group, struct group_place place);
 static void judge_events(struct oracle *oracle, const struct oracle_op *op, struct span found);
+static void judge_not_deleted(struct oracle *oracle, const struct oracle_op *op,
+                              const struct rec_stored_event *event);
 static void judge_given(struct oracle *oracle, const struct oracle_op *op,
                         struct group_place place);
 static void judge_lease(struct oracle *oracle, const struct oracle_op *op,
@@ -50,6 +53,14 @@ static bool is_loose(const struct oracle *oracle, const struct oracle_op *op,
                      const struct fate *fate)
 {
     return fate->loose || (oracle->loosened[op->group] & fate->consumers) != 0;
+}
+
+/* A deleted event counts as acknowledged. */
+static bool may_be_deleted(const struct oracle *oracle, enum cl_group group,
+                           struct group_place place)
+{
+    return oracle_may_be_deleted(oracle, place.partition,
+                                 group == CL_GROUP_OF_STREAM ? 0 : NO_STREAM, place.number);
 }
 
 static const struct tx *tx_at(const struct oracle *oracle, uint32_t partition, uint64_t sequence)
@@ -136,7 +147,8 @@ void oracle_acks_stored(struct oracle *oracle, const struct oracle_op *op)
 bool oracle_acks_may_fail(struct oracle *oracle, const struct oracle_op *op)
 {
     const struct fate *fate = fate_of(oracle, op->group, op->place);
-    return fate->acks > 1 || is_loose(oracle, op, fate) || is_blind(oracle);
+    return fate->acks > 1 || is_loose(oracle, op, fate) || is_blind(oracle) ||
+           may_be_deleted(oracle, op->group, op->place);
 }
 
 void oracle_group_answered(struct oracle *oracle, const struct oracle_op *op,
@@ -169,6 +181,19 @@ void oracle_group_failed(struct oracle *oracle, const struct oracle_op *op,
                     (const char *)reply->text.ptr);
 }
 
+/* Events of a partition that were committed before the request came. A leader has them all. */
+static uint64_t committed_at(const struct oracle *oracle, uint32_t partition,
+                             const struct oracle_op *op)
+{
+    if (!has_deletions(oracle) || partition >= oracle->partition_count)
+        return 0;
+    const struct oracle_partition *p = &oracle->partitions[partition];
+    uint64_t at = p->mark_count;
+    while (at > 0 && p->marks[at - 1].time_ns >= op->arrived_ns)
+        at--;
+    return at == 0 ? 0 : p->marks[at - 1].count;
+}
+
 static void judge_events(struct oracle *oracle, const struct oracle_op *op, struct span found)
 {
     const struct model_stream *streams = oracle->model.streams;
@@ -180,12 +205,14 @@ static void judge_events(struct oracle *oracle, const struct oracle_op *op, stru
             event.stream = span_of(streams[0].name, streams[0].name_len);
             event.partition_key = streams[0].key;
         }
-        oracle_see_event(oracle, op->node, &event);
+        oracle_see_event(oracle, op->node, &event,
+                         committed_at(oracle, (uint32_t)event.partition, op));
         if (oracle_failed(oracle))
             return;
         uint32_t stream = model_find_stream(&oracle->model, &event.partition_key, event.stream);
         struct giving giving = {op->group, cl_group_place(op->group, &event), behind[stream],
-                                oracle_now(oracle)};
+                                oracle_now(oracle), oracle->partitions[event.partition].committed};
+        judge_not_deleted(oracle, op, &event);
         if (!cl_group_shows(&oracle->model, op->group, stream) || event.sequence < giving.from)
             oracle_fail(oracle, "groups", "group %d gives p%lu seq %lu: not its own, or too late",
                         op->group, event.partition, event.sequence);
@@ -201,6 +228,18 @@ static void judge_events(struct oracle *oracle, const struct oracle_op *op, stru
     }
 }
 
+static void judge_not_deleted(struct oracle *oracle, const struct oracle_op *op,
+                              const struct rec_stored_event *event)
+{
+    uint32_t i;
+    const struct tx *tx = model_find_event(&oracle->model, &event->event_id, &i);
+    uint64_t low = committed_at(oracle, tx->partition, op);
+    bool trimmed = op->group == CL_GROUP_OF_STREAM && tx->events[i].trimmed_at <= low;
+    if ((trimmed || tx->events[i].erased_at <= low) && !is_blind(oracle))
+        oracle_fail(oracle, "groups", "node %u, group %d gives p%lu seq %lu, which is %s", op->node,
+                    op->group, event->partition, event->sequence, trimmed ? "trimmed" : "erased");
+}
+
 static void judge_given(struct oracle *oracle, const struct oracle_op *op, struct group_place place)
 {
     const struct fate *fate = fate_of(oracle, op->group, place);
@@ -209,7 +248,8 @@ static void judge_given(struct oracle *oracle, const struct oracle_op *op, struc
     cl_group_print_key(&oracle->model, op->group, &key);
     const struct group *group = groups_find(committed, buf_span(&key), span_str(CL_GROUP_NAME));
     buf_release(&key);
-    if (fate->acks == 0 && (group == NULL || group_find_pending(group, place) == NULL))
+    if (fate->acks == 0 && (group == NULL || group_find_pending(group, place) == NULL) &&
+        !may_be_deleted(oracle, op->group, place))
         inside_fail(oracle, "groups", "node %u, group %d gives p%u #%lu, and hasn't committed that",
                     op->node, op->group, place.partition, place.number);
     if (fate->acknowledged_ns != 0 && fate->acknowledged_ns < op->arrived_ns)
@@ -290,6 +330,7 @@ static void judge_order(struct oracle *oracle, const struct giving *giving)
         const struct fate *fate = fate_of(oracle, giving->group, (struct group_place){p, at});
         if ((fate->acks == 0 || fate->first_ack_ns > giving->time_ns) &&
             uuid_equal(&tx_at(oracle, p, at)->key, key) &&
+            !event_is_deleted(event_at(oracle, p, at), giving->committed) &&
             cl_group_shows(&oracle->model, giving->group, event_at(oracle, p, at)->stream))
             oracle_fail(oracle, "group order",
                         "group %d gives p%u seq %lu before seq %lu is acknowledged", giving->group,
@@ -303,7 +344,7 @@ static void judge_rest(struct oracle *oracle, enum cl_group group, uint32_t part
         const struct tx_event *event = event_at(oracle, partition, at);
         struct group_place place = {partition, group == CL_GROUP_OF_STREAM ? event->version : at};
         if (cl_group_shows(&oracle->model, group, event->stream) && !oracle_failed(oracle) &&
-            fate_of(oracle, group, place)->acks == 0)
+            fate_of(oracle, group, place)->acks == 0 && !event_is_deleted(event, NEVER - 1))
             oracle_fail(oracle, "groups", "group %d has left out p%u seq %lu", group, partition,
                         at);
     }

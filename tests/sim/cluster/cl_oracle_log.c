@@ -439,7 +439,8 @@ static void grow_partition(struct oracle *oracle, uint32_t partition, uint64_t c
     struct oracle_partition *p = &oracle->partitions[partition];
     p->committed = count;
     p->marks = oracle_grow(p->marks, &p->mark_cap, p->mark_count, sizeof *p->marks);
-    p->marks[p->mark_count++] = (struct oracle_mark){oracle_now(oracle), count};
+    p->marks[p->mark_count++] =
+        (struct oracle_mark){oracle_now(oracle), count, oracle_commit_idx(oracle)};
 }
 
 /* An entry that is committed for the first time is on the disks of a quorum. */

@@ -15,8 +15,12 @@ static void check_get(struct oracle *oracle, const struct oracle_op *op, uint64_
                       const struct rec_stored_event *event);
 static void cover(struct oracle *oracle, const struct oracle_op *op, uint64_t first,
                   uint64_t count);
-static void keep(struct oracle *oracle, const struct oracle_read *read);
+static void keep(struct oracle *oracle, struct oracle_read *read);
 static void judge(struct oracle *oracle, const struct oracle_read *read);
+static void judge_passed_over(struct oracle *oracle, const struct oracle_read *read,
+                              uint64_t there);
+static void judge_begin(struct oracle *oracle, const struct oracle_read *read);
+static void judge_scan(struct oracle *oracle, const struct oracle_read *read, uint64_t there);
 static void judge_filtered(struct oracle *oracle, const struct oracle_read *read, bool any,
                            uint64_t first, uint64_t last);
 static void judge_number(struct oracle *oracle, const struct oracle_read *read, uint64_t there);
@@ -31,7 +35,7 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
     uint64_t count = 0, first = 0, at = 0, newest = 0;
     bool stream = op->tag == TAG_scan_stream_req;
     while (rec_next_stored_event(&list, &event) == ERR_OK && !oracle_failed(oracle)) {
-        oracle_see_event(oracle, op->node, &event);
+        oracle_see_event(oracle, op->node, &event, max_u64(op->node_low, reply->watermark));
         uint64_t position = stream ? event.version : event.sequence;
         bool follows = op->reverse ? position < at : position > at;
         if (op->filter != NULL && !filter_passes(op->filter, event.stream, event.name))
@@ -64,6 +68,7 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
         .op = *op, .more = reply->more, .found = count, .watermark = reply->watermark};
     read.first = first;
     read.next = reply->next;
+    read.begin = reply->first;
     if (op->tag == TAG_get_req) {
         check_get(oracle, op, count, &event);
     } else {
@@ -93,6 +98,7 @@ void oracle_read_number(struct oracle *oracle, const struct oracle_op *op,
     keep(oracle, &(struct oracle_read){.op = *op,
                                        .more = reply->present,
                                        .first = reply->value,
+                                       .begin = reply->first,
                                        .watermark = reply->watermark});
 }
 
@@ -143,7 +149,7 @@ void oracle_on_told(struct oracle *oracle, uint32_t client, const struct msg *re
                     const struct msg *reply, uint64_t least)
 {
     uint64_t watermark = UINT64_MAX;
-    if (reply->tag == TAG_append_reply) {
+    if (reply->tag == TAG_append_reply && reply->u.append_reply.count > 0) {
         const struct tx *tx = model_find_tx(&oracle->model, &request->u.append_req.transaction_id);
         if (!tx->placed || tx->first_seq != reply->u.append_reply.first_sequence)
             oracle_fail(oracle, "answers", "client %u is told that tx %u is at seq %lu; it isn't",
@@ -171,8 +177,9 @@ void oracle_on_passed_over(struct oracle *oracle, const struct filter *filter, u
                            .to = end - 1,
                            .filter = filter};
     if (from < end)
-        keep(oracle, &(struct oracle_read){
-                         .op = op, .next = end, .watermark = oracle_committed(oracle, partition)});
+        keep(oracle, &(struct oracle_read){.op = op,
+                                           .passed_over = true,
+                                           .watermark = oracle_committed(oracle, partition)});
 }
 
 /* --- watermarks --- */
@@ -270,9 +277,14 @@ static void cover(struct oracle *oracle, const struct oracle_op *op, uint64_t fi
         *covered = max_u64(*covered, first + count);
 }
 
-static void keep(struct oracle *oracle, const struct oracle_read *read)
+/* A deletion hides events below any watermark, so the log must be known up to the answer's time. */
+static void keep(struct oracle *oracle, struct oracle_read *read)
 {
-    if (oracle->model.partitions[read->op.partition].known >= read->watermark) {
+    uint32_t partition = read->op.partition;
+    read->node_high = max_u64(oracle->nodes[read->op.node].marks[partition], read->watermark);
+    read->high = max_u64(oracle->partitions[partition].committed, read->watermark);
+    if (oracle->model.partitions[partition].known >=
+        (has_deletions(oracle) ? read->high : read->watermark)) {
         judge(oracle, read);
         return;
     }
@@ -305,19 +317,54 @@ static void judge(struct oracle *oracle, const struct oracle_read *read)
         judge_list(oracle, read);
         return;
     }
-    if (op->tag == TAG_version_req || op->tag == TAG_sequence_req) {
-        judge_number(oracle, read, there);
+    if (read->passed_over) {
+        judge_passed_over(oracle, read, there);
         return;
     }
-    uint64_t first = op->from, last = op->to;
-    bool any = there > 0;
-    if (op->reverse) {
-        first = any ? min_u64(op->from, there - 1) : 0;
-        any = any && first >= op->to;
-    } else {
-        last = any ? min_u64(op->to, there - 1) : 0;
-        any = any && op->from <= last;
-    }
+    if (stream)
+        judge_begin(oracle, read);
+    if (op->tag == TAG_version_req || op->tag == TAG_sequence_req)
+        judge_number(oracle, read, there);
+    else
+        judge_scan(oracle, read, there);
+}
+
+static void judge_passed_over(struct oracle *oracle, const struct oracle_read *read, uint64_t there)
+{
+    const struct oracle_op *op = &read->op;
+    if (op->to >= there || model_count_passing(&oracle->model, op->filter, op->partition,
+                                               op->stream, op->from, op->to + 1)
+                                   .least > 0)
+        oracle_fail(oracle, "subscriptions", "p%u, stream %d: %lu..%lu of %lu are passed over",
+                    op->partition, (int)op->stream, op->from, op->to, there);
+}
+
+/* The stream began there at some time between the request and the answer. */
+static void judge_begin(struct oracle *oracle, const struct oracle_read *read)
+{
+    const struct oracle_op *op = &read->op;
+    const struct model *model = &oracle->model;
+    uint64_t least = model_stream_first(model, op->stream, max_u64(op->node_low, read->watermark));
+    uint64_t most = model_stream_first(model, op->stream, read->node_high);
+    bool empty_range =
+        op->tag == TAG_scan_stream_req && (op->reverse ? op->from < op->to : op->from > op->to);
+    if (((read->begin < least && !empty_range) || read->begin > most) && !oracle->cluster->crippled)
+        oracle_fail(oracle, "first",
+                    "node %u, p%u %s: the first version is said to be %lu; it has committed "
+                    "%lu..%lu",
+                    op->node, op->partition, model->streams[op->stream].name, read->begin, least,
+                    most);
+}
+
+static void judge_scan(struct oracle *oracle, const struct oracle_read *read, uint64_t there)
+{
+    const struct oracle_op *op = &read->op;
+    const struct model *model = &oracle->model;
+    bool stream = op->tag == TAG_scan_stream_req;
+    uint64_t low = max_u64(op->reverse ? op->to : op->from, read->begin);
+    uint64_t high = min_u64(op->reverse ? op->from : op->to, there - 1);
+    uint64_t first = op->reverse ? high : low, last = op->reverse ? low : high;
+    bool any = there > 0 && low <= high;
     uint64_t end = op->reverse ? read->first - read->found + 1 : read->first + read->found - 1;
     /* In front of damage a chunk may end anywhere, and say that more follows. */
     if (read->more && oracle->nodes[op->node].was_damaged)
@@ -344,7 +391,8 @@ static void judge_filtered(struct oracle *oracle, const struct oracle_read *read
 {
     const struct oracle_op *op = &read->op;
     uint32_t stream = op->tag == TAG_scan_stream_req ? op->stream : NO_STREAM;
-    uint64_t looked = 0, passing = 0;
+    uint64_t looked = 0;
+    struct passing passing = {0};
     bool right = !any && !read->more;
     if (any && op->reverse) {
         looked = first - (read->more ? read->next : last - 1);
@@ -359,17 +407,17 @@ static void judge_filtered(struct oracle *oracle, const struct oracle_read *read
             passing = model_count_passing(&oracle->model, op->filter, op->partition, stream, first,
                                           read->next);
     }
-    if (!right || passing != read->found)
+    if (!right || read->found < passing.least || read->found > passing.most)
         oracle_fail(oracle, "filters",
                     "node %u, p%u: a scan %lu..%lu with a filter below %lu answers %lu events and "
                     "says to go on at %lu, more=%d: of those %lu pass %lu",
                     op->node, op->partition, op->from, op->to, read->watermark, read->found,
-                    read->next, read->more, looked, passing);
+                    read->next, read->more, looked, passing.least);
 }
 
 static void judge_number(struct oracle *oracle, const struct oracle_read *read, uint64_t there)
 {
-    if (read->more != (there > 0) || (there > 0 && read->first != there - 1))
+    if (read->more != (there > read->begin) || (read->more && read->first != there - 1))
         oracle_fail(oracle, "slices",
                     "node %u, p%u: %lu events below %lu, but the last is said to "
                     "be %lu%s",
@@ -382,8 +430,12 @@ static void judge_list(struct oracle *oracle, const struct oracle_read *read)
 {
     const struct oracle_op *op = &read->op;
     uint64_t before = op->mode == READ_STRONG ? op->low : op->need;
-    bool must = model_stream_count(&oracle->model, op->stream, before) > 0;
-    bool may = model_stream_count(&oracle->model, op->stream, read->watermark) > 0;
+    const struct model *model = &oracle->model;
+    bool written = op->stream < model->written_count;
+    bool must = written && model_stream_count(model, op->stream, before) >
+                               model_stream_first(model, op->stream, read->watermark);
+    bool may = written && model_stream_count(model, op->stream, read->watermark) >
+                              model_stream_first(model, op->stream, before);
     if (read->more ? !may : must)
         oracle_fail(oracle, "streams", "node %u %s %s, p%u had %lu events and has %lu", op->node,
                     read->more ? "lists" : "doesn't list", oracle->model.streams[op->stream].name,
@@ -458,7 +510,7 @@ void oracle_on_tail(struct oracle *oracle, uint32_t client, uint32_t node,
                         "node %u: event %lu of the tail of p%lu from %lu has "
                         "sequence %lu",
                         node, count, tail->partition, tail->first, event.sequence);
-        oracle_see_event(oracle, node, &event);
+        oracle_see_event(oracle, node, &event, tail->first);
         count++;
     }
     if (!oracle_failed(oracle) && (list.len != 0 || count != tail->count))

@@ -27,11 +27,12 @@ void oracle_on_restore(struct oracle *oracle)
         rewind_partition(oracle, p);
     for (uint32_t n = 0; n < CL_NODES_MAX; n++)
         rewind_node(oracle, n);
+    oracle_delete_rewind(oracle);
     for (uint32_t i = 0; i < oracle->model.tx_count; i++) {
         struct tx *tx = oracle->model.txs[i];
         struct oracle_tx *own = oracle_tx_of(oracle, i);
         own->old = true;
-        tx->possible = own->attempts > 0 && !tx->invalid && tx->copy_of == NO_TX;
+        tx->possible = (own->attempts > 0 || tx->by_rule) && !tx->invalid && tx->copy_of == NO_TX;
     }
 }
 

@@ -7,6 +7,7 @@
 
 static struct cl_request *new_request(struct cl_client *client, uint32_t partition, uint32_t tx);
 static void pack_events(const struct cl_client *client, const struct tx *tx, struct buf *out);
+static struct tx *invent_deletion(struct cl_client *client);
 static void fill_event(struct cl_client *client, struct tx *tx, uint32_t i, uint32_t stream);
 static void draw_expectation(struct cl_client *client, const struct tx *tx, uint32_t i);
 static void draw_guards(struct cl_client *client, struct tx *tx);
@@ -39,8 +40,10 @@ struct cl_request *request_invent_append(struct cl_client *client)
     if (tx != NULL && prng_chance(prng, workload->repeat_chance))
         return is_under_way(client, tx->index) ? NULL
                                                : request_new_append(client, tx, APPEND_GIVEN_ID);
-    if (tx != NULL && prng_chance(prng, workload->copy_chance))
+    if (tx != NULL && !tx->deletes && prng_chance(prng, workload->copy_chance))
         return request_new_append(client, copy_with_other_content(client, tx), APPEND_GIVEN_ID);
+    if (workload->delete_chance > 0 && prng_chance(prng, workload->delete_chance))
+        return request_new_append(client, invent_deletion(client), 0);
     uint64_t flags = prng_chance(prng, workload->given_chance) ? APPEND_GIVEN_ID : 0;
     return request_new_append(client, request_invent_tx(client), flags);
 }
@@ -54,8 +57,12 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
         const struct model_stream *stream = &client->model->streams[tx->guards[i].stream];
         rec_pack_guard(&request->guards,
                        &(struct rec_guard){.stream = span_of(stream->name, stream->name_len),
-                                           .length = tx->guards[i].length});
+                                           .length = tx->guards[i].length,
+                                           .gone = tx->guards[i].gone});
     }
+    delete_pack_asks(client->model, tx, &request->deletes);
+    if (tx->deletes)
+        flags |= APPEND_DELETES;
     request->call.bytes = (uint32_t)request->events.len;
     request->call.msg = (struct msg){.tag = TAG_append_req,
                                      .u.append_req = {.flags = flags,
@@ -64,7 +71,8 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
                                                       .transaction_id = tx->id,
                                                       .count = tx->count,
                                                       .events = buf_span(&request->events),
-                                                      .guards = buf_span(&request->guards)}};
+                                                      .guards = buf_span(&request->guards),
+                                                      .deletes = buf_span(&request->deletes)}};
     return request;
 }
 
@@ -106,8 +114,19 @@ static bool is_under_way(const struct cl_client *client, uint32_t tx)
 
 struct tx *request_invent_tx(struct cl_client *client)
 {
-    uint64_t stream = prng_below(&client->prng, client->model->stream_count);
+    uint64_t stream = prng_below(&client->prng, client->model->written_count);
     return request_invent_tx_of(client, (uint32_t)stream);
+}
+
+static struct tx *invent_deletion(struct cl_client *client)
+{
+    struct model *model = client->model;
+    uint32_t stream = (uint32_t)prng_below(&client->prng, model->written_count);
+    uint32_t deletions = model_deletions_of(model, model->streams[stream].partition);
+    struct tx *tx = model_add_tx(model, deletions, 1);
+    fill_event(client, tx, 0, deletions);
+    delete_invent(client, tx, stream);
+    return tx;
 }
 
 struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream)
@@ -127,6 +146,8 @@ struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream)
         bool same_key = model->streams[other].partition == tx->partition &&
                         uuid_equal(&model->streams[other].key, &tx->key);
         fill_event(client, tx, i, same_key ? other : stream);
+        if (workload->delete_chance > 0)
+            delete_prepare_event(client, tx, i);
         bytes += tx->events[i].payload_len + tx->events[i].metadata_len + tx->events[i].name_len +
                  model->streams[tx->events[i].stream].name_len;
     }
@@ -152,7 +173,7 @@ static void fill_event(struct cl_client *client, struct tx *tx, uint32_t i, uint
     struct prng *prng = &client->prng;
     struct tx_event *event = &tx->events[i];
     uint8_t head[8];
-    uint64_t now_ms = 1700000000000 + client_now(client) / MS;
+    uint64_t now_ms = NODE_EPOCH_MS + client_now(client) / MS;
     prng_fill(prng, head, sizeof head);
     if (!prng_chance(prng, 100000)) {
         for (unsigned k = 0; k < 6; k++)
@@ -211,7 +232,8 @@ static void draw_guards(struct cl_client *client, struct tx *tx)
         uint64_t length = remembered_length(client, stream);
         if (prng_chance(prng, client->workload->outdated_chance))
             length -= min_u64(length, prng_range(prng, 1, 3));
-        tx->guards[tx->guard_count++] = (struct tx_guard){stream, length};
+        bool gone = length > 0 && model_stream_first(model, stream, NEVER - 1) == length;
+        tx->guards[tx->guard_count++] = (struct tx_guard){stream, length, gone};
     }
 }
 
@@ -253,6 +275,8 @@ static struct tx *copy_with_other_content(struct cl_client *client, const struct
     struct model *model = client->model;
     uint32_t stream = original->events[0].stream, index = original->index;
     uint32_t count = (uint32_t)prng_range(&client->prng, 1, 3);
+    /* Of a deleted event only the id can be compared: alone, it would be a repetition. */
+    count += count == 1 && client->workload->delete_chance > 0;
     struct tx *tx = model_add_tx(model, stream, count);
     original = model->txs[index];
     tx->copy_of = index;

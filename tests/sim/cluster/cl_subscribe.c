@@ -18,6 +18,12 @@ static struct cl_source *find_source(struct cl_subscription *sub, const struct t
 static uint64_t position_at(const struct cl_client *client, const struct cl_source *source,
                             uint64_t sequence);
 
+/* Events that its filter doesn't pass, and trimmed ones of a stream. */
+static bool may_pass_over(const struct cl_subscription *sub)
+{
+    return sub->filter != NULL || (sub->of_streams && sub->client->workload->delete_chance > 0);
+}
+
 void subscriptions_init(struct cl_client *client)
 {
     struct prng *prng = &client->prng;
@@ -235,18 +241,18 @@ static void move(struct cl_subscription *sub, struct cl_source *source, uint64_t
     struct cl_client *client = sub->client;
     struct trace *trace = &client->cluster->trace;
     uint64_t from = source->next;
-    bool right = sub->filter != NULL ? position >= from : position == from;
+    bool right = may_pass_over(sub) ? position >= from : position == from;
     if (source->latest) {
         bool known = client->model->partitions[source->partition].known >= source->known;
         from = known ? position_at(client, source, source->known) : position;
-        right = sub->filter != NULL || position <= from;
+        right = may_pass_over(sub) || position <= from;
     }
     if (!right)
         trace_fail(trace, "[subscriptions] client %u: event %lu of %s (p%u) comes, %lu is next",
                    client->index, position,
                    sub->of_streams ? client->model->streams[source->stream].name : "all",
                    source->partition, source->next);
-    else if (sub->filter != NULL)
+    else if (may_pass_over(sub))
         oracle_on_passed_over(client->cluster->oracle, sub->filter, source->partition,
                               source->stream, from, position);
 }
@@ -282,11 +288,12 @@ const struct cl_source *subscriptions_find_behind(const struct cl_client *client
             uint64_t next =
                 source->latest ? position_at(client, source, source->known) : source->next;
             bool misses = next != all;
-            if (misses && sub->filter != NULL)
+            if (misses && may_pass_over(sub))
                 misses = client->model->partitions[source->partition].known <
                              oracle_committed(client->cluster->oracle, source->partition) ||
                          model_count_passing(client->model, sub->filter, source->partition,
-                                             source->stream, next, all) > 0;
+                                             source->stream, next, all)
+                                 .least > 0;
             if (sub->subscription == NULL || misses)
                 return source;
         }

@@ -37,6 +37,7 @@ const char *const cl_fault_names[CL_FAULT_COUNT] = {
     [CL_RETURN] = "return",
     [CL_GONE] = "gone",
     [CL_GROW] = "grow",
+    [CL_DELETE] = "delete",
 };
 
 /* Chance in a million that a seed has the class at all. */
@@ -51,7 +52,7 @@ static const uint64_t fault_chances[CL_FAULT_COUNT] = {
     [CL_ROT] = 250000,       [CL_WIPE] = 200000,       [CL_CLOCK] = 500000,
     [CL_JUMP] = 250000,      [CL_NARROW] = 300000,     [CL_LOSE] = 250000,
     [CL_FRONT] = 150000,     [CL_RESTORE] = 200000,    [CL_RETURN] = 200000,
-    [CL_GONE] = 100000,      [CL_GROW] = 200000,
+    [CL_GONE] = 100000,      [CL_GROW] = 200000,       [CL_DELETE] = 200000,
 };
 
 static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
@@ -65,6 +66,7 @@ static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng);
 static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng);
+static void draw_deletions(struct cl_swarm *swarm, struct prng *prng);
 static void draw_network(struct cl_swarm *swarm, struct prng *prng);
 static void draw_processes(struct cl_swarm *swarm, struct prng *prng);
 static void draw_disks(struct cl_swarm *swarm, struct prng *prng);
@@ -107,6 +109,8 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
         swarm->crashes_max = options->crashes_max;
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
         swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
+    if (swarm->faults[CL_DELETE]) /* files that are written anew take the time of the others */
+        swarm->ops = min_u64(swarm->ops, 500);
     if (swarm->faults[CL_GONE])
         prepare_gone(swarm);
     swarm->birth.count = swarm->config.replica_count;
@@ -116,6 +120,9 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     cl_workload_draw(&swarm->workload, swarm, &parts[6]);
     struct prng of_groups = prng_fork(&seed);
     draw_groups(swarm, options->plant, &of_groups);
+    struct prng of_deletions = prng_fork(&seed);
+    if (swarm->faults[CL_DELETE])
+        draw_deletions(swarm, &of_deletions);
 #ifdef PLANTED_BUGS
     swarm->config.planted = options->plant;
 #endif
@@ -133,6 +140,33 @@ static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng)
             ? prng_below(prng, 3) == 0
             : plant >= PLANT_GROUP_ANSWERS_EARLY && plant <= PLANT_GROUP_LOOKS_TOO_FAR;
     config->may_have_groups = swarm->workload.groups;
+}
+
+static void draw_deletions(struct cl_swarm *swarm, struct prng *prng)
+{
+    struct bucket_config *config = &swarm->config;
+    struct cl_workload *workload = &swarm->workload;
+    workload->delete_chance = PICK(prng, 20000, 100000, 300000);
+    workload->trim_chance = PICK(prng, 0, 30000, 300000);
+    workload->erase_chance = PICK(prng, 300000, 700000, 1000000);
+    config->may_have_deletions = true;
+    /* Each round and each quarter of an age ends a segment, and many segments cost much time. */
+    uint64_t run_ms = swarm->storms * (swarm->storm_ns_max + swarm->calm_ns_max) / MS;
+    uint64_t age_ms = run_ms / PICK(prng, 2, 6) + 500;
+    config->erase_within_ns = max_u64(PICK(prng, 200, 1000, 4000, 20000), run_ms / 40) * MS;
+    config->erase_bytes_per_s = PICK(prng, 200, 2000, 100000) * 1000;
+    config->erasures_max = PICK(prng, 0, 0, 16, 100);
+    if (swarm->ops > 200)
+        config->index_cache_bytes = max_u64(config->index_cache_bytes, 1 << 20);
+    const struct retention_rule rules[] = {
+        {.pattern = span_str("s1"), .count = PICK(prng, 1, 3, 20)},
+        {.pattern = span_str("*[27]"), .age_ms = age_ms},
+        {.pattern = span_str("*"), .count = PICK(prng, 1, 5, 50)},
+    };
+    for (size_t i = 0; i < sizeof rules / sizeof rules[0]; i++) {
+        if (prng_chance(prng, 250000))
+            config->rules.list[config->rules.count++] = rules[i];
+    }
 }
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng)
@@ -260,6 +294,7 @@ static void draw_classes(struct cl_swarm *swarm, struct prng *prng)
 static void suit_plant(struct cl_swarm *swarm, int plant)
 {
     swarm->faults[CL_GROW] = plant >= PLANT_CHANGE_UNSETTLED && plant <= PLANT_NEWCOMER_FOUNDS;
+    swarm->faults[CL_DELETE] = plant >= PLANT_RISE_EARLY && plant <= PLANT_IDLE_SEGMENT_STAYS;
     swarm->faults[CL_GONE] |= plant == PLANT_LET_GO_UNSETTLED;
     if (plant == PLANT_TRUST_COMMITTED) {
         swarm->faults[CL_RESTORE] = true;
@@ -333,6 +368,10 @@ void cl_swarm_print(const struct cl_swarm *swarm, struct buf *out)
                swarm->restart_ns_max / MS, swarm->power_mean_ns / MS, swarm->power_all_mean_ns / MS,
                swarm->pause_mean_ns / MS, swarm->crashes_max, swarm->drift_ppm_max,
                swarm->jump_ns_max / MS, swarm->disk.sync_ns_max / US, swarm->disk.threads);
+    if (swarm->faults[CL_DELETE])
+        buf_printf(out, "  within_ms=%lu erase_bytes_per_s=%lu erasures<=%lu rules=%u\n",
+                   config->erase_within_ns / MS, config->erase_bytes_per_s, config->erasures_max,
+                   config->rules.count);
     cl_workload_print(&swarm->workload, out);
     buf_printf(out, "  faults:");
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++) {

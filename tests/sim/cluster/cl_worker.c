@@ -135,9 +135,11 @@ static void commit(struct cl_client *client, const struct rec_stored_event *even
     if (client->finish != FINISH_NOT || client->request_count >= client->workload->window ||
         cluster->ops >= cluster->swarm.ops)
         return;
-    cluster->ops++;
     uint32_t i;
     const struct tx *cause = model_find_event(client->model, &event->event_id, &i);
+    if (cause == NULL || cause->deletes)
+        return;
+    cluster->ops++;
     struct cl_request *request =
         request_new_append(client, request_invent_tx_of(client, cause->events[i].stream), 0);
     worker->places.len = 0;

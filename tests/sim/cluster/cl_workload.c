@@ -86,13 +86,14 @@ void cl_workload_print(const struct cl_workload *w, struct buf *out)
         "sessions=%u think_us=%lu idle_ms<=%lu idle=%lu patience_ms=%lu\n"
         "  append:get:scan:number=%u:%u:%u:%u multi=%lu big=%lu exact=%lu wrong=%lu given=%lu "
         "repeat=%lu copy=%lu invalid=%lu strong=%lu new_session=%lu alone=%lu "
-        "follow=%lu move_ms=%lu guard=%lu outdated=%lu groups=%d\n",
+        "follow=%lu move_ms=%lu guard=%lu outdated=%lu groups=%d delete=%lu erase=%lu trim=%lu\n",
         w->streams, w->partitions_used, w->tx_events_max, w->payload_max, w->window, w->batch,
         w->sessions, w->think_ns / US, w->idle_ns_max / MS, w->idle_chance, w->patience_ns / MS,
         w->append_weight, w->get_weight, w->scan_weight, w->number_weight, w->multi_chance,
         w->big_chance, w->exact_chance, w->wrong_chance, w->given_chance, w->repeat_chance,
         w->copy_chance, w->invalid_chance, w->strong_chance, w->new_session_chance, w->alone_chance,
-        w->follow_chance, w->move_mean_ns / MS, w->guard_chance, w->outdated_chance, w->groups);
+        w->follow_chance, w->move_mean_ns / MS, w->guard_chance, w->outdated_chance, w->groups,
+        w->delete_chance, w->erase_chance, w->trim_chance);
 }
 
 void cl_workload_add_streams(struct model *model, const struct cl_swarm *swarm, struct prng *prng)
@@ -126,4 +127,7 @@ void cl_workload_add_streams(struct model *model, const struct cl_swarm *swarm, 
         if (!there)
             model_add_stream(model, partitions[key], &keys[key], name);
     }
+    model->written_count = model->stream_count;
+    if (swarm->faults[CL_DELETE])
+        model_add_deletions(model);
 }

@@ -47,7 +47,7 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
 {
     cluster->options = *options;
     cluster->prng.state = options->seed * 0x2545f4914f6cdd1dull + 1;
-    for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
+    for (unsigned i = 0; i < CL_DELETE; i++) /* clients draw the deletions */
         cluster->fault_prng[i] = prng_fork(&cluster->prng);
     cl_swarm_draw(&cluster->swarm, options);
     cluster->trace = (struct trace){
@@ -229,7 +229,7 @@ static bool at_rest(struct cluster *cluster, struct buf *why)
         cl_client_describe(cluster->clients[i], why);
         return false;
     }
-    return true;
+    return oracle_erasures_are_done(cluster->oracle);
 }
 
 /* All run, one leads and all follow it, with equal logs, all of them committed and durable. */

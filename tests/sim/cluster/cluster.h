@@ -69,6 +69,7 @@ enum cl_fault {
     CL_RETURN,  /* an old copy of one disk does, while the others live */
     CL_GONE,    /* a node ends at the worst moment, and isn't there until others lead */
     CL_GROW,    /* the wanted nodes change; with CL_GONE a node may never come back */
+    CL_DELETE,  /* clients trim and erase, and replicas write their files anew */
     CL_FAULT_COUNT
 };
 extern const char *const cl_fault_names[CL_FAULT_COUNT];

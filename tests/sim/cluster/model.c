@@ -10,6 +10,7 @@
 
 static bool guards_hold(const struct model *model, const struct tx *tx, uint64_t k);
 static void apply_event(struct model *model, struct tx *tx, uint32_t i, uint64_t sequence);
+static bool expectation_holds(const struct tx_event *event, uint64_t first, uint64_t next);
 
 void model_init(struct model *model, struct trace *trace, uint32_t partition_count)
 {
@@ -27,10 +28,13 @@ void model_release(struct model *model)
         free(model->slots[i].sequences);
     for (uint32_t i = 0; i < model->tx_count; i++) {
         buf_release(&model->txs[i]->bytes);
+        buf_release(&model->txs[i]->asks);
+        buf_release(&model->txs[i]->report);
         free(model->txs[i]->events);
         free(model->txs[i]);
     }
     free(model->txs);
+    buf_release(&model->by_rule);
     model_release_filters(model);
 }
 
@@ -78,8 +82,10 @@ struct tx *model_add_tx(struct model *model, uint32_t stream, uint32_t count)
     tx->key = model->streams[stream].key;
     tx->count = count;
     tx->copy_of = NO_TX;
+    tx->deleted = tx->deleted_told = NEVER;
     for (uint32_t i = 0; i < count; i++)
-        tx->events[i].version = NO_VERSION;
+        tx->events[i] = (struct tx_event){
+            .version = NO_VERSION, .trimmed_at = NEVER, .erased_at = NEVER, .emptied_at = NEVER};
     model->txs[model->tx_count++] = tx;
     return tx;
 }
@@ -107,10 +113,18 @@ struct tx *model_find_event(const struct model *model, const struct uuid *id, ui
 {
     struct tx *tx = model_find_tx(model, id);
     uint32_t i = id->bytes[10] & 0x3f;
-    if (tx == NULL || i >= tx->count || !uuid_equal(&tx->events[i].id, id))
-        return NULL;
-    *ret_event = i;
-    return tx;
+    if (tx != NULL && i < tx->count && uuid_equal(&tx->events[i].id, id)) {
+        *ret_event = i;
+        return tx;
+    }
+    for (size_t k = 0; k < BUF_COUNT(uint32_t, &model->by_rule); k++) {
+        tx = model->txs[BUF_ITEMS(uint32_t, &model->by_rule)[k]];
+        if (uuid_equal(&tx->events[0].id, id)) {
+            *ret_event = 0;
+            return tx;
+        }
+    }
+    return NULL;
 }
 
 struct span tx_bytes(const struct tx *tx, uint32_t at, uint32_t len)
@@ -144,9 +158,12 @@ bool model_match(struct model *model, const struct rec_stored_event *event, stru
         wrong = "timestamp";
     else if (!span_equal(event->stream, span_of(stream->name, stream->name_len)))
         wrong = "stream";
+    else if (is_emptied(event) && !tx->deletes && model->written_count < model->stream_count)
+        wrong = NULL; /* cl_oracle_delete.c judges that */
     else if (!span_equal(event->name, tx_bytes(tx, sent->name_at, sent->name_len)))
         wrong = "name";
-    else if (!span_equal(event->metadata, tx_bytes(tx, sent->metadata_at, sent->metadata_len)))
+    else if (!tx->deletes &&
+             !span_equal(event->metadata, tx_bytes(tx, sent->metadata_at, sent->metadata_len)))
         wrong = "metadata";
     else if (!span_equal(event->payload, tx_bytes(tx, sent->payload_at, sent->payload_len)))
         wrong = "payload";
@@ -164,6 +181,8 @@ void model_see(struct model *model, const struct rec_stored_event *event)
 {
     struct tx *tx;
     uint32_t i;
+    if (model_find_event(model, &event->event_id, &i) == NULL)
+        model_adopt(model, event);
     if (!model_match(model, event, &tx, &i))
         return;
     if (event->sequence < i) {
@@ -230,6 +249,8 @@ void model_advance(struct model *model, uint32_t partition)
                        "tx %u was stored at p%u seq %lu, and a stream that it watches had changed",
                        tx->index, partition, log->known);
         apply_event(model, tx, slot.event, log->known);
+        if (!model->trace->failed)
+            model_apply_deletions(model, tx, slot.event, log->known);
         log->known++;
     }
 }
@@ -238,7 +259,10 @@ void model_advance(struct model *model, uint32_t partition)
 static bool guards_hold(const struct model *model, const struct tx *tx, uint64_t k)
 {
     for (uint32_t i = 0; i < tx->guard_count; i++) {
-        if (model_stream_count(model, tx->guards[i].stream, k) != tx->guards[i].length)
+        const struct tx_guard *guard = &tx->guards[i];
+        uint64_t length = model_stream_count(model, guard->stream, k);
+        bool gone = length > 0 && model_stream_first(model, guard->stream, k) == length;
+        if (length != guard->length || gone != guard->gone)
             return false;
     }
     return true;
@@ -260,21 +284,7 @@ static void apply_event(struct model *model, struct tx *tx, uint32_t i, uint64_t
     if (event->version != version)
         trace_fail(model->trace, "tx %u event %u, p%u seq %lu: version %lu was told, it is %lu",
                    tx->index, i, tx->partition, sequence, event->version, version);
-    bool held = true;
-    switch (event->expect) {
-    case EXPECT_ANY:
-        break;
-    case EXPECT_EMPTY:
-        held = version == 0;
-        break;
-    case EXPECT_EXISTS:
-        held = version > 0;
-        break;
-    case EXPECT_VERSION:
-        held = version > 0 && version - 1 == event->expect_version;
-        break;
-    }
-    if (!held)
+    if (!expectation_holds(event, model_stream_first(model, event->stream, sequence), version))
         trace_fail(model->trace, "tx %u event %u was stored as version %lu against its expectation",
                    tx->index, i, version);
     if (stream->count == stream->cap) {
@@ -283,6 +293,21 @@ static void apply_event(struct model *model, struct tx *tx, uint32_t i, uint64_t
         ASSERT(stream->sequences != NULL);
     }
     stream->sequences[stream->count++] = sequence;
+}
+
+static bool expectation_holds(const struct tx_event *event, uint64_t first, uint64_t next)
+{
+    switch (event->expect) {
+    case EXPECT_ANY:
+        break;
+    case EXPECT_EMPTY:
+        return event->expect_version == 1 ? next == 0 : first == next;
+    case EXPECT_EXISTS:
+        return first < next;
+    case EXPECT_VERSION:
+        return next > 0 && next - 1 == event->expect_version;
+    }
+    return true;
 }
 
 void model_rewind(struct model *model, uint32_t partition, uint64_t count)
@@ -301,6 +326,8 @@ void model_rewind(struct model *model, uint32_t partition, uint64_t count)
     }
     for (uint32_t i = 0; i < model->tx_count; i++) {
         struct tx *tx = model->txs[i];
+        if (tx->partition == partition && model->written_count < model->stream_count)
+            model_rewind_deletions(tx, count);
         if (tx->partition != partition || (tx->placed && tx->first_seq < count))
             continue;
         tx->placed = tx->acked = tx->refused = false;
@@ -349,6 +376,8 @@ static const char *version_text(char text[static 24], uint64_t version)
 bool model_claim_holds(const struct model *model, const struct claim *claim, uint64_t k)
 {
     const struct tx *tx = model->txs[claim->tx];
+    if (claim->err == ERR_OK)
+        return model_deletes_nothing(model, tx, k);
     if (claim->err == ERR_EXISTS)
         return tx->copy_of != NO_TX && model->txs[tx->copy_of]->placed &&
                model->txs[tx->copy_of]->first_seq < k;
@@ -361,8 +390,11 @@ bool model_claim_holds(const struct model *model, const struct claim *claim, uin
         const struct model_stream *stream = &model->streams[event->stream];
         const struct stream_log *slot = &model->slots[stream->slot];
         uint64_t stored = slot_count_below(slot, k), count = stored;
-        for (uint32_t j = 0; j < i; j++)
-            count += model->streams[tx->events[j].stream].slot == stream->slot;
+        uint64_t first = model_stream_first(model, event->stream, k);
+        for (uint32_t j = 0; j < i; j++) {
+            if (model->streams[tx->events[j].stream].slot == stream->slot)
+                first = model_first_behind(model, tx, j, count++, first);
+        }
         if (stored > 0 && !uuid_equal(&model->streams[slot->owner].key, &tx->key)) {
             uuid_format(&model->streams[slot->owner].key, owner_key);
             snprintf(
@@ -371,11 +403,7 @@ bool model_claim_holds(const struct model *model, const struct claim *claim, uin
                 owner_key, key);
             return claim->err == ERR_INVALID && strcmp(text, claim->text) == 0;
         }
-        bool held =
-            event->expect == EXPECT_ANY || (event->expect == EXPECT_EMPTY && count == 0) ||
-            (event->expect == EXPECT_EXISTS && count > 0) ||
-            (event->expect == EXPECT_VERSION && count > 0 && count - 1 == event->expect_version);
-        if (held)
+        if (expectation_holds(event, first, count))
             continue;
         const char *expected = event->expect == EXPECT_EMPTY ? "empty"
                                : event->expect == EXPECT_EXISTS
@@ -384,7 +412,8 @@ bool model_claim_holds(const struct model *model, const struct claim *claim, uin
         snprintf(
             text, sizeof text,
             "current stream version is %s but expected %s for partition key %s and stream id %s",
-            version_text(b, count == 0 ? NO_VERSION : count - 1), expected, key, stream->name);
+            version_text(b, count == 0 || event->expect == EXPECT_EXISTS ? NO_VERSION : count - 1),
+            expected, key, stream->name);
         return claim->err == ERR_WRONGVER && strcmp(text, claim->text) == 0;
     }
     return false;

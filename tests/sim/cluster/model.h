@@ -4,6 +4,8 @@
 #pragma once
 
 #include "common/buf.h"
+#include "common/retention.h"
+#include "proto/deletion.h"
 #include "proto/filter.h"
 #include "tests/sim/prng.h"
 #include "tests/sim/trace.h"
@@ -11,6 +13,9 @@
 #define MODEL_STREAMS_MAX   24u
 #define MODEL_TX_EVENTS_MAX 64u
 #define MODEL_GUARDS_MAX    4u
+#define MODEL_VERSIONS_MAX  6u
+#define MODEL_MARK_BYTES    10u
+#define NEVER               UINT64_MAX
 #define NO_VERSION          UINT64_MAX
 #define NO_TX               UINT32_MAX
 #define NO_STREAM           UINT32_MAX
@@ -40,12 +45,29 @@ struct tx_event {
     /* in tx->bytes */
     uint32_t name_at, name_len, metadata_at, metadata_len, payload_at, payload_len;
     uint64_t version; /* NO_VERSION until an answer or the log has told it */
+    /* The watermark from which on it is trimmed, or erased; NEVER, as far as the log is known. */
+    uint64_t trimmed_at, erased_at;
+    /* The highest watermark at which a replica has shown its content, and the lowest at which one
+     * has shown it without. */
+    uint64_t whole_at, emptied_at;
+    uint32_t whole_node, emptied_node;
+    bool doubtful; /* a history that was lost may have deleted it */
+};
+
+/* What an event of a transaction deletes. */
+struct tx_ask {
+    enum deletion_kind kind;
+    uint32_t event, stream;
+    uint64_t number;
+    uint64_t versions[MODEL_VERSIONS_MAX];
+    uint32_t version_count;
 };
 
 /* A stream that must have so many events when the transaction is taken. */
 struct tx_guard {
     uint32_t stream; /* model_stream, under the transaction's key */
     uint64_t length;
+    bool gone; /* none of them can be read */
 };
 
 struct tx {
@@ -62,6 +84,13 @@ struct tx {
     bool refused;  /* finally */
     bool placed, acked;
     uint64_t first_seq; /* where placed */
+    struct buf asks;    /* struct tx_ask, in the order of their events */
+    bool deletes;       /* its one event is of `$deletions` */
+    bool by_rule;       /* ... and a leader has made it up */
+    /* Of such a one: the events that went, by the log and by an answer (NEVER: not known), and the
+     * metadata that the leader has written. */
+    uint64_t deleted, deleted_told;
+    struct buf report;
 };
 
 struct slot {
@@ -79,7 +108,7 @@ struct partition_log {
 /* An answer whose truth shows when the log is known. */
 struct claim {
     uint32_t tx;
-    enum err err;
+    enum err err; /* ERR_OK: there was nothing to delete */
     char text[400];
 };
 
@@ -94,6 +123,9 @@ struct model {
     uint32_t partition_count;
     struct model_stream streams[MODEL_STREAMS_MAX];
     uint32_t stream_count;
+    uint32_t written_count; /* users append to the first ones; the others are `$deletions` */
+    const struct retention_rules *rules;
+    struct buf by_rule; /* uint32_t: these transactions, whose ids don't name them */
     struct stream_log slots[MODEL_STREAMS_MAX];
     struct partition_log *partitions; /* [partition_count] */
     struct tx **txs;
@@ -139,15 +171,57 @@ uint64_t model_stream_count(const struct model *model, uint32_t stream, uint64_t
 /* Its events known so far. */
 uint64_t model_stream_known(const struct model *model, uint32_t stream);
 
+/* --- model_delete.c --- */
+/* The `$deletions` of each partition that has a stream. */
+void model_add_deletions(struct model *model);
+uint32_t model_deletions_of(const struct model *model, uint32_t partition);
+/* The event with this sequence, or with this version; it must be known. */
+struct tx_event *model_event_at(const struct model *model, uint32_t partition, uint64_t sequence);
+struct tx_event *model_stream_event(const struct model *model, uint32_t stream, uint64_t version);
+/* A stream's first version at this watermark; the log must be known that far. */
+uint64_t model_stream_first(const struct model *model, uint32_t stream, uint64_t watermark);
+/* NULL: none applies. */
+const struct retention_rule *model_rule_of(const struct model *model, uint32_t stream);
+/* An event that nobody sent becomes a transaction, if it is the deletion of a rule by age. */
+void model_adopt(struct model *model, const struct rec_stored_event *event);
+/* The first version of the stream of event `i` behind it, if it is `first` before it. */
+uint64_t model_first_behind(const struct model *model, const struct tx *tx, uint32_t i,
+                            uint64_t version, uint64_t first);
+/* Event `i` has just been added to what is known. */
+void model_apply_deletions(struct model *model, struct tx *tx, uint32_t i, uint64_t sequence);
+/* Whether a deletion would change nothing where its partition holds k events. */
+bool model_deletes_nothing(const struct model *model, const struct tx *tx, uint64_t k);
+void model_rewind_deletions(struct tx *tx, uint64_t count);
+/* Bytes that only this event has, to be found on disks. */
+void model_write_mark(const struct tx *tx, uint32_t i, uint8_t place[static MODEL_MARK_BYTES]);
+/* Takes *bytes up to behind the next mark. NULL: there is none. */
+struct tx *model_next_mark(const struct model *model, struct span *bytes, uint32_t *ret_event);
+
+static inline bool event_is_deleted(const struct tx_event *event, uint64_t watermark)
+{
+    return min_u64(event->trimmed_at, event->erased_at) <= watermark;
+}
+
+static inline bool is_emptied(const struct rec_stored_event *event)
+{
+    return span_equal(event->name, span_str(ERASED_NAME)) && event->metadata.len == 0 &&
+           event->payload.len == 0;
+}
+
 /* --- cl_filter.c --- */
 /* The filter that travels so; NULL: none. It lives as long as the model. */
 const struct filter *model_keep_filter(struct model *model, struct span packed);
 void model_release_filters(struct model *model);
 const struct filter *model_invent_filter(struct model *model, struct prng *prng);
 /* Events that pass of a stream's, or (NO_STREAM) a partition's, with positions from `from` up to
- * before `end`; the log must be known that far. */
-uint64_t model_count_passing(const struct model *model, const struct filter *filter,
-                             uint32_t partition, uint32_t stream, uint64_t from, uint64_t end);
+ * before `end`; the log must be known that far. A deleted event may be met with its own name or
+ * without, or not at all in its stream: so there are two bounds. A NULL filter passes all. */
+struct passing {
+    uint64_t least, most;
+};
+struct passing model_count_passing(const struct model *model, const struct filter *filter,
+                                   uint32_t partition, uint32_t stream, uint64_t from,
+                                   uint64_t end);
 
 /* Whether the refusal, to the letter, is what a bucket whose partition holds k events must answer.
  */

@@ -12,7 +12,8 @@ struct model;
 
 struct oracle_totals {
     uint64_t ops, acked_txs, acked_events, refusals, unknown, reads, stale_reads, tails, elections,
-        entries, durable_checks, recoveries, group_answers, changes, one_to_three, released;
+        entries, durable_checks, recoveries, group_answers, changes, one_to_three, released,
+        deletions, emptied, searches;
 };
 
 /* After the swarm is drawn. */
@@ -62,6 +63,8 @@ void oracle_on_first_copy(struct oracle *oracle);
 void oracle_on_restore(struct oracle *oracle);
 /* Its log is an old copy that no leader of later has proven; clients aren't sent to it. */
 bool oracle_is_restored(const struct oracle *oracle, uint32_t node);
+/* All else is at rest. False: a replica has erasures to carry out, and still time for them. */
+bool oracle_erasures_are_done(struct oracle *oracle);
 /* Faults have ended, all nodes run and agree on a leader, clients are idle, nothing is under way:
  * all logs must be equal, and everything ever acknowledged in them. */
 void oracle_at_rest(struct oracle *oracle);
@@ -73,8 +76,9 @@ struct model *oracle_model(struct oracle *oracle);
  * committed, or seen by this user, before it asked. */
 void oracle_on_told(struct oracle *oracle, uint32_t client, const struct msg *request,
                     const struct msg *reply, uint64_t least);
-/* A subscription says that none of these events passes its filter: of a stream's, or (NO_STREAM) a
- * partition's, with positions from `from` up to before `end`. All of them are committed. */
+/* A subscription says that each of these events is trimmed, or doesn't pass its filter (NULL: all
+ * do): of a stream's, or (NO_STREAM) a partition's, with positions from `from` up to before `end`.
+ * All of them are committed. */
 void oracle_on_passed_over(struct oracle *oracle, const struct filter *filter, uint32_t partition,
                            uint32_t stream, uint64_t from, uint64_t end);
 /* A client doesn't know whether it is stored, and sends it again: behind newer ones, perhaps. */

@@ -1,0 +1,363 @@
+/* Deletions. A replica that has committed an erasure never shows the content, and none shows an
+ * event without its content that nobody has deleted. A replica that says that it has carried out an
+ * erasure has the event's mark nowhere on its disk. At the end all replicas say so, in time.
+ * Where streams begin is judged with the reads (cl_oracle_read.c). */
+#include <stdlib.h>
+
+#include "tests/sim/cluster/cl_oracle.h"
+
+/* Beyond erase_within_ns: what a replica may need for each file that it writes anew. */
+#define SYNCS_PER_FILE 12U
+/* Repairs come first. One of the newest segment needs a start, which may wait for a minute. */
+#define REPAIR_NS (70 * SECOND)
+
+struct search {
+    struct oracle *oracle;
+    uint32_t node;
+    uint64_t erased_idx;
+};
+
+static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i);
+static void judge_count(struct oracle *oracle, const struct tx *tx);
+static void learn_deletions(struct oracle *oracle);
+static uint64_t idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence);
+static uint64_t reported_idx(const struct tx *tx);
+static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max);
+static void search_disk(struct oracle *oracle, uint32_t node, uint64_t erased_idx);
+static void search_bytes(void *ctx, const char *path, struct span bytes);
+static uint64_t time_allowed(const struct oracle *oracle, uint32_t node);
+static uint64_t time_for_repairs(const struct oracle *oracle);
+static void judge_report(struct oracle *oracle, const struct tx *tx);
+static void judge_age(struct oracle *oracle, const struct tx *tx);
+static bool aged_are_gone(struct oracle *oracle);
+
+void oracle_delete_see(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event,
+                       struct tx *tx, uint32_t i, uint64_t low)
+{
+    struct tx_event *sent = &tx->events[i];
+    uint64_t committed = oracle->partitions[tx->partition].committed;
+    if (tx->deletes) {
+        if (tx->report.len == 0)
+            buf_append_span(&tx->report, event->metadata);
+        if (!span_equal(buf_span(&tx->report), event->metadata))
+            oracle_fail(oracle, "deletions", "node %u shows other metadata of tx %u than before",
+                        node, tx->index);
+        return;
+    }
+    /* A single replica may have lost the deletion. */
+    if (oracle->cluster->crippled)
+        return;
+    oracle->totals.emptied += is_emptied(event);
+    if (is_emptied(event) && committed < sent->emptied_at) {
+        sent->emptied_at = committed;
+        sent->emptied_node = node;
+    } else if (!is_emptied(event) && low > sent->whole_at) {
+        sent->whole_at = low;
+        sent->whole_node = node;
+    }
+    judge_shown(oracle, tx, i);
+}
+
+void oracle_delete_answered(struct oracle *oracle, const struct oracle_op *op,
+                            const struct msg_append_reply *reply)
+{
+    struct tx *tx = oracle->model.txs[op->tx];
+    oracle->totals.deletions += tx->deleted_told == NEVER;
+    if (tx->deleted_told != NEVER && tx->deleted_told != reply->deleted)
+        oracle_fail(oracle, "deletions",
+                    "node %u: tx %u has deleted %lu events here, %lu elsewhere", op->node, op->tx,
+                    reply->deleted, tx->deleted_told);
+    tx->deleted_told = reply->deleted;
+    judge_count(oracle, tx);
+}
+
+bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint32_t stream,
+                           uint64_t position)
+{
+    const struct model *model = &oracle->model;
+    uint64_t known = model->partitions[partition].known;
+    if (!has_deletions(oracle))
+        return false;
+    if (known < oracle->partitions[partition].committed ||
+        position >= (stream == NO_STREAM ? known : model_stream_known(model, stream)))
+        return true;
+    return event_is_deleted(stream == NO_STREAM ? model_event_at(model, partition, position)
+                                                : model_stream_event(model, stream, position),
+                            known);
+}
+
+/* A search reads the whole disk. So there is one only when the replica claims something new, and
+ * when old content may have come back: by a start, or by a repair. */
+void oracle_delete_step(struct oracle *oracle, uint32_t node, bool repaired)
+{
+    struct oracle_node *self = &oracle->nodes[node];
+    if (self->restored || oracle->cluster->crippled)
+        return;
+    learn_deletions(oracle);
+    uint64_t idx = newest_erasure(oracle, self->state.erased_idx);
+    if (idx > 0 && (idx != self->searched_idx || self->boots != self->searched_boots || repaired))
+        search_disk(oracle, node, self->state.erased_idx);
+    self->searched_idx = idx;
+    self->searched_boots = self->boots;
+}
+
+void oracle_delete_rewind(struct oracle *oracle)
+{
+    oracle->erasures.len = 0;
+    for (uint32_t p = 0; p < oracle->partition_count; p++)
+        oracle->partitions[p].deletions_judged = 0;
+}
+
+bool oracle_erasures_are_done(struct oracle *oracle)
+{
+    struct cluster *cluster = oracle->cluster;
+    if (!has_deletions(oracle))
+        return true;
+    learn_deletions(oracle);
+    if (oracle->resting_ns == 0)
+        oracle->resting_ns = oracle_now(oracle);
+    if (!aged_are_gone(oracle)) {
+        cluster->end_ns = oracle_now(oracle);
+        return false;
+    }
+    uint64_t idx = newest_erasure(oracle, UINT64_MAX);
+    for (uint32_t i = 0; i < cluster->wanted.count; i++) {
+        uint32_t node = cluster->wanted.list[i];
+        const struct replica_state *state = &oracle->nodes[node].state;
+        if (state->erased_idx >= idx && state->erasing_ms == 0)
+            continue;
+        uint64_t waited_ns = oracle_now(oracle) - oracle->resting_ns;
+        if (waited_ns > cluster->swarm.config.erase_within_ns &&
+            waited_ns > time_allowed(oracle, node))
+            oracle_fail(oracle, "erased in time",
+                        "node %u has erased up to idx %lu of %lu after %lu ms of rest", node,
+                        state->erased_idx, idx, waited_ns / MS);
+        cluster->end_ns = oracle_now(oracle); /* this wait has its own bound */
+        return false;
+    }
+    return true;
+}
+
+void oracle_delete_at_rest(struct oracle *oracle)
+{
+    const struct model *model = &oracle->model;
+    const struct cl_nodes *replicas = &oracle->cluster->wanted;
+    for (uint32_t i = 0; i < model->tx_count && !oracle_failed(oracle); i++) {
+        const struct tx *tx = model->txs[i];
+        for (uint32_t k = 0; k < tx->count; k++)
+            judge_shown(oracle, tx, k);
+        if (tx->deletes && tx->placed) {
+            judge_count(oracle, tx);
+            judge_report(oracle, tx);
+        }
+        if (tx->by_rule && tx->placed)
+            judge_age(oracle, tx);
+    }
+    for (uint32_t i = 0; i < replicas->count && oracle->erasures.len > 0; i++)
+        search_disk(oracle, replicas->list[i], UINT64_MAX);
+}
+
+/* --- answers --- */
+
+/* As far as the log is known. */
+static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i)
+{
+    const struct tx_event *event = &tx->events[i];
+    if (event->whole_at >= event->erased_at)
+        oracle_fail(oracle, "erased",
+                    "node %u shows the content of p%u seq %lu at the watermark %lu; seq %lu has "
+                    "erased it",
+                    event->whole_node, tx->partition, tx->first_seq + i, event->whole_at,
+                    event->erased_at - 1);
+    if (event->emptied_at <= oracle->model.partitions[tx->partition].known &&
+        !event_is_deleted(event, event->emptied_at) && !event->doubtful)
+        oracle_fail(oracle, "not deleted",
+                    "node %u shows p%u seq %lu without content; none of the %lu committed events "
+                    "deletes it",
+                    event->emptied_node, tx->partition, tx->first_seq + i, event->emptied_at);
+}
+
+static void judge_count(struct oracle *oracle, const struct tx *tx)
+{
+    if (tx->deleted != NEVER && tx->deleted_told != NEVER && tx->deleted != tx->deleted_told)
+        oracle_fail(oracle, "deletions", "tx %u, p%u seq %lu has deleted %lu events; told were %lu",
+                    tx->index, tx->partition, tx->first_seq, tx->deleted, tx->deleted_told);
+}
+
+/* The metadata names its entry, and where the stream begins behind it. */
+static void judge_report(struct oracle *oracle, const struct tx *tx)
+{
+    const struct oracle_partition *p = &oracle->partitions[tx->partition];
+    const struct tx_ask *ask = BUF_ITEMS(struct tx_ask, &tx->asks);
+    uint64_t at = 0;
+    while (p->marks[at].count <= tx->first_seq)
+        at++;
+    uint64_t idx = reported_idx(tx);
+    bool right = idx > (at > 0 ? p->marks[at - 1].idx : 0) && idx <= p->marks[at].idx;
+    if (ask->kind != DELETION_EVENTS) {
+        struct buf first = {0};
+        buf_printf(&first, "\"first\":%lu%c",
+                   model_stream_first(&oracle->model, ask->stream, tx->first_seq + 1),
+                   ask->kind == DELETION_STREAM ? ',' : '}');
+        right = right && memmem(tx->report.ptr, tx->report.len, first.ptr, first.len) != NULL;
+        buf_release(&first);
+    }
+    if (!right)
+        oracle_fail(oracle, "deletions", "tx %u, committed with idx %lu, has the metadata %.*s",
+                    tx->index, p->marks[at].idx, (int)tx->report.len, (const char *)tx->report.ptr);
+}
+
+/* --- rules by age --- */
+
+/* No event goes that is younger than its rule says. */
+static void judge_age(struct oracle *oracle, const struct tx *tx)
+{
+    const struct model *model = &oracle->model;
+    for (size_t i = 0; i < BUF_COUNT(struct tx_ask, &tx->asks); i++) {
+        const struct tx_ask *ask = &BUF_ITEMS(struct tx_ask, &tx->asks)[i];
+        uint64_t came_ns = UINT64_MAX;
+        if (ask->number <= model_stream_count(model, ask->stream, tx->first_seq)) {
+            const struct tx_event *last = model_stream_event(model, ask->stream, ask->number - 1);
+            came_ns = oracle_tx_of(oracle, model_find_tx(model, &last->id)->index)->came_ns;
+        }
+        uint64_t age_ms = model_rule_of(model, ask->stream)->age_ms;
+        if (NODE_EPOCH_MS + came_ns / MS + age_ms > tx->events[0].timestamp_ms)
+            oracle_fail(oracle, "age", "p%u seq %lu trims %s to %lu; that came at %lu ms",
+                        tx->partition, tx->first_seq, model->streams[ask->stream].name, ask->number,
+                        came_ns / MS);
+    }
+}
+
+/* Nobody appends any more, so soon nothing is left of the streams with such a rule. The leader
+ * looks at each segment once, in a few steps. */
+static bool aged_are_gone(struct oracle *oracle)
+{
+    const struct model *model = &oracle->model;
+    const struct cl_nodes *replicas = &oracle->cluster->wanted;
+    uint64_t files = 0;
+    for (uint32_t i = 0; i < replicas->count; i++)
+        files = max_u64(files, oracle->nodes[replicas->list[i]].durable.segment);
+    for (uint32_t s = 0; s < model->written_count; s++) {
+        const struct retention_rule *rule = model_rule_of(model, s);
+        if (rule == NULL || rule->age_ms == 0 ||
+            model_stream_first(model, s, NEVER - 1) == model_stream_known(model, s))
+            continue;
+        uint64_t waited_ms = (oracle_now(oracle) - oracle->resting_ns) / MS;
+        if (waited_ms > rule->age_ms * 3 / 2 + 1000 + 10 * files + time_for_repairs(oracle) / MS)
+            oracle_fail(oracle, "age", "p%u %s has events after %lu ms of rest; its rule has %lu",
+                        model->streams[s].partition, model->streams[s].name, waited_ms,
+                        rule->age_ms);
+        return false;
+    }
+    return true;
+}
+
+/* --- disks --- */
+
+static void learn_deletions(struct oracle *oracle)
+{
+    const struct model *model = &oracle->model;
+    for (uint32_t s = model->written_count; s < model->stream_count; s++) {
+        uint32_t partition = model->streams[s].partition;
+        const struct stream_log *log = &model->slots[s];
+        uint64_t *judged = &oracle->partitions[partition].deletions_judged;
+        for (; *judged < log->count; ++*judged) {
+            uint64_t sequence = log->sequences[*judged];
+            const struct tx *tx = model->txs[model->partitions[partition].slots[sequence].tx];
+            enum deletion_kind kind = BUF_ITEMS(struct tx_ask, &tx->asks)->kind;
+            judge_count(oracle, tx);
+            if (kind == DELETION_STREAM || kind == DELETION_EVENTS)
+                BUF_PUSH(uint64_t, &oracle->erasures, idx_of(oracle, partition, sequence));
+        }
+    }
+}
+
+/* Of the entry with this deletion, if somebody has read it; else of the commit that had it. */
+static uint64_t idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence)
+{
+    const struct oracle_partition *p = &oracle->partitions[partition];
+    const struct model *model = &oracle->model;
+    uint64_t idx = reported_idx(model->txs[model->partitions[partition].slots[sequence].tx]);
+    uint64_t low = 0;
+    uint64_t high = p->mark_count;
+    while (idx == 0 && low < high) {
+        uint64_t middle = (low + high) / 2;
+        if (p->marks[middle].count <= sequence)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (idx > 0)
+        return idx;
+    return low < p->mark_count ? p->marks[low].idx : UINT64_MAX;
+}
+
+/* 0: not known. */
+static uint64_t reported_idx(const struct tx *tx)
+{
+    static const char head[] = "{\"entry\":";
+    if (tx->report.len < sizeof head || memcmp(tx->report.ptr, head, sizeof head - 1) != 0 ||
+        tx->report.ptr[tx->report.len - 1] != '}')
+        return 0;
+    return strtoull((const char *)tx->report.ptr + sizeof head - 1, NULL, 10);
+}
+
+/* The idx of the last one up to idx_max; 0: there is none. */
+static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max)
+{
+    uint64_t newest = 0;
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, &oracle->erasures); i++) {
+        uint64_t idx = BUF_ITEMS(uint64_t, &oracle->erasures)[i];
+        if (idx <= idx_max)
+            newest = max_u64(newest, idx);
+    }
+    return newest;
+}
+
+static void search_disk(struct oracle *oracle, uint32_t node, uint64_t erased_idx)
+{
+    oracle->totals.searches++;
+    sim_disk_each_content(oracle->cluster->nodes[node].node.disk, search_bytes,
+                          &(struct search){oracle, node, erased_idx});
+}
+
+static void search_bytes(void *ctx, const char *path, struct span bytes)
+{
+    const struct search *search = ctx;
+    struct oracle *oracle = search->oracle;
+    const uint8_t *begin = bytes.ptr;
+    uint32_t i = 0;
+    for (const struct tx *tx = NULL; (tx = model_next_mark(&oracle->model, &bytes, &i)) != NULL;) {
+        if (tx->events[i].erased_at == NEVER)
+            continue;
+        uint64_t idx = idx_of(oracle, tx->partition, tx->events[i].erased_at - 1);
+        if (idx <= search->erased_idx)
+            oracle_fail(
+                oracle, "off the disk",
+                "node %u has erased up to idx %lu, and %s has at %zu the content of p%u seq "
+                "%lu (tx %u), which idx %lu erases",
+                search->node, oracle->nodes[search->node].state.erased_idx, path,
+                (size_t)(bytes.ptr - begin), tx->partition, tx->first_seq + i, tx->index, idx);
+    }
+}
+
+/* A simulated disk has hundreds of small files, and few seconds for them. Clocks may be a tenth
+ * too slow. */
+static uint64_t time_allowed(const struct oracle *oracle, uint32_t node)
+{
+    const struct cl_swarm *swarm = &oracle->cluster->swarm;
+    uint64_t files = oracle->nodes[node].durable.segment + 2;
+    uint64_t bytes = 2 * sim_disk_used(oracle->cluster->nodes[node].node.disk);
+    uint64_t rate = swarm->config.erase_bytes_per_s;
+    uint64_t time_ns = swarm->config.erase_within_ns + (rate > 0 ? bytes * SECOND / rate : 0) +
+                       files * SYNCS_PER_FILE * swarm->disk.sync_ns_max;
+    return time_ns + time_ns / 8 + time_for_repairs(oracle);
+}
+
+static uint64_t time_for_repairs(const struct oracle *oracle)
+{
+    bool any = oracle->cluster->swarm.faults[CL_READ_ERROR];
+    for (uint32_t n = 0; n < CL_NODES_MAX; n++)
+        any = any || oracle->nodes[n].was_damaged;
+    return any ? REPAIR_NS : 0;
+}
