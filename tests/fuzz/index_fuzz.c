@@ -68,6 +68,8 @@ static void look_up_all(struct index *index)
         if (index_find_partition(index, event.partition, &partition) == ERR_OK)
             walk_partition(index, &partition);
     }
+    for (struct stream_cursor cursor = {0}; index_next_stream(index, &cursor) == ERR_OK;)
+        walk_stream(index, &cursor.stream);
 }
 
 static void write_files(struct mem_disk *disk)
@@ -79,7 +81,12 @@ static void write_files(struct mem_disk *disk)
         uint64_t name;
         struct index_event event = event_number(i, &name);
         index_add(index, &event);
+        if (i % 30 == 29)
+            index_trim(index, event.partition,
+                       &(struct deletion){.stream = event.stream, .first = event.version});
     }
+    index_trim(index, 0,
+               &(struct deletion){.stream = span_str("no events"), .next = 5, .first = 5});
     err = index_write(index, &disk->disk, DIR, &salt);
     ASSERT(err == ERR_OK);
     index_free(index);

@@ -2,12 +2,17 @@
  * a contradiction, and end.
  *
  * The input edits a whole segment (uncompressed, compressed and several-event transactions,
- * configurations, cuts): first byte = what is signed again afterwards (2 records, 4 batches' marks,
- * 8 header and checkpoint) and whether the log that recovers is one of
- * several replicas (16) that has committed nothing more, then edits of {offset u24, length u8,
- * bytes}. Signing lets contradictions through that the CRCs would stop. */
+ * configurations, cuts, deletions): first byte = what is signed again afterwards (2 records, 4
+ * batches' marks, 8 header and checkpoint) and whether the log that recovers is one of several
+ * replicas (16) that has committed nothing more, then edits of {offset u24, length u8, bytes}.
+ * Signing lets contradictions through that the CRCs would stop.
+ *
+ * If the first byte is ONE_EVENT, the rest is an event's record: it is read, with its deletions,
+ * and emptied. */
 #include <stdlib.h>
 
+#include "bucketd/core/log/deletion.h"
+#include "bucketd/core/log/event.h"
 #include "bucketd/core/log/internal.h"
 #include "tests/unit/bucketd/mem_disk.h"
 
@@ -19,6 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 #define SIGN_BATCH  4
 #define SIGN_FRONT  8
 #define REPLICATED  16
+#define ONE_EVENT   'e'
 
 /* Where the parts of the untouched segment lie. */
 struct piece {
@@ -80,6 +86,27 @@ static void append(struct wal *wal, uint32_t i)
         wal_append_tx(wal, 1 + 2 * (i % 3), &id, &id, events, count, positions);
 }
 
+/* An event that trims its stream, and one that deletes in two streams. */
+static void append_deletions(struct wal *wal)
+{
+    static const uint8_t versions[2 * sizeof(uint64_t)] = {[0] = 3, [sizeof(uint64_t)] = 5};
+    struct uuid id = {{0xde}};
+    struct buf list = {0};
+    uint32_t positions[2];
+    deletion_write(&list, &(struct deletion){.stream = span_str("s"),
+                                             .next = 9,
+                                             .versions = span_of(versions, sizeof versions)});
+    deletion_write(&list, &(struct deletion){
+                              .stream = span_str("t"), .next = 7, .first = 7, .erased_below = 7});
+    const struct wal_event events[] = {
+        {.event_id = {{0xde, 1}}, .stream = span_str("u"), .version = 8, .first = 4},
+        {.event_id = {{0xde, 2}}, .stream = span_str(DELETIONS_STREAM), .deletes = buf_span(&list)},
+    };
+    ASSERT(wal_fits(wal, wal_entry_bound(events, 2), ROOM_WAIT) == ERR_OK);
+    wal_append_tx(wal, 1, &id, &id, events, 2, positions);
+    buf_release(&list);
+}
+
 static void image_make(struct image *image)
 {
     struct mem_disk *mem = mem_disk_new();
@@ -106,6 +133,7 @@ static void image_make(struct image *image)
             mem_disk_settle(mem);
         }
     }
+    append_deletions(wal);
     wal_flush(wal);
     mem_disk_settle(mem);
     struct format_salt salt = {.cluster_id = config.cluster_id, .bucket = config.bucket};
@@ -240,6 +268,47 @@ static void recover(struct mem_disk *mem, bool replicated)
     }
 }
 
+/* Each is written as it was read. */
+static void read_deletions(struct span list)
+{
+    struct deletion read, again;
+    struct buf written = {0};
+    while (deletion_next(&list, &read)) {
+        written.len = 0;
+        deletion_write(&written, &read);
+        struct span bytes = buf_span(&written);
+        ASSERT(deletion_next(&bytes, &again) && bytes.len == 0);
+        ASSERT(span_equal(again.stream, read.stream) && span_equal(again.versions, read.versions));
+        ASSERT(again.first == read.first && again.erased_below == read.erased_below);
+        ASSERT(read.first == 0 || deletion_takes(&read, read.first - 1));
+    }
+    ASSERT(list.len == 0);
+    buf_release(&written);
+}
+
+/* What can be read can be emptied, and keeps its head. */
+static void read_event(struct span bytes)
+{
+    struct event_read event, emptied;
+    struct buf scratch = {0};
+    if (!event_read(bytes, &event))
+        return;
+    read_deletions(event.view.deletes);
+    uint8_t *room = calloc(1, event.len + EVENT_BYTES_BOUND);
+    ASSERT(room != NULL);
+    size_t len = event_write_emptied(room, &event, bytes.len);
+    ASSERT(event_read(span_of(room, len), &emptied) && emptied.len == len);
+    const struct event_view *before = &event.view, *after = &emptied.view;
+    ASSERT((after->more & MORE_EMPTIED) != 0 && emptied.chain == bytes.len && emptied.raw_len == 0);
+    ASSERT(uuid_equal(&after->event_id, &before->event_id) && after->version == before->version);
+    ASSERT(after->first_before == before->first_before && after->first == before->first);
+    ASSERT(span_equal(after->deletes, before->deletes) && span_equal(emptied.acks, event.acks));
+    enum err err = event_complete(&event, &scratch);
+    ASSERT(err == ERR_OK || err == ERR_CORRUPT);
+    buf_release(&scratch);
+    free(room);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     static struct image image;
@@ -247,6 +316,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         image_make(&image);
     if (len < 1)
         return 0;
+    if (bytes[0] == ONE_EVENT) {
+        read_event(span_of(bytes + 1, len - 1));
+        return 0;
+    }
     struct buf file = {0};
     buf_append_span(&file, buf_span(&image.bytes));
     edit(&file, span_of(bytes + 1, len - 1));
