@@ -1,7 +1,7 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
-  'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/progress.c',
+  'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/cache.c', 'core/events/commit.c',
   'core/events/fetch.c', 'core/events/gate.c', 'core/events/locate.c', 'core/events/order.c',
   'core/events/query.c', 'core/events/search.c', 'core/events/sieve.c', 'core/events/window.c',

@@ -54,7 +54,7 @@ void deleting_open(struct bucket *bucket)
     deletions_on_commit(deletions, wal_commit_idx(bucket->wal));
     deletions->recovering = false;
     deletions->possible |=
-        progress_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
+        erased_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
     expiry_init(&bucket->events, env->ops->now_ns(env));
     if (!deletions->possible)
         return;

@@ -100,7 +100,7 @@ static void on_repaired(void *ctx, uint64_t segment, struct index *index)
     if (!bucket->deletions.possible ||
         PLANTED(&bucket->wal_config, PLANT_ERASED_KEPT_AFTER_REPAIR))
         return;
-    progress_clear(&bucket->deletions.done);
+    erased_clear(&bucket->deletions.done);
     deletes_load(&bucket->events);
     reclaim_look_soon(&bucket->reclaim, bucket->env->ops->now_ns(bucket->env));
 }

@@ -39,7 +39,7 @@ void deletions_release(struct deletions *deletions)
     buf_release(&deletions->queue);
     buf_release(&deletions->lengths);
     erasures_clear(&deletions->waiting);
-    progress_clear(&deletions->done);
+    erased_clear(&deletions->done);
 }
 
 /* --- the log goes on --- */
@@ -212,12 +212,12 @@ uint64_t deletions_fullness(const struct deletions *deletions)
 
 /* --- rounds --- */
 
-void deletions_begin_round(struct deletions *deletions, struct progress *ret_goal)
+void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
 {
     const struct wal_config *config = wal_settings(deletions->wal);
     const size_t slots =
         wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
-    progress_clear(ret_goal);
+    erased_clear(ret_goal);
     ret_goal->idx = wal_commit_idx(deletions->wal);
     ret_goal->uncut = deletions->done.uncut;
     buf_append_span(&ret_goal->versions, buf_span(&deletions->lengths));
@@ -226,11 +226,11 @@ void deletions_begin_round(struct deletions *deletions, struct progress *ret_goa
     deletions->newer = deletions->newer_ms = 0;
 }
 
-void deletions_end_round(struct deletions *deletions, struct progress *goal)
+void deletions_end_round(struct deletions *deletions, struct erased *goal)
 {
-    progress_clear(&deletions->done);
+    erased_clear(&deletions->done);
     deletions->done = *goal;
-    *goal = (struct progress){0};
+    *goal = (struct erased){0};
     erasures_drop_older(&deletions->waiting);
     deletions->since_ms = deletions->newer_ms;
 }

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
-#include "bucketd/core/deletion/progress.h"
+#include "bucketd/core/deletion/erased.h"
 #include "bucketd/core/log/deletion.h"
 #include "proto/shelf.h"
 
@@ -29,7 +29,7 @@ struct deletions {
     uint64_t newer_ms; /* the same of those since the last round began */
     uint64_t newer;    /* events of `$deletions` since then */
     bool incomplete;   /* some of them couldn't be read */
-    struct progress done;
+    struct erased done;
 };
 
 void deletions_release(struct deletions *deletions);
@@ -61,6 +61,6 @@ void deletions_hide(const struct deletions *deletions, struct event_view *event)
 uint64_t deletions_fullness(const struct deletions *deletions);
 
 /* A round begins, which carries out all that is committed now: *ret_goal. */
-void deletions_begin_round(struct deletions *deletions, struct progress *ret_goal);
+void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal);
 /* It has come to its end, and the file says so. Takes *goal. */
-void deletions_end_round(struct deletions *deletions, struct progress *goal);
+void deletions_end_round(struct deletions *deletions, struct erased *goal);

@@ -230,7 +230,7 @@ void deletes_load(struct events *events)
         const struct uuid key = deletions_key(partition);
         struct stream_ends ends = {0};
         deletions->incomplete |= versions_ends(events, partition, &key, name, &ends) != ERR_OK;
-        uint64_t version = min_u64(progress_version(&deletions->done, slot), ends.next);
+        uint64_t version = min_u64(erased_version(&deletions->done, slot), ends.next);
         for (; version < ends.next; version++) {
             struct event_view event;
             if (locate_read(events, partition, &key, name, version, &event) != ERR_OK)

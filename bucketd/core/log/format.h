@@ -215,7 +215,7 @@ struct erased_header {
     uint32_t crc; /* of the whole file with this field 0; salt: segment 0, offset 0 */
     uint32_t reserved;
     uint64_t disk_id;
-    uint64_t idx, uncut; /* see struct progress */
+    uint64_t idx, uncut; /* see struct erased */
 };
 _Static_assert(sizeof(struct erased_header) == 40, "fixed layout");
 

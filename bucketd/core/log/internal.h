@@ -30,7 +30,8 @@ struct wal_group {
     struct file *file;
     uint64_t number;   /* of the batch; set when the group is closed, as also ... */
     uint64_t last_idx; /* ... the last entry in it. A cut lowers it while the group is in flight */
-    bool rolls;        /* opens a new segment */
+    bool rolls;        /* opens a new segment ... */
+    bool leaves;       /* ... for wal_leave: it is flushed without records, too */
 };
 
 /* A segment's file, opened twice. The kernel tells each handle once of a write that failed later:

@@ -162,7 +162,7 @@ uint64_t wal_checkpoint_seq(const struct wal *wal, uint32_t partition)
 
 bool wal_pending(const struct wal *wal)
 {
-    return wal->open->batch.records > 0 || wal->open->rolls;
+    return wal->open->batch.records > 0 || wal->open->leaves;
 }
 
 bool wal_flushing(const struct wal *wal)
@@ -256,7 +256,7 @@ void wal_group_open(struct wal *wal, struct wal_group *group)
     batch_begin(&group->batch, wal->head, &wal->tail);
     group->file = wal->files.log;
     group->number = group->last_idx = 0;
-    group->rolls = false;
+    group->rolls = group->leaves = false;
 }
 
 void wal_group_close(struct wal *wal, struct wal_group *group)

@@ -199,6 +199,7 @@ static void roll(struct wal *wal)
 {
     struct wal_roll *roll = &wal->roll;
     uint64_t data_end = wal->head.offset;
+    bool leaves = wal->leaving;
     ASSERT(roll->old.log == NULL);
     if (wal->callbacks.on_roll != NULL)
         wal->callbacks.on_roll(wal->callbacks.ctx, wal->head.segment + 1);
@@ -233,6 +234,7 @@ static void roll(struct wal *wal)
     wal_checkpoint_make(wal, &roll->checkpoint);
     wal_group_open(wal, wal->open);
     wal->open->rolls = true;
+    wal->open->leaves = leaves;
 }
 
 /* The tail's state becomes that of a new segment's checkpoint. */

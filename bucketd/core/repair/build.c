@@ -3,7 +3,7 @@
 
 #include <lz4.h>
 
-#include "bucketd/core/deletion/progress.h"
+#include "bucketd/core/deletion/erased.h"
 
 #define READ_BYTES (1u << 20)
 /* Largest size of decompressed entries: those of one transaction, with their heads. */
@@ -157,7 +157,7 @@ static enum err finish(struct repair_build *build, struct disk *disk)
     bool forgets = !PLANTED(&build->salvage.config, PLANT_ERASED_KEPT_AFTER_REPAIR);
     enum err err =
         build->salvage.newest ? rewrite_sync(&build->rewrite) : rewrite_seal(&build->rewrite);
-    return err == ERR_OK && forgets ? progress_remove(disk) : err;
+    return err == ERR_OK && forgets ? erased_remove(disk) : err;
 }
 
 static enum err add_chunk(struct repair_build *build)

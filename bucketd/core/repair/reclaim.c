@@ -44,7 +44,7 @@ void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
 void reclaim_release(struct reclaim *reclaim)
 {
     emptying_release(&reclaim->emptying);
-    progress_clear(&reclaim->goal);
+    erased_clear(&reclaim->goal);
 }
 
 void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
@@ -133,7 +133,7 @@ static void step(struct reclaim *reclaim, uint64_t now)
         if (wal_durable(reclaim->config.wal).segment < reclaim->end)
             return;
         if (PLANTED(&reclaim->wal, PLANT_ERASED_NOTED_EARLY) &&
-            progress_write(reclaim->config.env->disk, &reclaim->wal, reclaim->disk_id,
+            erased_write(reclaim->config.env->disk, &reclaim->wal, reclaim->disk_id,
                            &reclaim->goal) != ERR_OK)
             reclaim->failed = ERR_IO;
         begin_segment(reclaim, reclaim->erases || reclaim->trims ? 0 : reclaim->end);
@@ -294,7 +294,7 @@ static void work(struct job *job, struct disk *disk)
     } else {
         reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
         if (reclaim->err == ERR_OK)
-            reclaim->err = progress_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
+            reclaim->err = erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
     }
 }
 

@@ -7,7 +7,7 @@
  *      trimmed. With erasures also if it has entries that were cut: their appends were usually
  *      repeated, so they hold the same content.
  *   3. With erasures, the logs that were set aside are removed.
- *   4. segments/erased says so (deletion/progress.h).
+ *   4. segments/erased says so (deletion/erased.h).
  * A crash, a repair or a full disk only makes the round come again. */
 #pragma once
 
@@ -54,7 +54,7 @@ struct reclaim {
     bool lacks_room;
 
     /* The round. */
-    struct progress goal;
+    struct erased goal;
     uint64_t goal_rises, end; /* the segment behind its last one */
     bool erases, trims;
     bool is_whole;

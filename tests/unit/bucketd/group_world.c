@@ -67,6 +67,7 @@ static void open_node(struct group_world *group, uint32_t number)
     node->group = group;
     node->random = 77 + number + 1000 * node->starts;
     node->ops = (struct env_ops){.now_ns = now_ns,
+                                 .clock_ms = now_ns,
                                  .random = random_bytes,
                                  .submit = submit,
                                  .outbox = outbox,

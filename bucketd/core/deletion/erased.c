@@ -1,5 +1,5 @@
 /* Reads and writes segments/erased (log/format.h). */
-#include "bucketd/core/deletion/progress.h"
+#include "bucketd/core/deletion/erased.h"
 
 #include "bucketd/core/log/segment.h"
 
@@ -11,8 +11,8 @@ static uint32_t crc_of(const struct wal_config *config, const uint8_t *bytes, si
     return wal_crc_struct(wal_salt_base(&salt), 0, bytes, len, offsetof(struct erased_header, crc));
 }
 
-bool progress_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                   struct progress *progress)
+bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                   struct erased *erased)
 {
     struct wal_reader reader;
     struct erased_header header;
@@ -20,7 +20,7 @@ bool progress_read(struct disk *disk, const struct wal_config *config, uint64_t 
     const size_t len =
         sizeof header + sizeof(uint64_t) * wal_slot_count(config->bucket, config->bucket_count,
                                                           config->partition_count);
-    progress_clear(progress);
+    erased_clear(erased);
     const enum err err = wal_reader_open(&reader, disk, ERASED_PATH);
     if (err != ERR_OK)
         return err != ERR_NOTFOUND;
@@ -28,22 +28,22 @@ bool progress_read(struct disk *disk, const struct wal_config *config, uint64_t 
         memcpy(&header, bytes, sizeof header);
         if (header.magic == ERASED_MAGIC && header.crc == crc_of(config, bytes, len) &&
             header.disk_id == disk_id) {
-            *progress = (struct progress){.idx = header.idx, .uncut = header.uncut};
-            buf_append(&progress->versions, bytes + sizeof header, len - sizeof header);
+            *erased = (struct erased){.idx = header.idx, .uncut = header.uncut};
+            buf_append(&erased->versions, bytes + sizeof header, len - sizeof header);
         }
     }
     wal_reader_close(&reader);
     return true;
 }
 
-enum err progress_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                        const struct progress *progress)
+enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                        const struct erased *erased)
 {
     const struct erased_header header = {
-        .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = progress->idx, .uncut = progress->uncut};
+        .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = erased->idx, .uncut = erased->uncut};
     struct buf bytes = {0};
     buf_append(&bytes, &header, sizeof header);
-    buf_append_span(&bytes, buf_span(&progress->versions));
+    buf_append_span(&bytes, buf_span(&erased->versions));
     store_u32(bytes.ptr + offsetof(struct erased_header, crc),
               crc_of(config, bytes.ptr, bytes.len));
     const enum err err = wal_file_write(disk, "segments", ERASED_FILE, buf_span(&bytes));
@@ -51,7 +51,7 @@ enum err progress_write(struct disk *disk, const struct wal_config *config, uint
     return err == ERR_OK ? disk->ops->sync_dir(disk, "segments") : err;
 }
 
-enum err progress_remove(struct disk *disk)
+enum err erased_remove(struct disk *disk)
 {
     const enum err err = disk->ops->unlink(disk, ERASED_PATH);
     return err == ERR_OK || err == ERR_NOTFOUND ? disk->ops->sync_dir(disk, "segments") : err;

@@ -1,0 +1,98 @@
+"""Erased events leave all disks of a cluster (docs/deletion.md)."""
+
+import json
+import random
+import time
+
+from nodes import PARTITIONS, ClusterNode, wait_for
+from scenario import scenario
+from support import ids
+from support.marks import Marks, on_disk
+from trial import Trial
+from workload import ACTIVE
+
+WITHIN_S = 6.0
+CONFIG = {"deletion.streams": "person-*", "deletion.within_ms": int(WITHIN_S * 1000), "segment.size_bytes": 1 << 20}
+# Other partitions than those of the trial's own clients, which go on meanwhile.
+PEOPLE = [ids.stream_in_partition(f"person-{n}", ACTIVE + n % (PARTITIONS - ACTIVE)) for n in range(100)]
+
+
+class Erasing:
+    def __init__(self, trial: Trial) -> None:
+        self.trial, self.nodes = trial, trial.cluster.nodes
+        self.marks = Marks(PEOPLE, trial.rounds(100_000, 100_000, quick=5000))
+        self.chance = random.Random(trial.seed)
+        with self.nodes[0].client(timeout=60.0) as client:
+            self.marks.store(client)
+        trial.cluster.wait_settled()
+
+    def erase(self) -> None:
+        """One in a hundred."""
+        with self.nodes[0].client(timeout=60.0) as client:
+            self.marks.erase(client, self.chance.sample(sorted(self.marks.kept()), self.marks.count // 100))
+
+    def rows(self) -> list[dict]:
+        done = self.nodes[0].cli("deletions", "--json", "-d", self.nodes[0].dir, check=False)
+        return [json.loads(line) for line in done.stdout.splitlines()] if done.returncode == 0 else []
+
+    def is_gone(self) -> bool:
+        """What `sierradb deletions` calls gone must be on no disk, not even on that of a node that is away."""
+        gone = {
+            version * len(PEOPLE) + PEOPLE.index(row["stream"])
+            for row in self.rows()
+            if row["on_disk"] == "gone"
+            for version in row["erased"]
+        }
+        for node in self.nodes:
+            if left := gone & on_disk(node.dir):
+                self.trial.expect(False, f"node {node.index} has marks that are called gone: {sorted(left)[:10]}")
+        return gone == self.marks.erased
+
+    def wait_gone(self, label: str) -> None:
+        begin = time.monotonic()
+        wait_for(f"{label}: all erasures are gone", self.is_gone, 120.0, 0.2)
+        seconds = time.monotonic() - begin
+        self.trial.say(f"{label}: {len(self.marks.erased)} of {self.marks.count} marks gone after {seconds:.1f} s")
+        self.trial.goal(seconds <= WITHIN_S, f"{label}: within {WITHIN_S} s")
+        for node in self.nodes:
+            self.expect_others(node, label)
+
+    def expect_others(self, node: ClusterNode, label: str) -> None:
+        kept = self.marks.kept()
+        self.trial.expect(on_disk(node.dir) == kept, f"{label}: the files of node {node.index} have all other marks")
+        with node.client(timeout=60.0) as client:
+            self.trial.expect(self.marks.shown(client) == kept, f"{label}: node {node.index} shows all other marks")
+
+
+@scenario(quick=True, config=CONFIG, writers=4, readers=1, subscribers=1, probers=0)
+def erased(trial: Trial) -> None:
+    """Erased events leave all disks under load: also that of a node that is away, or that is fed anew"""
+    erasing, away = Erasing(trial), trial.cluster.nodes[2]
+    erasing.erase()
+    erasing.wait_gone("three nodes")
+
+    trial.fault("node 2 killed")
+    away.kill()
+    erasing.erase()
+    waits = [{"node": 2, "away": True}]
+    wait_for(
+        "only node 2 is missing",
+        lambda: not erasing.is_gone() and {str(row["waits_for"]) for row in erasing.rows()} >= {str(waits)}
+        and not erasing.marks.erased & (on_disk(erasing.nodes[0].dir) | on_disk(erasing.nodes[1].dir)),
+        120.0,
+        0.2,
+    )
+    trial.expect(erasing.marks.erased & on_disk(away.dir), "the node that is away still has the content")
+    away.start(wait=True)
+    trial.cluster.wait_settled(60.0)
+    erasing.wait_gone("a node was away")
+
+    trial.fault("node 2 loses its disk")
+    away.kill()
+    away.wipe()
+    erasing.erase()
+    away.start(wait=True)
+    trial.cluster.wait_settled(60.0)
+    erasing.wait_gone("a node lost its disk")
+    trial.healed()
+    trial.finish()

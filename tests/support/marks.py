@@ -1,0 +1,66 @@
+"""Events with marks that can be searched for in files, to see what deleting leaves on a disk."""
+
+import os
+import re
+from collections.abc import Iterable, Sequence
+
+from .node import wait_for
+from .resp import Client, Error
+
+MARK = re.compile(rb"<mark (\d+)>")
+BATCH = 500
+
+
+def on_disk(directory: str) -> set[int]:
+    """The marks in any file below it. A node may run there, and remove or rename files meanwhile."""
+    found: set[int] = set()
+    for folder, _, names in os.walk(directory):
+        for path in (os.path.join(folder, name) for name in names):
+            try:
+                if os.path.isfile(path):
+                    with open(path, "rb") as file:
+                        found.update(map(int, MARK.findall(file.read())))
+            except FileNotFoundError:
+                continue
+    return found
+
+
+class Marks:
+    """Mark n is the event with version n // len(streams) of the stream n % len(streams)."""
+
+    def __init__(self, streams: Sequence[str], count: int) -> None:
+        self.streams, self.count = streams, count
+        self.erased: set[int] = set()
+
+    def place(self, mark: int) -> tuple[str, str]:
+        return self.streams[mark % len(self.streams)], f"{mark // len(self.streams)}-1"
+
+    def kept(self) -> set[int]:
+        return set(range(self.count)) - self.erased
+
+    def append_of(self, mark: int) -> tuple[object, ...]:
+        """The payload is too short to be compressed."""
+        stream, id = self.place(mark)
+        return "XADD", stream, "IDMP", "marks", mark, id, "event_name", "Marked", "payload", f"<mark {mark}>" + "." * 80
+
+    def store(self, client: Client) -> None:
+        for begin in range(0, self.count, BATCH):
+            send(client, [self.append_of(mark) for mark in range(begin, min(begin + BATCH, self.count))])
+
+    def erase(self, client: Client, marks: Iterable[int]) -> None:
+        marks = set(marks)
+        send(client, [("XDEL", *self.place(mark)) for mark in marks])
+        self.erased |= marks
+
+    def shown(self, client: Client) -> set[int]:
+        """The marks that readers get. Each event is there, with its mark or as `$erased`."""
+        events = [event for stream in self.streams for event in client.ok("XRANGE", stream, "-", "+")]
+        marks = {int(mark) for _, fields in events for mark in MARK.findall(b" ".join(fields))}
+        erased = sum(b"$erased" in fields for _, fields in events)
+        assert len(marks) + erased == len(events) == self.count, f"{len(marks)} marks, {erased} erased events"
+        return marks
+
+
+def send(client: Client, commands: list[tuple[object, ...]]) -> None:
+    """Again and again, until all are acknowledged."""
+    wait_for("they are acknowledged", lambda: not any(isinstance(r, Error) for r in client.pipeline(commands)), 60.0)
