@@ -103,17 +103,25 @@ static uint64_t begun_ms(struct events *events, uint64_t segment)
     return wal_header_peek(events->env->disk, &salt, &header) == ERR_OK ? header.begun_ms : 0;
 }
 
-/* In files of version 0.1.0, only the last event tells. UINT64_MAX: nothing does. */
+/* When the next one began. That header may be damaged, or have the time of its repair: so the one
+ * behind it counts, too. In files of version 0.1.0, only the last event tells. UINT64_MAX: nothing
+ * does. */
 static uint64_t ended_ms(struct events *events, uint64_t segment)
 {
-    struct segment_header next;
-    const struct format_salt salt = wal_salt(events->config, segment + 1);
-    if (wal_header_peek(events->env->disk, &salt, &next) != ERR_OK)
-        return UINT64_MAX;
+    const uint64_t newest = wal_durable(events->wal).segment;
+    uint64_t ended = UINT64_MAX;
+    for (uint64_t later = segment + 1, whole = 0; later <= newest && whole < 2; later++) {
+        struct segment_header header;
+        const struct format_salt salt = wal_salt(events->config, later);
+        if (wal_header_peek(events->env->disk, &salt, &header) == ERR_OK) {
+            ended = min_u64(ended, header.begun_ms);
+            whole++;
+        }
+    }
     struct event_view event;
-    const enum err err = next.begun_ms == 0 ? locate_last(events, segment, &event) : ERR_NOTFOUND;
+    const enum err err = ended == 0 ? locate_last(events, segment, &event) : ERR_NOTFOUND;
     if (err == ERR_NOTFOUND)
-        return next.begun_ms;
+        return ended;
     return err == ERR_OK ? event.timestamp_ms : UINT64_MAX;
 }
 
