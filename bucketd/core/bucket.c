@@ -500,7 +500,8 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     /* Damage that another replica can't make good stays. */
     bool damaged = raft_is_alone(bucket->raft) && bucket->scrub.counts.damaged > 0;
     ret_state->holed = bucket->segments.holed || damaged;
-    ret_state->erased_idx = bucket->deletions.done.idx;
+    /* The file that a repair builds may have erased content of other replicas. */
+    ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;
     ret_state->erasing_ms = bucket->deletions.since_ms;
 }
 

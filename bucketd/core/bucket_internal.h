@@ -80,6 +80,8 @@ void repair_on_damage(void *ctx, uint64_t segment);
 void repair_find_groups(struct bucket *bucket, uint64_t now);
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg);
 bool repair_busy(const struct bucket *bucket);
+/* A segment is being repaired, or is to be looked at. */
+bool repair_waits(const struct bucket *bucket);
 /* A file was written anew, by a repair or without what was deleted. */
 bool repair_may_replace(void *ctx, uint64_t segment);
 void repair_on_replaced(void *ctx, uint64_t segment, struct index *index);

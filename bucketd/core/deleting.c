@@ -58,16 +58,19 @@ void deleting_open(struct bucket *bucket)
     expiry_init(&bucket->events, env->ops->now_ns(env));
     if (!deletions->possible)
         return;
-    const enum err err = rewrite_remove(env->disk); /* it may hold what is erased later */
-    if (err != ERR_OK)
+    /* It may hold erased content. If it stays, the next round removes it. */
+    const enum err err = rewrite_remove(env->disk);
+    if (err != ERR_OK) {
         log_warn(env->log, "deletion.leftover", "error=%s", err_name(err));
+        erased_clear(&deletions->done);
+    }
     deletes_load(&bucket->events);
     reclaim_look_soon(&bucket->reclaim, env->ops->now_ns(env));
 }
 
 uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
 {
-    const bool repairs = bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
+    const bool repairs = repair_waits(bucket);
     const uint64_t next =
         min_u64(expiry_turn(&bucket->events, now),
                 reclaim_turn(&bucket->reclaim, now, repairs || raft_is_damaged(bucket->raft)));

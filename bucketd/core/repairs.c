@@ -52,6 +52,11 @@ void repair_release(struct bucket *bucket)
     lender_free(bucket->lender);
 }
 
+bool repair_waits(const struct bucket *bucket)
+{
+    return bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
+}
+
 bool repair_busy(const struct bucket *bucket)
 {
     return bucket->repairer != NULL &&

@@ -294,6 +294,8 @@ static void work(struct job *job, struct disk *disk)
     } else {
         reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
         if (reclaim->err == ERR_OK)
+            reclaim->err = rewrite_remove(disk); /* an earlier try may have failed */
+        if (reclaim->err == ERR_OK)
             reclaim->err = erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
     }
 }

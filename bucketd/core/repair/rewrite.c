@@ -75,6 +75,8 @@ void rewrite_release(struct rewrite *rewrite)
 enum err rewrite_remove(struct disk *disk)
 {
     enum err err = disk->ops->unlink(disk, REWRITE_PATH);
+    if (err == ERR_OK) /* it may hold erased content, which no power cut may bring back */
+        return disk->ops->sync_dir(disk, REWRITE_DIR);
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 

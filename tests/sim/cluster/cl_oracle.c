@@ -126,7 +126,7 @@ void oracle_on_start(struct oracle *oracle, uint32_t node)
     if (!oracle_failed(oracle))
         oracle_log_start(oracle, node);
     if (!oracle_failed(oracle) && has_deletions(oracle))
-        oracle_delete_step(oracle, node, false);
+        oracle_delete_step(oracle, node);
 }
 
 void oracle_on_end(struct oracle *oracle, uint32_t node, enum node_end how)
@@ -141,12 +141,11 @@ void oracle_on_end(struct oracle *oracle, uint32_t node, enum node_end how)
 void oracle_after_step(struct oracle *oracle, uint32_t node)
 {
     struct oracle_node *self = &oracle->nodes[node];
-    bool damaged = self->state.damaged;
     self->turns++;
     if (!oracle_failed(oracle))
         oracle_log_step(oracle, node);
     if (!oracle_failed(oracle) && has_deletions(oracle) && self->runs)
-        oracle_delete_step(oracle, node, damaged && !self->state.damaged);
+        oracle_delete_step(oracle, node);
 }
 
 void oracle_on_peer_message(struct oracle *oracle, uint32_t from, uint32_t to,

@@ -144,6 +144,7 @@ struct oracle_node {
     bool was_damaged, was_wiped; /* at any time */
     /* When its disk was last searched for marks: up to which erasure, and in which boot. */
     uint64_t searched_idx, searched_boots;
+    bool repairs; /* after its last turn */
 };
 
 struct oracle_mark {
@@ -262,8 +263,8 @@ void oracle_delete_answered(struct oracle *oracle, const struct oracle_op *op,
 /* Whether it is deleted by what is committed now, or the log isn't known far enough to tell. */
 bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint32_t stream,
                            uint64_t position);
-/* After a turn of the node. repaired: it has repaired its log in this turn. */
-void oracle_delete_step(struct oracle *oracle, uint32_t node, bool repaired);
+/* After a turn of the node. */
+void oracle_delete_step(struct oracle *oracle, uint32_t node);
 void oracle_delete_rewind(struct oracle *oracle);
 void oracle_delete_at_rest(struct oracle *oracle);
 

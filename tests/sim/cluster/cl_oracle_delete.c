@@ -4,12 +4,14 @@
  * Where streams begin is judged with the reads (cl_oracle_read.c). */
 #include <stdlib.h>
 
+#include "bucketd/core/bucket_internal.h"
 #include "tests/sim/cluster/cl_oracle.h"
 
 /* Beyond erase_within_ns: what a replica may need for each file that it writes anew. */
 #define SYNCS_PER_FILE 12U
 /* Repairs come first. One of the newest segment needs a start, which may wait for a minute. */
 #define REPAIR_NS (70 * SECOND)
+#define REPAIR_FILE REWRITE_DIR "/data.evts"
 
 struct search {
     struct oracle *oracle;
@@ -88,15 +90,21 @@ bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint
 
 /* A search reads the whole disk. So there is one only when the replica claims something new, and
  * when old content may have come back: by a start, or by a repair. */
-void oracle_delete_step(struct oracle *oracle, uint32_t node, bool repaired)
+void oracle_delete_step(struct oracle *oracle, uint32_t node)
 {
     struct oracle_node *self = &oracle->nodes[node];
+    bool repairs = repair_waits(cluster_bucket(oracle->cluster, node));
+    bool repaired = self->repairs && !repairs;
+    self->repairs = repairs;
     if (self->restored || oracle->cluster->crippled)
         return;
     learn_deletions(oracle);
     uint64_t idx = newest_erasure(oracle, self->state.erased_idx);
     if (idx > 0 && (idx != self->searched_idx || self->boots != self->searched_boots || repaired))
         search_disk(oracle, node, self->state.erased_idx);
+    else if (idx > 0 && repairs)
+        search_bytes(&(struct search){oracle, node, self->state.erased_idx}, REPAIR_FILE,
+                     sim_disk_peek(oracle->cluster->nodes[node].node.disk, REPAIR_FILE));
     self->searched_idx = idx;
     self->searched_boots = self->boots;
 }
