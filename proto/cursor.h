@@ -35,11 +35,14 @@ static inline enum err cursor_big_endian(struct cursor *cursor, unsigned width, 
 {
     if (cursor_left(cursor) < width)
         return ERR_TRUNCATED;
-    uint64_t value = 0;
-    for (unsigned i = 0; i < width; i++)
-        value = value << 8 | cursor->at[i];
+    const uint8_t *at = cursor->at;
     cursor->at += width;
-    *ret_value = value;
+    if (width == 1)
+        *ret_value = at[0];
+    else if (width == 2)
+        *ret_value = (uint64_t)at[0] << 8 | at[1];
+    else
+        *ret_value = width == 4 ? __builtin_bswap32(load_u32(at)) : __builtin_bswap64(load_u64(at));
     return ERR_OK;
 }
 

@@ -11,6 +11,7 @@
 static enum err take_header(struct index_file *file, const uint8_t *page, uint64_t size,
                             const struct format_salt *salt);
 static enum err check_crcs(const struct index_file *file);
+static const uint8_t *load_range(struct index_file *file, uint64_t offset, uint64_t len);
 static bool is_checked(const struct index_file *file, uint64_t page);
 static bool load_pages(struct index_file *file, uint64_t from, uint64_t to);
 static void hold(struct index_file *file, uint64_t more);
@@ -326,6 +327,16 @@ const uint8_t *index_file_at(struct index_file *file, uint64_t offset, uint64_t 
     if (offset < INDEX_PAGE || offset > file->layout.page_crcs ||
         len > file->layout.page_crcs - offset)
         return NULL;
+    bool in_one_page = len > 0 && offset % INDEX_PAGE + len <= INDEX_PAGE;
+    if (in_one_page && is_checked(file, offset / INDEX_PAGE))
+        return file->bytes + offset;
+    return load_range(file, offset, len);
+}
+
+/* Apart, so that the usual case saves no registers for it. */
+__attribute__((noinline)) static const uint8_t *load_range(struct index_file *file, uint64_t offset,
+                                                           uint64_t len)
+{
     uint64_t end = align_up(offset + len, INDEX_PAGE) / INDEX_PAGE;
     for (uint64_t page = offset / INDEX_PAGE; page < end; page++) {
         if (is_checked(file, page))
