@@ -205,7 +205,7 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
     for (uint32_t bucket = 0; bucket < bucket_count; bucket++)
         advance(&pages[bucket]);
     uint64_t count = 0;
-    for (; count < count_max; count++) {
+    while (count < count_max) {
         struct page *newest = NULL;
         uint64_t unknown_ms = 0;
         for (struct page *page = pages; page < pages + bucket_count; page++) {
@@ -217,10 +217,13 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
         }
         if (newest == NULL || newest->head.timestamp_ms < unknown_ms)
             break;
-        if (request->number == FIND_STREAMS)
-            write_stream(out, request->proto, &newest->head);
-        else
-            reply_event(out, &request->lookup.form, &newest->head);
+        const struct rec_stored_event *event = &newest->head;
+        const size_t before = out->len;
+        if (request->number != FIND_STREAMS)
+            reply_event(out, &request->lookup.form, event);
+        else if (!is_deletions(&event->partition_key, event->stream)) /* as SCAN leaves it out */
+            write_stream(out, request->proto, event);
+        count += out->len > before;
         advance(newest);
     }
     return count;

@@ -7,8 +7,6 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
-#include "common/stream_name.h"
-#include "proto/deletion.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/scan_reply.h"
@@ -79,10 +77,7 @@ static bool list_latest(struct streams *streams)
 static void take_latest(void *ctx, const struct span row[SEARCH_VALUES_MAX])
 {
     struct streams *streams = ctx;
-    struct uuid key;
-    struct span name;
-    stream_name_parse(row[STREAM], &key, &name);
-    if (is_deletions(&key, name) || tfind(&row[STREAM], &streams->seen, compare_names) != NULL)
+    if (tfind(&row[STREAM], &streams->seen, compare_names) != NULL)
         return;
     take_name(streams, row);
     const struct span *copy = ((struct span **)streams->names.ptr)[streams->search.rows - 1];

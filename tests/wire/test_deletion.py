@@ -409,6 +409,7 @@ def test_deletions_are_events(db: Client) -> None:
     [[_, newest]] = db.ok("XREVRANGE", f"$partition-{partition}", "+", "-", "COUNT", 1)
     assert as_dict(newest)["stream_id"] == key.encode()
     assert db.ok("SCAN", 0, "MATCH", key) == [b"0", []]
+    assert as_dict(db.ok("ESTREAMS", 0, "MATCH", "$deletions"))["streams"] == []
 
 
 # --- groups ---
