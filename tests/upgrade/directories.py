@@ -1,6 +1,6 @@
 """Data directories that a released version wrote (make_directories.py): today's program gives back every event, in
 every way that it can be asked for; knows appends that are sent again; and goes on where the old one ended. Single
-nodes then grow, and the new nodes answer the same."""
+nodes then grow, and the new nodes answer the same. In the end, streams are deleted from the old files."""
 
 import glob
 import itertools
@@ -17,7 +17,8 @@ from answers import Answer, ask, difference, everything
 from network import Loopback
 from nodes import Cluster, ClusterNode
 from scenarios_grow import command, give_port, join, wait_placed
-from support.node import Node
+from support.marks import send
+from support.node import Node, wait_for
 from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -69,6 +70,33 @@ class Directory:
             self.go_back(answers)
         if self.cluster.count == 1:
             self.grow(answers)
+        if "mixed" not in self.name:
+            self.delete(answers)
+
+    def delete(self, answers: list[Answer]) -> None:
+        """Every third stream loses its content in all files. The others stay whole."""
+        for node in self.cluster.nodes:
+            node.build = self.cluster.build
+            node.config |= {"deletion.streams": "*", "deletion.within_ms": 1000}
+        streams = sorted({(words[1], words[3]) for words, _ in answers if words[0] == "ESVER"})
+        names = {name for name, _ in streams[::3] if name.isascii() and name.replace("-", "").isalnum()}
+        self.start()
+        first = self.cluster.nodes[0]
+        with first.client(timeout=30.0) as client:
+            send(client, [("DEL", f"{{{key}}}{name}") for name, key in streams if name in names])
+
+        def is_gone() -> bool:
+            rows = first.cli("deletions", "--json", "-d", first.dir, check=False).stdout.splitlines()
+            return {json.loads(row)["on_disk"] for row in rows} == {"gone"}
+
+        wait_for("the deleted streams are on no disk", is_gone, 120.0, 0.1)
+        kept = [(words, old) for words, old in answers if words[0] == "ESCAN" and words[1] not in names]
+        self.compare(first, kept, "before other streams were deleted")
+        self.stop("after deletions")
+        for logs in self.cluster.offline().values():
+            events = [event for log in logs.values() for events in log.partitions().values() for event in events]
+            wrong = [str(event) for event in events if (event[2] == "$erased") != (event[3] in names)]
+            self.expect_none(wrong if names and kept else ["nothing to compare"], "events in the files")
 
     def grow(self, answers: list[Answer]) -> None:
         """The first node is away when the others are asked: they have the events, and the votes."""
