@@ -105,6 +105,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['deletion', ['bucketd/deletion_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['emptying', ['bucketd/emptying_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['full', ['bucketd/full_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['scrub', ['bucketd/scrub_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],

@@ -12,7 +12,7 @@ static uint32_t crc_of(const struct wal_config *config, const uint8_t *bytes, si
 }
 
 bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                   struct erased *erased)
+                 struct erased *erased)
 {
     struct wal_reader reader;
     struct erased_header header;
@@ -37,7 +37,7 @@ bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t di
 }
 
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                        const struct erased *erased)
+                      const struct erased *erased)
 {
     const struct erased_header header = {
         .magic = ERASED_MAGIC, .disk_id = disk_id, .idx = erased->idx, .uncut = erased->uncut};

@@ -13,10 +13,10 @@ struct erased {
 
 /* Leaves *erased zeroed where there is no whole file of this log. False: there is none at all. */
 bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                   struct erased *erased);
+                 struct erased *erased);
 /* Both are durable afterwards. */
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                        const struct erased *erased) MUST_CHECK;
+                      const struct erased *erased) MUST_CHECK;
 enum err erased_remove(struct disk *disk) MUST_CHECK;
 
 static inline uint64_t erased_version(const struct erased *erased, uint32_t slot)

@@ -33,6 +33,16 @@ static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
     return now + min_u64(reclaim->config.within_ns / 8, SOON_NS);
 }
 
+/* A replica that was away, or is new, gets erasures that have waited for long. */
+static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
+{
+    struct env *env = reclaim->config.env;
+    const uint64_t since_ms = reclaim->config.deletions->newer_ms;
+    const uint64_t half_ns = reclaim->config.within_ns / 2;
+    const bool is_old = since_ms != 0 && since_ms + half_ns / 1000000 < env->ops->clock_ms(env);
+    return is_old ? soon(reclaim, now) : now + half_ns;
+}
+
 void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
 {
     *reclaim = (struct reclaim){.job = {.work = work, .done = on_done, .kind = JOB_BUILD},
@@ -57,7 +67,8 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
 {
     const struct deletions *deletions = reclaim->config.deletions;
     if (deletions->changes != reclaim->changes)
-        reclaim->due_ns = min_u64(reclaim->due_ns, now + reclaim->config.within_ns / 2);
+        reclaim->due_ns = min_u64(reclaim->due_ns, due_of_newest(reclaim, now));
+    reclaim->changes = deletions->changes;
     /* Before deletions are refused, and before a start has too many of them to read. */
     if (deletions->newer > 0 &&
         (deletions_fullness(deletions) >= 50 || deletions->newer >= deletions->erasures_max / 2))
@@ -89,7 +100,6 @@ static void begin_round(struct reclaim *reclaim)
         reclaim->config.load(reclaim->config.ctx);
     deletions_begin_round(deletions, &reclaim->goal);
     reclaim->due_ns = UINT64_MAX;
-    reclaim->changes = deletions->changes;
     reclaim->goal_rises = deletions->rises;
     reclaim->erases = erasures_count(&deletions->waiting) > 0;
     reclaim->trims = deletions->rises != reclaim->rises;
@@ -134,7 +144,7 @@ static void step(struct reclaim *reclaim, uint64_t now)
             return;
         if (PLANTED(&reclaim->wal, PLANT_ERASED_NOTED_EARLY) &&
             erased_write(reclaim->config.env->disk, &reclaim->wal, reclaim->disk_id,
-                           &reclaim->goal) != ERR_OK)
+                         &reclaim->goal) != ERR_OK)
             reclaim->failed = ERR_IO;
         begin_segment(reclaim, reclaim->erases || reclaim->trims ? 0 : reclaim->end);
     }

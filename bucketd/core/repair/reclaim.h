@@ -48,8 +48,8 @@ struct reclaim {
     enum err err;                   /* of the job */
     uint64_t due_ns;                /* of the next round; UINT64_MAX: none is needed */
     uint64_t not_before_ns;         /* the next step */
-    uint64_t changes;               /* of the deletions, when the last round began */
-    uint64_t rises;                 /* when the last one began that came to its end */
+    uint64_t changes;               /* of the deletions, in the last turn */
+    uint64_t rises;                 /* when the last round began that came to its end */
     uint64_t segments, freed_bytes; /* counts what was written anew */
     bool lacks_room;
 

@@ -47,7 +47,7 @@ static struct msg store(struct bucket_run *run, struct uuid key, uint32_t id,
     struct buf events = {0}, asks = {0};
     store_u32(random + 12, id);
     event.event_id = uuid_event_id(1700000000000U + id, uuid_hash(&key), random);
-    event.timestamp_ms = 1;
+    event.timestamp_ms = run->event_ms;
     rec_pack_new_event(&events, &event);
     if (deletes != NULL)
         rec_pack_deletion_ask(&asks, deletes);
@@ -211,6 +211,22 @@ START_TEST(erased_content_is_hidden_at_once_and_gone_in_time)
     append(run, "b");
     check_stream(run, "b", 10, "e");
     bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(an_old_erasure_does_not_wait_again)
+{
+    for (uint64_t age_ms = 0; age_ms <= 600; age_ms += 600) {
+        struct bucket_run *run = open_filled();
+        let_pass(run, WITHIN_NS);
+        run->event_ms = run->clock_ms + run->now_ns / NS_PER_MS - age_ms;
+        ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 0), 1);
+        let_pass(run, WITHIN_NS / 4);
+        ck_assert(is_on_disk(run, 0) == (age_ms == 0));
+        let_pass(run, WITHIN_NS / 2);
+        ck_assert(!is_on_disk(run, 0));
+        bucket_run_free(run);
+    }
 }
 END_TEST
 
@@ -398,6 +414,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("deletion");
     tcase_add_test(tcase, erased_content_is_hidden_at_once_and_gone_in_time);
+    tcase_add_test(tcase, an_old_erasure_does_not_wait_again);
     tcase_add_test(tcase, a_deletion_that_is_sent_again_gets_its_first_answer);
     tcase_add_test(tcase, what_was_trimmed_can_still_be_erased);
     tcase_add_test(tcase, a_stream_keeps_its_first_version);
