@@ -8,7 +8,9 @@ enum {
     IN_GROUP = 32,
     IN_PARTITION,
     HELD_BY,
-    TAGGED = 64, /* a bit of CHANGE_ADD and CHANGE_WAIT: each event has a tag */
+    FIRST_HELD_BY,          /* without the deliveries, which are 1 */
+    TAGGED = 64,            /* a bit of CHANGE_ADD and CHANGE_WAIT: each event has a tag */
+    IN_LOW_PARTITION = 128, /* and above: the partition is added to it */
 };
 
 #define KEEP_BYTES (64u << 10)
@@ -65,17 +67,20 @@ static void put_shared(struct changes *changes, const struct change *change)
     bool backwards = change->kind >= CHANGE_ADD && change->place.number < shared->place.number;
     if (backwards ||
         (change->kind >= CHANGE_NEXT && change->place.partition != shared->place.partition)) {
-        put_kind(changes, IN_PARTITION);
-        put_number(out, change->place.partition);
+        const bool low = change->place.partition <= UINT8_MAX - IN_LOW_PARTITION;
+        put_kind(changes, low ? IN_LOW_PARTITION + change->place.partition : IN_PARTITION);
+        if (!low)
+            put_number(out, change->place.partition);
         shared->place = (struct group_place){.partition = change->place.partition};
     }
     if ((change->kind == CHANGE_ADD || change->kind == CHANGE_HOLD) &&
         (holding->holder != shared->holding.holder || holding->token != shared->holding.token ||
          holding->deliveries != shared->holding.deliveries)) {
-        put_kind(changes, HELD_BY);
+        put_kind(changes, holding->deliveries == 1 ? FIRST_HELD_BY : HELD_BY);
         put_number(out, holding->holder);
         buf_append(out, &holding->token, sizeof holding->token);
-        put_number(out, holding->deliveries);
+        if (holding->deliveries != 1)
+            put_number(out, holding->deliveries);
         shared->holding = *holding;
     }
 }
@@ -150,15 +155,16 @@ static bool take_shared(struct change_reader *reader, unsigned kind)
     struct varint_reader *at = &reader->at;
     if (kind == IN_GROUP) {
         reader->change.group = take_small(at, GROUPS_MAX - 1);
-    } else if (kind == IN_PARTITION) {
-        reader->change.place.partition = take_small(at, PARTITION_COUNT_MAX);
+    } else if (kind == IN_PARTITION || kind >= IN_LOW_PARTITION) {
+        reader->change.place.partition =
+            kind == IN_PARTITION ? take_small(at, PARTITION_COUNT_MAX) : kind - IN_LOW_PARTITION;
         reader->run_end = 0;
-    } else if (kind == HELD_BY) {
+    } else if (kind == HELD_BY || kind == FIRST_HELD_BY) {
         reader->holding.holder = take_small(at, HOLDER_FIRST + GROUP_CONSUMERS_MAX);
         reader->holding.token = take_word(at);
-        reader->holding.deliveries = varint_take(at);
+        reader->holding.deliveries = kind == HELD_BY ? varint_take(at) : 1;
     }
-    return kind >= IN_GROUP && kind <= HELD_BY;
+    return (kind >= IN_GROUP && kind <= FIRST_HELD_BY) || kind >= IN_LOW_PARTITION;
 }
 
 static void take_fields(struct change_reader *reader, unsigned kind)

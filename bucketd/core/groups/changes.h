@@ -3,7 +3,7 @@
  *
  * Each change is a byte for its kind, then its fields. Numbers are varints, tokens and tags have 4
  * bytes, texts a length before them. What most changes share with the one before isn't stored: the
- * group, the partition, and who holds the events. Three further kinds say when one of these is
+ * group, the partition, and who holds the events. Further kinds say when one of these is
  * another one; all begin as 0. Events with consecutive numbers are one change:
  *
  *   kind | how many, u8 | distance from the end of the last such run in this partition | tags */
