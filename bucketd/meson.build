@@ -19,7 +19,7 @@ bucket_core_sources = [
   'core/log/write.c',
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
-  'core/raft/ticks.c',
+  'core/raft/ticks.c', 'core/raft/birth.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/lend.c', 'core/repair/notes.c',
   'core/repair/repair.c', 'core/repair/rewrite.c', 'core/repair/salvage.c', 'core/repair/scrub.c',
 ]

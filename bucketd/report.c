@@ -80,19 +80,19 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .full = r.full,
         .feeds = r.feeds,
         .leaving = r.leaving,
+        .rivalry = r.rivalry,
+        .bytes = r.bytes,
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
                 now.leader == last->leader && now.settled == last->settled &&
                 now.ready == last->ready && now.stale == last->stale &&
                 now.damaged == last->damaged && now.voter == last->voter &&
-                now.full == last->full && now.feeds == last->feeds && now.leaving == last->leaving;
+                now.full == last->full && now.feeds == last->feeds &&
+                now.leaving == last->leaving && now.rivalry == last->rivalry;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;
-    struct bucket_stats stats;
-    bucket_get_stats(bucket, &stats);
-    now.bytes = stats.disk_bytes;
     *report = (struct report){.sent = true, .sent_ns = now_ns, .last = now};
     msg_pack_replica_state(out, &now);
 }

@@ -134,6 +134,13 @@ enum err frame_unpack_head(struct span *frame, struct frame_head *ret_head) MUST
  * an empty disk is as good as this one; from then on the log has begun. */
 #define LOG_BEGUN_IDX 2u
 
+/* A bucket has logs of two births (bucketd/core/raft/birth.c). */
+enum rivalry {
+    RIVAL_NONE,
+    RIVAL_ANEW,  /* this log was founded anew, and stands still */
+    RIVAL_EQUAL, /* both have grown, and both go on */
+};
+
 /* Appends one message to out. One function for each message: msg_pack_append_req(out, &req). */
 #define MESSAGE(name, tag, from, to)                                                               \
     void msg_pack_##name(struct buf *out, const struct msg_##name *m);

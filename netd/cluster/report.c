@@ -53,6 +53,7 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         out.damaged = local->last.damaged;
         out.full = local->last.full;
         out.bytes = local->last.bytes;
+        out.rivalry = local->last.rivalry;
     }
     return out;
 }

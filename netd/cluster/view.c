@@ -122,6 +122,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->damaged = heard->damaged;
     r->full = heard->full;
     r->bytes = heard->bytes;
+    r->rivalry = heard->rivalry;
     r->voteless = view->roster != NULL && heard->voteless != 0;
 }
 
@@ -366,6 +367,8 @@ static void explain_faults(const struct cluster_view *view, const struct view_bu
         const char *fault = NULL;
         if (!node->alive)
             fault = node->refusal.len > 0 ? "refused" : "away";
+        else if (r->rivalry == RIVAL_ANEW)
+            fault = "founded it anew";
         else if (r->voteless != 0)
             fault = "no vote";
         else if (!r->alive)
@@ -404,12 +407,25 @@ static void find_replica_problems(struct cluster_view *view, const struct rec_re
 {
     /* A copy that comes or goes may be starting, ending or behind. */
     bool in_motion = r->voteless != 0 || r->change == COPY_GOES;
-    if (!view->nodes[r->node].alive || (in_motion && r->state != BUCKET_DOWN && !r->damaged))
+    bool faulty = r->state == BUCKET_DOWN || r->damaged || r->rivalry != RIVAL_NONE;
+    if (!view->nodes[r->node].alive || (in_motion && !faulty))
         return;
     if (!r->alive)
         add_problem(view, VIEW_DEGRADED, REASON_PROCESS_DOWN,
                     "bucket %lu: its process on node %lu is %s", r->bucket, r->node,
                     r->known ? view_process_name(r->state) : "not heard of yet");
+    else if (r->rivalry == RIVAL_ANEW)
+        add_problem(view, VIEW_DEGRADED, REASON_LOG_DAMAGED,
+                    "bucket %lu: node %lu has founded it anew, but other nodes have the log that "
+                    "it had before: stop node %lu, move buckets/%05lu out of its data directory, "
+                    "and start it again",
+                    r->bucket, r->node, r->node, r->bucket);
+    else if (r->rivalry == RIVAL_EQUAL)
+        add_problem(view, VIEW_DEGRADED, REASON_LOG_DAMAGED,
+                    "bucket %lu was founded twice, and node %lu has one of the two logs (%lu "
+                    "entries): stop the nodes with the wrong one, move buckets/%05lu out of their "
+                    "data directories, and start them again",
+                    r->bucket, r->node, r->commit_idx, r->bucket);
     else if (r->damaged && view->buckets[r->bucket].count == 1)
         add_problem(view, VIEW_DEGRADED, REASON_LOG_DAMAGED,
                     "bucket %lu: a part of its log is lost, reads of it fail", r->bucket);

@@ -142,6 +142,12 @@ uint64_t wal_disk_bytes(const struct wal *wal)
     return wal->disk_bytes;
 }
 
+uint64_t wal_written_bytes(const struct wal *wal)
+{
+    uint64_t ahead = wal->sealed ? 0 : wal->zeroed_end - min_u64(wal->zeroed_end, wal->head.offset);
+    return wal->disk_bytes - min_u64(wal->disk_bytes, ahead + wal->spare_zeroed);
+}
+
 uint64_t wal_next_seq(const struct wal *wal, uint32_t partition)
 {
     ASSERT(partition % wal->config.bucket_count == wal->config.bucket);

@@ -240,6 +240,8 @@ bool wal_point(const struct wal *wal, uint64_t idx, uint64_t *ret_term, uint64_t
 uint64_t wal_segment(const struct wal *wal);       /* number of the one records go to now */
 uint64_t wal_events_before(const struct wal *wal); /* stored in older segments */
 uint64_t wal_disk_bytes(const struct wal *wal);
+/* The same without the space that is prepared ahead. */
+uint64_t wal_written_bytes(const struct wal *wal);
 /* next_seq of a partition of this bucket (tail). */
 uint64_t wal_next_seq(const struct wal *wal, uint32_t partition);
 /* next_seq as the checkpoint of the newest segment has it. */

@@ -274,7 +274,7 @@ void follow_commit(struct raft *raft, uint64_t commit_idx)
     raft->group_idx = max_u64(raft->group_idx, commit_idx);
     if (idx > wal_commit_idx(raft->log)) {
         raft_remember(raft);
-        raft->callbacks.committed(raft->callbacks.ctx, idx);
+        raft_commit(raft, idx);
         raft_on_room(raft); /* a full segment may be left now */
     }
     note_level(raft);

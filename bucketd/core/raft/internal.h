@@ -2,6 +2,7 @@
  *
  *   raft.c      life; messages in, timers
  *   peers.c     which nodes are wanted, and which ones this replica talks to
+ *   birth.c     logs of different births
  *   changes.c   the leader: changes of the voters
  *   ticks.c     who lives, who leads, whether a quorum hears this replica
  *   election.c  pre-vote, votes, transfer of leadership
@@ -92,6 +93,7 @@ struct peer {
     uint64_t unwanted_tick; /* the last one that told it that it isn't wanted */
     bool owes_tick;         /* it asked for an echo */
     bool full;              /* its disk has no room for more entries */
+    enum rivalry rival;     /* its log is of another birth: nothing above is of that log */
 
     bool granted; /* the vote of the round at hand */
 
@@ -234,6 +236,10 @@ struct raft {
     bool foreign;                     /* it isn't the group's */
     uint64_t opened_term, opened_idx; /* what the disk held when this process began */
 
+    /* Its birth (birth.c). */
+    uint64_t birth; /* 0: that entry isn't committed, or is damaged */
+    bool anew;      /* others have the log that the bucket had before: this one stands still */
+
     /* Leading. */
     uint32_t peer_turn;     /* counts those that were looked at */
     uint64_t yield_next_ns; /* full or unwanted: not before this time the next try to hand over */
@@ -253,6 +259,12 @@ bool raft_term_durable(const struct raft *raft);
 struct peer *raft_peer(struct raft *raft, uint32_t node);
 bool raft_wants(const struct raft *raft, uint32_t node);
 struct buf *raft_outbox(struct raft *raft, uint32_t node);
+/* This copy, or a voter of its log, isn't on one of the bucket's first holders. */
+bool raft_has_grown(const struct raft *raft);
+/* What messages say of the log's birth; 0: nothing. */
+uint64_t raft_birth(const struct raft *raft);
+/* All entries up to this idx are committed. */
+void raft_commit(struct raft *raft, uint64_t idx);
 /* Packs entries for a peer behind the entry of prev_idx. raw_bytes: they are one lz4 block. */
 void raft_send_entries(struct raft *raft, struct peer *peer, const struct msg_entries *entries);
 /* The entries that were appended since the last call go to the window of newest ones. */
@@ -276,6 +288,13 @@ void raft_reset_timer(struct raft *raft, bool at_once);
 /* Voters and wanted nodes become peers. Others are forgotten when they have been silent for long.
  */
 void peers_update(struct raft *raft, uint64_t now);
+
+/* --- birth.c --- */
+/* At the start: from the log's first segment. */
+void birth_read(struct raft *raft);
+/* False: the message is to be dropped. */
+bool birth_admit(struct raft *raft, struct peer *peer, const struct msg *msg);
+enum rivalry birth_rivalry(const struct raft *raft);
 
 /* --- changes.c --- */
 /* Leading: one step from the voters toward the wanted nodes, when one is due. */

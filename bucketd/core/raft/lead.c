@@ -309,5 +309,5 @@ void lead_advance_commit(struct raft *raft)
         idx >= raft->leading.begun_idx || PLANTED(&raft->config.wal, PLANT_COMMIT_OLD_TERM);
     if (idx <= wal_commit_idx(wal) || !own_term)
         return;
-    raft->callbacks.committed(raft->callbacks.ctx, idx);
+    raft_commit(raft, idx);
 }

@@ -35,7 +35,7 @@ bool members_is_sole(const struct raft *raft)
 
 /* The first leader writes the disks into the configuration. Before that, a new replica looks like
  * one that has lost its disk. It may vote only if all replicas are new, or if the candidate's log
- * names this disk. */
+ * names this disk. Who has heard of a list of nodes knows that the bucket isn't new. */
 bool members_may_vote(const struct raft *raft, uint64_t your_disk_id)
 {
     uint64_t own = wal_disk_id(raft->log);
@@ -46,7 +46,8 @@ bool members_may_vote(const struct raft *raft, uint64_t your_disk_id)
         return your_disk_id == own;
     if (self->disk_id != 0)
         return self->disk_id == own || your_disk_id == own;
-    return your_disk_id == own || (!raft->config.wal.had_log && all_are_new(raft));
+    bool has_begun = raft->config.wal.had_log || raft->wanted.told;
+    return your_disk_id == own || (!has_begun && all_are_new(raft));
 }
 
 uint64_t members_disk_id(const struct raft *raft, uint32_t node)

@@ -48,7 +48,8 @@ bool raft_admit(struct raft *raft, uint32_t node, const struct msg *msg)
     if (msg->tag == TAG_tick && !raft_is_alone(raft) &&
         (raft->peer_count < ENV_PEERS_MAX || msg->u.tick.leads))
         add(raft, node);
-    return raft_peer(raft, node) != NULL;
+    struct peer *peer = raft_peer(raft, node);
+    return peer != NULL && birth_admit(raft, peer, msg);
 }
 
 void peers_update(struct raft *raft, uint64_t now)

@@ -58,6 +58,7 @@ void raft_open(struct raft *raft, bool damaged)
      * on its entries and its vote. */
     raft->opened_idx = wal_durable_idx(raft->log);
     raft->vote_batch = wal_open_batch(raft->log) - 1;
+    birth_read(raft);
     peers_update(raft, now);
     raft_reset_timer(raft, false);
     if (members_is_sole(raft))
@@ -247,11 +248,13 @@ void raft_get_state(const struct raft *raft, struct replica_state *ret_state)
         .settled = raft_is_settled(raft),
         .ready = raft_leads(raft) || raft->level_ns != 0,
         .damaged = raft->damaged,
-        .voter = members_self_is_voter(raft),
+        .voter = members_self_is_voter(raft) && !raft->anew,
         .full = wal_disk_full(log),
         .feeds = raft_leads(raft) && lead_feeds(raft),
         .leaving = raft->leaving,
+        .rivalry = birth_rivalry(raft),
         .disk_id = wal_disk_id(log),
+        .bytes = wal_written_bytes(log),
         .lag = max_u64(raft->group_idx, wal_commit_idx(log)) - wal_commit_idx(log),
     };
 }

@@ -1,5 +1,5 @@
 /* What the other files of raft/ and the bucket ask of a replica: its role, its peers, the newest
- * entries. Decides nothing. */
+ * entries, its birth. Decides nothing. */
 #include "bucketd/core/raft/internal.h"
 
 #include "common/assert.h"
@@ -38,6 +38,37 @@ bool raft_is_damaged(const struct raft *raft)
 bool raft_term_durable(const struct raft *raft)
 {
     return wal_durable_batch(raft->log) >= raft->vote_batch;
+}
+
+bool raft_has_grown(const struct raft *raft)
+{
+    const struct wal_config *config = &raft->config.wal;
+    const struct wal_voters *voters = wal_voters(raft->log);
+    uint32_t first = 0;
+    for (uint32_t i = 0; i < config->replica_count; i++) {
+        first += config->replicas[i] == config->node;
+        for (uint32_t k = 0; k < voters->count; k++)
+            first += config->replicas[i] == voters->list[k].node;
+    }
+    return first < 1 + voters->count;
+}
+
+/* A follower's entry may still be cut, until it is committed. A leader's may not. */
+uint64_t raft_birth(const struct raft *raft)
+{
+    uint64_t term, chain;
+    if (!raft_leads(raft) || wal_commit_idx(raft->log) >= LOG_BEGUN_IDX)
+        return raft->birth;
+    return wal_point(raft->log, LOG_BEGUN_IDX, &term, &chain) ? chain : UINT64_MAX;
+}
+
+void raft_commit(struct raft *raft, uint64_t idx)
+{
+    uint64_t term, chain;
+    if (raft->birth == 0 && idx >= LOG_BEGUN_IDX &&
+        wal_point(raft->log, LOG_BEGUN_IDX, &term, &chain))
+        raft->birth = chain;
+    raft->callbacks.committed(raft->callbacks.ctx, idx);
 }
 
 const struct recent *raft_recent(const struct raft *raft)
@@ -85,6 +116,8 @@ void raft_send_entries(struct raft *raft, struct peer *peer, const struct msg_en
     struct msg_entries m = *entries;
     m.term = wal_term(raft->log);
     m.commit_idx = wal_commit_idx(raft->log);
+    m.birth = raft_birth(raft);
+    m.grown = raft_has_grown(raft);
     msg_pack_entries(out, &m);
     peer->told_commit = m.commit_idx;
     peer->before =

@@ -19,6 +19,8 @@ struct replica_state {
     bool full;    /* its disk has no room for more entries */
     bool feeds;   /* leads, and a replica without a vote needs entries from the files */
     bool leaving; /* it isn't wanted, and has asked to be let go */
+    uint32_t rivalry; /* enum rivalry in proto/messages.h */
     uint64_t disk_id;
+    uint64_t bytes; /* written to its log, without the space that is prepared ahead */
     uint64_t lag; /* committed entries that it hasn't committed yet */
 };

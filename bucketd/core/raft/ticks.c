@@ -278,6 +278,8 @@ static void send_tick(struct raft *raft, struct peer *peer, bool ask, bool routi
                            .ask = ask,
                            .routine = routine,
                            .full = wal_disk_full(raft->log),
+                           .birth = raft_birth(raft),
+                           .grown = raft_has_grown(raft),
                        });
 }
 

@@ -247,6 +247,76 @@ START_TEST(wrong_wanted_nodes_change_nothing)
 }
 END_TEST
 
+static void lose_first_holders(struct group_world *group)
+{
+    for (uint32_t i = 0; i < GROUP_NODES; i++) {
+        group->nodes[i].listed = false;
+        group_restart(group, i, mem_disk_new());
+    }
+}
+
+START_TEST(who_has_heard_of_a_list_never_founds)
+{
+    struct group_world *group = group_new(MS);
+    lose_first_holders(group);
+    want(group, 0x7);
+    group_run(group, 10 * SECOND, MS);
+    ck_assert_uint_eq(group_leader(group), GROUP_NOBODY);
+    group_free(group);
+}
+END_TEST
+
+/* _i 1: the new log has got copies on further nodes, too, before the two meet. */
+START_TEST(no_log_gives_way_to_one_of_another_birth)
+{
+    struct group_world *group = group_new(MS);
+    group_append(group, group_leader(group), 1, 100);
+    want(group, 0x38);
+    await_voters(group, 0x38);
+    group_run(group, 2 * SECOND, MS);
+    uint64_t disk_id = group_state(group, 3).disk_id, commit_idx = group_state(group, 3).commit_idx;
+    struct bucket *away[GROUP_NODES];
+    for (uint32_t i = 0; i < GROUP_NODES; i++) {
+        away[i] = group->nodes[3 + i].bucket;
+        group->nodes[3 + i].bucket = NULL;
+    }
+    lose_first_holders(group);
+    await_voters(group, 0x7);
+    if (_i == 1) {
+        want(group, 0xc1);
+        await_voters(group, 0xc1);
+    }
+    judge(group, group_leader(group), 1000, JUDGED_FINE); /* a later clock, a higher term */
+    group_run(group, 5 * SECOND, MS);
+    for (uint32_t i = 0; i < GROUP_NODES; i++) {
+        group->nodes[3 + i].bucket = away[i];
+        start_listed(group, 3 + i);
+    }
+    want(group, 0x38);
+    group_run(group, 10 * SECOND, MS);
+    struct replica_state real = group_state(group, 3);
+    ck_assert(real.disk_id == disk_id && real.commit_idx >= commit_idx && !real.damaged);
+    ck_assert(real.leader > GROUP_NODES && real.leader <= 2 * GROUP_NODES);
+    ck_assert_uint_eq(real.rivalry, _i == 1 ? RIVAL_EQUAL : RIVAL_NONE);
+    ck_assert_uint_eq(group_state(group, 0).rivalry, _i == 1 ? RIVAL_EQUAL : RIVAL_ANEW);
+    ck_assert(!bucket_is_released(group->nodes[0].bucket));
+    ck_assert(_i == 1 || (real.term > 1000 && voters(group) == 0x38));
+    group_free(group);
+}
+END_TEST
+
+START_TEST(the_size_of_a_copy_is_what_was_written)
+{
+    struct group_world *group = group_new(MS);
+    uint32_t leader = group_leader(group);
+    ck_assert_uint_lt(group_state(group, leader).bytes, MIB / 16);
+    group_append(group, leader, 1, MIB);
+    group_run(group, SECOND, MS);
+    ck_assert_uint_eq(group_state(group, leader).bytes / (MIB / 16), 16);
+    group_free(group);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tc = tcase_create("grow");
@@ -260,5 +330,8 @@ int main(void)
     tcase_add_test(tc, a_copy_goes_only_on_current_word_and_with_its_own);
     tcase_add_test(tc, guests_take_no_place_that_is_needed);
     tcase_add_test(tc, wrong_wanted_nodes_change_nothing);
+    tcase_add_test(tc, who_has_heard_of_a_list_never_founds);
+    tcase_add_loop_test(tc, no_log_gives_way_to_one_of_another_birth, 0, 2);
+    tcase_add_test(tc, the_size_of_a_copy_is_what_was_written);
     return run_case(tc);
 }
