@@ -11,11 +11,9 @@
 
 enum { KEY, VALUE, DEFAULT, FROM, COLUMNS };
 
-static void fill(char cell[TABLE_CELL_LEN], const char *text)
+static void fill(struct table *table, unsigned column, const char *text)
 {
-    int len = snprintf(cell, TABLE_CELL_LEN, "%s", text[0] != '\0' ? text : "\"\"");
-    if (len >= (int)TABLE_CELL_LEN)
-        memcpy(cell + TABLE_CELL_LEN - 4, "...", 4);
+    table_put(table, column, text[0] != '\0' ? text : "\"\"");
 }
 
 /* One line for each key. */
@@ -52,11 +50,11 @@ int config_show_run(const struct options *options)
         if (is_wanted && json) {
             print_json(&key, &out);
         } else if (is_wanted) {
-            char(*row)[TABLE_CELL_LEN] = table_row(&table);
-            fill(row[KEY], key.name);
-            fill(row[VALUE], key.value);
-            fill(row[DEFAULT], key.default_text);
-            fill(row[FROM], key.where != NULL ? key.where : "-");
+            table_row(&table);
+            fill(&table, KEY, key.name);
+            fill(&table, VALUE, key.value);
+            fill(&table, DEFAULT, key.default_text);
+            fill(&table, FROM, key.where != NULL ? key.where : "-");
         }
         config_shown_release(&key);
     }

@@ -2,11 +2,12 @@
 #include "supervisor/operator/table.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "common/assert.h"
 
-/* What is left of a cell that has no room: some letters and "...". */
-#define CUT_LEN_MIN 8
+/* A column whose texts go on in further lines is at least so wide. */
+#define WRAPPED_LEN_MIN 8
 
 struct layout {
     int widths[TABLE_COLUMNS_MAX];
@@ -19,6 +20,7 @@ static unsigned print_some(const struct table *table, unsigned hidden, unsigned 
 static void fit(const struct table *table, int width, struct layout *layout);
 static void print_row(const struct table *table, const char *const cells[],
                       const struct layout *layout, struct buf *out);
+static int line_len(const char *text, int width);
 
 void table_init(struct table *table, const char *const *titles, unsigned columns, unsigned left)
 {
@@ -28,6 +30,10 @@ void table_init(struct table *table, const char *const *titles, unsigned columns
 
 void table_release(struct table *table)
 {
+    char **texts = (void *)table->texts.ptr;
+    for (size_t i = 0; i < table->texts.len / sizeof *texts; i++)
+        free(texts[i]);
+    buf_release(&table->texts);
     buf_release(&table->cells);
 }
 
@@ -36,7 +42,23 @@ char (*table_row(struct table *table))[TABLE_CELL_LEN]
     char(*row)[TABLE_CELL_LEN] = (void *)buf_extend(&table->cells, table->columns * sizeof *row);
     for (unsigned i = 0; i < table->columns; i++)
         snprintf(row[i], sizeof row[i], "-");
+    buf_append_zeros(&table->texts, table->columns * sizeof(char *));
     return row;
+}
+
+void table_put(struct table *table, unsigned column, const char *text)
+{
+    char **row = (char **)(void *)(table->texts.ptr + table->texts.len) - table->columns;
+    ASSERT(row[column] == NULL);
+    row[column] = strdup(text);
+    ASSERT(row[column] != NULL);
+}
+
+static const char *cell_text(const struct table *table, size_t row, unsigned column)
+{
+    size_t cell = row * table->columns + column;
+    char *const *texts = (const void *)table->texts.ptr;
+    return texts[cell] != NULL ? texts[cell] : (char *)table->cells.ptr + cell * TABLE_CELL_LEN;
 }
 
 void table_print(const struct table *table, unsigned width, struct buf *out)
@@ -55,11 +77,10 @@ static unsigned print_some(const struct table *table, unsigned hidden, unsigned 
     struct layout layout = {.hidden = hidden, .gap = 2};
     const char *cells[TABLE_COLUMNS_MAX];
     size_t rows = table->cells.len / (table->columns * (size_t)TABLE_CELL_LEN);
-    char(*all)[TABLE_CELL_LEN] = (void *)table->cells.ptr;
     for (unsigned c = 0; c < table->columns; c++) {
         layout.widths[c] = (int)strlen(table->titles[c]);
         for (size_t r = 0; r < rows; r++) {
-            int len = (int)strlen(all[r * table->columns + c]);
+            int len = (int)strlen(cell_text(table, r, c));
             layout.widths[c] = len > layout.widths[c] ? len : layout.widths[c];
         }
     }
@@ -68,7 +89,7 @@ static unsigned print_some(const struct table *table, unsigned hidden, unsigned 
     print_row(table, table->titles, &layout, out);
     for (size_t r = 0; r < rows; r++) {
         for (unsigned c = 0; c < table->columns; c++)
-            cells[c] = all[r * table->columns + c];
+            cells[c] = cell_text(table, r, c);
         print_row(table, cells, &layout, out);
     }
     return layout.hidden & ~hidden;
@@ -83,7 +104,7 @@ static int excess(const struct table *table, const struct layout *layout, int wi
     return sum - width;
 }
 
-/* Narrower gaps first, then fewer columns, then shorter texts; the first column names its row. */
+/* Narrower gaps first, then fewer columns, then narrower ones; the first column names its row. */
 static void fit(const struct table *table, int width, struct layout *layout)
 {
     if (excess(table, layout, width) > 0)
@@ -97,7 +118,7 @@ static void fit(const struct table *table, int width, struct layout *layout)
         int *widest = NULL;
         for (unsigned c = 1; c < table->columns; c++) {
             if ((table->left & ~layout->hidden & 1u << c) != 0 &&
-                layout->widths[c] > (widest != NULL ? *widest : CUT_LEN_MIN))
+                layout->widths[c] > (widest != NULL ? *widest : WRAPPED_LEN_MIN))
                 widest = &layout->widths[c];
         }
         if (widest == NULL)
@@ -109,26 +130,41 @@ static void fit(const struct table *table, int width, struct layout *layout)
 static void print_row(const struct table *table, const char *const cells[],
                       const struct layout *layout, struct buf *out)
 {
-    int gap = 0;
-    unsigned last = table->columns - 1;
-    while (last > 0 && (layout->hidden & 1u << last) != 0)
-        last--;
-    for (unsigned c = 0; c <= last; c++) {
-        bool left = (table->left & 1u << c) != 0;
-        if ((layout->hidden & 1u << c) != 0)
-            continue;
-        int width = layout->widths[c], len = (int)strlen(cells[c]);
-        int padding = width > len ? width - len : 0;
-        buf_printf(out, "%*s", gap + (left ? 0 : padding), "");
-        if (len > width)
-            buf_printf(out, "%.*s...", width - 3, cells[c]);
-        else
-            buf_printf(out, "%s", cells[c]);
-        if (left && c != last) /* no trailing spaces */
-            buf_printf(out, "%*s", padding, "");
-        gap = layout->gap;
+    const char *rests[TABLE_COLUMNS_MAX];
+    memcpy(rests, cells, table->columns * sizeof *rests);
+    for (bool more = true; more;) {
+        int blanks = -layout->gap; /* are printed when a text follows: no trailing spaces */
+        more = false;
+        for (unsigned c = 0; c < table->columns; c++) {
+            if ((layout->hidden & 1u << c) != 0)
+                continue;
+            bool left = (table->left & 1u << c) != 0;
+            int len = line_len(rests[c], layout->widths[c]), padding = layout->widths[c] - len;
+            blanks += layout->gap + (left ? 0 : padding);
+            if (len > 0)
+                buf_printf(out, "%*s%.*s", blanks, "", len, rests[c]);
+            blanks = (len > 0 ? 0 : blanks) + (left ? padding : 0);
+            rests[c] += len + (rests[c][len] == ' ');
+            more |= *rests[c] != '\0';
+        }
+        buf_printf(out, "\n");
     }
-    buf_printf(out, "\n");
+}
+
+/* How much of the text stands in this line: up to a comma, else a space, else a whole character. */
+static int line_len(const char *text, int width)
+{
+    int len = (int)strnlen(text, (size_t)width + 1);
+    if (len <= width)
+        return len;
+    const char *comma = memrchr(text, ',', (size_t)width);
+    const char *space = memrchr(text + 1, ' ', (size_t)width);
+    if (comma != NULL || space != NULL)
+        return (int)(comma != NULL ? comma + 1 - text : space - text);
+    len = width;
+    while (len > 1 && ((uint8_t)text[len] & 0xc0) == 0x80)
+        len--;
+    return len;
 }
 
 void table_duration(char cell[TABLE_CELL_LEN], long long ms)

@@ -21,6 +21,19 @@
 #define END_LINE  "\033[K\n"
 #define END_FRAME "\033[J"
 
+/* Takes one row of the terminal off a text of whole lines: a longer line goes on in the next. */
+static struct span take_row(struct span *text, size_t columns)
+{
+    const uint8_t *newline = memchr(text->ptr, '\n', text->len);
+    size_t len = min_u64((size_t)(newline - text->ptr), columns);
+    while (len > 1 && (text->ptr[len] & 0xc0) == 0x80) /* within a character */
+        len--;
+    struct span row = span_of(text->ptr, len);
+    len += text->ptr + len == newline;
+    *text = span_of(text->ptr + len, text->len - len);
+    return row;
+}
+
 /* Over what was there before, so that nothing flickers. */
 static void draw(struct span text)
 {
@@ -28,16 +41,16 @@ static void draw(struct span text)
     bool is_known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 2;
     size_t rows = is_known ? size.ws_row : 24, columns = terminal_columns(STDOUT_FILENO);
     size_t lines = 0;
-    for (size_t i = 0; i < text.len; i++)
-        lines += text.ptr[i] == '\n';
+    for (struct span rest = text; rest.len > 0; lines++)
+        take_row(&rest, columns);
     /* The cursor needs the last row, a mark the one above. */
     size_t shown = lines < rows ? lines : rows - 2;
     printf(HOME);
     for (size_t row = 0; row < shown; row++) {
-        const uint8_t *newline = memchr(text.ptr, '\n', text.len);
-        size_t len = (size_t)(newline - text.ptr);
-        printf("%.*s" END_LINE, (int)min_u64(len, columns), (const char *)text.ptr);
-        text = span_of(newline + 1, text.len - len - 1);
+        struct span line = take_row(&text, columns);
+        /* In a full row the cursor stays on the last character, and END_LINE would erase that. */
+        printf("%.*s%s", (int)line.len, (const char *)line.ptr,
+               line.len < columns ? END_LINE : "\n");
     }
     if (shown < lines)
         printf("(a higher terminal shows %zu lines more)" END_LINE, lines - shown);

@@ -8,6 +8,7 @@ import signal
 import struct
 import subprocess
 import termios
+from collections.abc import Callable
 
 import pytest
 from support.node import Node, wait_for
@@ -65,6 +66,27 @@ def test_lines_fit(node: Node, columns: int) -> None:
         long = [line for line in terminal.read().splitlines() if len(line) > columns and "[--" not in line]
         assert long == [], args
         terminal.close()
+
+
+def test_long_cells_lose_nothing(start: Callable[..., Node]) -> None:
+    peers = ",".join(f"sierradb-{i}.{'a-long-name.' * (i % 2 * 8)}example.com:9190" for i in range(9))
+    node = start({"network.peers": peers, "node.index": 0, "cluster.secret": "x" * 16}, wait=None)
+    terminal = Terminal(node, "config", "show", "--changed")
+    assert terminal.wait() == 0
+    lines = terminal.read().splitlines()
+    terminal.close()
+    column = lines[0].index("VALUE")
+    shown = '["' + peers.replace(",", '","') + '"]'
+    assert max(map(len, lines)) <= 80 and shown in "".join(line[column:].split(" ")[0] for line in lines)
+    assert shown in node.cli("config", "show").stdout.replace(" ", "")
+
+
+def test_top_cuts_no_line(node: Node) -> None:
+    terminal = Terminal(node, "top", rows=200, columns=20)
+    wait_for("the whole path", lambda: node.dir in re.sub(r"\s", "", terminal.read()), 10.0)
+    os.write(terminal.fd, b"q")
+    assert terminal.wait() == 0
+    terminal.close()
 
 
 def test_top_ends_at_q(node: Node) -> None:
