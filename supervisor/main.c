@@ -118,7 +118,8 @@ static int refuse_unknown(const char *word)
 static int dump_run(const struct options *options)
 {
     if (options->words_count == 2)
-        return dump_print(options->words[1], options_get(options, "payload") != NULL);
+        return dump_print(options->words[1], options_get(options, "payload") != NULL,
+                          options_get(options, "json") != NULL);
     fprintf(stderr, "sierradb: expected one file; see `sierradb dump --help`\n");
     return 2;
 }

@@ -16,7 +16,7 @@ operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'opera
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
   'backup/adopt.c', 'backup/backup.c', 'backup/copy.c', 'backup/names.c', 'backup/points.c', 'backup/restore.c',
-  'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/tree.c',
+  'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/dump_json.c', 'files/tree.c',
   'files/verify_bucket.c', 'files/verify_streams.c', 'files/whole_end.c',
   'node/control.c', 'node/gather.c', 'node/grow.c', 'node/join.c', 'node/node.c', 'node/ports.c',
   'node/process.c', 'node/report.c',
@@ -25,7 +25,7 @@ sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../buck
   'operator/connection.c', 'operator/help.c', 'operator/manual.c', 'operator/newest.c', 'operator/operate.c',
   'operator/options.c', 'operator/push.c', 'operator/remote.c', 'operator/run.c', 'operator/scan_reply.c',
   'operator/selection.c', 'operator/sources.c', 'operator/tail.c', 'operator/top.c', 'operator/verify.c',
-  'operator/events.c', 'operator/find.c', 'operator/search.c', 'operator/streams.c',
+  'operator/events.c', 'operator/find.c', 'operator/metrics_json.c', 'operator/search.c', 'operator/streams.c',
   c_args: '-DSIERRADB_LIBEXEC_DIR="' + get_option('prefix') / get_option('libexecdir') / 'sierradb' + '"',
   include_directories: root, dependencies: [uv, jansson, threads, crypto],
   link_with: [supervisor_core_lib, supervisor_files_lib, operator_lib, bucket_core_lib, link_lib,

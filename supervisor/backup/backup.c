@@ -18,6 +18,7 @@
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/operator/json_text.h"
 
 #define RATE_DEFAULT (32ull << 20)
 /* The node's own processes come first. */
@@ -43,6 +44,7 @@ static void find_last(struct backup *backup, char last[static 4096]);
 static bool copy_buckets(struct backup *backup, json_t *buckets);
 static bool write_facts(struct backup *backup, const char *part, json_t *buckets);
 static bool publish(const struct backup *backup, const char *part);
+static void print_result(const struct backup *backup, bool json);
 static void note_time(const char *dir);
 
 int backup_run(const struct options *options)
@@ -54,12 +56,7 @@ int backup_run(const struct options *options)
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
     bool made = options_load_config(options, &backup.config) == ERR_OK && make(&backup);
     if (made) {
-        const struct copy *copy = &backup.copy;
-        printf("%s/%s: %zu buckets, %" PRIu64 " events; copied %" PRIu64 " files (%.1f MB), linked "
-               "%" PRIu64 " (%.1f MB)\n",
-               backup.target, backup.name, backup.points.count, backup.events, copy->copied_files,
-               (double)copy->copied_bytes / 1e6, copy->linked_files,
-               (double)copy->linked_bytes / 1e6);
+        print_result(&backup, options_get(options, "json") != NULL);
         note_time(backup.config.dir);
         if (backup.keep > 0)
             made = names_prune(backup.target, backup.meta->node_index, backup.name, backup.keep);
@@ -224,6 +221,29 @@ static bool publish(const struct backup *backup, const char *part)
     if (target >= 0)
         close(target);
     return published;
+}
+
+static void print_result(const struct backup *backup, bool json)
+{
+    const struct copy *copy = &backup->copy;
+    if (!json) {
+        printf("%s/%s: %zu buckets, %" PRIu64 " events; copied %" PRIu64 " files (%.1f MB), linked "
+               "%" PRIu64 " (%.1f MB)\n",
+               backup->target, backup->name, backup->points.count, backup->events,
+               copy->copied_files, (double)copy->copied_bytes / 1e6, copy->linked_files,
+               (double)copy->linked_bytes / 1e6);
+        return;
+    }
+    struct buf path = {0}, quoted = {0};
+    buf_printf(&path, "%s/%s", backup->target, backup->name);
+    json_text_quote_any(buf_span(&path), &quoted);
+    printf("{\"path\":%.*s,\"buckets\":%zu,\"events\":%" PRIu64 ",\"copied_files\":%" PRIu64
+           ",\"copied_bytes\":%" PRIu64 ",\"linked_files\":%" PRIu64 ",\"linked_bytes\":%" PRIu64
+           "}\n",
+           (int)quoted.len, (char *)quoted.ptr, backup->points.count, backup->events,
+           copy->copied_files, copy->copied_bytes, copy->linked_files, copy->linked_bytes);
+    buf_release(&path);
+    buf_release(&quoted);
 }
 
 /* When the node's last backup was made. Root may make it, and the node's user the next one. */

@@ -19,6 +19,7 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/operator/explain.h"
+#include "supervisor/operator/json_text.h"
 
 struct source {
     const char *dir;
@@ -57,7 +58,8 @@ static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
 static bool write_meta(struct restore *restore);
 static bool publish(const struct restore *restore);
-static void print_result(const struct restore *restore);
+static void print_result(const struct restore *restore, bool json);
+static void print_json(const struct restore *restore, uint64_t events);
 static void release(struct restore *restore);
 
 int restore_run(const struct options *options)
@@ -79,7 +81,7 @@ int restore_run(const struct options *options)
     good = good && choose(&restore) && check_sources(&restore) && take_dir(&restore) &&
            fill_dir(&restore) && publish(&restore);
     if (good)
-        print_result(&restore);
+        print_result(&restore, options_get(options, "json") != NULL);
     release(&restore);
     return good ? EXIT_SUCCESS : EXIT_FAILURE;
 }
@@ -374,12 +376,16 @@ static bool publish(const struct restore *restore)
     return true;
 }
 
-static void print_result(const struct restore *restore)
+static void print_result(const struct restore *restore, bool json)
 {
     const struct meta *meta = restore->sources[0].meta;
     uint64_t events = 0;
     for (uint32_t i = 0; i < meta->bucket_count; i++)
         events += restore->buckets[i].events;
+    if (json) {
+        print_json(restore, events);
+        return;
+    }
     printf("%s: restored %" PRIu64 " events (bucket.count %" PRIu32 ", partition.count %" PRIu32
            ")\n",
            restore->config.dir, events, meta->bucket_count, meta->partition_count);
@@ -387,4 +393,26 @@ static void print_result(const struct restore *restore)
         printf("The last sequence of each partition:%.*s\nReaders that remember a later one are "
                "ahead of this copy.\n",
                (int)restore->sequences.len, (char *)restore->sequences.ptr);
+}
+
+static void print_json(const struct restore *restore, uint64_t events)
+{
+    const struct meta *meta = restore->sources[0].meta;
+    struct buf out = {0};
+    buf_printf(&out, "{\"dir\":");
+    json_text_quote_any(span_str(restore->config.dir), &out);
+    buf_printf(&out,
+               ",\"events\":%" PRIu64 ",\"bucket_count\":%" PRIu32 ",\"partition_count\":%" PRIu32
+               ",\"last_sequences\":{",
+               events, meta->bucket_count, meta->partition_count);
+    /* " 4:17 20:3" becomes "4":17,"20":3. */
+    for (size_t i = 0; i < restore->sequences.len; i++) {
+        char c = (char)restore->sequences.ptr[i];
+        if (c == ' ')
+            buf_printf(&out, i > 0 ? ",\"" : "\"");
+        else
+            buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
+    }
+    printf("%.*s}}\n", (int)out.len, (char *)out.ptr);
+    buf_release(&out);
 }

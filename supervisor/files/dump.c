@@ -15,12 +15,13 @@
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/dump_groups.h"
+#include "supervisor/files/dump_json.h"
 #include "supervisor/files/escaped.h"
 
 #define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
 
 struct dump {
-    bool payload;
+    bool payload, json;
     struct format_salt salt;
     struct buf scratch;
 };
@@ -38,13 +39,14 @@ static void on_entry(void *ctx, const struct wal_entry *entry);
 static void dump_config(const struct wal_entry *entry);
 static void dump_events(struct dump *dump, const struct wal_entry *entry);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
-static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, const char *path);
+static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, const char *path,
+                      bool json);
 static void print_line(void *ctx, const char *text);
 static void print_bytes(const char *label, struct span bytes);
 
-int dump_print(const char *path, bool payload)
+int dump_print(const char *path, bool payload, bool json)
 {
-    struct dump dump = {.payload = payload};
+    struct dump dump = {.payload = payload, .json = json};
     struct stat info;
     if (stat(path, &info) == 0 && S_ISDIR(info.st_mode)) {
         fprintf(stderr,
@@ -76,7 +78,7 @@ static int dump_file(struct dump *dump, const char *path)
     if (err == ERR_OK && got == sizeof header && header.magic == SEGMENT_MAGIC)
         status = dump_segment(dump, path, disk, file, &header);
     else if (err == ERR_OK)
-        status = dump_whole(disk, file, header.magic, path);
+        status = dump_whole(disk, file, header.magic, path, dump->json);
     disk->ops->close(disk, file);
     disk_read_close(disk);
     return status;
@@ -88,6 +90,8 @@ static int dump_file(struct dump *dump, const char *path)
 static int dump_segment(struct dump *dump, const char *path, struct disk *disk, struct file *file,
                         const struct segment_header *header)
 {
+    if (dump->json)
+        return dump_json_segment(path, disk, file, header, dump->payload);
     dump_header(header);
     dump_checkpoint(disk, file, header);
     char dir[32], name[64];
@@ -277,7 +281,8 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
 
 /* --- index files, meta.json --- */
 
-static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, const char *path)
+static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, const char *path,
+                      bool json)
 {
     struct buf bytes;
     if (disk_read_whole(disk, file, &bytes) != ERR_OK)
@@ -285,9 +290,12 @@ static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, cons
     int status = 2;
     size_t len = strlen(path);
     /* The magics of index files are text: "SRDB" and four more. */
+    bool is_index = memcmp(&magic, "SRDB", 4) == 0 && magic != NEWEST_MAGIC;
     if (magic == GROUPS_MAGIC) {
-        status = dump_groups_file(buf_span(&bytes));
-    } else if (memcmp(&magic, "SRDB", 4) == 0 && magic != NEWEST_MAGIC) {
+        status = json ? dump_json_groups(buf_span(&bytes)) : dump_groups_file(buf_span(&bytes));
+    } else if (is_index && json) {
+        status = dump_json_index(buf_span(&bytes));
+    } else if (is_index) {
         enum err err = index_dump(buf_span(&bytes), print_line, NULL);
         status = err == ERR_OK ? 0 : 1;
         if (err != ERR_OK)

@@ -4,4 +4,4 @@
 #include <stdbool.h>
 
 /* payload: also payloads and metadata. Returns the exit status of `sierradb dump`. */
-int dump_print(const char *path, bool payload);
+int dump_print(const char *path, bool payload, bool json);

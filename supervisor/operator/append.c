@@ -17,6 +17,7 @@
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
+#include "supervisor/operator/json_text.h"
 #include "supervisor/operator/progress.h"
 
 #define READ_BYTES      (256u << 10)
@@ -56,6 +57,9 @@ static bool send_batch(struct append *append);
 static void take_reply(struct append *append, struct line *line, struct span reply);
 static void report(const struct append *append);
 static void print_lines(const struct append *append, enum outcome outcome, const char *what);
+static void list_lines(const struct append *append, enum outcome outcome, bool json,
+                       struct buf *lines);
+static void print_json(const struct append *append);
 
 int append_run(const struct options *options)
 {
@@ -73,10 +77,12 @@ int append_run(const struct options *options)
     bool done = read_lines(append);
     if (done)
         progress_end(&append->progress);
-    if (done)
-        printf("%lu event%s stored\n", append->stored, append->stored == 1 ? "" : "s");
     else
         report(append);
+    if (options_get(options, "json") != NULL)
+        print_json(append);
+    else if (done)
+        printf("%lu event%s stored\n", append->stored, append->stored == 1 ? "" : "s");
     connection_close(&append->connection);
     buf_release(&append->commands);
     buf_release(&append->error);
@@ -283,12 +289,17 @@ static void take_reply(struct append *append, struct line *line, struct span rep
     }
 }
 
+static uint64_t last_sent(const struct append *append)
+{
+    return append->count > 0 ? append->batch[append->count - 1].number : append->stored_to;
+}
+
 /* Which lines are stored, and which aren't. */
 static void report(const struct append *append)
 {
     fprintf(stderr, "sierradb: line %lu: %.*s\n", append->error_line, (int)append->error.len,
             (char *)append->error.ptr);
-    uint64_t sent = append->count > 0 ? append->batch[append->count - 1].number : append->stored_to;
+    uint64_t sent = last_sent(append);
     if (sent == 0) {
         fprintf(stderr, "Nothing was stored.\n");
         return;
@@ -302,11 +313,26 @@ static void report(const struct append *append)
             "only those that aren't stored.\n");
 }
 
-/* "  stored: lines 1 to 4, 6". What came before the last batch is stored. */
+/* "  stored: lines 1 to 4, 6". */
 static void print_lines(const struct append *append, enum outcome outcome, const char *what)
 {
-    uint64_t first = outcome == STORED && append->stored_to > 0, last = append->stored_to;
     struct buf lines = {0};
+    list_lines(append, outcome, false, &lines);
+    bool several = lines.len > 0 && memchr(lines.ptr + 1, ' ', lines.len - 1) != NULL;
+    if (lines.len > 0)
+        fprintf(stderr, "  %s: line%s%.*s\n", what, several ? "s" : "", (int)lines.len,
+                (char *)lines.ptr);
+    else if (outcome == STORED)
+        fprintf(stderr, "  stored: nothing\n");
+    buf_release(&lines);
+}
+
+/* " 1 to 4, 6", or "[1,4],[6,6]". What came before the last batch is stored. */
+static void list_lines(const struct append *append, enum outcome outcome, bool json,
+                       struct buf *lines)
+{
+    uint64_t first = outcome == STORED && append->stored_to > 0, last = append->stored_to;
+    const char *gap = "";
     for (unsigned i = 0; i <= append->count; i++) {
         const struct line *line = i < append->count ? &append->batch[i] : NULL;
         if (line != NULL && line->outcome != outcome)
@@ -315,16 +341,34 @@ static void print_lines(const struct append *append, enum outcome outcome, const
             last++;
             continue;
         }
-        if (first > 0)
-            buf_printf(&lines, first < last ? "%s %lu to %lu" : "%s %lu", lines.len > 0 ? "," : "",
-                       first, last);
+        if (first > 0 && json)
+            buf_printf(lines, "%s[%lu,%lu]", gap, first, last);
+        else if (first > 0)
+            buf_printf(lines, first < last ? "%s %lu to %lu" : "%s %lu", gap, first, last);
+        gap = first > 0 ? "," : gap;
         first = last = line != NULL ? line->number : 0;
     }
-    bool several = lines.len > 0 && memchr(lines.ptr + 1, ' ', lines.len - 1) != NULL;
-    if (lines.len > 0)
-        fprintf(stderr, "  %s: line%s%.*s\n", what, several ? "s" : "", (int)lines.len,
-                (char *)lines.ptr);
-    else if (outcome == STORED)
-        fprintf(stderr, "  stored: nothing\n");
-    buf_release(&lines);
+}
+
+static void print_json(const struct append *append)
+{
+    static const char *const names[] = {
+        [STORED] = "stored_lines", [REFUSED] = "refused_lines", [UNKNOWN] = "perhaps_stored_lines"};
+    struct buf out = {0};
+    uint64_t stored = append->stored;
+    for (unsigned i = 0; i < append->count; i++)
+        stored += append->batch[i].outcome == STORED;
+    buf_printf(&out, "{\"stored\":%lu", stored);
+    if (append->error.len > 0) {
+        buf_printf(&out, ",\"line\":%lu,\"error\":", append->error_line);
+        json_text_quote_any(buf_span(&append->error), &out);
+        for (enum outcome outcome = STORED; outcome <= UNKNOWN; outcome++) {
+            buf_printf(&out, ",\"%s\":[", names[outcome]);
+            list_lines(append, outcome, true, &out);
+            buf_printf(&out, "]");
+        }
+        buf_printf(&out, ",\"last_sent_line\":%lu", last_sent(append));
+    }
+    printf("%.*s}\n", (int)out.len, (char *)out.ptr);
+    buf_release(&out);
 }

@@ -9,6 +9,7 @@
 #include "supervisor/files/aside.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/cluster_status.h"
+#include "supervisor/operator/metrics_json.h"
 #include "supervisor/operator/status.h"
 #include "supervisor/operator/terminal.h"
 
@@ -19,7 +20,7 @@ static int show(const struct options *options, enum msg_tag question,
                 void (*print)(const json_t *, unsigned columns, struct buf *));
 static bool parse_target(const struct options *options, struct msg_restart_req *ret_target);
 static bool wait_restarted(struct control_client *client, const struct msg_restart_req *restarted,
-                           uint64_t old_boot);
+                           uint64_t old_boot, bool json);
 
 int operate_status(const struct options *options)
 {
@@ -67,8 +68,14 @@ int operate_metrics(const struct options *options)
     if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     bool answered = control_client_ask(client, &(struct msg){.tag = TAG_metrics_req}, &answer);
-    if (answered)
-        fwrite(answer.u.metrics_reply.text.ptr, 1, answer.u.metrics_reply.text.len, stdout);
+    struct buf out = {0};
+    if (answered && options_get(options, "json") != NULL)
+        metrics_json_print(answer.u.metrics_reply.text, &out);
+    else if (answered)
+        buf_append_span(&out, answer.u.metrics_reply.text);
+    if (out.len > 0)
+        fwrite(out.ptr, 1, out.len, stdout);
+    buf_release(&out);
     control_client_close(client);
     config_release(&config);
     return answered ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -86,7 +93,8 @@ int operate_restart(const struct options *options)
     if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     bool done = control_client_ask(client, &request, &answer) &&
-                wait_restarted(client, &request.u.restart_req, answer.u.restart_reply.old_boot);
+                wait_restarted(client, &request.u.restart_req, answer.u.restart_reply.old_boot,
+                               options_get(options, "json") != NULL);
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -105,7 +113,7 @@ int operate_stop(const struct options *options)
         done = false;
     }
     if (done)
-        printf("stopped\n");
+        puts(options_get(options, "json") != NULL ? "{\"stopped\":true}" : "stopped");
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -147,7 +155,7 @@ static bool find_process(const struct msg_status_reply *status,
 }
 
 static bool wait_restarted(struct control_client *client, const struct msg_restart_req *restarted,
-                           uint64_t old_boot)
+                           uint64_t old_boot, bool json)
 {
     for (unsigned waited_ms = 0; waited_ms < RESTART_MS_MAX; waited_ms += POLL_MS) {
         struct msg answer;
@@ -157,8 +165,8 @@ static bool wait_restarted(struct control_client *client, const struct msg_resta
         bool again =
             find_process(&answer.u.status_reply, restarted, &process) && process.boot != old_boot;
         if (again && span_equal(process.state, span_str("up"))) {
-            printf("%.*s is up again, pid %lu\n", (int)process.name.len,
-                   (const char *)process.name.ptr, process.pid);
+            printf(json ? "{\"name\":\"%.*s\",\"pid\":%lu}\n" : "%.*s is up again, pid %lu\n",
+                   (int)process.name.len, (const char *)process.name.ptr, process.pid);
             return true;
         }
         if (again && span_equal(process.state, span_str("down"))) {

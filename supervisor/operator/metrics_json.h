@@ -1,0 +1,7 @@
+/* Figures in Prometheus's text format, as metrics_print writes them, become JSON. Pure. */
+#pragma once
+
+#include "common/buf.h"
+
+/* A line for each value: {"name":"sierradb_ready","type":"gauge","labels":{},"value":1}. */
+void metrics_json_print(struct span text, struct buf *out);
