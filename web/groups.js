@@ -7,6 +7,7 @@ import {copyable, count, decoded, make, seconds, show, some, table, visible} fro
 export const title = "Groups";
 const PARKED = "$parked";
 const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
+const GROUPS_STEP = 500;                     // so many at first, and with each click
 const OLD_MS = 600000;                       // as the alert GroupStuck
 
 // An address names a group as INFO does: key and name with their escapes, and a space between them.
@@ -18,7 +19,7 @@ export function shell(address) {
 
 // Asks once a second, and at once after a button was pressed.
 export function open(main, address) {
-  const view = address ? new Detail(main, ...groupOf(address), look) : new List(main);
+  const view = address ? new Detail(main, ...groupOf(address), look) : new List(main, look);
   let timer, turn = 0;
   async function look() {
     const mine = ++turn;
@@ -52,11 +53,10 @@ function textOf(value) {
   return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
 }
 
-// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms}], isCut}
+// [{address, key, name, consumers, lag, pending, parked, oldest_ms}]
 async function overview() {
   const reply = await command("", "INFO", "groups");
-  const groups = [...textOf(reply).matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)];
-  return {groups: groups.map(([, line]) => figuresOf(line)), isCut: reply.bytes > (reply.hex?.length ?? 0) / 2};
+  return [...textOf(reply).matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
 }
 
 function figuresOf(line) {
@@ -74,15 +74,19 @@ const problem = error => make("p.wrong", {role: "alert"}, visible(error.message)
 // --- all groups ---
 
 class List {
-  constructor(main) {
-    this.main = main;
+  constructor(main, look) {
+    Object.assign(this, {main, look, shown: GROUPS_STEP});
     show(main, make("h1", title));
   }
 
   async read() {
-    const {groups, isCut} = await overview();
+    const groups = await overview();
     groups.sort((a, b) => !a.parked - !b.parked || a.name.localeCompare(b.name) || a.key.localeCompare(b.key));
-    return () => show(this.main, make("h1", title), groups.length ? listed(groups, isCut) : nothing());
+    const more = () => {
+      this.shown += GROUPS_STEP;
+      this.look();
+    };
+    return () => show(this.main, make("h1", title), groups.length ? listed(groups, this.shown, more) : nothing());
   }
 
   fail(error) {
@@ -90,7 +94,7 @@ class List {
   }
 }
 
-function listed(groups, isCut) {
+function listed(groups, shown, more) {
   const stuck = groups.filter(group => group.parked).length;
   const who = group => make("span.who", make("span.sign." + level(group)),
     make("a.row", {href: "#groups/" + encodeURIComponent(group.address)}, visible(group.name) || "without a name"),
@@ -100,8 +104,11 @@ function listed(groups, isCut) {
   return [
     make("p.lead", stuck ? `${some(stuck, "group has", "groups have")} parked events, which wait for you. ` : "",
       "Lag is what a group hasn't been given yet; pending is what it hasn't acknowledged."),
-    table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"], groups.map(row)),
-    isCut && make("p.dim", `These are the first ${count(groups.length)}. The command below prints all of them.`)
+    table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"],
+      groups.slice(0, shown).map(row)),
+    groups.length > shown &&
+      make("p.act", make("span.dim", `These are the first ${count(shown)} of ${count(groups.length)}.`),
+        make("button.quiet", {type: "button", onclick: more}, "Show more"))
   ];
 }
 
@@ -132,7 +139,7 @@ class Detail {
       command(right, "XPENDING", key, name, "-", "+", PARKED_MAX, PARKED), overview().catch(() => null)
     ]);
     const items = await Promise.all(held.map(async ([id, , , tries]) => [id, await this.item(id, tries)]));
-    const group = all?.groups.find(group => group.key === key && group.name === name);
+    const group = all?.find(group => group.key === key && group.name === name);
     return () => {
       show(this.facts, group && facts(group));
       this.drawParked(new Map(items), group?.parked ?? items.length);

@@ -377,8 +377,9 @@ static enum MHD_Result post_run(struct webd *webd, struct MHD_Connection *connec
     json_t *replies = json_array();
     for (size_t i = 0; i < count; i++) {
         redisReply *reply = netd_receive(netd);
+        size_t bytes_max = single && netd_is_info(json) ? SIZE_MAX : TEXT_BYTES_MAX;
         json_array_append_new(replies, reply != NULL
-                                           ? netd_reply_json(reply, TEXT_BYTES_MAX)
+                                           ? netd_reply_json(reply, bytes_max)
                                            : json_pack("{s:s}", "error", "no answer within 5 s"));
         freeReplyObject(reply);
     }

@@ -132,6 +132,11 @@ char *netd_event_text(redisContext *netd, const char *event_id, const char *fiel
     return text;
 }
 
+bool netd_is_info(const json_t *command)
+{
+    return strcasecmp(json_string_value(json_array_get(command, 0)), "INFO") == 0;
+}
+
 json_t *netd_reply_json(const redisReply *reply, size_t bytes_max)
 {
     json_t *json;

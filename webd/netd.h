@@ -28,6 +28,8 @@ redisReply *netd_receive(redisContext *netd);
 char *netd_event_text(redisContext *netd, const char *event_id, const char *field, size_t *ret_len);
 /* An array of up to 64 texts. */
 bool netd_is_command(const json_t *json);
+/* Its reply is one text with a line for each consumer group, and is needed whole. */
+bool netd_is_info(const json_t *command);
 
 /* What isn't UTF-8 becomes {"hex": ..., "bytes": all of them}, what is longer than bytes_max
  * {"text": its begin, "bytes": ...}, an error {"error": ...}. */

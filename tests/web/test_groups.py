@@ -137,9 +137,12 @@ def test_names_stay_text(start: Callable[..., Node], open_page: Callable[..., An
         page.click("text=Try again")
         wait_for("it is tried again", lambda: group.read("c"))
 
-        client.pipeline(("XGROUP", "CREATE", "s", f"{number:0200}", 0) for number in range(100))
+        client.pipeline(("XGROUP", "CREATE", "s", f"{number:0200}", 0) for number in range(600))
         go(page, "groups")
-        page.wait_for_selector("text=The command below prints all of them.")
+        page.wait_for_selector("text=These are the first 500 of 602.")
+        page.click("text=Show more")
+        page.wait_for_selector(f"text={599:0200}")
+        assert page.locator("tbody tr").count() == 602
 
 
 def test_a_user_who_may_only_look(start: Callable[..., Node], open_page: Callable[..., Any], tmp_path: Any) -> None:
