@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from support.node import build_dir, wait_for
+from support.node import build_dir, port_free, wait_for
 
 PICTURES = os.environ.get("SIERRADB_PICTURES")
 SCREENS = ("now", "cluster", "streams", "events", "live", "groups", "figures")
@@ -49,7 +49,11 @@ def shop(node, stop):
 
 @pytest.fixture(scope="module")
 def busy(start):
-    node, stop = start(), threading.Event()
+    node, stop = start(wait=None), threading.Event()
+    if PICTURES:
+        node.port = 9090  # they show it
+        assert port_free(node.port), "the pictures need the default port"
+    node.start()
     customers = threading.Thread(target=shop, args=(node, stop))
     customers.start()
     yield node
