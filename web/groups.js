@@ -53,10 +53,11 @@ function textOf(value) {
   return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
 }
 
-// [{address, key, name, consumers, lag, pending, parked, oldest_ms}]
+// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms}], silent: buckets that aren't counted}
 async function overview() {
-  const reply = await command("", "INFO", "groups");
-  return [...textOf(reply).matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
+  const text = textOf(await command("", "INFO", "groups"));
+  const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
+  return {groups, silent: Number(text.match(/\nbuckets_not_counted:(\d+)/)?.[1] ?? 0)};
 }
 
 function figuresOf(line) {
@@ -65,6 +66,7 @@ function figuresOf(line) {
   return {address: `${key} ${name}`, key: decoded(key), name: decoded(name), ...Object.fromEntries(figures)};
 }
 
+const byName = new Intl.Collator("en", {numeric: true}).compare;
 const isLate = group => group.oldest_ms > OLD_MS || (group.lag > 0 && group.consumers === 0);
 const level = group => (group.parked ? "bad" : isLate(group) ? "soon" : "good");
 const oldest = group => (group.pending || group.parked ? seconds(Math.max(group.oldest_ms, 1) / 1000) : "–");
@@ -80,13 +82,14 @@ class List {
   }
 
   async read() {
-    const groups = await overview();
-    groups.sort((a, b) => !a.parked - !b.parked || a.name.localeCompare(b.name) || a.key.localeCompare(b.key));
+    const {groups, silent} = await overview();
+    groups.sort((a, b) => !a.parked - !b.parked || byName(a.name, b.name) || byName(a.key, b.key));
     const more = () => {
       this.shown += GROUPS_STEP;
       this.look();
     };
-    return () => show(this.main, make("h1", title), groups.length ? listed(groups, this.shown, more) : nothing());
+    return () => show(this.main, make("h1", title), silent > 0 && incomplete(silent),
+             groups.length ? listed(groups, this.shown, more) : silent === 0 && nothing());
   }
 
   fail(error) {
@@ -111,6 +114,9 @@ function listed(groups, shown, more) {
         make("button.quiet", {type: "button", onclick: more}, "Show more"))
   ];
 }
+
+const incomplete = silent => make("p.lead.wrong", {role: "status"},
+  `${some(silent, "bucket doesn't", "buckets don't")} answer: groups may be missing here, and numbers too low.`);
 
 const nothing = () => make("div.empty", make("h2", "There are no groups yet"),
   make("p", "A group follows events, and the node keeps its position. Several workers can share its work:"),
@@ -139,7 +145,7 @@ class Detail {
       command(right, "XPENDING", key, name, "-", "+", PARKED_MAX, PARKED), overview().catch(() => null)
     ]);
     const items = await Promise.all(held.map(async ([id, , , tries]) => [id, await this.item(id, tries)]));
-    const group = all?.find(group => group.key === key && group.name === name);
+    const group = all?.groups.find(group => group.key === key && group.name === name);
     return () => {
       show(this.facts, group && facts(group));
       this.drawParked(new Map(items), group?.parked ?? items.length);

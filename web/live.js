@@ -267,6 +267,7 @@ export function move() {
 // Why the node doesn't do what is asked; null: it isn't there.
 function refusal(why) {
   if (why?.startsWith("This user")) return why;
+  if (why?.startsWith("CLUSTERDOWN")) return "New events can't be shown: a bucket doesn't answer. Trying again …";
   const [, code, text] = why?.match(/^(TRYAGAIN|INVALIDARG) (.*)$/s) ?? [];
   return code === "TRYAGAIN" ? `Not yet: ${visible(text)}. Trying again …` : code ? visible(text) : null;
 }

@@ -50,10 +50,11 @@ function list(problems) {
 function flow() {
   const appended = rates("events"), read = rates("events_read"), pushed = rates("events_pushed");
   const subscriptions = netd()?.stats?.subscriptions ?? 0;
+  const counted = buckets().filter(b => b.events != null).length, part = counted < buckets().length;
   return make("section.flow", {"aria-label": "How events flow"},
     station("in", "Programs append", appended, "events a second"), pipe("a", appended.at(-1)),
     make("div.station.store", make("h2", "SierraDB stores"), make("p.big", count(stored())),
-      make("p.dim", `events in ${some(buckets().length, "bucket")}`), columns()),
+      make("p.dim", `events in ${part ? counted + " of " : ""}${some(buckets().length, "bucket")}`), columns()),
     pipe("b", read.at(-1)), pipe("c", pushed.at(-1)), station("out", "Programs read", read, "events a second"),
     station("out", "Programs follow", pushed,
       subscriptions ? `live events a second, ${some(subscriptions, "subscription")}` : "nobody follows live"));

@@ -156,7 +156,10 @@ export async function read(place, stream, isShown, written) {
   const fail = error => {
     const again =
       make("button.quiet", {type: "button", onclick: () => read(place, stream, isShown, written)}, "Try again");
-    if (isShown()) place.replaceChildren(make("p.wrong", {role: "alert"}, error.message), again);
+    const isDown = error.message.startsWith("CLUSTERDOWN");
+    const why = isDown ? "This stream can't be read now: its bucket doesn't answer." : error.message;
+    const told = make("div.empty", make("p.wrong", {role: "alert"}, why), again);
+    if (isShown()) place.replaceChildren(make("header", named(stream)), told);
   };
   older.onclick = () => page().then(() => mark(version), fail);
   place.replaceChildren(make("p.empty.late", {role: "status"}, "Reading …"));
@@ -173,13 +176,14 @@ export async function read(place, stream, isShown, written) {
   panel.choose(all[0].stream_version);
 }
 
-const heading = (stream, newest, written) =>
-  make("header", make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(stream)),
-    newest && make("p.dim", `${some(newest.stream_version + 1, "event")}, the last one ${ago(newest.timestamp)}`),
-    make("div.buttons",
-      make("button.second", {type: "button", onclick: () => write(stream, newest?.stream_version, written)},
-        "Write an event"),
-      newest && make("a.button", {href: "#live/" + encodeURIComponent(stream)}, "Follow live")));
+const named = stream => [make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(stream))];
+
+const heading = (stream, newest, written) => make("header", named(stream),
+  newest && make("p.dim", `${some(newest.stream_version + 1, "event")}, the last one ${ago(newest.timestamp)}`),
+  make("div.buttons",
+    make("button.second", {type: "button", onclick: () => write(stream, newest?.stream_version, written)},
+      "Write an event"),
+    newest && make("a.button", {href: "#live/" + encodeURIComponent(stream)}, "Follow live")));
 
 const nothing = stream => make("div.empty", make("p", "This stream has no events. The first one makes it:"),
   make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));

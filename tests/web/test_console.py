@@ -12,6 +12,7 @@ import time
 import pytest
 
 from support.node import build_dir, port_free, wait_for
+from support.wrapper import wrapped_build
 
 PICTURES = os.environ.get("SIERRADB_PICTURES")
 SCREENS = ("now", "cluster", "streams", "events", "live", "groups", "figures")
@@ -98,6 +99,7 @@ def test_accessible(busy, open_page, scheme, width, rules):
             picture(page, f"{screen.split('/')[0]}-{scheme}")
         assert findings(page, rules) == [], screen
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{screen} is too wide"
+    assert page.evaluate("(nav => nav.scrollWidth <= nav.clientWidth)(document.querySelector('nav'))")
     go(page, "streams")
     page.click("text=Write an event")
     assert findings(page, rules) == []
@@ -253,6 +255,23 @@ def test_says_what_is_wrong(start, open_page):
     page.wait_for_selector("text=This node doesn't answer.")
     node.start()
     page.wait_for_selector("text=All is well.")
+
+
+def test_each_screen_says_that_a_bucket_is_down(start, open_page, tmp_path):
+    real, broken = os.path.abspath(build_dir()), tmp_path / "broken"
+    build = wrapped_build(real, tmp_path / "build", f'[ -e {broken} ] && exit 1\nexec "$REAL" "$@"\n')
+    (build / "webd").symlink_to(os.path.join(real, "webd"))
+    node = start({"bucket.count": 1, "supervisor.crash_limit": 1}, build=str(build))
+    node.cli("run", "-d", node.dir, "XGROUP", "CREATE", "$all", "billing", "0")
+    broken.touch()
+    node.kill_child(0)
+    page = open_page(node.url)
+    said = {"now": "events in 0 of 1 bucket", "streams/order-17": "its bucket doesn't answer",
+            "live": "New events can't be shown", "groups": "groups may be missing"}
+    for screen, text in said.items():
+        go(page, screen)
+        page.wait_for_selector(f"text={text}")
+    node.kill()
 
 
 def test_first_event(start, open_page):
