@@ -7,6 +7,7 @@ import {copyable, count, decoded, make, seconds, show, some, table, visible} fro
 export const title = "Groups";
 const PARKED = "$parked";
 const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
+const GROUPS_STEP = 500;                     // so many at first, and with each click
 const OLD_MS = 600000;                       // as the alert GroupStuck
 
 // An address names a group as INFO does: key and name with their escapes, and a space between them.
@@ -18,7 +19,7 @@ export function shell(address) {
 
 // Asks once a second, and at once after a button was pressed.
 export function open(main, address) {
-  const view = address ? new Detail(main, ...groupOf(address), look) : new List(main);
+  const view = address ? new Detail(main, ...groupOf(address), look) : new List(main, look);
   let timer, turn = 0;
   async function look() {
     const mine = ++turn;
@@ -52,11 +53,11 @@ function textOf(value) {
   return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
 }
 
-// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms}], isCut}
+// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms}], silent: buckets that aren't counted}
 async function overview() {
-  const reply = await command("", "INFO", "groups");
-  const groups = [...textOf(reply).matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)];
-  return {groups: groups.map(([, line]) => figuresOf(line)), isCut: reply.bytes > (reply.hex?.length ?? 0) / 2};
+  const text = textOf(await command("", "INFO", "groups"));
+  const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
+  return {groups, silent: Number(text.match(/\nbuckets_not_counted:(\d+)/)?.[1] ?? 0)};
 }
 
 function figuresOf(line) {
@@ -65,6 +66,7 @@ function figuresOf(line) {
   return {address: `${key} ${name}`, key: decoded(key), name: decoded(name), ...Object.fromEntries(figures)};
 }
 
+const byName = new Intl.Collator("en", {numeric: true}).compare;
 const isLate = group => group.oldest_ms > OLD_MS || (group.lag > 0 && group.consumers === 0);
 const level = group => (group.parked ? "bad" : isLate(group) ? "soon" : "good");
 const oldest = group => (group.pending || group.parked ? seconds(Math.max(group.oldest_ms, 1) / 1000) : "–");
@@ -74,15 +76,20 @@ const problem = error => make("p.wrong", {role: "alert"}, visible(error.message)
 // --- all groups ---
 
 class List {
-  constructor(main) {
-    this.main = main;
+  constructor(main, look) {
+    Object.assign(this, {main, look, shown: GROUPS_STEP});
     show(main, make("h1", title));
   }
 
   async read() {
-    const {groups, isCut} = await overview();
-    groups.sort((a, b) => !a.parked - !b.parked || a.name.localeCompare(b.name) || a.key.localeCompare(b.key));
-    return () => show(this.main, make("h1", title), groups.length ? listed(groups, isCut) : nothing());
+    const {groups, silent} = await overview();
+    groups.sort((a, b) => !a.parked - !b.parked || byName(a.name, b.name) || byName(a.key, b.key));
+    const more = () => {
+      this.shown += GROUPS_STEP;
+      this.look();
+    };
+    return () => show(this.main, make("h1", title), silent > 0 && incomplete(silent),
+             groups.length ? listed(groups, this.shown, more) : silent === 0 && nothing());
   }
 
   fail(error) {
@@ -90,7 +97,7 @@ class List {
   }
 }
 
-function listed(groups, isCut) {
+function listed(groups, shown, more) {
   const stuck = groups.filter(group => group.parked).length;
   const who = group => make("span.who", make("span.sign." + level(group)),
     make("a.row", {href: "#groups/" + encodeURIComponent(group.address)}, visible(group.name) || "without a name"),
@@ -100,10 +107,16 @@ function listed(groups, isCut) {
   return [
     make("p.lead", stuck ? `${some(stuck, "group has", "groups have")} parked events, which wait for you. ` : "",
       "Lag is what a group hasn't been given yet; pending is what it hasn't acknowledged."),
-    table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"], groups.map(row)),
-    isCut && make("p.dim", `These are the first ${count(groups.length)}. The command below prints all of them.`)
+    table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"],
+      groups.slice(0, shown).map(row)),
+    groups.length > shown &&
+      make("p.act", make("span.dim", `These are the first ${count(shown)} of ${count(groups.length)}.`),
+        make("button.quiet", {type: "button", onclick: more}, "Show more"))
   ];
 }
+
+const incomplete = silent => make("p.lead.wrong", {role: "status"},
+  `${some(silent, "bucket doesn't", "buckets don't")} answer: groups may be missing here, and numbers too low.`);
 
 const nothing = () => make("div.empty", make("h2", "There are no groups yet"),
   make("p", "A group follows events, and the node keeps its position. Several workers can share its work:"),

@@ -148,6 +148,12 @@ void wal_on_resized(struct wal *wal, uint64_t bytes_before, uint64_t bytes)
     wal->disk_bytes -= min_u64(wal->disk_bytes, bytes_before);
 }
 
+uint64_t wal_written_bytes(const struct wal *wal)
+{
+    uint64_t ahead = wal->sealed ? 0 : wal->zeroed_end - min_u64(wal->zeroed_end, wal->head.offset);
+    return wal->disk_bytes - min_u64(wal->disk_bytes, ahead + wal->spare_zeroed);
+}
+
 uint64_t wal_next_seq(const struct wal *wal, uint32_t partition)
 {
     ASSERT(partition % wal->config.bucket_count == wal->config.bucket);
