@@ -68,6 +68,9 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
     struct span nodes = cluster->nodes;
     struct rec_report_node node;
     while (rec_next_report_node(&nodes, &node) == ERR_OK) {
+        /* The operator has given it up, also where no other node can take its copies yet. */
+        if (node.removed != 0 && !node.alive)
+            continue;
         if (node.holds_unknown != 0 || has_copy_left(row, cluster, bucket, node.node))
             json_array_append_new(waits_for, json_pack("{s:I, s:b}", "node", (json_int_t)node.node,
                                                        "away", !node.alive));
