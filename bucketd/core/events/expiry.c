@@ -19,6 +19,7 @@
 
 static bool look(struct events *events, uint64_t now);
 static uint64_t begun_ms(struct events *events, uint64_t segment);
+static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms);
 static uint64_t ended_ms(struct events *events, uint64_t segment);
 static enum err step(struct events *events);
 static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists);
@@ -103,6 +104,19 @@ static uint64_t begun_ms(struct events *events, uint64_t segment)
     return wal_header_peek(events->env->disk, &salt, &header) == ERR_OK ? header.begun_ms : 0;
 }
 
+/* A time in the future tells nothing: a client has chosen it, or a clock was wrong. Then a later
+ * segment tells. */
+static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
+{
+    const uint64_t now_ms = events->expiry.looked_ms;
+    for (; segment < wal_durable(events->wal).segment; segment++) {
+        const uint64_t ended = ended_ms(events, segment);
+        if (ended <= now_ms)
+            return now_ms - ended >= age_ms;
+    }
+    return false;
+}
+
 /* When the next one began. That header may be damaged, or have the time of its repair: so the one
  * behind it counts, too. In files of version 0.1.0, only the last event tells. UINT64_MAX: nothing
  * does. */
@@ -132,9 +146,7 @@ static enum err step(struct events *events)
     const uint64_t age_ms = events->rules->list[expiry->rule].age_ms;
     uint64_t *segment = &expiry->done_below[expiry->rule];
     if (!expiry->walks) {
-        expiry->walks = age_ms > 0 && age_ms <= expiry->looked_ms &&
-                        *segment < wal_durable(events->wal).segment &&
-                        ended_ms(events, *segment) <= expiry->looked_ms - age_ms;
+        expiry->walks = age_ms > 0 && is_older(events, *segment, age_ms);
         expiry->cursor = (struct stream_cursor){.segment = *segment};
         expiry->rule += !expiry->walks;
         return ERR_OK;

@@ -198,7 +198,9 @@ static void plan(struct reclaim *reclaim, uint64_t now)
         if (err == ERR_OK) {
             plan_stream(reclaim);
         } else if (err == ERR_NOTFOUND && (emptying->planned > 0 || emptying->minds_cuts)) {
-            emptying->edition = wal_new_disk_id(reclaim->config.env);
+            struct env *env = reclaim->config.env;
+            emptying->edition = wal_new_disk_id(env);
+            emptying->start.begun_ms = env->ops->clock_ms(env); /* if its header is damaged */
             start(reclaim, RECLAIM_EMPTY);
             return;
         } else {
