@@ -44,6 +44,7 @@ struct bucket {
     uint64_t flushed_ns;                      /* when the last flush ended */
     bool idle;                                /* and the witness of it is written */
     uint64_t space_retry_ns;
+    uint64_t reload_ns, reload_pause_ns;      /* of deletions that couldn't be read */
     bool stopping;
     enum { COPY_KEPT, COPY_RELEASED /* jobs come to their end */, COPY_REMOVED } copy;
     struct taken taken;

@@ -5,9 +5,11 @@
 #define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)
 #define BYTES_PER_S_DEFAULT (8ULL << 20)
 #define ERASURES_DEFAULT    1000000U
+#define RELOAD_NS_MIN       (100 * NS_PER_MS)
+#define RELOAD_NS_MAX       (600000ULL * NS_PER_MS)
 
 static bool is_whole(void *ctx);
-static void load(void *ctx);
+static uint64_t reload(struct bucket *bucket, uint64_t now);
 
 static uint64_t or_default(uint64_t value, uint64_t otherwise)
 {
@@ -34,8 +36,7 @@ void deleting_init(struct bucket *bucket)
         .may_replace = repair_may_replace,
         .on_replaced = repair_on_replaced,
         .on_damage = repair_on_damage,
-        .is_whole = is_whole,
-        .load = load};
+        .is_whole = is_whole};
     reclaim_init(&bucket->reclaim, &reclaim);
     if (config->may_have_deletions)
         bucket_allow_deletions(bucket);
@@ -71,12 +72,13 @@ void deleting_open(struct bucket *bucket)
 uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
 {
     const bool repairs = repair_waits(bucket);
+    const uint64_t reload_ns = reload(bucket, now);
     const uint64_t next =
         min_u64(expiry_turn(&bucket->events, now),
                 reclaim_turn(&bucket->reclaim, now, repairs || raft_is_damaged(bucket->raft)));
     if (bucket->segments.sealing <= SEALING_MAX)
         wal_go_on_leaving(bucket->wal);
-    return next;
+    return min_u64(next, reload_ns);
 }
 
 static bool is_whole(void *ctx)
@@ -87,8 +89,20 @@ static bool is_whole(void *ctx)
     return (raft_is_alone(bucket->raft) || state.voter) && !bucket->segments.holed;
 }
 
-static void load(void *ctx)
+/* Reads and rounds wait for deletions that couldn't be read. The error may pass at once, or stay:
+ * so each pause is twice as long. Returns the next wanted time. */
+static uint64_t reload(struct bucket *bucket, uint64_t now)
 {
-    struct bucket *bucket = ctx;
-    deletes_load(&bucket->events);
+    if (bucket->deletions.incomplete && bucket->reload_ns != 0) {
+        if (now < bucket->reload_ns)
+            return bucket->reload_ns;
+        deletes_load(&bucket->events);
+    }
+    if (!bucket->deletions.incomplete) {
+        bucket->reload_ns = bucket->reload_pause_ns = 0;
+        return UINT64_MAX;
+    }
+    bucket->reload_pause_ns = min_u64(2 * bucket->reload_pause_ns + RELOAD_NS_MIN, RELOAD_NS_MAX);
+    bucket->reload_ns = now + bucket->reload_pause_ns;
+    return bucket->reload_ns;
 }

@@ -244,6 +244,7 @@ void deletes_load(struct events *events)
     }
     if (deletions->incomplete)
         log_error(events->env->log, "deletion.unreadable",
-                  "effect=\"erased events may be shown, and stay on the disk\" help=\"%s\"",
+                  "effect=\"erased events stay on the disk, and %s\" help=\"%s\"",
+                  raft_is_alone(events->raft) ? "may be shown" : "other replicas answer reads",
                   "sierradb verify tells which part of the log is damaged");
 }

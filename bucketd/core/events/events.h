@@ -300,3 +300,6 @@ static inline struct partition *query_partition(struct events *events, uint32_t 
 /* The same, and failed too if its newest events are damaged. */
 struct partition *query_whole_partition(struct events *events, uint32_t link, uint64_t req_id,
                                         uint64_t partition);
+/* False: some deletions couldn't be read, so the request is failed, and another replica is asked. A
+ * single node may never read them again, and shows what it has. */
+bool query_knows_erasures(struct events *events, uint32_t link, uint64_t req_id);

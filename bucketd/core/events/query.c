@@ -68,7 +68,7 @@ void query_run(struct events *events, uint32_t link, const struct msg *msg, quer
     }
     query->reader = reader;
     query->reader_ctx = ctx;
-    if (!set_request(events, query, msg)) {
+    if (!set_request(events, query, msg) || !query_knows_erasures(events, link, query->req_id)) {
         query_end(events, query);
         return;
     }
@@ -302,6 +302,15 @@ struct partition *query_whole_partition(struct events *events, uint32_t link, ui
     request_fail(events->env, link, req_id, ERR_READ,
                  "partition %lu: its newest events are damaged; see sierradb verify", partition);
     return NULL;
+}
+
+bool query_knows_erasures(struct events *events, uint32_t link, uint64_t req_id)
+{
+    if (!events->deletions->incomplete || raft_is_alone(events->raft))
+        return true;
+    request_fail(events->env, link, req_id, ERR_READ,
+                 "can't tell which events are erased: stored data is damaged; see sierradb verify");
+    return false;
 }
 
 static void answer_sequence(struct events *events, uint32_t link,

@@ -82,7 +82,7 @@ void search_on_request(struct events *events, uint32_t link, const struct msg_fi
     search->window_bytes = WINDOW_BYTES_MIN;
     TAILQ_INSERT_TAIL(&searches->list, search, in_turn);
     searches->count++;
-    if (!begin(events, search, req))
+    if (!query_knows_erasures(events, link, req->req_id) || !begin(events, search, req))
         search_end(searches, search);
 }
 

@@ -96,8 +96,6 @@ static void begin_round(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
     struct wal *wal = reclaim->config.wal;
-    if (deletions->incomplete)
-        reclaim->config.load(reclaim->config.ctx);
     deletions_begin_round(deletions, &reclaim->goal);
     reclaim->due_ns = UINT64_MAX;
     reclaim->goal_rises = deletions->rises;

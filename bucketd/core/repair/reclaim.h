@@ -27,8 +27,6 @@ struct reclaim_config {
     void (*on_damage)(void *ctx, uint64_t segment);
     /* This replica has all that logs which were set aside may be needed for. */
     bool (*is_whole)(void *ctx);
-    /* Deletions that couldn't be read are to be tried again. */
-    void (*load)(void *ctx);
 };
 
 enum reclaim_phase {

@@ -10,7 +10,7 @@
 /* Beyond erase_within_ns: what a replica may need for each file that it writes anew. */
 #define SYNCS_PER_FILE 12U
 /* Repairs come first. One of the newest segment needs a start, which may wait for a minute. */
-#define REPAIR_NS (70 * SECOND)
+#define REPAIR_NS   (70 * SECOND)
 #define REPAIR_FILE REWRITE_DIR "/data.evts"
 
 struct search {
@@ -46,8 +46,9 @@ void oracle_delete_see(struct oracle *oracle, uint32_t node, const struct rec_st
                         node, tx->index);
         return;
     }
-    /* A single replica may have lost the deletion. */
-    if (oracle->cluster->crippled)
+    /* A single replica may have lost the deletion, or failed to read it. */
+    const struct bucket *bucket = cluster_bucket(oracle->cluster, node);
+    if (oracle->cluster->crippled || (raft_is_alone(bucket->raft) && bucket->deletions.incomplete))
         return;
     oracle->totals.emptied += is_emptied(event);
     if (is_emptied(event) && committed < sent->emptied_at) {
