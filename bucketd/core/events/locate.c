@@ -180,6 +180,9 @@ static enum err find_version(struct events *events, struct query *query, struct 
             return err;
         if (!uuid_equal(&found->partition_key, &query->partition_key))
             return ERR_NOTFOUND;
+        /* The stream may have been trimmed there. Another replica knows. */
+        if (holed && events->deletions->possible && !raft_is_alone(events->raft))
+            return ERR_CORRUPT;
         if (!pass_over_trimmed(events, query, found))
             return ERR_NOTFOUND;
         uint64_t last = found->first_version + found->count - 1;
