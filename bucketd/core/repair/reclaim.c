@@ -184,8 +184,9 @@ static void plan(struct reclaim *reclaim, uint64_t now)
         const struct span name = stream_cursor_name(cursor);
         if (reclaim->version < cursor->stream.first_version + cursor->stream.count) {
             if (erasures_have_single(waiting, cursor->partition, name, reclaim->version)) {
+                emptying->planned += /* it may be trimmed, too */
+                    !erasures_have(&emptying->plan, cursor->partition, name, reclaim->version);
                 erasures_add(&emptying->plan, cursor->partition, name, reclaim->version);
-                emptying->planned++;
                 emptying->has_erased = true;
             }
             reclaim->version++;
