@@ -120,7 +120,8 @@ void oracle_delete_rewind(struct oracle *oracle)
 bool oracle_erasures_are_done(struct oracle *oracle)
 {
     struct cluster *cluster = oracle->cluster;
-    if (!has_deletions(oracle))
+    /* A single replica can't write a damaged file anew, and goes on saying that it waits. */
+    if (!has_deletions(oracle) || cluster->crippled)
         return true;
     learn_deletions(oracle);
     if (oracle->resting_ns == 0)
@@ -162,7 +163,9 @@ void oracle_delete_at_rest(struct oracle *oracle)
         if (tx->by_rule && tx->placed)
             judge_age(oracle, tx);
     }
-    for (uint32_t i = 0; i < replicas->count && oracle->erasures.len > 0; i++)
+    if (oracle->erasures.len == 0 || oracle->cluster->crippled)
+        return;
+    for (uint32_t i = 0; i < replicas->count; i++)
         search_disk(oracle, replicas->list[i], UINT64_MAX);
 }
 
