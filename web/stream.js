@@ -181,11 +181,19 @@ export async function read(place, stream, isShown, written) {
 const named = stream => [make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(stream))];
 
 const heading = (stream, newest, written) => make("header", named(stream),
-  newest && make("p.dim", `${some(newest.stream_version + 1, "event")}, the last one ${ago(newest.timestamp)}`),
+  newest && length(stream, newest),
   make("div.buttons",
     make("button.second", {type: "button", onclick: () => write(stream, newest?.stream_version, written)},
       "Write an event"),
     newest && make("a.button", {href: "#live/" + encodeURIComponent(stream)}, "Follow live")));
+
+// Versions also count the events that were trimmed.
+function length(stream, newest) {
+  const ever = newest.stream_version + 1;
+  const line = make("p.dim", `${some(ever, "event")}, the last one ${ago(newest.timestamp)}`);
+  run("XLEN", stream).then(left => left < ever && line.append(`; trimmed to ${some(left, "event")}`), () => {});
+  return line;
+}
 
 const nothing = stream => make("div.empty", make("p", "This stream has no events. The first one makes it:"),
   make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));

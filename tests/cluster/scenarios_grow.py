@@ -67,11 +67,11 @@ def join(cluster: Cluster, index: int, by: int = 0) -> Joiner:
 
 
 def command(node: ClusterNode, *words: object) -> subprocess.CompletedProcess[str]:
-    """`sierradb cluster WORDS`, again where it meets a netd that is being started."""
+    """`sierradb cluster WORDS`, again where it meets a netd that is being started, or a cluster that is too young."""
 
     def once() -> subprocess.CompletedProcess[str] | None:
         done = node.cli("cluster", *map(str, words), "-d", node.dir, check=False, timeout=MOVE_S)
-        return None if re.search("isn't up|doesn't answer", done.stderr) else done
+        return None if re.search("isn't up|doesn't answer|its first leader yet", done.stderr) else done
 
     return wait_for(f"cluster {words}", once, MOVE_S, 0.1)
 

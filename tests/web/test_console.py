@@ -166,6 +166,19 @@ def test_payloads_are_text(start, open_page):
     assert page.locator("main img, main b").count() == 0
 
 
+def test_deleted_events(start, open_page):
+    node = start({"bucket.count": 1, "deletion.streams": "*"})
+    with node.client() as client:
+        for number in range(5):
+            append(client, "short", "Noted", f"secret {number}")
+        client.pipeline([("XTRIM", "short", "MAXLEN", 2), ("XDEL", "short", "4-1")])
+    page = open_page(node.url)
+    go(page, "streams/short")
+    page.wait_for_selector("text=trimmed to 2 events")
+    rows = page.locator("summary").all_inner_texts()
+    assert len(rows) == 2 and "$erased" in rows[0] and "secret" not in rows[0] and "secret 3" in rows[1]
+
+
 # --- following ---
 
 def follow(page, stream):

@@ -78,7 +78,7 @@ bool deletes_check(struct events *events, uint32_t link, const struct msg_append
         return false;
     }
     if (deletion_erases(&deletion) && deletions_fullness(events->deletions) >= 100) {
-        request_fail(events->env, link, req->req_id, ERR_BUSY,
+        request_fail(events->env, link, req->req_id, ERR_ERASING,
                      "bucket %u: too many erasures wait until their files are written anew",
                      events->config->bucket);
         return false;

@@ -216,6 +216,8 @@ static bool refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op
     case ERR_ORDER:
     case ERR_BUSY:
         return true;
+    case ERR_ERASING:
+        return swarm->config.erasures_max != 0;
     case ERR_NO_QUORUM:
         return !is_young(oracle, op->node);
     case ERR_NOGROUP:

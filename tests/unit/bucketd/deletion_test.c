@@ -307,7 +307,8 @@ START_TEST(erasures_wait_while_the_disk_is_full_and_have_a_bound)
     let_pass(run, 2 * WITHIN_NS);
     ck_assert(stats_of(run).erasing_lacks_room && is_on_disk(run, 0));
     check_stream(run, "a", 0, "xxxxeeeeee");
-    ck_assert_uint_eq(delete_as(run, 1000, "a", DELETION_EVENTS, 4).u.fail_reply.error, ERR_BUSY);
+    const struct msg refusal = delete_as(run, 1000, "a", DELETION_EVENTS, 4);
+    ck_assert_uint_eq(refusal.u.fail_reply.error, ERR_ERASING);
     ck_assert_uint_eq(delete_in(run, "b", DELETION_KEEP, 1), 9);
     run->no_room_in = NULL;
     let_pass(run, WITHIN_NS);
