@@ -179,6 +179,11 @@ static void review_voter(struct cl_node *node)
 {
     struct cluster *cluster = node->cluster;
     struct bucket *bucket = node->node.bucket;
+    if (bucket == NULL && node->harm_count > 0 && !may_not_vote(node)) {
+        struct cl_files files;
+        cl_files_find(node, "data.evts", &files);
+        node->wiped = files.count == 0; /* it has set its log aside, and hasn't started since */
+    }
     if (bucket == NULL || !node->replica)
         return;
     struct replica_state state;
