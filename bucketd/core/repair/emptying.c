@@ -51,6 +51,13 @@ static enum err open_old(struct emptying *emptying, struct disk *disk)
     wal_pass_close(&pass);
     if (!front.sealed)
         return ERR_CORRUPT;
+    /* A process may have ended before its name was durable: the old file could come back. */
+    if (front.header.edition != 0) {
+        char dir[32];
+        err = disk->ops->sync_dir(disk, wal_segment_dir(emptying->segment, dir));
+        if (err != ERR_OK)
+            return err;
+    }
     emptying->start.segment = emptying->segment;
     emptying->start.disk_id = emptying->disk_id;
     emptying->start.edition = emptying->edition;
