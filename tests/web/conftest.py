@@ -1,5 +1,6 @@
 """Fixtures of the console's tests: nodes with a console, and Debian's Chromium, which playwright drives."""
 
+import contextlib
 import os
 import shutil
 import sys
@@ -9,7 +10,7 @@ import pytest
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, TESTS)
 
-from support.node import Node, first_port, port_free  # noqa: E402
+from support.node import Node, first_port, port_free, wait_for  # noqa: E402
 
 _ports = iter(range(first_port(9180), 65536))
 
@@ -25,6 +26,20 @@ class Console(Node):
         port = next_port()
         self.url = f"http://localhost:{port}/"
         super().__init__(directory, next_port(), {"http.address": f"127.0.0.1:{port}", **(config or {})}, **options)
+
+    def start(self, wait=True, timeout=20.0):
+        super().start(wait, timeout)
+        if wait:
+            give_usual_priority(self.child("webd", timeout))
+        return self
+
+
+def give_usual_priority(webd):
+    """webd takes only the processor time that nobody else wants (tests/wire/test_web.py). Beside the other steps of
+    tests/run that is so little that a page takes many seconds. Without sched(7)'s autogroups it stays so."""
+    wait_for("webd has lowered its priority", lambda: os.sched_getscheduler(webd) == os.SCHED_IDLE, 30.0)
+    with contextlib.suppress(OSError), open(f"/proc/{webd}/autogroup", "w", encoding="ascii") as group:
+        group.write("0")
 
 
 @pytest.fixture(scope="session")
@@ -43,7 +58,8 @@ def start(tmp_path_factory):
 @pytest.fixture(scope="session")
 def chromium():
     """A browser; without one, the tests that need it are skipped."""
-    program = shutil.which("chromium")
+    # The shell is the same browser without the code of its windows: a new page costs half.
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
         pytest.skip("there is no chromium: apt install chromium")
     playwright = pytest.importorskip("playwright.sync_api", reason="playwright isn't in .venv")
@@ -51,6 +67,11 @@ def chromium():
         browser = driver.chromium.launch(executable_path=program, args=["--no-sandbox"])
         yield browser
         browser.close()
+
+
+def is_part_of_page(request):
+    """Without it the console doesn't start. A request that the page has given up itself doesn't count."""
+    return request.resource_type in ("script", "stylesheet") and request.failure != "net::ERR_ABORTED"
 
 
 @pytest.fixture
@@ -62,10 +83,15 @@ def open_page(chromium):
         page = chromium.new_page(viewport={"width": width, "height": height}, **options)
         page.set_default_timeout(30_000)
         page.on("pageerror", lambda error: wrong.append(str(error)))
+        page.on("requestfailed", lambda request: is_part_of_page(request) and wrong.append(
+            f"the page lacks {request.url}: {request.failure}"))
         page.on("request", lambda request: request.url.startswith(url) or request.url.startswith("data:")
                 or wrong.append(f"asked elsewhere: {request.url}"))
-        page.goto(url)
+        # pytest shows what is printed if the test fails. Some tests make requests fail on purpose.
+        page.on("requestfailed", lambda request: print(f"request failed: {request.url}: {request.failure}"))
+        page.on("console", lambda message: message.type == "error" and print(f"the browser says: {message.text}"))
         pages.append(page)
+        page.goto(url)
         return page
 
     yield make
