@@ -37,7 +37,9 @@ apt() {
         command -v sudo >/dev/null || fail "installing packages needs root: run as root or install sudo"
         sudo=(sudo)
     fi
-    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -y -q -o DPkg::Lock::Timeout=300 "$@"
+    # Steps of tests/run install at the same time, and apt waits only for some of its locks.
+    flock --close "$root/deploy/packages.txt" \
+        "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -y -q -o DPkg::Lock::Timeout=300 "$@"
 }
 
 # Installs what is missing of the named sections; the package lists are fetched only if they are
@@ -61,9 +63,17 @@ need_packages() {
     [[ ${#missing[@]} -eq 0 ]] || fail "still not installed: ${missing[*]}"
 }
 
-# build DIR MESON-OPTION...: configures where needed and builds. A folder whose configuration was
+# targets_outside DIR FOLDER: what a build in DIR makes, but for what is in that folder of the project.
+targets_outside() {
+    ninja -C "$1" build.ninja >&2
+    ninja -C "$1" -t query all | sed -n 's/^    //p' | grep -v -e '^meson-' -e "^$2/"
+}
+
+# build [--without FOLDER] DIR MESON-OPTION...: configures where needed and builds. A folder whose configuration was
 # interrupted is configured anew. One at a time for each folder.
 build() {
+    local without='' targets=()
+    [[ $1 != --without ]] || { without=$2; shift 2; }
     local dir=$1
     shift
     mkdir -p "$dir"
@@ -73,7 +83,8 @@ build() {
             rm -rf "$dir/meson-private" "$dir/meson-info" "$dir/meson-logs"
             meson setup "$dir" "$root" "$@" || exit 1
         fi
-        ninja -C "$dir"
+        [[ -z $without ]] || mapfile -t targets < <(targets_outside "$dir" "$without")
+        ninja -C "$dir" "${targets[@]}"
     ) 9>"$dir/.lock"
 }
 
