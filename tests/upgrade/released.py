@@ -17,9 +17,11 @@ def why_not() -> str:
     return "" if done.returncode == 0 else "the git history isn't here"
 
 
-def build() -> str:
-    """The build folder; what is there already isn't built again."""
-    folder = os.path.join(ROOT, "build", "released", RELEASED[:7])
+def build(optimised: bool = False) -> str:
+    """The build folder; what is there already isn't built again. Optimised, it takes three times as long: that is for
+    who measures it."""
+    kind = "release" if optimised else "plain"
+    folder = os.path.join(ROOT, "build", "released", f"{RELEASED[:7]}-{kind}")
     source, target, done = (os.path.join(folder, name) for name in ("source", "build", "done"))
     os.makedirs(folder, exist_ok=True)
     with open(os.path.join(folder, "lock"), "w", encoding="utf-8") as lock:
@@ -29,11 +31,9 @@ def build() -> str:
             with tarfile.open(fileobj=io.BytesIO(archive)) as file:
                 file.extractall(source)
             # Its warnings aren't ours: a newer compiler may have more of them.
-            setup = (
-                []
-                if os.path.exists(os.path.join(target, "build.ninja"))
-                else [["meson", "setup", target, source, "--buildtype=release", "-Dtests=disabled", "-Dwerror=false"]]
-            )
+            options = [f"--buildtype={kind}", "-Dtests=disabled", "-Dwerror=false"]
+            is_set_up = os.path.exists(os.path.join(target, "build.ninja"))
+            setup = [] if is_set_up else [["meson", "setup", target, source, *options]]
             for command in [*setup, ["ninja", "-C", target]]:
                 subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
             open(done, "w", encoding="utf-8").close()
