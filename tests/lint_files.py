@@ -12,6 +12,10 @@ ROOT = Path(__file__).resolve().parent.parent
 TOOLS = Path(sys.executable).parent
 # Older files keep the layout that their authors gave them.
 FIRST_RELEASE = "1933a93"
+# The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
+# it can't follow to their end anyway. --full has the analyser's own number.
+ANALYSER_STEPS = 40_000
+ANALYSER_STEPS_FULL = 225_000
 
 Command = list[str | Path]
 
@@ -43,14 +47,16 @@ def kind(name: str) -> str:
     return {"sh": "shell", "bash": "shell", "dash": "shell", "python3": "python"}.get(program, "")
 
 
-def tidy(name: str) -> Command:
+def tidy(name: str, full: bool) -> Command:
     # The analyser follows every way through a function, which takes a second a file: tests do without.
     checks = ["--checks=-clang-analyzer-*"] if name.startswith("tests/") else []
+    steps = ANALYSER_STEPS_FULL if full else ANALYSER_STEPS
     return [TOOLS / "clang-tidy", "--quiet", *checks, name, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
-            '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""']
+            '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""',
+            "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
-def commands(name: str, fix: bool) -> list[Command]:
+def commands(name: str, fix: bool, full: bool) -> list[Command]:
     """The checks of one file."""
     layout: Command = [TOOLS / "clang-format", *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]),
                        name]
@@ -59,7 +65,7 @@ def commands(name: str, fix: bool) -> list[Command]:
                      *(["--fix"] if fix else []), name]
     match kind(name):
         case "c":
-            return [layout, tidy(name)]
+            return [layout, tidy(name, full)]
         case "h" | "js":
             return [layout]
         case "python":
@@ -91,6 +97,7 @@ def types(names: list[str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/lint")
     parser.add_argument("--fix", action="store_true", help="bring what can be brought into its layout")
+    parser.add_argument("--full", action="store_true", help="the analyser follows more ways through each function")
     parser.add_argument("files", nargs="*", metavar="FILE", help="these instead of all new ones")
     options = parser.parse_args()
     names = [os.path.relpath(name, ROOT) for name in options.files] or new_files()
@@ -101,7 +108,7 @@ def main() -> int:
 
     work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
     for name in names:
-        if (ROOT / name).is_file() and (checks := commands(name, options.fix)):
+        if (ROOT / name).is_file() and (checks := commands(name, options.fix, options.full)):
             work.append((problems, (name, checks)))
     typed = [name for name in names if not name.startswith("tests/") and kind(name) == "python"]
     if typed:
