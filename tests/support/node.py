@@ -1,5 +1,6 @@
 """One node under test: started from a build directory, watched, stopped or killed by its process ids."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -211,6 +212,14 @@ class Node:
 
     def child(self, which, timeout=5.0):
         return wait_for(f"a process of {which}", lambda: self.children().get(which), timeout)
+
+    def hurry_webd(self):
+        """webd takes only the processor time that nobody else wants. Beside other tests that is so little that an
+        answer takes many seconds. This gives it the usual share, where Linux has autogroups (sched(7))."""
+        webd = self.child("webd", 30.0)
+        wait_for("webd has lowered its priority", lambda: os.sched_getscheduler(webd) == os.SCHED_IDLE, 30.0)
+        with contextlib.suppress(OSError), open(f"/proc/{webd}/autogroup", "w", encoding="ascii") as group:
+            group.write("0")
 
     def kill_child(self, which, sig=signal.SIGKILL):
         """Kills netd or a bucket's process; returns the pid that was."""

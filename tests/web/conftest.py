@@ -1,6 +1,5 @@
 """Fixtures of the console's tests: nodes with a console, and Debian's Chromium, which playwright drives."""
 
-import contextlib
 import os
 import shutil
 import sys
@@ -10,7 +9,7 @@ import pytest
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, TESTS)
 
-from support.node import Node, first_port, port_free, wait_for  # noqa: E402
+from support.node import Node, first_port, port_free  # noqa: E402
 
 _ports = iter(range(first_port(9180), 65536))
 
@@ -30,16 +29,8 @@ class Console(Node):
     def start(self, wait=True, timeout=20.0):
         super().start(wait, timeout)
         if wait:
-            give_usual_priority(self.child("webd", timeout))
+            self.hurry_webd()
         return self
-
-
-def give_usual_priority(webd):
-    """webd takes only the processor time that nobody else wants (tests/wire/test_web.py). Beside the other steps of
-    tests/run that is so little that a page takes many seconds. Without sched(7)'s autogroups it stays so."""
-    wait_for("webd has lowered its priority", lambda: os.sched_getscheduler(webd) == os.SCHED_IDLE, 30.0)
-    with contextlib.suppress(OSError), open(f"/proc/{webd}/autogroup", "w", encoding="ascii") as group:
-        group.write("0")
 
 
 @pytest.fixture(scope="session")

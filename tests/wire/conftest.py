@@ -18,6 +18,7 @@ _names = itertools.count()
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "builds_differ: it asks more of a build without sanitizers")
+    config.addinivalue_line("markers", "optimised_is_enough: it takes long; only tests/run --full adds the sanitizers")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -25,6 +26,8 @@ def pytest_collection_modifyitems(items):
     """Marks the tests that can tell the builds apart, by a fixture or by `sanitized`: tests/run gives them both."""
     for item in items:
         if {"memory_counts", "slowness"} & set(item.fixturenames) or hasattr(item.module, "sanitized"):
+            item.add_marker("builds_differ")
+        if item.get_closest_marker("optimised_is_enough"):
             item.add_marker("builds_differ")
 
 

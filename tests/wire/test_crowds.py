@@ -4,6 +4,7 @@ tests/bench/secure measures what others feel of it."""
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from support.addresses import beside_loopback
 from support.certificate import Certificate
 from support.crowds import flood, netd_returns, recorded_hello, storm, terms
@@ -11,6 +12,7 @@ from support.node import Node, sanitized
 from test_cluster import Cluster, make_cluster  # noqa: F401
 
 
+@pytest.mark.optimised_is_enough
 def test_a_crowd_causes_no_election(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:  # noqa: F811
     """As after a restart, and all from one machine: nobody is taken for a stranger that only lingers."""
     cluster, certificate = make_cluster(), Certificate(tmp_path)

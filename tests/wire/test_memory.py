@@ -41,6 +41,7 @@ def test_half_sent_commands_are_bounded(start, memory_counts):
     node.stop()
 
 
+@pytest.mark.optimised_is_enough
 def test_large_events_of_many_clients_are_all_stored(start, memory_counts, slowness):
     """More at a time than there is room for: they wait for each other, and nobody gets an error."""
     node = start({"bucket.count": 1})
@@ -83,6 +84,7 @@ def test_a_transaction_that_holds_up_others(start):
     node.stop()
 
 
+@pytest.mark.optimised_is_enough
 def test_unread_answers_are_bounded(start, memory_counts):
     """40 clients send commands on and on and read nothing; another one is served as ever."""
     node = start({"bucket.count": 1})

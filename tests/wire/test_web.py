@@ -59,9 +59,12 @@ class Web:
 
 @pytest.fixture(scope="module")
 def make(start, next_port):
-    def with_console(config=None, **options):
+    def with_console(config=None, hurried=True, **options):
         port = next_port()
-        return start({"bucket.count": 1, "http.address": f"127.0.0.1:{port}", **(config or {})}, **options), Web(port)
+        node = start({"bucket.count": 1, "http.address": f"127.0.0.1:{port}", **(config or {})}, **options)
+        if hurried and options.get("wait", True):
+            node.hurry_webd()
+        return node, Web(port)
 
     return with_console
 
@@ -227,9 +230,10 @@ def test_nobody_waits_for_it(make):
 
 
 def test_it_gets_what_processor_time_others_leave(make):
-    node, _ = make()
+    node, _ = make(hurried=False)
     webd = node.child("webd")
-    assert os.sched_getscheduler(webd) == os.SCHED_IDLE and os.getsid(webd) == webd
+    wait_for("its low priority", lambda: os.sched_getscheduler(webd) == os.SCHED_IDLE)
+    assert os.getsid(webd) == webd
     with contextlib.suppress(FileNotFoundError), open(f"/proc/{webd}/autogroup", encoding="ascii") as group:
         assert group.read().endswith(" nice 19\n")
 
@@ -260,7 +264,7 @@ def test_taken_port(make):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
-        node, _ = make({"http.address": f"127.0.0.1:{taken.getsockname()[1]}"})
+        node, _ = make({"http.address": f"127.0.0.1:{taken.getsockname()[1]}"}, hurried=False)
         assert "webd" not in node.children() and node.log_text().count("web.no_port") == 1
         with resp.Client(node.port) as client:
             assert client.cmd("PING") == b"PONG"
