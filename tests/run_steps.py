@@ -5,8 +5,8 @@ has them; a step that ends badly without saying how many failed counts as one fa
 one that ends well without having counted anything.
 
 Tests of real processes wait about half of their time, but need a processor at once when they want one. So
-only two of them run at a time. Steps that only compute run in lanes of their own, in the background: they
-get what the others leave.
+only two of them run at a time, and a third if it mostly waits. Steps that only compute run in lanes of their
+own, in the background: they get what the others leave.
 """
 
 import argparse
@@ -42,11 +42,12 @@ BACKGROUND_NICE = 10
 
 class Step:
     """needs: steps that must have passed. background: it passes however slowly it runs.
+    light: it waits most of its time.
     minutes: then it counts as hung; several times what a slow machine needs."""
 
-    def __init__(self, name, command, build=None, needs=(), background=False, minutes=20):
+    def __init__(self, name, command, build=None, needs=(), background=False, light=False, minutes=20):
         self.name, self.command, self.build = name, command, build
-        self.needs, self.background = needs, background
+        self.needs, self.background, self.light = needs, background, light
         self.minutes = 3 * minutes if background else minutes
         self.port = 0
         self.state = "waiting"
@@ -66,59 +67,68 @@ class Step:
 def steps(full):
     """In each kind of lane: first what others need, then the longest, so that the lanes end together."""
     asan, release, tsan = ["build-asan"], ["build-release"], ["build-tsan"]
-    pytest = f"{PYTHON} -m pytest -q --color=no -p no:cacheprovider --durations=15"
+    pytest = f"{PYTHON} -m pytest -q --color=no -p no:cacheprovider --tb=short --durations=15"
     units = "--no-rebuild --suite unit --print-errorlogs --timeout-multiplier 4"
-    # All unit and wire tests run with sanitizers. Only those that ask more of the release build run with it, too.
-    wire_again = "" if full else "-m builds_differ"
-    units_again = "" if full else " ".join(units_whose_builds_differ())
+
+    def either(usual, longer):
+        return longer if full else usual
+
+    # Unit and wire tests run with sanitizers. Only those that ask more of the release build run with it, too.
+    wire_asan = either("-m 'not optimised_is_enough'", "")
+    wire_again = either("-m builds_differ", "")
+    units_again = either(" ".join(units_whose_builds_differ()), "")
+    fuzz = "tests/fuzz/run " + either("--unoptimised --seconds 10 --seed 1", "--seconds 30")
     return [
-        Step("tidy", f"{PYTHON} tests/tidy.py"),
-        Step("docs", f"{PYTHON} tests/doc_tables.py"),
         Step("build-asan", "tests/build asan"),
         Step("build-release", f"tests/build release {units_again or '--all'}"),
-        Step("wire-asan", f"{pytest} tests/wire", ASAN, asan, minutes=60),
+        Step("wire-asan", f"{pytest} {wire_asan} tests/wire", ASAN, asan, minutes=60),
         Step("cluster", "tests/cluster/run --quick --port {port}", RELEASE, release, minutes=30),
         Step("wire-release", f"{pytest} {wire_again} tests/wire", RELEASE, release, minutes=45),
         Step("unit-asan", f"meson test -C build/asan {units}", ASAN, asan, minutes=30),
-        Step("web", "tests/web/run", RELEASE, release),
-        Step("crash-syscalls", "tests/crash/syscalls --port {port}", RELEASE, release),
         Step("upgrade", "tests/upgrade/run", RELEASE, release),
-        Step("crash", "tests/crash/run --cycles 200 --port {port}", RELEASE, release),
-        Step("fuzz", "tests/fuzz/run " + ("--seconds 30" if full else "--seconds 10 --seed 1"), None, ["build-fuzz"]),
-        Step("unit-release", f"meson test -C build {units} {units_again}", RELEASE, release),
-        Step("clients", "tests/clients/run", RELEASE, release),
-        Step("crash-supervisor", "tests/crash/supervisor --port {port}", RELEASE, release),
+        Step("fuzz", fuzz, None, ["build-fuzz"]),
+        Step("crash", f"tests/crash/run --cycles {either(100, 200)} --port {{port}}", RELEASE, release),
         Step("cluster-backup", "tests/cluster/run --quick scrubbed backups --port {port}", RELEASE, release),
-        Step("link-tsan", "build/tsan/tests/unit/link", None, tsan),
-        Step("example-release", "tests/example --kill " + ("--full" if full else "--fraction 0.1"), RELEASE, release),
-        Step("shelf-tsan", "build/tsan/tests/unit/shelf", None, tsan),
-        Step("redis-suite", "tests/redis/run", RELEASE, release),
-        Step("crash-disk-full", "tests/crash/disk_full --port {port}", RELEASE, release),
-        Step("crash-backup", "tests/crash/backup --points 20 --port {port}", RELEASE, release),
+        Step("example-release", "tests/example --kill " + either("--fraction 0.1", "--full"), RELEASE, release),
         Step("crash-restart", "tests/crash/restart --port {port}", RELEASE, release),
-        Step("senders-tsan", "build/tsan/tests/unit/senders", None, tsan),
+        Step("unit-release", f"meson test -C build {units} {units_again}", RELEASE, release),
         Step("example-asan", "tests/example --fraction 0.02", ASAN, asan),
-        Step("measuring", "tests/bench/measuring", RELEASE, release),
+        Step("link-tsan", "build/tsan/tests/unit/link", None, tsan),
+        Step("shelf-tsan", "build/tsan/tests/unit/shelf", None, tsan),
+        Step("senders-tsan", "build/tsan/tests/unit/senders", None, tsan),
         Step("crash-netds", "tests/crash/netds restart --port {port}", RELEASE, release),
         Step("threads-tsan", "build/tsan/tests/unit/threads_test", None, tsan),
         Step("instructions", "tests/bench/instructions", RELEASE, release),
         Step("symbols", "tests/symbols", RELEASE, release),
-    ] + ([
+    ] + either([], [
         Step("wire-senders", f"{PYTHON} -m tests.support.processors 4 {pytest} tests/wire", RELEASE, release,
              minutes=45),
-    ] if full else []) + [
-        Step("platforms", "tests/platforms/run", background=True),
+    ]) + [
+        Step("tidy", f"{PYTHON} tests/tidy.py", light=True),
+        Step("docs", f"{PYTHON} tests/doc_tables.py", light=True),
+        Step("web", "tests/web/run", RELEASE, release, light=True),
+        Step("clients", "tests/clients/run", RELEASE, release, light=True),
+        Step("crash-syscalls", "tests/crash/syscalls --port {port}", RELEASE, release, light=True),
+        Step("crash-supervisor", "tests/crash/supervisor --port {port}", RELEASE, release, light=True),
+        Step("redis-suite", "tests/redis/run", RELEASE, release, light=True),
+        Step("crash-disk-full", "tests/crash/disk_full --port {port}", RELEASE, release, light=True),
+        Step("crash-backup", "tests/crash/backup --points 20 --port {port}", RELEASE, release, light=True),
+        Step("measuring", "tests/bench/measuring", RELEASE, release, light=True),
+    ] + [
+        Step("platforms", "tests/platforms/run " + either("debian13", "clang debian13"), background=True),
         Step("build-tsan", "tests/build tsan", background=True),
-        Step("build-fuzz", "tests/fuzz/run --build-only", background=True),
-        Step("model", "tests/model/run", background=True),
-        Step("lint", "tests/lint", background=True),
+        Step("build-fuzz", f"{fuzz} --build-only", background=True),
         Step("sim-plants", "tests/sim/run --self-test", RELEASE, release, background=True),
-        Step("sim", "tests/sim/run --seeds 500 --corpus", RELEASE, release, background=True),
-        Step("sim-asan", "tests/sim/run --seeds 30", ASAN, asan, background=True),
+        Step("model", "tests/model/run", background=True),
+        Step("lint", "tests/lint " + either("", "--full"), background=True),
+        Step("sim", f"tests/sim/run --seeds {either(250, 500)} --corpus", RELEASE, release, background=True),
+        Step("sim-asan", f"tests/sim/run --seeds {either(20, 30)}", ASAN, asan, background=True),
         Step("sim-determinism", "tests/sim/run --seeds 50 --check-determinism", RELEASE, release, background=True),
         Step("sim-scale", "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", RELEASE, release,
              background=True),
-    ]
+    ] + either([], [
+        Step("model-large", "tests/model/run --only all-crash", background=True),
+    ])
 
 
 def units_whose_builds_differ():
@@ -246,7 +256,7 @@ def run_step(step, say):
     say(f"    {step.name}: {step.passed} passed, {step.failed} failed, {step.skipped} skipped"
         f" in {step.seconds:.0f} s {step.note}".rstrip())
     if step.failed:
-        tail = read(step.log).decode("utf-8", "replace").splitlines()[-25:]
+        tail = read(step.log).decode("utf-8", "replace").splitlines()[-40:]
         say("\n".join("    | " + line for line in tail))
 
 
@@ -262,13 +272,13 @@ class Lanes:
         with self.print_lock:
             print(text, flush=True)
 
-    def waiting(self, background):
-        return [step for step in self.steps if step.state == "waiting" and step.background == background]
+    def waiting(self, takes):
+        return [step for step in self.steps if step.state == "waiting" and takes(step)]
 
-    def pick(self, background):
+    def pick(self, takes):
         """A step, or None where none may run now; a step whose needs failed is settled here."""
         by_name = {step.name: step for step in self.steps}
-        for step in self.waiting(background):
+        for step in self.waiting(takes):
             needs = [by_name[name] for name in step.needs if name in by_name]
             if any(need.state == "failed" for need in needs):
                 step.state, step.failed, step.note = "failed", 1, "not run: what it needs failed"
@@ -276,10 +286,10 @@ class Lanes:
                 return step
         return None
 
-    def work(self, background):
+    def work(self, takes):
         while True:
             with self.changed:
-                while (step := self.pick(background)) is None and self.waiting(background):
+                while (step := self.pick(takes)) is None and self.waiting(takes):
                     self.changed.wait()
                 if step is None:
                     self.changed.notify_all()
@@ -293,8 +303,10 @@ class Lanes:
                 self.changed.notify_all()
 
     def run(self):
-        workers = [threading.Thread(target=self.work, args=[background])
-                   for background in (False, True) for _ in range(self.lanes)]
+        kinds = [lambda step: not step.background, lambda step: step.background] * self.lanes
+        if self.lanes > 1:
+            kinds.append(lambda step: step.light)
+        workers = [threading.Thread(target=self.work, args=[takes]) for takes in kinds]
         for worker in workers:
             worker.start()
         for worker in workers:
@@ -332,11 +344,11 @@ def main():
     parser.add_argument("--only", action="append", metavar="STEP",
                         help="this step, or all whose names begin so; with what they need; may be repeated")
     parser.add_argument("--full", action="store_true",
-                        help="also what takes long: all tests with both builds, longer fuzzing, the whole example, "
-                             "and clients beside threads that send")
+                        help="also what takes long: CONTRIBUTING.md has the list")
     parser.add_argument("--list", action="store_true", help="show the steps and leave")
     parser.add_argument("--lanes", type=int, default=2,
-                        help="steps at the same time, and as many in the background (default 2)")
+                        help="steps at the same time, and as many in the background; from 2 on, one more that "
+                             "mostly waits (default 2)")
     options = parser.parse_args()
     every = steps(options.full)
     for number, step in enumerate(every):
