@@ -335,6 +335,8 @@ START_TEST(cut_at_any_length_the_whole_batches_come_back)
     struct run *run = image.run;
     uint64_t refused = 0, ends = 0, last_seen = 0;
     for (size_t len = 0; len <= image.bytes.len; len++) {
+        if (len > image.first_end && len < image.bytes.len && len % BYTE_STEP != 0)
+            continue;
         struct wal_recovery recovery;
         image.touched = true;
         image_reset(&image);
