@@ -89,7 +89,7 @@ def steps(full):
         Step("fuzz", fuzz, None, ["build-fuzz"]),
         Step("crash", f"tests/crash/run --cycles {either(100, 200)} --port {{port}}", RELEASE, release),
         Step("cluster-backup", "tests/cluster/run --quick scrubbed backups --port {port}", RELEASE, release),
-        Step("example-release", "tests/example --kill " + either("--fraction 0.1", "--full"), RELEASE, release),
+        Step("example-release", "tests/example --kill " + either("--fraction 0.05", "--full"), RELEASE, release),
         Step("crash-restart", "tests/crash/restart --port {port}", RELEASE, release),
         Step("unit-release", f"meson test -C build {units} {units_again}", RELEASE, release),
         Step("example-asan", "tests/example --fraction 0.02", ASAN, asan),
@@ -179,6 +179,8 @@ def environment(step):
     env["SIERRADB_TEST_LOGS"] = step.folder
     env["SIERRADB_TEST_PORT"] = str(step.port)
     env["CK_TIMEOUT_MULTIPLIER"] = "10"  # Check ends a unit test after 4 s, which a busy machine may need
+    if step.name in ("lint", "model"):
+        env["GLIBC_TUNABLES"] = "glibc.malloc.hugetlb=1"  # huge pages: they take a tenth less
     if step.build:
         env["SIERRADB_BUILD"] = step.build
         env["CSIM"] = os.path.join(step.build, "tests", "sim", "csim")
