@@ -26,6 +26,12 @@ class Console(Node):
         self.url = f"http://localhost:{port}/"
         super().__init__(directory, next_port(), {"http.address": f"127.0.0.1:{port}", **(config or {})}, **options)
 
+    def start(self, wait=True, timeout=20.0):
+        super().start(wait, timeout)
+        if wait:
+            self.hurry_webd()
+        return self
+
 
 @pytest.fixture(scope="session")
 def start(tmp_path_factory):
@@ -43,7 +49,8 @@ def start(tmp_path_factory):
 @pytest.fixture(scope="session")
 def chromium():
     """A browser; without one, the tests that need it are skipped."""
-    program = shutil.which("chromium")
+    # The shell is the same browser without the code of its windows: a new page costs half.
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
         pytest.skip("there is no chromium: apt install chromium")
     playwright = pytest.importorskip("playwright.sync_api", reason="playwright isn't in .venv")
@@ -51,6 +58,11 @@ def chromium():
         browser = driver.chromium.launch(executable_path=program, args=["--no-sandbox"])
         yield browser
         browser.close()
+
+
+def is_part_of_page(request):
+    """Without it the console doesn't start. A request that the page has given up itself doesn't count."""
+    return request.resource_type in ("script", "stylesheet") and request.failure != "net::ERR_ABORTED"
 
 
 @pytest.fixture
@@ -62,10 +74,15 @@ def open_page(chromium):
         page = chromium.new_page(viewport={"width": width, "height": height}, **options)
         page.set_default_timeout(30_000)
         page.on("pageerror", lambda error: wrong.append(str(error)))
+        page.on("requestfailed", lambda request: is_part_of_page(request) and wrong.append(
+            f"the page lacks {request.url}: {request.failure}"))
         page.on("request", lambda request: request.url.startswith(url) or request.url.startswith("data:")
                 or wrong.append(f"asked elsewhere: {request.url}"))
-        page.goto(url)
+        # pytest shows what is printed if the test fails. Some tests make requests fail on purpose.
+        page.on("requestfailed", lambda request: print(f"request failed: {request.url}: {request.failure}"))
+        page.on("console", lambda message: message.type == "error" and print(f"the browser says: {message.text}"))
         pages.append(page)
+        page.goto(url)
         return page
 
     yield make
