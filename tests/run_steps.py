@@ -113,6 +113,8 @@ def steps(full):
         Step("redis-suite", "tests/redis/run", RELEASE, release, light=True),
         Step("crash-disk-full", "tests/crash/disk_full --port {port}", RELEASE, release, light=True),
         Step("crash-backup", "tests/crash/backup --points 20 --port {port}", RELEASE, release, light=True),
+        Step("crash-erasing", f"tests/crash/erasing --kills {either(15, 200)} --port {{port}}", RELEASE, release,
+             light=True),
         Step("measuring", "tests/bench/measuring", RELEASE, release, light=True),
     ] + [
         Step("platforms", "tests/platforms/run " + either("debian13", "clang debian13"), background=True),
