@@ -30,7 +30,7 @@ static inline size_t cursor_left(const struct cursor *cursor)
 /* Steps over one element of any type, with all that is nested in it (CURSOR_DEPTH_MAX deep). */
 enum err cursor_skip(struct cursor *cursor) MUST_CHECK;
 
-/* Takes `width` (1, 2, 4 or 8) bytes as a big-endian number. */
+/* Takes `width` (0, 1, 2, 4 or 8) bytes as a big-endian number. */
 static inline enum err cursor_big_endian(struct cursor *cursor, unsigned width, uint64_t *ret_value)
 {
     if (cursor_left(cursor) < width)
@@ -41,8 +41,10 @@ static inline enum err cursor_big_endian(struct cursor *cursor, unsigned width, 
         *ret_value = at[0];
     else if (width == 2)
         *ret_value = (uint64_t)at[0] << 8 | at[1];
+    else if (width == 4)
+        *ret_value = __builtin_bswap32(load_u32(at));
     else
-        *ret_value = width == 4 ? __builtin_bswap32(load_u32(at)) : __builtin_bswap64(load_u64(at));
+        *ret_value = width == 8 ? __builtin_bswap64(load_u64(at)) : 0;
     return ERR_OK;
 }
 
