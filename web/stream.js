@@ -180,8 +180,7 @@ export async function read(place, stream, isShown, written) {
 
 const named = stream => [make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(stream))];
 
-const heading = (stream, newest, written) => make("header", named(stream),
-  newest && length(stream, newest),
+const heading = (stream, newest, written) => make("header", named(stream), newest && length(stream, newest),
   make("div.buttons",
     make("button.second", {type: "button", onclick: () => write(stream, newest?.stream_version, written)},
       "Write an event"),
