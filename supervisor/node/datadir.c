@@ -135,8 +135,20 @@ static enum err make_dir(const char *path, mode_t mode, struct buf *error)
     return err;
 }
 
+/* The folder of a segment that has three newer ones. */
+static bool is_old_segment(const FTSENT *entry)
+{
+    char *end, later[4096];
+    unsigned long long number = strtoull(entry->fts_name, &end, 10);
+    if (entry->fts_namelen != 10 || *end != '\0')
+        return false;
+    snprintf(later, sizeof later, "%.*s%010llu", entry->fts_pathlen - 10, entry->fts_path,
+             number + 3);
+    return access(later, F_OK) == 0;
+}
+
 /* After one start as root, what that made belongs to root: a bucket would fail to open it, again
- * and again. */
+ * and again. It shows in the newest files, so those of old segments needn't hold up each start. */
 static enum err check_owners(const struct config *config, struct buf *error)
 {
     struct buf paths[4] = {0};
@@ -153,6 +165,8 @@ static enum err check_owners(const struct config *config, struct buf *error)
     for (FTSENT *entry; err == ERR_OK && (entry = fts_read(walk)) != NULL;) {
         if (entry->fts_info == FTS_D && strcmp(entry->fts_path, config->dir) == 0)
             fts_set(walk, entry, FTS_SKIP); /* others may have put something there */
+        else if (entry->fts_info == FTS_D && is_old_segment(entry))
+            fts_set(walk, entry, FTS_SKIP);
         bool is_known = entry->fts_info != FTS_NS && entry->fts_info != FTS_DP;
         if (!is_known || entry->fts_statp->st_uid == geteuid() ||
             access(entry->fts_path, R_OK | W_OK) == 0 || errno != EACCES)

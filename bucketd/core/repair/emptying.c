@@ -3,8 +3,10 @@
 
 #include "bucketd/core/log/event.h"
 
-/* Small, because flushes of the log wait behind the sync of a piece. */
-#define PIECE_BYTES (1U << 20)
+/* A flush of the log waits for all that has gone to the disk before it. So a piece goes there at
+ * once, with its sync, and holds up few appends: its batches are too small to be written before. */
+#define PIECE_BYTES (4U << 20)
+#define BATCH_BYTES (24U << 10)
 
 static enum err open_old(struct emptying *emptying, struct disk *disk);
 static enum err begin_new(struct emptying *emptying, struct disk *disk);
@@ -82,11 +84,12 @@ static enum err begin_new(struct emptying *emptying, struct disk *disk)
     wal_data_path(emptying->segment, false, path);
     emptying->state = EMPTYING_WRITES;
     emptying->next_idx = emptying->start.state.last_idx + 1;
-    const enum err err = wal_reader_open(&emptying->old, disk, path);
-    if (err != ERR_OK)
-        return err;
-    return rewrite_begin(&emptying->rewrite, disk, &emptying->config, &emptying->start, UINT64_MAX,
-                         index_new(emptying->hash_seed, &salt));
+    enum err err = wal_reader_open(&emptying->old, disk, path);
+    if (err == ERR_OK)
+        err = rewrite_begin(&emptying->rewrite, disk, &emptying->config, &emptying->start,
+                            UINT64_MAX, index_new(emptying->hash_seed, &salt));
+    emptying->rewrite.batch_bytes = BATCH_BYTES;
+    return err;
 }
 
 static enum err take_entries(struct emptying *emptying, struct disk *disk)

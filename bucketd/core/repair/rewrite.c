@@ -34,6 +34,7 @@ enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct 
         .salt = wal_salt(config, start->segment),
         .commit_idx = commit_idx,
         .state = start->state,
+        .batch_bytes = REWRITE_BATCH_BYTES,
         .index = index,
     };
     rewrite->base = wal_salt_base(&rewrite->salt);
@@ -100,7 +101,7 @@ enum err rewrite_add(struct rewrite *rewrite, struct span bytes)
     uint32_t slot = head.partition / config->bucket_count;
     if (is_tx && head.first_seq != state->next_seq[slot])
         return ERR_CORRUPT;
-    if (batch->records > 0 && batch->bytes.len + records.len > REWRITE_BATCH_BYTES)
+    if (batch->records > 0 && batch->bytes.len + records.len > rewrite->batch_bytes)
         err = write_batch(rewrite);
     if (err != ERR_OK)
         return err;

@@ -20,6 +20,7 @@ struct rewrite {
     uint64_t commit_idx;    /* entries up to here are known to be committed */
     struct wal_state state; /* after what was added */
     struct batch batch;
+    size_t batch_bytes; /* at most, but for one large entry; may be changed after rewrite_begin */
     uint64_t batches, entries, events, first_idx;
     uint32_t emptied;    /* for the footer; counted by who adds such events */
     struct index *index; /* of what was added; NULL: none is made */
