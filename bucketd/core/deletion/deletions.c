@@ -5,30 +5,26 @@
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/event.h"
 
-#define QUEUE_KEEP_BYTES (1U << 20)
 /* Names may be long: the set is also full when it has so many bytes for each of its places. */
 #define BYTES_PER_ERASURE 64U
 
-/* An event that deletes or trims. Its deletions follow it in the queue. */
+/* An event that deletes or trims. In the queue it is the head; its deletions are the body. */
 struct queued {
-    uint64_t idx, len;
     uint64_t version, timestamp_ms;
     uint32_t partition;
     bool is_listed; /* in `$deletions`; false: an append that trims its own stream */
 };
 
 static void push(struct deletions *deletions, uint64_t idx, const struct event_view *event);
-static struct span peek(const struct deletions *deletions, size_t at, struct queued *ret_head);
 static void apply(struct deletions *deletions, const struct queued *head, struct span list);
 static void add_erasures(struct deletions *deletions, const struct queued *head,
                          const struct deletion *deletion);
 static bool find_queued(const struct deletions *deletions, uint32_t partition, struct span stream,
                         size_t *at, struct deletion *ret_deletion);
 
-static struct queued head_of(uint64_t idx, const struct event_view *event)
+static struct queued head_of(const struct event_view *event)
 {
-    return (struct queued){.idx = idx,
-                           .version = event->version,
+    return (struct queued){.version = event->version,
                            .timestamp_ms = event->timestamp_ms,
                            .partition = event->partition,
                            .is_listed = (event->more & MORE_DELETES) != 0};
@@ -36,7 +32,8 @@ static struct queued head_of(uint64_t idx, const struct event_view *event)
 
 void deletions_release(struct deletions *deletions)
 {
-    buf_release(&deletions->queue);
+    uncommitted_release(&deletions->queue);
+    buf_release(&deletions->scratch);
     buf_release(&deletions->lengths);
     erasures_clear(&deletions->waiting);
     erased_clear(&deletions->done);
@@ -61,36 +58,23 @@ void deletions_on_entry(struct deletions *deletions, const struct wal_entry *ent
 
 void deletions_on_cut(struct deletions *deletions, uint64_t from_idx)
 {
-    struct queued head;
-    for (size_t at = deletions->queue_at; at < deletions->queue.len; at += sizeof head + head.len) {
-        (void)peek(deletions, at, &head);
-        if (head.idx >= from_idx)
-            deletions->queue.len = at;
-    }
+    uncommitted_cut(&deletions->queue, from_idx);
 }
 
 void deletions_on_commit(struct deletions *deletions, uint64_t idx)
 {
-    struct queued head;
-    while (deletions->queue_at < deletions->queue.len) {
-        const struct span list = peek(deletions, deletions->queue_at, &head);
-        if (head.idx > idx)
-            break;
-        deletions->queue_at += sizeof head + head.len;
+    struct uncommitted_item item;
+    while (uncommitted_take(&deletions->queue, idx, &item)) {
+        struct queued head;
+        memcpy(&head, item.head.ptr, sizeof head);
         if (!deletions->recovering)
-            apply(deletions, &head, list);
-    }
-    if (deletions->queue_at > deletions->queue.len / 2) {
-        buf_consume(&deletions->queue, deletions->queue_at);
-        deletions->queue_at = 0;
-        if (deletions->queue.len == 0)
-            buf_clear(&deletions->queue, QUEUE_KEEP_BYTES);
+            apply(deletions, &head, item.body);
     }
 }
 
 void deletions_take(struct deletions *deletions, const struct event_view *event)
 {
-    const struct queued head = head_of(0, event);
+    const struct queued head = head_of(event);
     apply(deletions, &head, event->deletes);
 }
 
@@ -104,25 +88,17 @@ void deletions_set_length(struct deletions *deletions, uint32_t partition, uint6
 
 static void push(struct deletions *deletions, uint64_t idx, const struct event_view *event)
 {
-    struct buf *queue = &deletions->queue;
-    struct queued head = head_of(idx, event);
-    const size_t at = queue->len;
-    buf_append_zeros(queue, sizeof head);
-    if (head.is_listed)
-        buf_append_span(queue, event->deletes);
-    else
-        deletion_write(queue, &(struct deletion){.stream = event->stream,
-                                                 .next = event->version + 1,
-                                                 .first_before = event->first_before,
-                                                 .first = event->first});
-    head.len = queue->len - at - sizeof head;
-    memcpy(queue->ptr + at, &head, sizeof head);
-}
-
-static struct span peek(const struct deletions *deletions, size_t at, struct queued *ret_head)
-{
-    memcpy(ret_head, deletions->queue.ptr + at, sizeof *ret_head);
-    return span_of(deletions->queue.ptr + at + sizeof *ret_head, ret_head->len);
+    const struct queued head = head_of(event);
+    struct uncommitted_item item = {idx, span_of(&head, sizeof head), event->deletes};
+    if (!head.is_listed) {
+        deletions->scratch.len = 0;
+        deletion_write(&deletions->scratch, &(struct deletion){.stream = event->stream,
+                                                               .next = event->version + 1,
+                                                               .first_before = event->first_before,
+                                                               .first = event->first});
+        item.body = buf_span(&deletions->scratch);
+    }
+    uncommitted_push(&deletions->queue, &item);
 }
 
 static void apply(struct deletions *deletions, const struct queued *head, struct span list)
@@ -163,7 +139,7 @@ uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, 
                          uint64_t newest)
 {
     struct deletion oldest;
-    size_t at = deletions->queue_at;
+    size_t at = 0;
     if (newest == 0 || PLANTED(wal_settings(deletions->wal), PLANT_RISE_EARLY))
         return newest;
     return find_queued(deletions, partition, stream, &at, &oldest) ? oldest.first_before : newest;
@@ -173,8 +149,7 @@ bool deletions_will_take(const struct deletions *deletions, uint32_t partition, 
                          uint64_t version)
 {
     struct deletion deletion;
-    for (size_t at = deletions->queue_at;
-         find_queued(deletions, partition, stream, &at, &deletion);) {
+    for (size_t at = 0; find_queued(deletions, partition, stream, &at, &deletion);) {
         if (deletion_takes(&deletion, version))
             return true;
     }
@@ -185,11 +160,11 @@ bool deletions_will_take(const struct deletions *deletions, uint32_t partition, 
 static bool find_queued(const struct deletions *deletions, uint32_t partition, struct span stream,
                         size_t *at, struct deletion *ret_deletion)
 {
-    while (*at < deletions->queue.len) {
+    struct uncommitted_item item;
+    while (uncommitted_next(&deletions->queue, at, &item)) {
         struct queued head;
-        struct span list = peek(deletions, *at, &head);
-        *at += sizeof head + head.len;
-        while (head.partition == partition && deletion_next(&list, ret_deletion)) {
+        memcpy(&head, item.head.ptr, sizeof head);
+        while (head.partition == partition && deletion_next(&item.body, ret_deletion)) {
             if (span_equal(ret_deletion->stream, stream))
                 return true;
         }

@@ -8,6 +8,7 @@
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/deletion/erased.h"
 #include "bucketd/core/log/deletion.h"
+#include "bucketd/core/log/uncommitted.h"
 #include "proto/shelf.h"
 
 /* The first group is set by the bucket. */
@@ -18,8 +19,8 @@ struct deletions {
     bool possible;         /* false: the data's format says that the log has none so far */
     bool recovering;       /* what is committed will be read from `$deletions` afterwards */
 
-    struct buf queue; /* struct queued, its deletions, and so on */
-    size_t queue_at;  /* what is before has left */
+    struct uncommitted queue;
+    struct buf scratch;
 
     /* Of those that are committed: */
     uint64_t changes, rises; /* count all, and those that trim */
@@ -41,7 +42,7 @@ void deletions_on_cut(struct deletions *deletions, uint64_t from_idx);
 void deletions_on_commit(struct deletions *deletions, uint64_t idx);
 static inline bool deletions_are_queued(const struct deletions *deletions)
 {
-    return deletions->queue.len > 0;
+    return !uncommitted_is_empty(&deletions->queue);
 }
 
 /* A committed event of `$deletions` that isn't carried out yet. */

@@ -7,13 +7,11 @@
 #include "bucketd/core/groups/file.h"
 #include "bucketd/core/log/segment.h"
 
-#define QUEUE_KEEP_BYTES (1u << 20)
 /* Of a segment that can't be read. */
 #define SCAN_TRIES 3u
 
-/* An entry with changes, which follow it in the queue. Without any: the last entry of a segment. */
-struct queued {
-    uint64_t idx, len;
+/* The head of an item in the queue. All other items have none, and changes as their body. */
+struct segment_end {
     uint64_t segment, chain;
 };
 
@@ -39,8 +37,7 @@ static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct w
 static void replay_entry(void *ctx, const struct wal_entry *entry);
 static void replay_cut(void *ctx, uint64_t from_idx);
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end);
-static void push(struct ledger *ledger, struct queued head, struct span changes);
-static struct span peek(const struct ledger *ledger, size_t at, struct queued *ret_head);
+static void push(struct ledger *ledger, struct uncommitted_item item);
 static void lose(struct ledger *ledger, const char *why);
 static struct file_job *job_new(struct ledger *ledger, uint64_t segment,
                                 const struct wal_point *end);
@@ -75,7 +72,7 @@ void ledger_release(struct ledger *ledger)
     }
     groups_clear(&ledger->committed);
     groups_clear(&ledger->newest);
-    buf_release(&ledger->queue);
+    uncommitted_release(&ledger->queue);
 }
 
 /* --- a start --- */
@@ -135,7 +132,7 @@ static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_poi
 static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal_point *ret_end)
 {
     groups_clear(&ledger->committed);
-    ledger->queue.len = ledger->queue_at = 0;
+    uncommitted_release(&ledger->queue);
     ledger->lost = false;
     *ret_end = (struct wal_point){0};
     for (; below > 0; below--) {
@@ -198,55 +195,42 @@ void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry)
     if (changes.len == 0)
         return;
     ledger_on_commit(ledger, entry->commit_idx);
-    push(ledger, (struct queued){.idx = entry->head->idx}, changes);
+    push(ledger, (struct uncommitted_item){.idx = entry->head->idx, .body = changes});
 }
 
 void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_ns)
 {
     bool fits = groups_apply(&ledger->newest, changes, now_ns);
     ASSERT(fits);
-    push(ledger, (struct queued){.idx = wal_last_idx(ledger->wal)}, changes);
+    push(ledger, (struct uncommitted_item){.idx = wal_last_idx(ledger->wal), .body = changes});
 }
 
 void ledger_on_cut(struct ledger *ledger, uint64_t from_idx)
 {
-    struct queued head;
-    for (size_t at = ledger->queue_at; at < ledger->queue.len; at += sizeof head + head.len) {
-        (void)peek(ledger, at, &head);
-        if (head.idx >= from_idx)
-            ledger->queue.len = at;
-    }
+    uncommitted_cut(&ledger->queue, from_idx);
 }
 
 void ledger_on_commit(struct ledger *ledger, uint64_t idx)
 {
-    struct queued head;
-    while (ledger->queue_at < ledger->queue.len) {
-        struct span changes = peek(ledger, ledger->queue_at, &head);
-        if (head.idx > idx)
-            break;
-        ledger->queue_at += sizeof head + head.len;
-        if (head.len == 0) {
-            struct wal_point end = {.idx = head.idx, .chain = head.chain};
+    struct uncommitted_item item;
+    while (uncommitted_take(&ledger->queue, idx, &item)) {
+        if (item.head.len > 0) {
+            struct segment_end head;
+            memcpy(&head, item.head.ptr, sizeof head);
+            struct wal_point end = {.idx = item.idx, .chain = head.chain};
             ledger->env->ops->submit(ledger->env, &job_new(ledger, head.segment, &end)->job);
-        } else if (!groups_apply(&ledger->committed, changes, 0)) {
+        } else if (!groups_apply(&ledger->committed, item.body, 0)) {
             lose(ledger, "an entry doesn't fit those before it");
         }
-    }
-    if (ledger->queue_at > ledger->queue.len / 2) {
-        buf_consume(&ledger->queue, ledger->queue_at);
-        ledger->queue_at = 0;
-        if (ledger->queue.len == 0)
-            buf_clear(&ledger->queue, QUEUE_KEEP_BYTES);
     }
 }
 
 void ledger_on_roll(struct ledger *ledger, uint64_t segment)
 {
     const struct wal *wal = ledger->wal;
-    struct queued end = {
-        .idx = wal_last_idx(wal), .segment = segment, .chain = wal_last_chain(wal)};
-    push(ledger, end, (struct span){0});
+    struct segment_end end = {.segment = segment, .chain = wal_last_chain(wal)};
+    push(ledger,
+         (struct uncommitted_item){.idx = wal_last_idx(wal), .head = span_of(&end, sizeof end)});
     ledger_on_commit(ledger, wal_commit_idx(wal));
 }
 
@@ -262,11 +246,11 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
 {
     if (!ledger->has_newest && !ledger->lost) {
         struct changes saved = {0};
-        struct queued head;
+        struct uncommitted_item item;
         groups_save(&ledger->committed, &saved);
         bool fits = groups_apply(&ledger->newest, buf_span(&saved.bytes), now_ns);
-        for (size_t at = ledger->queue_at; at < ledger->queue.len; at += sizeof head + head.len)
-            fits &= groups_apply(&ledger->newest, peek(ledger, at, &head), now_ns);
+        for (size_t at = 0; uncommitted_next(&ledger->queue, &at, &item);)
+            fits &= groups_apply(&ledger->newest, item.body, now_ns);
         buf_release(&saved.bytes);
         ledger->has_newest = true;
         if (!fits)
@@ -275,19 +259,10 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
     return ledger->lost ? NULL : &ledger->newest;
 }
 
-static void push(struct ledger *ledger, struct queued head, struct span changes)
+static void push(struct ledger *ledger, struct uncommitted_item item)
 {
-    if (ledger->lost)
-        return;
-    head.len = changes.len;
-    buf_append(&ledger->queue, &head, sizeof head);
-    buf_append_span(&ledger->queue, changes);
-}
-
-static struct span peek(const struct ledger *ledger, size_t at, struct queued *ret_head)
-{
-    memcpy(ret_head, ledger->queue.ptr + at, sizeof *ret_head);
-    return span_of(ledger->queue.ptr + at + sizeof *ret_head, ret_head->len);
+    if (!ledger->lost)
+        uncommitted_push(&ledger->queue, &item);
 }
 
 static void lose(struct ledger *ledger, const char *why)
@@ -295,7 +270,7 @@ static void lose(struct ledger *ledger, const char *why)
     log_error(ledger->env->log, "groups.lost", "why=\"%s\" effect=\"no consumer groups here\"",
               why);
     ledger->lost = true;
-    ledger->queue.len = ledger->queue_at = 0;
+    uncommitted_release(&ledger->queue);
 }
 
 /* --- files --- */

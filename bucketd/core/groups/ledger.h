@@ -14,6 +14,7 @@
 
 #include "bucketd/core/groups/state.h"
 #include "bucketd/core/log/log.h"
+#include "bucketd/core/log/uncommitted.h"
 
 /* The first three fields are set by ledger_init. */
 struct ledger {
@@ -23,8 +24,7 @@ struct ledger {
 
     struct groups committed, newest;
     bool has_newest;
-    struct buf queue; /* of entries that aren't committed: struct queued, its changes, and so on */
-    size_t queue_at;  /* what is before has left */
+    struct uncommitted queue;
     /* Some changes couldn't be read: nobody here knows the groups, until a start finds all. */
     bool lost;
     bool needs_repair; /* ... because this sealed segment isn't whole: */

@@ -295,7 +295,8 @@ void oracle_groups_step(struct oracle *oracle, uint32_t node, uint64_t idx)
     if (entry->groups != hash)
         inside_fail(oracle, "groups", "node %u, committed idx %lu: others had other groups there",
                     node, idx);
-    if (ledger->has_newest && ledger->queue.len == 0 && hash_of(&ledger->newest) != hash)
+    if (ledger->has_newest && uncommitted_is_empty(&ledger->queue) &&
+        hash_of(&ledger->newest) != hash)
         inside_fail(oracle, "groups", "node %u decides by other groups than its log has", node);
 }
 
