@@ -2,9 +2,7 @@
  * follow. */
 #pragma once
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "common/buf.h"
 
 #define VARINT_BYTES_MAX 10u
 
@@ -23,6 +21,11 @@ static inline size_t varint_len(uint64_t value)
     for (; value >= 0x80; value >>= 7)
         len++;
     return len;
+}
+
+static inline void varint_append(struct buf *out, uint64_t value)
+{
+    (void)varint_put(buf_extend(out, varint_len(value)), value);
 }
 
 /* Bytes that are taken one after the other. `bad`: there were too few, or a number is too long;
@@ -57,4 +60,12 @@ static inline const uint8_t *varint_take_bytes(struct varint_reader *reader, uin
     }
     reader->at += len;
     return bytes;
+}
+
+/* A length, and so many bytes. Empty: there are fewer. */
+static inline struct span varint_take_text(struct varint_reader *reader)
+{
+    uint64_t len = varint_take(reader);
+    const uint8_t *bytes = varint_take_bytes(reader, len);
+    return span_of(bytes, bytes != NULL ? len : 0);
 }

@@ -18,13 +18,11 @@ enum {
 static void put_shared(struct changes *changes, const struct change *change);
 static void put_event(struct changes *changes, const struct change *change);
 static void put_kind(struct changes *changes, unsigned kind);
-static void put_number(struct buf *out, uint64_t number);
 static void put_text(struct buf *out, struct span text);
 static bool take_shared(struct change_reader *reader, unsigned kind);
 static void take_fields(struct change_reader *reader, unsigned kind);
 static uint32_t take_small(struct varint_reader *at, uint64_t most);
 static uint32_t take_word(struct varint_reader *at);
-static struct span take_text(struct varint_reader *at);
 
 void changes_add(struct changes *changes, const struct change *change)
 {
@@ -40,11 +38,11 @@ void changes_add(struct changes *changes, const struct change *change)
         put_text(out, change->key);
     }
     if (change->kind == CHANGE_NAME || change->kind == CHANGE_FORGET)
-        put_number(out, change->holding.holder);
+        varint_append(out, change->holding.holder);
     if (change->kind == CHANGE_CREATE || change->kind == CHANGE_NAME)
         put_text(out, change->name);
     if (change->kind == CHANGE_NEXT)
-        put_number(out, change->place.number);
+        varint_append(out, change->place.number);
 }
 
 void changes_clear(struct changes *changes)
@@ -61,7 +59,7 @@ static void put_shared(struct changes *changes, const struct change *change)
     const struct holding *holding = &change->holding;
     if (change->group != shared->group) {
         put_kind(changes, IN_GROUP);
-        put_number(out, change->group);
+        varint_append(out, change->group);
         shared->group = change->group;
     }
     bool backwards = change->kind >= CHANGE_ADD && change->place.number < shared->place.number;
@@ -70,17 +68,17 @@ static void put_shared(struct changes *changes, const struct change *change)
         const bool low = change->place.partition <= UINT8_MAX - IN_LOW_PARTITION;
         put_kind(changes, low ? IN_LOW_PARTITION + change->place.partition : IN_PARTITION);
         if (!low)
-            put_number(out, change->place.partition);
+            varint_append(out, change->place.partition);
         shared->place = (struct group_place){.partition = change->place.partition};
     }
     if ((change->kind == CHANGE_ADD || change->kind == CHANGE_HOLD) &&
         (holding->holder != shared->holding.holder || holding->token != shared->holding.token ||
          holding->deliveries != shared->holding.deliveries)) {
         put_kind(changes, holding->deliveries == 1 ? FIRST_HELD_BY : HELD_BY);
-        put_number(out, holding->holder);
+        varint_append(out, holding->holder);
         buf_append(out, &holding->token, sizeof holding->token);
         if (holding->deliveries != 1)
-            put_number(out, holding->deliveries);
+            varint_append(out, holding->deliveries);
         shared->holding = *holding;
     }
 }
@@ -96,7 +94,7 @@ static void put_event(struct changes *changes, const struct change *change)
         changes->run_kind = (uint8_t)kind;
         changes->run_at = out->len;
         buf_append_zeros(out, 1);
-        put_number(out, distance);
+        varint_append(out, distance);
     }
     out->ptr[changes->run_at]++;
     if (tagged)
@@ -110,14 +108,9 @@ static void put_kind(struct changes *changes, unsigned kind)
     changes->run_kind = 0;
 }
 
-static void put_number(struct buf *out, uint64_t number)
-{
-    (void)varint_put(buf_extend(out, varint_len(number)), number);
-}
-
 static void put_text(struct buf *out, struct span text)
 {
-    put_number(out, text.len);
+    varint_append(out, text.len);
     buf_append_span(out, text);
 }
 
@@ -176,12 +169,12 @@ static void take_fields(struct change_reader *reader, unsigned kind)
     change->kind = at->bad ? CHANGE_DESTROY : (enum change_kind)(kind & ~(unsigned)TAGGED);
     if (change->kind == CHANGE_CREATE) {
         change->holding.token = take_word(at);
-        change->key = take_text(at);
+        change->key = varint_take_text(at);
     }
     if (change->kind == CHANGE_NAME || change->kind == CHANGE_FORGET)
         change->holding.holder = take_small(at, HOLDER_FIRST + GROUP_CONSUMERS_MAX);
     if (change->kind == CHANGE_CREATE || change->kind == CHANGE_NAME)
-        change->name = take_text(at);
+        change->name = varint_take_text(at);
     if (change->kind == CHANGE_NEXT)
         change->place.number = varint_take(at);
     if (change->kind >= CHANGE_ADD) {
@@ -203,11 +196,4 @@ static uint32_t take_word(struct varint_reader *at)
 {
     const uint8_t *bytes = varint_take_bytes(at, sizeof(uint32_t));
     return bytes != NULL ? load_u32(bytes) : 0;
-}
-
-static struct span take_text(struct varint_reader *at)
-{
-    uint64_t len = varint_take(at);
-    const uint8_t *bytes = varint_take_bytes(at, len);
-    return span_of(bytes, bytes != NULL ? len : 0);
 }

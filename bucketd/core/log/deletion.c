@@ -3,22 +3,17 @@
 
 #include "common/varint.h"
 
-static void put_number(struct buf *out, uint64_t number)
-{
-    varint_put(buf_extend(out, varint_len(number)), number);
-}
-
 void deletion_write(struct buf *out, const struct deletion *deletion)
 {
     *buf_extend(out, 1) = (uint8_t)deletion->stream.len;
     buf_append_span(out, deletion->stream);
     buf_append(out, &deletion->partition_key, sizeof deletion->partition_key);
-    put_number(out, deletion->next);
-    put_number(out, deletion->first_before);
-    put_number(out, deletion->first - deletion->first_before);
-    put_number(out, deletion->erased_below);
-    put_number(out, deletion->count);
-    put_number(out, deletion_version_count(deletion->versions));
+    varint_append(out, deletion->next);
+    varint_append(out, deletion->first_before);
+    varint_append(out, deletion->first - deletion->first_before);
+    varint_append(out, deletion->erased_below);
+    varint_append(out, deletion->count);
+    varint_append(out, deletion_version_count(deletion->versions));
     buf_append_span(out, deletion->versions);
 }
 

@@ -132,12 +132,6 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
     return event_write(to, &place, &head, NULL);
 }
 
-static struct span take_text(struct varint_reader *at)
-{
-    uint64_t len = varint_take(at);
-    return span_of(varint_take_bytes(at, len), len);
-}
-
 /* What EVENT_MORE says. Returns what is behind that; it is `bad` where no event says this. */
 __attribute__((noinline)) static struct varint_reader take_more(struct varint_reader at,
                                                                 struct event_read *ret)
@@ -153,9 +147,9 @@ __attribute__((noinline)) static struct varint_reader take_more(struct varint_re
         at.bad |= view->first < view->first_before || view->first - 1 > view->version;
     }
     if (more & MORE_ACKS)
-        ret->acks = take_text(&at);
+        ret->acks = varint_take_text(&at);
     if (more & MORE_DELETES)
-        view->deletes = take_text(&at);
+        view->deletes = varint_take_text(&at);
     at.bad |= more == 0 || more > MORE_FLAGS;
     struct span list = view->deletes;
     struct deletion deletion;
