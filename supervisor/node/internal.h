@@ -129,7 +129,7 @@ enum err grow_open(struct node *node, struct buf *error) MUST_CHECK;
 void grow_on_message(struct node *node, const struct msg *msg);
 /* The process of a bucket has ended, and its copy is gone. */
 void grow_on_released(struct node *node, uint32_t bucket);
-/* Writes meta.json if it has changed, and makes replicas of buckets that run alone. */
 /* The one that meta.json has on the disk. */
 void grow_tell_format(const struct node_child *child);
+/* Writes meta.json if it has changed, and makes replicas of buckets that run alone. */
 void grow_turn(struct node *node, uint64_t now_ms);
