@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "proto/child.h"
 
 /* Exit status of a process that met a failed write or sync: the supervisor logs it and starts it
@@ -30,9 +31,7 @@ static uint64_t posix_now_ns(struct env *env)
 static uint64_t posix_clock_ms(struct env *env)
 {
     (void)env;
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return clock_wall_ms();
 }
 
 /* A few bytes are wanted whenever a leader is heard: they are taken from the kernel many at a

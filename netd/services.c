@@ -15,13 +15,6 @@ uint64_t services_now_ms(const struct services *services)
     return uv_now(services->loop);
 }
 
-uint64_t services_wall_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 const uint8_t *services_random(struct services *services, size_t len)
 {
     ASSERT(len <= sizeof services->random);

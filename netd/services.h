@@ -36,9 +36,7 @@ struct services {
     size_t random_left;
 };
 
-/* Loop time in ms; milliseconds since the epoch; random bytes from a refilled buffer; this
- * process's memory. */
+/* Loop time in ms; random bytes from a refilled buffer; this process's memory. */
 uint64_t services_now_ms(const struct services *services);
-uint64_t services_wall_ms(void);
 const uint8_t *services_random(struct services *services, size_t len);
 uint64_t services_memory_bytes(void);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "supervisor/operator/control_client.h"
 #include "webd/past.h"
 
@@ -53,13 +54,6 @@ static void note(struct happened *happened, const char *name);
 static void keep(struct sampler *sampler, struct sample *sample, uint64_t now_ms);
 static void take_differences(uint64_t counts[static HISTOGRAM_BOUNDS + 1]);
 
-static uint64_t wall_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 static bool is(const char *name, const char *begin)
 {
     return strncmp(name, begin, strlen(begin)) == 0;
@@ -91,7 +85,7 @@ static void *run(void *ctx)
         pthread_mutex_lock(&sampler->lock);
         take_sample(sampler);
         pthread_mutex_unlock(&sampler->lock);
-        usleep((useconds_t)(SAMPLE_MS - wall_ms() % SAMPLE_MS) * 1000);
+        usleep((useconds_t)(SAMPLE_MS - clock_wall_ms() % SAMPLE_MS) * 1000);
     }
     return NULL;
 }
@@ -99,9 +93,9 @@ static void *run(void *ctx)
 json_t *sampler_json(struct sampler *sampler, const char *period)
 {
     pthread_mutex_lock(&sampler->lock);
-    if (wall_ms() - sampler->sampled_ms >= FRESH_MS)
+    if (clock_wall_ms() - sampler->sampled_ms >= FRESH_MS)
         take_sample(sampler);
-    json_t *json = past_json(&sampler->past, period, wall_ms());
+    json_t *json = past_json(&sampler->past, period, clock_wall_ms());
     pthread_mutex_unlock(&sampler->lock);
     return json;
 }
@@ -122,7 +116,7 @@ static void take_sample(struct sampler *sampler)
         for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
             take_line(sampler, line, &sample);
         free(text);
-        keep(sampler, &sample, wall_ms());
+        keep(sampler, &sample, clock_wall_ms());
     }
     control_client_close(client);
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/data_format.h"
 #include "common/limits.h"
 #include "netd/resp/entry.h"
@@ -100,7 +101,7 @@ static enum handled add_event(struct request *request, const struct append_args 
     enum handled handled = check_event(services, event, error);
     if (handled != HANDLED_LATER)
         return handled;
-    uint64_t now_ms = services_wall_ms();
+    uint64_t now_ms = clock_wall_ms();
     rec_pack_new_event(
         &request->bytes,
         &(struct rec_new_event){

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/operator_key.h"
 #include "common/placement.h"
 #include "common/sandbox.h"
@@ -77,13 +78,6 @@ static void raise_open_files(struct node *node)
                  files.rlim_max, strerror(errno));
 }
 
-static uint64_t wall_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 /* Everything that can be wrong with the start. */
 static enum err prepare_node(struct node *node, struct config *config, struct buf *error)
 {
@@ -120,7 +114,7 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
                  "missing=\"%s\" effect=\"a fault in one process may reach more of this machine\"",
                  missing);
     node->boot = datadir_next_number(node->datadir);
-    node->age_ms = wall_ms();
+    node->age_ms = clock_wall_ms();
     node->open_config_fd = process_config_fd(node->config, false, (struct span){0});
     return ERR_OK;
 }

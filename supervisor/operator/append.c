@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/stream_name.h"
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/encoding.h"
@@ -235,14 +236,11 @@ static bool is_event_id(struct span text, struct span stream)
 
 static struct uuid make_id(struct span stream)
 {
-    struct timespec now;
     struct uuid key;
     uint8_t random[16];
-    clock_gettime(CLOCK_REALTIME, &now);
     ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
     stream_name_parse(stream, &key, &stream);
-    return uuid_event_id((uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000,
-                         uuid_hash(&key), random);
+    return uuid_event_id(clock_wall_ms(), uuid_hash(&key), random);
 }
 
 /* False: a line was refused, or the node is gone. The batch stays as it is then, for report(). */

@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "common/config_keys.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/time_text.h"
@@ -22,13 +23,6 @@ static struct resp_item next_item(struct span *reply);
 static void show_progress(struct search *search, uint64_t percent);
 static void hide_progress(struct search *search);
 
-static uint64_t now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 int search_open(struct search *search, const struct options *options)
 {
     const char *last = options_get(options, "last");
@@ -37,7 +31,7 @@ int search_open(struct search *search, const struct options *options)
                               .in_colours = isatty(STDOUT_FILENO) && getenv("NO_COLOR") == NULL,
                               .rows_max = UINT64_MAX,
                               .shows_progress = isatty(STDERR_FILENO),
-                              .begun_ms = now_ms()};
+                              .begun_ms = clock_wall_ms()};
     if (last != NULL && (!config_parse_u64(last, &search->rows_max) || search->rows_max == 0)) {
         fprintf(stderr, "sierradb: -n: expected a number from 1 on, got '%s'\n", last);
         return 2;
@@ -201,7 +195,7 @@ void search_flush(struct search *search)
 /* percent: UINT64_MAX where nobody knows it. */
 static void show_progress(struct search *search, uint64_t percent)
 {
-    if (!search->shows_progress || now_ms() - search->begun_ms < QUIET_MS)
+    if (!search->shows_progress || clock_wall_ms() - search->begun_ms < QUIET_MS)
         return;
     if (percent <= 100)
         fprintf(stderr, "searching: %lu %% (Ctrl-C stops)", percent);
