@@ -105,7 +105,8 @@ class Walrus:
 
 
 class StreamQueue:
-    """Its connections belong to one event loop, and are shared by all clients with the same address."""
+    """Its connections belong to one event loop, and are shared by all clients with the same address. So does its lock,
+    which all clients of one class share. Each worker has a loop of its own here: so also an address and a class."""
 
     def __init__(self) -> None:
         import redis_stream_queue
@@ -113,7 +114,8 @@ class StreamQueue:
         self.library = redis_stream_queue
 
     def client(self, user: str) -> object:
-        return self.library.StreamClient.from_url(f"redis://127.0.0.1:{PORT}?client_name={user}")
+        own = type("OwnClient", (self.library.StreamClient,), {"_lock": None})
+        return own.from_url(f"redis://127.0.0.1:{PORT}?client_name={user}")
 
     async def create(self) -> None:
         client = self.client("creator")
