@@ -7,6 +7,7 @@
 
 #include "common/address.h"
 #include "common/config_keys.h"
+#include "common/json_quote.h"
 #include "common/limits.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/cluster_status.h"
@@ -17,6 +18,7 @@
 /* A netd that is started again is back sooner. */
 #define SILENT_POLLS_MAX 50U
 #define HOST_LEN         256U
+#define PEER_LEN         (HOST_LEN + ADDRESS_TEXT_LEN)
 
 /* What a node that is to go still has. */
 struct leaving {
@@ -27,9 +29,11 @@ struct leaving {
 
 static int run(const struct options *options, enum node_change change);
 static void print_start(const struct msg_change_reply *reply);
-static bool wait_until_empty(struct control_client *client, uint64_t node);
+static void print_start_json(const struct msg_change_reply *reply);
+static bool wait_until_empty(struct control_client *client, uint64_t node, bool json);
 static struct leaving look_at(const struct msg_cluster_reply *reply, uint64_t node);
 static void print_leaving(uint64_t node, const struct leaving *leaving);
+static void print_leaving_json(uint64_t node, const struct leaving *leaving, bool empty);
 
 int change_add(const struct options *options)
 {
@@ -64,12 +68,15 @@ static int run(const struct options *options, enum node_change change)
     struct msg request = {.tag = TAG_change_req, .u.change_req = {.change = change, .node = node}};
     struct msg answer;
     bool done = control_client_ask(client, &request, &answer);
+    bool json = options_get(options, "json") != NULL;
     if (done && change == NODE_ADD)
-        print_start(&answer.u.change_reply);
+        (json ? print_start_json : print_start)(&answer.u.change_reply);
     else if (done && change == NODE_KEEP)
-        printf("node %lu stays, and holds its share of the copies\n", node);
+        printf(json ? "{\"node\":%lu,\"kept\":true}\n"
+                    : "node %lu stays, and holds its share of the copies\n",
+               node);
     else if (done)
-        done = wait_until_empty(client, node);
+        done = wait_until_empty(client, node, json);
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -91,16 +98,22 @@ static void print_word(struct span text)
     printf("%s", quoted ? "'" : "");
 }
 
-static void print_start(const struct msg_change_reply *reply)
+/* Where another machine reaches this node. Returns the port. */
+static uint16_t find_address(const struct msg_change_reply *reply, char address[PEER_LEN])
 {
-    char address[HOST_LEN + ADDRESS_TEXT_LEN] = "";
     char host[HOST_LEN] = "";
-    (void)snprintf(address, sizeof address, "%.*s", (int)reply->address.len,
+    (void)snprintf(address, PEER_LEN, "%.*s", (int)reply->address.len,
                    (const char *)reply->address.ptr);
     uint16_t port = strchr(address, ':') != NULL ? address_port(address) : 0;
     if (address_is_any(address) && gethostname(host, sizeof host - 1) == 0)
-        (void)snprintf(address, sizeof address, "%s:%u", host, port);
-    printf("Other nodes can join on port %u. ", port);
+        (void)snprintf(address, PEER_LEN, "%s:%u", host, port);
+    return port;
+}
+
+static void print_start(const struct msg_change_reply *reply)
+{
+    char address[PEER_LEN];
+    printf("Other nodes can join on port %u. ", find_address(reply, address));
     if (reply->secret_file.len > 0)
         printf("Copy %.*s to the new machine", (int)reply->secret_file.len,
                (const char *)reply->secret_file.ptr);
@@ -117,6 +130,24 @@ static void print_start(const struct msg_change_reply *reply)
         printf("With three nodes, any one of them may fail.\n");
 }
 
+static void print_start_json(const struct msg_change_reply *reply)
+{
+    char address[PEER_LEN];
+    struct buf line = {0};
+    find_address(reply, address);
+    buf_printf(&line, "{\"index\":%lu,\"peers\":", reply->free_index);
+    json_text_quote_any(span_str(address), &line);
+    buf_printf(&line, ",\"cluster_name\":");
+    json_text_quote_any(reply->cluster, &line);
+    buf_printf(&line, ",\"secret_file\":");
+    if (reply->secret_file.len > 0)
+        json_text_quote_any(reply->secret_file, &line);
+    else
+        buf_printf(&line, "null");
+    printf("%.*s}\n", (int)line.len, (char *)line.ptr);
+    buf_release(&line);
+}
+
 /* --- remove --- */
 
 static void print_moving(const struct msg_cluster_reply *reply)
@@ -130,7 +161,7 @@ static void print_moving(const struct msg_cluster_reply *reply)
     json_decref(status);
 }
 
-static bool wait_until_empty(struct control_client *client, uint64_t node)
+static bool wait_until_empty(struct control_client *client, uint64_t node, bool json)
 {
     struct leaving told = {0};
     for (unsigned poll = 1, silent = 0;; poll++, usleep(POLL_US)) {
@@ -151,15 +182,20 @@ static bool wait_until_empty(struct control_client *client, uint64_t node)
             return false;
         }
         /* Of a node that is away it may not be known what it held. */
-        if (now.moves + now.stays == 0 && (now.alive || reply->moving.len == 0)) {
+        bool empty = now.moves + now.stays == 0 && (now.alive || reply->moving.len == 0);
+        if (json) {
+            if (empty || now.stays != told.stays || now.moves != told.moves)
+                print_leaving_json(node, &now, empty);
+        } else if (empty) {
             printf("node %lu holds nothing any more%s\n", node,
                    now.alive ? ": it may be stopped" : "");
-            return true;
-        }
-        if (now.stays != told.stays || now.moves > told.moves)
+        } else if (now.stays != told.stays || now.moves > told.moves) {
             print_leaving(node, &now);
-        else if (poll % PROGRESS_POLLS == 0)
+        } else if (poll % PROGRESS_POLLS == 0) {
             print_moving(reply);
+        }
+        if (empty)
+            return true;
         told = now;
         (void)fflush(stdout);
     }
@@ -190,4 +226,10 @@ static void print_leaving(uint64_t node, const struct leaving *leaving)
         printf("node %lu: no other node can take its %u %s: start a new one (`sierradb cluster "
                "add`). This goes on when there is one\n",
                node, leaving->stays, leaving->stays == 1 ? "copy" : "copies");
+}
+
+static void print_leaving_json(uint64_t node, const struct leaving *leaving, bool empty)
+{
+    printf("{\"node\":%lu,\"moving_copies\":%u,\"waiting_copies\":%u,\"empty\":%s}\n", node,
+           leaving->moves, leaving->stays, empty ? "true" : "false");
 }

@@ -15,8 +15,7 @@ struct layout {
     int gap;
 };
 
-static unsigned print_some(const struct table *table, unsigned hidden, unsigned width,
-                           struct buf *out);
+static unsigned print_some(const struct table *table, unsigned width, struct buf *out);
 static void fit(const struct table *table, int width, struct layout *layout);
 static void print_row(const struct table *table, const char *const cells[],
                       const struct layout *layout, struct buf *out);
@@ -63,18 +62,25 @@ static const char *cell_text(const struct table *table, size_t row, unsigned col
 
 void table_print(const struct table *table, unsigned width, struct buf *out)
 {
-    unsigned left_out = print_some(table, table->hidden, width, out);
+    unsigned left_out = print_some(table, width, out);
+    char first[TABLE_CELL_LEN];
+    const char *titles[TABLE_COLUMNS_MAX];
+    memcpy(titles, table->titles, table->columns * sizeof *titles);
+    snprintf(first, sizeof first, "%s (more)", titles[0]);
+    titles[0] = first;
+    struct table further = *table;
+    further.titles = titles;
     while (left_out != 0) {
         buf_printf(out, "\n");
-        left_out = print_some(table, ~(left_out | 1u), width, out);
+        further.hidden = ~(left_out | 1u);
+        left_out = print_some(&further, width, out);
     }
 }
 
 /* Returns the columns that had no room. */
-static unsigned print_some(const struct table *table, unsigned hidden, unsigned width,
-                           struct buf *out)
+static unsigned print_some(const struct table *table, unsigned width, struct buf *out)
 {
-    struct layout layout = {.hidden = hidden, .gap = 2};
+    struct layout layout = {.hidden = table->hidden, .gap = 2};
     const char *cells[TABLE_COLUMNS_MAX];
     size_t rows = table->cells.len / (table->columns * (size_t)TABLE_CELL_LEN);
     for (unsigned c = 0; c < table->columns; c++) {
@@ -92,7 +98,7 @@ static unsigned print_some(const struct table *table, unsigned hidden, unsigned 
             cells[c] = cell_text(table, r, c);
         print_row(table, cells, &layout, out);
     }
-    return layout.hidden & ~hidden;
+    return layout.hidden & ~table->hidden;
 }
 
 /* How much wider than this the table is. */

@@ -26,7 +26,8 @@ char (*table_row(struct table *table))[TABLE_CELL_LEN];
 /* A text of any length for a cell of the last row; it is copied. */
 void table_put(struct table *table, unsigned column, const char *text);
 /* width: of the terminal; 0: no bound. Columns that have no room follow in a table of their own,
- * behind the first column again. Texts that have none go on in the next line. */
+ * behind the first column again, whose title then says "(more)". Texts that have none go on in the
+ * next line. */
 void table_print(const struct table *table, unsigned width, struct buf *out);
 
 /* "1.2s", "3m04s", "5h06m", "7d08h"; "12.3 MiB". */

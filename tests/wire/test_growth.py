@@ -124,3 +124,23 @@ def test_the_second_of_two_has_the_events_and_a_backup_of_it_is_a_single_node(
     assert has_the_event(alone.start())
     second.stop()
     assert second.verify()[0]
+
+
+def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: Machines) -> None:
+    first = machines.first
+
+    def said(*words: str) -> list[Any]:
+        status, text = cluster(first, *words, "--json")
+        assert status == 0, text
+        return [json.loads(line) for line in text.splitlines()]
+
+    secret = os.path.join(first.dir, "secret")
+    assert said("add") == [{"index": 1, "peers": machines.address, "cluster_name": "the shop", "secret_file": secret}]
+    for index in 1, 2, 3:
+        machines.make(index).start(wait=False)
+        wait_for("it is listed", lambda: len(meta_of(first)["nodes"]) == len(machines.nodes), WAIT_S, 0.05)
+    assert said("keep", "2") == [{"node": 2, "kept": True}]
+    *before, last = said("remove", "2")
+    assert last == {"node": 2, "moving_copies": 0, "waiting_copies": 0, "empty": True}
+    assert all(not line["empty"] and line["node"] == 2 for line in before)
+    assert has_the_event(first)

@@ -161,8 +161,8 @@ START_TEST(a_narrow_terminal)
                 "PROCESS    STATE UPTIME     EVENTS APPENDS/S READS/S   MEMORY\n"
                 "bucketd-10 up         - 1234567890    100000       - 20.0 GiB\n"
                 "\n"
-                "PROCESS        PID  RESTARTS  LINK\n"
-                "bucketd-10  123456         -  up\n"
+                "PROCESS (more)     PID  RESTARTS  LINK\n"
+                "bucketd-10      123456         -  up\n"
                 "! bucketd-10 has lost a part of its log: reads of it fail\n");
     check_width(status_print, 40, json,
                 "sierradb 9, node 0: up, 1.2.3.4:5, data\n"
@@ -170,11 +170,11 @@ START_TEST(a_narrow_terminal)
                 "PROCESS    STATE     EVENTS APPENDS/S   MEMORY\n"
                 "bucketd-10 up    1234567890    100000 20.0 GiB\n"
                 "\n"
-                "PROCESS       PID UPTIME READS/S\n"
-                "bucketd-10 123456      -       -\n"
+                "PROCESS (more)    PID UPTIME READS/S\n"
+                "bucketd-10     123456      -       -\n"
                 "\n"
-                "PROCESS     RESTARTS  LINK\n"
-                "bucketd-10         -  up\n"
+                "PROCESS (more)  RESTARTS  LINK\n"
+                "bucketd-10             -  up\n"
                 "! bucketd-10 has lost a part of its log:\n"
                 "  reads of it fail\n");
     check_width(cluster_status_print, 50,
@@ -186,14 +186,14 @@ START_TEST(a_narrow_terminal)
                 "\n"
                 "NODE NAME ADDRESS STATE FOR BUCKETS LEADS\n"
                 "\n"
-                "NODE  VERSION  RTT  COMMANDS/S  IN  OUT\n"
+                "NODE (more)  VERSION  RTT  COMMANDS/S  IN  OUT\n"
                 "\n"
                 "BUCKET LEADER REPLICAS\n"
                 "     7      1 1 (not ready), 0 (123456 behind),\n"
                 "              2 (starting)\n"
                 "\n"
-                "BUCKET  TERM  COMMIT\n"
-                "     7     4       -\n"
+                "BUCKET (more)  TERM  COMMIT\n"
+                "            7     4       -\n"
                 "\n"
                 "nothing is wrong\n");
 }
