@@ -59,7 +59,7 @@ void rules_read(struct decision *decision)
     struct giving giving = begin(decision);
     for (uint32_t i = 0; decision->consumer->held > 0 && i < group->part_count; i++)
         repeat(&giving, &group->parts[i]);
-    giving.ended = decision->reply.more = giving.given > 0;
+    decision->reply.more = giving.ended;
     tags_clear(&decision->tags);
     for (uint32_t i = 0; !giving.ended && i < group->part_count; i++)
         give_pending(&giving, &group->parts[(group->turn + i) % group->part_count]);
@@ -107,7 +107,9 @@ static struct giving begin(struct decision *decision)
 
 /* --- reading --- */
 
-/* The request has come before, and its answer was lost: it gets the same events. */
+/* The request has come before, and its answer was lost: it gets the same events, and no others.
+ * Those that are deleted by now are done, or the later ones of their streams would wait for them.
+ */
 static void repeat(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;
@@ -117,9 +119,14 @@ static void repeat(struct giving *giving, const struct part *part)
     for (uint32_t i = 0; holds && i < part->count; i++) {
         const struct pending *event = &part->events[i];
         struct group_place place = {part->partition, event->number};
-        if (!is_repeated(giving, event) || tags_have(&decision->tags, event->tag))
+        if (!is_repeated(giving, event) || tags_have(&decision->tags, event->tag)) {
             tags_add(&decision->tags, event->tag);
-        else if (!is_deleted(giving, place) && answer_with(giving, place))
+            continue;
+        }
+        giving->ended = true;
+        if (is_deleted(giving, place))
+            drop(giving, place);
+        else if (answer_with(giving, place))
             BUF_PUSH(struct group_place, &decision->touched, place);
     }
 }
