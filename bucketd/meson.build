@@ -4,6 +4,7 @@ bucket_core_sources = [
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/cache.c', 'core/events/commit.c',
   'core/events/fetch.c', 'core/events/gate.c', 'core/events/locate.c', 'core/events/order.c',
+  'core/events/joint.c', 'core/events/pace.c',
   'core/events/query.c', 'core/events/search.c', 'core/events/sieve.c', 'core/events/window.c',
   'core/events/requests.c', 'core/events/streams.c', 'core/events/versions.c',
   'core/events/acks.c', 'core/events/deletes.c', 'core/events/expiry.c',

@@ -28,6 +28,7 @@ enum group_flags {
     GROUP_JUST_IDS = 4,    /* CLAIM: it is no delivery, and only places are answered */
     GROUP_OWN = 8,         /* CLAIM, LIST: only events that `consumer` holds */
     GROUP_ALL = 16,        /* INFO: all groups of the key; of the bucket, where that is empty */
+    GROUP_GENTLE = 32,     /* READ: appends arrive at the node, for whichever bucket */
 };
 
 enum nack_mode { NACK_SILENT, NACK_FAIL, NACK_FATAL };

@@ -387,6 +387,10 @@ uint64_t bucket_turn(struct bucket *bucket)
     struct env *env = bucket->env;
     uint64_t next = UINT64_MAX;
     fetch_resume(&bucket->events.fetch);
+    if (bucket->events.groups.arrived)
+        groups_retry_waiting(&bucket->events);
+    if (!TAILQ_EMPTY(&bucket->events.pace.resting))
+        next = pace_turn(&bucket->events);
     if (bucket->copy == COPY_RELEASED && bucket_idle(bucket))
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)
@@ -394,7 +398,7 @@ uint64_t bucket_turn(struct bucket *bucket)
     if (raft_is_alone(bucket->raft))
         (void)raft_begin_alone(bucket->raft);
     else if (bucket->copy == COPY_KEPT)
-        next = group_turn(bucket, env->ops->now_ns(env));
+        next = min_u64(next, group_turn(bucket, env->ops->now_ns(env)));
     uint64_t sealed = wal_durable(bucket->wal).segment;
     if (bucket->deletions.possible && !bucket->stopping)
         next = min_u64(next, deleting_turn(bucket, env->ops->now_ns(env)));

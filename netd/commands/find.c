@@ -11,8 +11,6 @@
 /* All buckets together are asked for so much, and each for at least so much. */
 #define PAGE_BYTES       (1u << 20)
 #define BUCKET_BYTES_MIN (16u << 10)
-/* After an append the searches that begin are gentle for so long. */
-#define GENTLE_MS 10u
 
 /* What is left of one bucket's page. */
 struct page {
@@ -80,11 +78,9 @@ static enum handled find(struct request *request, struct args *args, enum find_w
         write_pages(request);
         return HANDLED_LATER;
     }
-    struct router_stats sent;
-    router_get_stats(services->router, &sent);
     struct msg_find_req req = {
         .what = what,
-        .gentle = sent.frames > 0 && sent.frame_ms + GENTLE_MS >= services_now_ms(services),
+        .gentle = router_has_appended(services->router, services_now_ms(services)),
         .count = asked.count,
         .bytes = max_u64(PAGE_BYTES / config->bucket.count, BUCKET_BYTES_MIN),
         .omit = what == FIND_EVENTS ? reply_omits(&asked.form) : PART_METADATA | PART_PAYLOAD,

@@ -17,7 +17,7 @@ struct waiting_answer {
 
 struct buf *answers_begin(struct answers *answers, uint32_t link, uint64_t req_id, bool refusal)
 {
-    uint64_t idx = wal_last_idx(answers->log);
+    uint64_t idx = wal_last_idx(answers->log) + answers->entry_follows;
     uint64_t proof = refusal ? raft_prove(answers->raft) : 0;
     struct answer_queue *queue = proof != 0 ? &answers->refusals : &answers->appends;
     if (proof == 0 && idx <= wal_commit_idx(answers->log) && queue->bytes.len == queue->at)

@@ -18,6 +18,7 @@ struct answers {
     const struct wal *log;
     struct raft *raft;
     struct answer_queue appends, refusals;
+    bool entry_follows; /* something is decided that the log gets with its next entry */
 };
 
 /* Where an answer is packed that rests on all entries up to now; answers_end must follow. NULL: the

@@ -443,9 +443,11 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
         (req->flags & APPEND_NAMES_KEY) != 0 ? &(const struct uuid){{0}} : &req->partition_key;
     (void)wal_append_tx(events->wal, partition, key, id, scratch->events, count,
                         scratch->positions);
-    if (scratch->events[0].acks.len > 0)
-        ledger_on_decided(events->groups.ledger, scratch->events[0].acks,
-                          events->groups.decision.now_ns);
+    struct span acks = scratch->events[0].acks;
+    if (acks.len > 0) {
+        ledger_on_decided(events->groups.ledger, acks, events->groups.decision.now_ns);
+        ledger_on_written(events->groups.ledger, acks);
+    }
     if (scratch->deletes_or_trims)
         read_back(events);
     struct index *index = segments_open_index(events->segments);

@@ -11,9 +11,11 @@
  *   gate.c      which reads may be answered now; the others wait
  *   query.c     get, scans, versions, sequences
  *   locate.c    where a query's next event is
+ *   pace.c      scans that find nothing rest while appends arrive
  *   streams.c   lists of streams
  *   groups.c    requests about consumer groups
- *   figures.c   how far those are
+ *   joint.c     the entry that their decisions share
+ *   figures.c   how far groups are
  *   search.c    searches through all events, with window.c and sieve.c
  *   fetch.c     one event's bytes, from memory, the cache or the disk
  *   requests.c  answers that say why a request failed */
@@ -58,6 +60,10 @@ struct query {
     uint64_t omit;         /* enum event_part */
     struct filter *filter; /* NULL: all events are wanted */
     uint64_t filtered;     /* what looking at events has taken so far: filter_cost */
+    uint64_t yields_at;    /* so much may be filtered in vain, then it rests; UINT64_MAX: any */
+    uint64_t began_at;     /* the first `at` */
+    uint64_t rest_until_ns, rest_until_stored; /* whichever comes first */
+    TAILQ_ENTRY(query) resting;
     uint64_t watermark;
     uint64_t first;   /* where its stream began when it was asked; FIRST_UNKNOWN: not looked up */
     uint64_t changes; /* of the deletions, then */
@@ -110,6 +116,13 @@ struct expiry {
     struct stream_cursor cursor;
 };
 
+struct pace {
+    TAILQ_HEAD(, query) resting; /* the oldest first */
+    bool looked;                 /* a scan with a filter has begun */
+    uint64_t stored; /* events, at the last look */
+    uint64_t busy_until_ns;
+};
+
 struct stream_lists {
     struct stream_walk walk; /* the last one; its list serves the pages behind the first */
     struct buf waiting;      /* struct list_request */
@@ -121,6 +134,9 @@ struct group_requests {
     struct group_settings settings;
     TAILQ_HEAD(, group_task) tasks; /* that aren't answered, the oldest first */
     uint32_t task_count;
+    bool arrived;         /* some haven't had their first step: the next turn takes them together */
+    struct changes joint; /* decided, and not yet in the log */
+    uint64_t joint_room;  /* the log can take so many bytes of them */
     struct decision decision; /* the last one */
     struct buf seen;          /* of its answer */
 };
@@ -158,6 +174,7 @@ struct events {
     struct query *queries; /* waiting for the disk */
     struct query *queries_free;
     uint32_t queries_len, queries_free_len;
+    struct pace pace;
     struct stream_lists lists;
     struct group_requests groups;
     struct searches *searches; /* NULL: there was none yet */
@@ -244,10 +261,15 @@ bool acks_check(struct events *events, uint32_t link, const struct msg_append_re
 void groups_on_request(struct events *events, uint32_t link, const struct msg_group_req *req);
 /* GROUP_COUNT, which is a read like others. */
 void groups_answer_count(struct events *events, uint32_t link, const struct msg_group_req *req);
-/* There may be room in the log, or this replica doesn't lead any more. */
+/* Requests have arrived, there may be room in the log, or this replica doesn't lead any more. */
 void groups_retry_waiting(struct events *events);
 void groups_link_lost(struct events *events, uint32_t link);
 void groups_release(struct events *events);
+
+/* --- joint.c --- */
+/* These changes go into the log with joint_write. ERR_AGAIN: they must wait for room; ERR_FULL. */
+enum err joint_add(struct events *events, struct span changes) MUST_CHECK;
+void joint_write(struct events *events);
 
 /* --- figures.c: both add group_info records --- */
 void figures_describe(struct events *events, const struct group *group, struct buf *out);
@@ -265,6 +287,15 @@ uint64_t search_turn(struct events *events);
 /* A job runs. */
 bool search_busy(const struct events *events);
 void search_release(struct events *events);
+
+/* --- pace.c: of scans with a filter --- */
+/* Appends arrive, here or at another bucket of this node. */
+void pace_note_appends(struct events *events);
+void pace_begin(struct events *events, struct query *query);
+/* Between two events. True: its chunk is full, and it goes on as after a read of the disk. */
+bool pace_rests(struct events *events, struct query *query);
+/* Ends the rests that are over. Returns the next wanted time. */
+uint64_t pace_turn(struct events *events);
 
 /* --- query.c --- */
 /* Looking at events has taken so much more: perhaps the chunk ends here. */

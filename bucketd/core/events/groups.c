@@ -29,7 +29,7 @@ struct group_task {
     uint32_t rounds;   /* decisions that had wishes */
     bool spent;        /* a filter has taken its time */
 
-    bool waits;    /* for the log */
+    bool waits;    /* for the log, or for its first step */
     bool reads;    /* a query runs */
     bool stepping; /* step() is at work, and goes on by itself when the query has ended */
     bool over;     /* it has failed, or its link is gone */
@@ -83,7 +83,7 @@ void groups_on_request(struct events *events, uint32_t link, const struct msg_gr
     task->key = key_parse(task->req.key, events->config->partition_count);
     TAILQ_INSERT_TAIL(&events->groups.tasks, task, all);
     events->groups.task_count++;
-    step(task);
+    events->groups.arrived = task->waits = true;
 }
 
 void groups_answer_count(struct events *events, uint32_t link, const struct msg_group_req *req)
@@ -99,12 +99,14 @@ void groups_answer_count(struct events *events, uint32_t link, const struct msg_
 
 void groups_retry_waiting(struct events *events)
 {
+    events->groups.arrived = false;
     for (struct group_task *task = TAILQ_FIRST(&events->groups.tasks), *next; task != NULL;
          task = next) {
         next = TAILQ_NEXT(task, all);
         if (task->waits)
             step(task);
     }
+    joint_write(events);
 }
 
 /* Its request is sent again. If both gave events, those of one would reach nobody. */
@@ -123,6 +125,7 @@ void groups_release(struct events *events)
         task_free(task);
     }
     decision_release(&events->groups.decision);
+    buf_release(&events->groups.joint.bytes);
     buf_release(&events->groups.seen);
 }
 
@@ -217,6 +220,8 @@ static void read_wish(struct group_task *task)
                                          .watermark = UINT64_MAX,
                                          .omit = PART_STREAM};
     }
+    if ((task->req.flags & GROUP_GENTLE) != 0)
+        pace_note_appends(task->events);
     task->reads = true;
     query_run(task->events, task->link, &scan, on_read, task);
     buf_release(&filter);
@@ -239,8 +244,11 @@ static void on_read(void *ctx, const struct msg_events_reply *reply)
         if (!reply->more && wish->is_new && task->key.kind == KEY_STREAM)
             *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;
     }
-    if (!task->stepping)
-        step(task);
+    if (task->stepping)
+        return;
+    struct events *events = task->events;
+    step(task);
+    joint_write(events);
 }
 
 /* --- decisions --- */
@@ -412,10 +420,7 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     struct events *events = task->events;
     struct decision *decision = &events->groups.decision;
     struct span changes = buf_span(&decision->changes.bytes);
-    enum err err = ERR_OK;
-    if (decision->needs_entry)
-        err = events_may_write(events) ? events_find_room(events, WAL_GROUP_BOUND + changes.len)
-                                       : ERR_AGAIN;
+    enum err err = decision->needs_entry ? joint_add(events, changes) : ERR_OK;
     task->waits = err == ERR_AGAIN;
     if (err != ERR_OK && err != ERR_AGAIN)
         request_fail(events->env, task->link, task->req.req_id, err,
@@ -428,7 +433,6 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
         group->turn += task->req.op == GROUP_READ;
     }
     if (decision->needs_entry) {
-        (void)wal_append_group(events->wal, changes);
         ledger_on_decided(events->groups.ledger, changes, decision->now_ns);
     } else if (task->req.op == GROUP_DROP_CONSUMER && group != NULL && decision->consumer != NULL) {
         groups_drop_asker(groups, group, group_find_consumer(group, task->req.consumer));

@@ -39,6 +39,8 @@ static bool is_wanted(const struct query *query, const struct event_view *event)
 static bool passes(struct query *query, const struct event_view *event);
 static void put_on_shelf(struct events *events, struct query *query, const struct cursor *cursor,
                          const struct event_view *event);
+static void show_uncommitted(struct events *events, struct query *query,
+                             const struct cursor *cursor, const struct event_view *event);
 static void add_record(struct query *query, const struct event_view *event);
 static void answer_events(struct events *events, struct query *query, bool more);
 
@@ -79,6 +81,8 @@ void query_run(struct events *events, uint32_t link, const struct msg *msg, quer
         committed -= committed > 0;
     query->watermark = min_u64(query->watermark, committed);
     query->stale = query_is_stale(events);
+    if (query->filter != NULL)
+        pace_begin(events, query);
     query_step(events, query);
 }
 
@@ -383,6 +387,8 @@ static enum err run_scan(struct events *events, struct query *query)
             answer_events(events, query, true);
             return ERR_OK;
         }
+        if (err == ERR_OK && query->filter != NULL && pace_rests(events, query))
+            return ERR_AGAIN;
         if (err == ERR_OK && query->filter != NULL &&
             locate_pass_over(events, query, &cursor, position))
             continue;
@@ -398,11 +404,8 @@ static enum err run_scan(struct events *events, struct query *query)
             return err;
         bool readable = event.sequence < query->watermark;
         if (!readable && !query->reverse) {
-            if (PLANTED(events->config, PLANT_SHOWN_UNCOMMITTED)) {
-                put_on_shelf(events, query, &cursor, &event);
-                shelf_show(events->partitions.shelf, query->partition, event.stream, query->shown);
-                shelf_set_watermark(events->partitions.shelf, query->partition, event.sequence + 1);
-            }
+            if (PLANTED(events->config, PLANT_SHOWN_UNCOMMITTED))
+                show_uncommitted(events, query, &cursor, &event);
             answer_events(events, query, false);
             return ERR_OK;
         }
@@ -460,6 +463,15 @@ static void put_on_shelf(struct events *events, struct query *query, const struc
     query->shown = shelf_put(shelf, &record, query->shown);
     if (query->reverse && query->shown != 0)
         shelf_show(shelf, query->partition, event->stream, query->shown);
+}
+
+/* A planted bug. */
+static void show_uncommitted(struct events *events, struct query *query,
+                             const struct cursor *cursor, const struct event_view *event)
+{
+    put_on_shelf(events, query, cursor, event);
+    shelf_show(events->partitions.shelf, query->partition, event->stream, query->shown);
+    shelf_set_watermark(events->partitions.shelf, query->partition, event->sequence + 1);
 }
 
 /* With nothing in the partition behind the watermark what the index has is readable. */

@@ -202,6 +202,10 @@ void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_
 {
     bool fits = groups_apply(&ledger->newest, changes, now_ns);
     ASSERT(fits);
+}
+
+void ledger_on_written(struct ledger *ledger, struct span changes)
+{
     push(ledger, (struct uncommitted_item){.idx = wal_last_idx(ledger->wal), .body = changes});
 }
 

@@ -43,8 +43,10 @@ void ledger_open(struct ledger *ledger, bool damaged);
 
 /* The log has an entry more: found by recovery, or of the leader. */
 void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry);
-/* Leading: the log's last entry has these changes, which were decided by ledger_newest. */
+/* Leading: these changes were decided by ledger_newest, and will be in the log. */
 void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_ns);
+/* The log's last entry has all that was decided since the one before. */
+void ledger_on_written(struct ledger *ledger, struct span changes);
 void ledger_on_cut(struct ledger *ledger, uint64_t from_idx);
 void ledger_on_commit(struct ledger *ledger, uint64_t idx);
 /* The log leaves this segment. */

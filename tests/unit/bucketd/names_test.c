@@ -376,6 +376,79 @@ START_TEST(a_search_through_many_segments_ends_its_chunks)
 }
 END_TEST
 
+/* Asks for a chunk of the events with this name. */
+static void ask(struct bucket_run *run, const char *name)
+{
+    struct buf words = {0};
+    rec_pack_filter_word(&words,
+                         &(struct rec_filter_word){.is_name = true, .text = span_str(name)});
+    struct msg msg = {.tag = TAG_scan_partition_req,
+                      .u.scan_partition_req = {.to = UINT64_MAX,
+                                               .count = 1,
+                                               .bytes = 20000,
+                                               .watermark = UINT64_MAX,
+                                               .filter = buf_span(&words)}};
+    run->out.len = 0;
+    bucket_on_message(run->bucket, 1, &msg);
+    buf_release(&words);
+}
+
+/* Where the scan goes on; 0: it has no answer yet. */
+static uint64_t answered(struct bucket_run *run)
+{
+    for (unsigned i = 0; i < 10; i++) {
+        bucket_turn(run->bucket);
+        mem_disk_settle(run->mem);
+    }
+    struct msg msg;
+    for (struct span frame = buf_span(&run->out); frame.len > 0;) {
+        ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+        if (msg.tag == TAG_events_reply)
+            return msg.u.events_reply.next;
+    }
+    return 0;
+}
+
+START_TEST(a_scan_that_finds_nothing_rests_while_events_arrive)
+{
+    struct bucket_run *run = bucket_run_new();
+    run->config.segment_bytes = 1 << 20;
+    bucket_run_open(run);
+    run->event_name = "Placed";
+    while (run->appended < 400)
+        bucket_run_append(run, 0, "stream", 0);
+    ask(run, "Cancelled");
+    const uint64_t whole = answered(run);
+    ck_assert(whole > 100 && whole < 400);
+
+    bucket_run_append(run, 0, "stream", 0);
+    ask(run, "Placed");
+    ck_assert_uint_eq(answered(run), 1);
+    ask(run, "Cancelled");
+    ck_assert_uint_eq(answered(run), 0);
+    uint64_t wanted_ns = bucket_turn(run->bucket);
+    ck_assert_uint_le(wanted_ns, run->now_ns + 2 * NS_PER_MS);
+    run->now_ns = wanted_ns;
+    const uint64_t part = answered(run);
+    ck_assert(part > whole / 5 && part < whole / 3);
+
+    /* It stays faster than the appends, however quickly they come. */
+    ask(run, "Cancelled");
+    unsigned meanwhile = 0;
+    for (; answered(run) == 0; meanwhile++)
+        bucket_run_send(run, 0, "stream", 0);
+    ck_assert(meanwhile > 0 && meanwhile < part / 8);
+
+    run->now_ns += 1000 * NS_PER_MS;
+    ask(run, "Placed"); /* notices the last appends */
+    ck_assert_uint_eq(answered(run), 1);
+    run->now_ns += 1000 * NS_PER_MS;
+    ask(run, "Cancelled");
+    ck_assert_uint_eq(answered(run), whole);
+    bucket_run_free(run);
+}
+END_TEST
+
 /* What is found is what was stored, whatever the range, the direction and the names. */
 START_TEST(scans_find_all_events_with_the_names)
 {
@@ -429,6 +502,7 @@ int main(void)
     tcase_add_test(tcase, missing_and_damaged_files_are_made_by_the_scan_that_meets_them);
     tcase_add_test(tcase, damage_to_events_with_the_name_is_told);
     tcase_add_test(tcase, a_search_through_many_segments_ends_its_chunks);
+    tcase_add_test(tcase, a_scan_that_finds_nothing_rests_while_events_arrive);
     tcase_add_test(tcase, scans_find_all_events_with_the_names);
     return run_case(tcase);
 }
