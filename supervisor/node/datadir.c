@@ -4,7 +4,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <fts.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,6 +27,10 @@ struct datadir {
 
 static enum err make_dir(const char *path, mode_t mode, struct buf *error);
 static enum err check_owners(const struct config *config, struct buf *error);
+static enum err check_owners_in(const struct config *config, const char *dir, const char *name,
+                                struct buf *error);
+static enum err check_owner(const struct config *config, const char *path, bool deep,
+                            struct buf *error);
 static void print_user(uid_t uid, struct buf *out);
 static void print_word(const char *text, struct buf *out);
 static enum err check_content(const struct config *config, struct buf *error);
@@ -135,54 +138,68 @@ static enum err make_dir(const char *path, mode_t mode, struct buf *error)
     return err;
 }
 
-/* The folder of a segment that has three newer ones. */
-static bool is_old_segment(const FTSENT *entry)
-{
-    char *end, later[4096];
-    unsigned long long number = strtoull(entry->fts_name, &end, 10);
-    if (entry->fts_namelen != 10 || *end != '\0')
-        return false;
-    snprintf(later, sizeof later, "%.*s%010llu", entry->fts_pathlen - 10, entry->fts_path,
-             number + 3);
-    return access(later, F_OK) == 0;
-}
-
 /* After one start as root, what that made belongs to root: a bucket would fail to open it, again
- * and again. It shows in the newest files, so those of old segments needn't hold up each start. */
+ * and again. */
 static enum err check_owners(const struct config *config, struct buf *error)
 {
-    struct buf paths[4] = {0};
-    static const char *const names[4] = {"buckets", "meta.json", "boot", "lock"};
-    char *list[6] = {(char *)config->dir};
-    for (unsigned i = 0; i < 4; i++) {
-        buf_printf(&paths[i], "%s/%s", config->dir, names[i]);
-        buf_append_zeros(&paths[i], 1);
-        list[i + 1] = (char *)paths[i].ptr;
-    }
-    enum err err = ERR_OK;
-    FTS *walk = fts_open(list, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
-    ASSERT(walk != NULL);
-    for (FTSENT *entry; err == ERR_OK && (entry = fts_read(walk)) != NULL;) {
-        if (entry->fts_info == FTS_D && strcmp(entry->fts_path, config->dir) == 0)
-            fts_set(walk, entry, FTS_SKIP); /* others may have put something there */
-        else if (entry->fts_info == FTS_D && is_old_segment(entry))
-            fts_set(walk, entry, FTS_SKIP);
-        bool is_known = entry->fts_info != FTS_NS && entry->fts_info != FTS_DP;
-        if (!is_known || entry->fts_statp->st_uid == geteuid() ||
-            access(entry->fts_path, R_OK | W_OK) == 0 || errno != EACCES)
-            continue;
-        buf_printf(error, "%s: belongs to ", entry->fts_path);
-        print_user(entry->fts_statp->st_uid, error);
+    static const char *const names[] = {"buckets", "meta.json", "boot", "lock"};
+    enum err err = check_owner(config, config->dir, false, error); /* others may use it, too */
+    for (unsigned i = 0; err == ERR_OK && i < sizeof names / sizeof *names; i++)
+        err = check_owners_in(config, config->dir, names[i], error);
+    return err;
+}
+
+static enum err check_owners_in(const struct config *config, const char *dir, const char *name,
+                                struct buf *error)
+{
+    struct buf path = {0};
+    buf_printf(&path, "%s/%s", dir, name);
+    buf_append_zeros(&path, 1);
+    enum err err = check_owner(config, (char *)path.ptr, true, error);
+    buf_release(&path);
+    return err;
+}
+
+/* The number of a segment's folder, + 1; 0: the name is no such number. */
+static uint64_t segment_of(const char *name)
+{
+    char *end;
+    uint64_t number = strtoull(name, &end, 10);
+    return end == name + 10 && *end == '\0' ? number + 1 : 0;
+}
+
+/* Another owner shows in the newest files, so old segments needn't hold up each start. */
+static enum err check_owner(const struct config *config, const char *path, bool deep,
+                            struct buf *error)
+{
+    struct stat info;
+    if (lstat(path, &info) != 0)
+        return ERR_OK;
+    if (info.st_uid != geteuid() && access(path, R_OK | W_OK) != 0 && errno == EACCES) {
+        buf_printf(error, "%s: belongs to ", path);
+        print_user(info.st_uid, error);
         buf_printf(error, ", and this node runs as ");
         print_user(geteuid(), error);
         buf_printf(error, ". Was it started as another user? This mends it, as root:\n  chown -R ");
         print_user(geteuid(), error);
         print_word(config->dir, error);
-        err = ERR_IO;
+        return ERR_IO;
     }
-    fts_close(walk);
-    for (unsigned i = 0; i < 4; i++)
-        buf_release(&paths[i]);
+    DIR *dir = deep && S_ISDIR(info.st_mode) ? opendir(path) : NULL;
+    if (dir == NULL)
+        return ERR_OK;
+    uint64_t newest = 0;
+    const struct dirent *entry;
+    while ((entry = readdir(dir)) != NULL)
+        newest = max_u64(newest, segment_of(entry->d_name));
+    rewinddir(dir);
+    enum err err = ERR_OK;
+    while (err == ERR_OK && (entry = readdir(dir)) != NULL) {
+        uint64_t segment = segment_of(entry->d_name);
+        if (entry->d_name[0] != '.' && (segment == 0 || segment + 3 > newest))
+            err = check_owners_in(config, path, entry->d_name, error);
+    }
+    closedir(dir);
     return err;
 }
 

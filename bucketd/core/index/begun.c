@@ -12,8 +12,7 @@
 #define CAP_MIN 16u
 
 static int compare(const void *a, const void *b);
-static enum err open_streams(struct disk *disk, const struct format_salt *salt,
-                             struct index_file *ret_file);
+static const char *streams_path(uint64_t segment, char path[static INDEX_PATH_LEN_MAX]);
 static enum err find_first(struct index_file *file, uint64_t from, uint32_t *ret_i);
 static enum err begun_at(struct index_file *file, uint32_t i, struct sidx_begun *ret_begun);
 static enum err add_entry(struct index_file *file, const struct sidx_begun *begun,
@@ -90,7 +89,9 @@ static int compare(const void *a, const void *b)
 enum err begun_read(struct disk *disk, const struct format_salt *salt, struct begun_list *list)
 {
     struct index_file file;
-    enum err err = open_streams(disk, salt, &file);
+    char path[INDEX_PATH_LEN_MAX];
+    enum err err =
+        index_file_open(&file, INDEX_STREAMS, disk, streams_path(salt->segment, path), salt);
     if (err != ERR_OK)
         return err;
     uint32_t i;
@@ -110,7 +111,9 @@ enum err begun_read(struct disk *disk, const struct format_salt *salt, struct be
 enum err begun_count(struct disk *disk, const struct format_salt *salt, uint32_t *ret_count)
 {
     struct index_file file;
-    enum err err = open_streams(disk, salt, &file);
+    char path[INDEX_PATH_LEN_MAX];
+    enum err err =
+        index_file_peek(&file, INDEX_STREAMS, disk, streams_path(salt->segment, path), salt);
     if (err != ERR_OK)
         return err;
     *ret_count = file.header.begun;
@@ -118,14 +121,13 @@ enum err begun_count(struct disk *disk, const struct format_salt *salt, uint32_t
     return ERR_OK;
 }
 
-static enum err open_streams(struct disk *disk, const struct format_salt *salt,
-                             struct index_file *ret_file)
+static const char *streams_path(uint64_t segment, char path[static INDEX_PATH_LEN_MAX])
 {
-    char dir[32], path[INDEX_PATH_LEN_MAX];
-    int len = snprintf(path, sizeof path, "%s/%s", wal_segment_dir(salt->segment, dir),
+    char dir[32];
+    int len = snprintf(path, INDEX_PATH_LEN_MAX, "%s/%s", wal_segment_dir(segment, dir),
                        index_file_names[INDEX_STREAMS]);
-    ASSERT(len > 0 && (size_t)len < sizeof path);
-    return index_file_open(ret_file, INDEX_STREAMS, disk, path, salt);
+    ASSERT(len > 0 && (size_t)len < INDEX_PATH_LEN_MAX);
+    return path;
 }
 
 static enum err find_first(struct index_file *file, uint64_t from, uint32_t *ret_i)

@@ -33,6 +33,9 @@ struct index_files {
 /* Reads and checks header, size and table of page CRCs. On error nothing is held. */
 enum err index_file_open(struct index_file *file, enum index_kind kind, struct disk *disk,
                          const char *path, const struct format_salt *salt) MUST_CHECK;
+/* The same for who needs only the header: no page can be read. */
+enum err index_file_peek(struct index_file *file, enum index_kind kind, struct disk *disk,
+                         const char *path, const struct format_salt *salt) MUST_CHECK;
 /* The same of a whole file in memory, which stays its owner's; the salt is what the header says. */
 enum err index_file_init(struct index_file *file, enum index_kind kind,
                          struct span bytes) MUST_CHECK;

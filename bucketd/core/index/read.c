@@ -210,6 +210,15 @@ enum err index_files_partition_position(struct index_files *files,
 enum err index_file_open(struct index_file *file, enum index_kind kind, struct disk *disk,
                          const char *path, const struct format_salt *salt)
 {
+    enum err err = index_file_peek(file, kind, disk, path, salt);
+    if (err == ERR_OK)
+        file->bytes = file->memory = disk->ops->reserve(disk, file->layout.page_crcs);
+    return err;
+}
+
+enum err index_file_peek(struct index_file *file, enum index_kind kind, struct disk *disk,
+                         const char *path, const struct format_salt *salt)
+{
     struct index_file new = {.kind = kind, .disk = disk};
     uint8_t page[INDEX_PAGE];
     struct file *handle;
@@ -238,7 +247,6 @@ enum err index_file_open(struct index_file *file, enum index_kind kind, struct d
     size_t path_len = strlen(path);
     ASSERT(path_len < sizeof new.path);
     memcpy(new.path, path, path_len);
-    new.bytes = new.memory = disk->ops->reserve(disk, new.layout.page_crcs);
     *file = new;
     return ERR_OK;
 }
