@@ -184,6 +184,7 @@ struct oracle {
     uint32_t read_count, read_cap;
     struct buf givings;
     struct buf erasures;          /* uint64_t: for each that is known, its idx at the latest */
+    uint64_t erasure_earliest;    /* the idx of the newest one, at the earliest */
     uint64_t resting_ns;          /* since when only erasures are waited for; 0: not yet */
     uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
     struct prng prng;

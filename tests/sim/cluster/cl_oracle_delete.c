@@ -19,10 +19,14 @@ struct search {
     uint64_t erased_idx;
 };
 
+struct idx_range {
+    uint64_t earliest, latest;
+};
+
 static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i);
 static void judge_count(struct oracle *oracle, const struct tx *tx);
 static void learn_deletions(struct oracle *oracle);
-static uint64_t idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence);
+static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence);
 static uint64_t reported_idx(const struct tx *tx);
 static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max);
 static void search_disk(struct oracle *oracle, uint32_t node, uint64_t erased_idx);
@@ -113,6 +117,7 @@ void oracle_delete_step(struct oracle *oracle, uint32_t node)
 void oracle_delete_rewind(struct oracle *oracle)
 {
     oracle->erasures.len = 0;
+    oracle->erasure_earliest = 0;
     for (uint32_t p = 0; p < oracle->partition_count; p++)
         oracle->partitions[p].deletions_judged = 0;
 }
@@ -130,7 +135,7 @@ bool oracle_erasures_are_done(struct oracle *oracle)
         cluster->end_ns = oracle_now(oracle);
         return false;
     }
-    uint64_t idx = newest_erasure(oracle, UINT64_MAX);
+    uint64_t idx = oracle->erasure_earliest;
     for (uint32_t i = 0; i < cluster->wanted.count; i++) {
         uint32_t node = cluster->wanted.list[i];
         const struct replica_state *state = &oracle->nodes[node].state;
@@ -278,14 +283,17 @@ static void learn_deletions(struct oracle *oracle)
             const struct tx *tx = model->txs[model->partitions[partition].slots[sequence].tx];
             enum deletion_kind kind = BUF_ITEMS(struct tx_ask, &tx->asks)->kind;
             judge_count(oracle, tx);
-            if (kind == DELETION_STREAM || kind == DELETION_EVENTS)
-                BUF_PUSH(uint64_t, &oracle->erasures, idx_of(oracle, partition, sequence));
+            if (kind != DELETION_STREAM && kind != DELETION_EVENTS)
+                continue;
+            struct idx_range idx = idx_of(oracle, partition, sequence);
+            BUF_PUSH(uint64_t, &oracle->erasures, idx.latest);
+            oracle->erasure_earliest = max_u64(oracle->erasure_earliest, idx.earliest);
         }
     }
 }
 
-/* Of the entry with this deletion, if somebody has read it; else of the commit that had it. */
-static uint64_t idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence)
+/* Of the entry with this deletion, if somebody has read it; else the commit that had it tells. */
+static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence)
 {
     const struct oracle_partition *p = &oracle->partitions[partition];
     const struct model *model = &oracle->model;
@@ -300,8 +308,10 @@ static uint64_t idx_of(const struct oracle *oracle, uint32_t partition, uint64_t
             high = middle;
     }
     if (idx > 0)
-        return idx;
-    return low < p->mark_count ? p->marks[low].idx : UINT64_MAX;
+        return (struct idx_range){idx, idx};
+    if (low == p->mark_count)
+        return (struct idx_range){UINT64_MAX, UINT64_MAX};
+    return (struct idx_range){low > 0 ? p->marks[low - 1].idx + 1 : 1, p->marks[low].idx};
 }
 
 /* 0: not known. */
@@ -342,7 +352,7 @@ static void search_bytes(void *ctx, const char *path, struct span bytes)
     for (const struct tx *tx = NULL; (tx = model_next_mark(&oracle->model, &bytes, &i)) != NULL;) {
         if (tx->events[i].erased_at == NEVER)
             continue;
-        uint64_t idx = idx_of(oracle, tx->partition, tx->events[i].erased_at - 1);
+        uint64_t idx = idx_of(oracle, tx->partition, tx->events[i].erased_at - 1).latest;
         if (idx <= search->erased_idx)
             oracle_fail(
                 oracle, "off the disk",
