@@ -160,6 +160,15 @@ static bool group_start_options(struct args *args, struct msg_group_req *req)
     return true;
 }
 
+static bool fail_nack_option(struct args *args, struct span word)
+{
+    buf_printf(args->error, "Unrecognized XNACK option ");
+    text_quote(args->error, word);
+    if (text_is(word, "RETRYCOUNT") || text_is(word, "FORCE"))
+        buf_printf(args->error, ": it isn't supported here");
+    return false;
+}
+
 bool args_nack(struct args *args, uint64_t *ret_mode)
 {
     int64_t count;
@@ -172,12 +181,14 @@ bool args_nack(struct args *args, uint64_t *ret_mode)
     else
         return args_fail(args, "mode must be SILENT, FAIL, or FATAL");
     if (!args_take_word(args, "IDS"))
-        return args_fail(args, "syntax error, expected IDS keyword");
+        return fail_nack_option(args, args->at->value);
     static const char no_count[] = "numids must be a positive integer";
     if (!args_integer(args, no_count, &count))
         return false;
     if (count < 1)
         return args_fail(args, no_count);
+    if (count < args->left)
+        return fail_nack_option(args, args->at[count].value);
     return count == args->left || args_fail(args, "number of IDs doesn't match numids");
 }
 
