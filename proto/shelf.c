@@ -22,6 +22,9 @@
 #define TAIL_PART 32u
 /* A reader tries so often to find no commit under way. */
 #define LOOKS_MAX 2u
+/* So much is asked of the memory ahead of a scan. */
+#define EXPECTED_BYTES_MAX (8u << 10)
+#define CACHE_LINE_BYTES   64u
 
 /* The first words. Watermarks follow, one for each partition of the bucket. */
 enum { HEAD_TAIL, HEAD_LEVEL, HEAD_WORDS = 8 };
@@ -349,6 +352,19 @@ static bool copy_event(const struct shelf *shelf, uint64_t place, uint64_t versi
     return stored.version == version;
 }
 
+/* A stream that was shown at once lies in one piece, and its events are often alike. Each one tells
+ * where the one before is: without this, the processor would wait for memory once for each. */
+static void expect_events(const struct shelf *shelf, uint64_t place,
+                          const struct shelf_event *newest, uint64_t count)
+{
+    uint64_t each = place - newest->previous;
+    if (newest->previous == 0 || each > EXPECTED_BYTES_MAX)
+        return;
+    uint64_t len = min_u64(count * each, EXPECTED_BYTES_MAX);
+    for (uint64_t at = 0; at < len; at += CACHE_LINE_BYTES)
+        __builtin_prefetch(words_at(shelf, place + each - at));
+}
+
 bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req, uint64_t now_ns,
                 struct buf *events, struct msg_events_reply *ret_reply)
 {
@@ -372,6 +388,7 @@ bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req
     uint64_t wanted = high - low + 1, found = 0;
     if (req->reverse)
         wanted = min_u64(wanted, min_u64(req->count, SHELF_STRETCH_MAX));
+    expect_events(shelf, place, &head.shelf, wanted);
     for (uint64_t version = last; found < wanted; version--) {
         struct shelf_event event;
         if (!is_whole(shelf, place))
