@@ -22,6 +22,7 @@ static void target_lost(struct target *target);
 static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
 static uint32_t frames_at_work(const struct router *router);
+static bool are_appends_few(const struct router *router);
 
 struct router *router_new(const struct config *config, const struct log *log, uint64_t own_boot,
                           uint32_t processors, const struct router_callbacks *callbacks)
@@ -290,6 +291,7 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         call_list_add(&router->routes[call->bucket].reads, call);
     }
     uint32_t working = frames_at_work(router), first = router->first_route;
+    bool few = are_appends_few(router);
     for (uint32_t i = 0; i < router->route_count; i++) {
         struct route *route = &router->routes[(first + i) % router->route_count];
         if (!router->marks[route->bucket])
@@ -298,7 +300,7 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         bool waits = router->gathers && route->frame_pending == 0 &&
                      gather_waits(&router->gather, route->queued_appends, now_ns);
         if (!waits && route->frame_pending == 0 && route->appends.first != NULL)
-            working += flush_appends(route, working < router->working_max);
+            working += flush_appends(route, few || working < router->working_max);
         flush_route(route);
         if (route->appends.first != NULL || route->reads.first != NULL)
             route_mark(route);
@@ -334,6 +336,15 @@ static void flush_route(struct route *route)
         if (target->up && !target_flush(target))
             route_take_back(route, target);
     }
+}
+
+/* Then their time goes to the disk, not to the processors, and none gains by waiting for others. */
+static bool are_appends_few(const struct router *router)
+{
+    uint64_t count = 0, most = 2ull * router->working_max;
+    for (uint32_t i = 0; i < router->route_count && count <= most; i++)
+        count += router->routes[i].frame_pending + router->routes[i].queued_appends;
+    return count <= most;
 }
 
 /* Frames that keep a processor busy. A frame that takes longer waits for something else (a slow

@@ -123,10 +123,49 @@ START_TEST(calls_outlive_the_process)
 }
 END_TEST
 
+static struct buf *on_any_outbox(void *ctx, uint32_t bucket)
+{
+    (void)ctx, (void)bucket;
+    return &outbox;
+}
+
+static void on_any_flush(void *ctx, uint32_t bucket)
+{
+    (void)ctx, (void)bucket;
+}
+
+/* With 4 buckets on 2 processors: 4 appends leave in 4 frames, and of more only 2 frames. */
+START_TEST(only_many_appends_wait_for_a_processor)
+{
+    struct call calls[8];
+    const unsigned count = _i == 0 ? 4 : 8;
+    router_free(router);
+    config.bucket.count = config.partition.count = 4;
+    router = router_new(&config, &logger, 7, 2,
+                        &(struct router_callbacks){.outbox = on_any_outbox,
+                                                   .flush = on_any_flush,
+                                                   .on_bucket_up = on_bucket_up,
+                                                   .on_bucket_lost = on_bucket_lost});
+    for (uint32_t bucket = 0; bucket < 4; bucket++)
+        router_local_state(router, bucket, true);
+    for (unsigned i = 0; i < count; i++) {
+        calls[i] = (struct call){.deadline_ms = now_ms + 30000, .msg.tag = TAG_append_req};
+        router_submit(router, i % 4, &calls[i]);
+    }
+    router_flush(router, now_ms, 0);
+    struct router_stats stats;
+    router_get_stats(router, &stats);
+    ck_assert_uint_eq(stats.frames, _i == 0 ? 4 : 2);
+    for (unsigned i = 0; i < count; i++)
+        router_cancel(router, &calls[i]);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_local");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, calls_outlive_the_process);
+    tcase_add_loop_test(tcase, only_many_appends_wait_for_a_processor, 0, 2);
     return run_case(tcase);
 }
