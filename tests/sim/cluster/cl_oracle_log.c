@@ -60,7 +60,8 @@ void oracle_log_start(struct oracle *oracle, uint32_t node)
     self->blind =
         self->was_damaged && (now.damaged || durable == NULL ||
                               durable->last_idx < now.durable_idx || durable->term < now.term);
-    if (self->floor_known) {
+    /* A single replica whose end was lost only serves reads: further damage hides more. */
+    if (self->floor_known && !(is_alone(oracle) && self->state.damaged && now.damaged)) {
         bool shorter = now.last_term < self->floor_term ||
                        (now.last_term == self->floor_term && now.last_idx < self->floor_idx);
         if (shorter)
@@ -95,15 +96,11 @@ void oracle_log_end(struct oracle *oracle, uint32_t node)
     self->blind = self->was_damaged; /* until the next start has shown what it reads */
     self->acked_term = UINT64_MAX;
     self->term_said = 0;
-    durable_log_forget(&self->durable);
-    const struct durable_log *durable = durable_of(oracle, node);
-    self->floor_known = durable != NULL && !self->unsure;
+    oracle_log_find_floor(oracle, node);
     if (!self->floor_known)
         return;
     if (prng_chance(&oracle->prng, END_IMAGE_CHANCE))
         oracle_check_image(oracle, node, false);
-    self->floor_term = durable_log_last(durable).term;
-    self->floor_idx = durable->last_idx;
     /* What the process had cut may be gone, whether the cut is durable or only written. */
     const struct replica_state *state = &self->state;
     if (state->last_term < self->floor_term ||
@@ -111,6 +108,18 @@ void oracle_log_end(struct oracle *oracle, uint32_t node)
         self->floor_term = state->last_term;
         self->floor_idx = state->last_idx;
     }
+}
+
+void oracle_log_find_floor(struct oracle *oracle, uint32_t node)
+{
+    struct oracle_node *self = &oracle->nodes[node];
+    durable_log_forget(&self->durable);
+    const struct durable_log *durable = durable_of(oracle, node);
+    self->floor_known = durable != NULL && !self->unsure;
+    if (!self->floor_known)
+        return;
+    self->floor_term = durable_log_last(durable).term;
+    self->floor_idx = durable->last_idx;
     self->floor_vote_term = durable->term;
     self->floor_vote = durable->voted_for;
 }

@@ -55,6 +55,8 @@ static void rewind_node(struct oracle *oracle, uint32_t node)
     self->term_said = self->wiped_at_idx = self->lost_idx = self->disk_id = 0;
     self->disks = 0;
     self->state = (struct replica_state){0};
+    if (node < oracle->cluster->swarm.nodes)
+        oracle_log_find_floor(oracle, node);
 }
 
 bool oracle_is_restored(const struct oracle *oracle, uint32_t node)
