@@ -80,7 +80,6 @@ static enum handled find(struct request *request, struct args *args, enum find_w
     }
     struct msg_find_req req = {
         .what = what,
-        .gentle = router_has_appended(services->router, services_now_ms(services)),
         .count = asked.count,
         .bytes = max_u64(PAGE_BYTES / config->bucket.count, BUCKET_BYTES_MIN),
         .omit = what == FIND_EVENTS ? reply_omits(&asked.form) : PART_METADATA | PART_PAYLOAD,

@@ -204,8 +204,6 @@ static void ask_next_bucket(struct group_work *work)
     reading->asked++;
     work->req.op = GROUP_READ;
     work->req.flags = reading->flags;
-    if (router_has_appended(services->router, services_now_ms(services)))
-        work->req.flags |= GROUP_GENTLE;
     work->req.count = reading->count;
     work->req.places = (struct span){0};
     request->appending = true;

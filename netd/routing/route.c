@@ -14,6 +14,8 @@
 #define NOT_READY_REST_MS  50u
 #define NO_QUORUM_REST_MS  100u
 #define NO_QUORUM_HOLDS_MS 1000u
+/* Searches are gentle for so long after an append. */
+#define GENTLE_MS 10u
 #define FOLLOW_REST_MS     2000u
 /* If a bucket has other replicas, one that doesn't answer for so long is treated as dead, even if
  * its node lives. Appends of many bytes get more time, for slow links. */
@@ -376,6 +378,19 @@ static void fail_leaderless(struct route *route, struct call *call)
     fail(route, call, unknown ? ERR_TIMEOUT : ERR_NO_QUORUM, text);
 }
 
+/* What may look through much gives way to appends, whichever bucket these go to. */
+static void tell_of_appends(const struct router *router, struct msg *msg)
+{
+    if (router->stats.frames == 0 || router->stats.frame_ms + GENTLE_MS < router->now_ms)
+        return;
+    if (msg->tag == TAG_scan_partition_req)
+        msg->u.scan_partition_req.gentle = 1;
+    else if (msg->tag == TAG_find_req)
+        msg->u.find_req.gentle = true;
+    else if (msg->tag == TAG_group_req && msg->u.group_req.op == GROUP_READ)
+        msg->u.group_req.flags |= GROUP_GENTLE;
+}
+
 static void send_call(struct target *target, struct call *call, enum slot_kind kind)
 {
     struct route *route = target->route;
@@ -385,6 +400,8 @@ static void send_call(struct target *target, struct call *call, enum slot_kind k
     call->in_flight = true;
     call->sent = true;
     call->sent_ms = route->router->now_ms;
+    if (kind != SLOT_APPEND)
+        tell_of_appends(route->router, &call->msg);
     msg_pack(target_outbox(target), &call->msg);
 }
 

@@ -9,7 +9,6 @@
 /* After this time a process that has ended is usually there again, or its node knows the new
  * leader. */
 #define LOST_REST_MS 100u
-#define LATELY_MS    10u
 /* After this time a frame no longer counts towards the limit of frames in flight. */
 #define WORKING_MS_MAX         3u
 #define EXPIRE_ALL_INTERVAL_MS 250u
@@ -248,11 +247,6 @@ void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition)
 bool router_has_room(const struct router *router, uint32_t bucket)
 {
     return route_has_room(&router->routes[bucket]);
-}
-
-bool router_has_appended(const struct router *router, uint64_t now_ms)
-{
-    return router->stats.frames > 0 && router->stats.frame_ms + LATELY_MS >= now_ms;
 }
 
 bool router_take_room_made(struct router *router)

@@ -88,8 +88,6 @@ void router_cancel(struct router *router, struct call *call);
 void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition);
 /* False: the bucket's append queue is at its bound; read no more from the client that wants it. */
 bool router_has_room(const struct router *router, uint32_t bucket);
-/* Appends were sent in the last few milliseconds, to whichever bucket: searches give way then. */
-bool router_has_appended(const struct router *router, uint64_t now_ms);
 /* Room came back in some bucket's queue since the last time this was asked. */
 bool router_take_room_made(struct router *router);
 bool router_bucket_is_up(const struct router *router, uint32_t bucket);

@@ -117,7 +117,7 @@ struct expiry {
 };
 
 struct pace {
-    TAILQ_HEAD(, query) resting; /* the oldest first */
+    TAILQ_HEAD(, query) resting;
     bool looked;                 /* a scan with a filter has begun */
     uint64_t stored; /* events, at the last look */
     uint64_t busy_until_ns;
@@ -289,9 +289,8 @@ bool search_busy(const struct events *events);
 void search_release(struct events *events);
 
 /* --- pace.c: of scans with a filter --- */
-/* Appends arrive, here or at another bucket of this node. */
-void pace_note_appends(struct events *events);
-void pace_begin(struct events *events, struct query *query);
+/* gentle: appends arrive at the asker's node, perhaps for other buckets. */
+void pace_begin(struct events *events, struct query *query, bool gentle);
 /* Between two events. True: its chunk is full, and it goes on as after a read of the disk. */
 bool pace_rests(struct events *events, struct query *query);
 /* Ends the rests that are over. Returns the next wanted time. */

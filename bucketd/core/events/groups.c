@@ -206,6 +206,7 @@ static void read_wish(struct group_task *task)
                                                                 .bytes = bytes,
                                                                 .watermark = UINT64_MAX,
                                                                 .filter = buf_span(&filter)};
+    scan.u.scan_partition_req.gentle = (task->req.flags & GROUP_GENTLE) != 0;
     if (task->key.kind == KEY_STREAM) {
         scan.tag = TAG_scan_stream_req;
         scan.u.scan_stream_req =
@@ -220,8 +221,6 @@ static void read_wish(struct group_task *task)
                                          .watermark = UINT64_MAX,
                                          .omit = PART_STREAM};
     }
-    if ((task->req.flags & GROUP_GENTLE) != 0)
-        pace_note_appends(task->events);
     task->reads = true;
     query_run(task->events, task->link, &scan, on_read, task);
     buf_release(&filter);

@@ -9,23 +9,22 @@
 #define BUSY_NS (100 * NS_PER_MS)
 /* A chunk without events may cost this share of what others may. */
 #define BUSY_COST_SHARE 4U
-#define REST_NS         (2 * NS_PER_MS)
+/* A rest is longer behind whole segments that were passed over: a group notes in the log how far
+ * it has come, and these syncs are in the way of appends, too. */
+#define REST_NS_PER_EVENT 1000U
+#define REST_NS_MIN       (2 * NS_PER_MS)
+#define REST_NS_MAX       (50 * NS_PER_MS)
 /* A scan gets on at least so many times as fast as the bucket's events arrive. */
 #define LEAD_TIMES 16U
 
-void pace_note_appends(struct events *events)
-{
-    events->pace.busy_until_ns = events->env->ops->now_ns(events->env) + BUSY_NS;
-}
-
-void pace_begin(struct events *events, struct query *query)
+void pace_begin(struct events *events, struct query *query, bool gentle)
 {
     struct pace *pace = &events->pace;
     uint64_t now_ns = events->env->ops->now_ns(events->env);
     if (!pace->looked)
         TAILQ_INIT(&pace->resting);
-    else if (pace->stored != events->counts.stored)
-        pace_note_appends(events);
+    if (gentle || (pace->looked && pace->stored != events->counts.stored))
+        pace->busy_until_ns = now_ns + BUSY_NS;
     pace->stored = events->counts.stored;
     pace->looked = true;
     query->began_at = query->at;
@@ -40,7 +39,8 @@ bool pace_rests(struct events *events, struct query *query)
     uint64_t passed = query->reverse ? query->began_at - query->at : query->at - query->began_at;
     query->yields_at = UINT64_MAX;
     query->count = 0;
-    query->rest_until_ns = events->env->ops->now_ns(events->env) + REST_NS;
+    uint64_t rest_ns = min_u64(passed, REST_NS_MAX / REST_NS_PER_EVENT) * REST_NS_PER_EVENT;
+    query->rest_until_ns = events->env->ops->now_ns(events->env) + max_u64(rest_ns, REST_NS_MIN);
     query->rest_until_stored = events->counts.stored + passed / LEAD_TIMES + 1;
     TAILQ_INSERT_TAIL(&events->pace.resting, query, resting);
     return true;
@@ -49,11 +49,16 @@ bool pace_rests(struct events *events, struct query *query)
 uint64_t pace_turn(struct events *events)
 {
     uint64_t now_ns = events->env->ops->now_ns(events->env);
-    struct query *query;
-    while ((query = TAILQ_FIRST(&events->pace.resting)) != NULL &&
-           (now_ns >= query->rest_until_ns || events->counts.stored >= query->rest_until_stored)) {
+    struct query *next = NULL;
+    for (struct query *query = TAILQ_FIRST(&events->pace.resting); query != NULL; query = next) {
+        next = TAILQ_NEXT(query, resting);
+        if (now_ns < query->rest_until_ns && events->counts.stored < query->rest_until_stored)
+            continue;
         TAILQ_REMOVE(&events->pace.resting, query, resting);
         query->fetcher.done(query->fetcher.ctx);
     }
-    return query != NULL ? query->rest_until_ns : UINT64_MAX;
+    uint64_t next_ns = UINT64_MAX;
+    for (next = TAILQ_FIRST(&events->pace.resting); next != NULL; next = TAILQ_NEXT(next, resting))
+        next_ns = min_u64(next_ns, next->rest_until_ns);
+    return next_ns;
 }

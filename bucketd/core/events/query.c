@@ -82,7 +82,8 @@ void query_run(struct events *events, uint32_t link, const struct msg *msg, quer
     query->watermark = min_u64(query->watermark, committed);
     query->stale = query_is_stale(events);
     if (query->filter != NULL)
-        pace_begin(events, query);
+        pace_begin(events, query,
+                   msg->tag == TAG_scan_partition_req && msg->u.scan_partition_req.gentle != 0);
     query_step(events, query);
 }
 
