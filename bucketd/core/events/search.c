@@ -12,7 +12,8 @@
 #define SEARCHES_MAX 256u
 /* Then a search answers with what it has, so that its asker can show how far it is. */
 #define ANSWER_NS (250 * NS_PER_MS)
-/* Windows begin small, since the newest few events are often all that is wanted. */
+/* Windows begin small, since the newest few events are often all that is wanted. Those of a gentle
+ * search stay so: an append may have to wait for the processor that reads one. */
 #define WINDOW_BYTES_MIN (32u << 10)
 #define WINDOW_BYTES_MAX (512u << 10)
 /* Each entry that comes during a window, or in the rest before it, makes the next rest so much
@@ -189,7 +190,8 @@ static enum err step(struct searches *searches, struct search *search)
     err = window_fill(events, window, window->top - min_u64(window->top, search->window_bytes));
     if (err != ERR_OK)
         return err;
-    search->window_bytes = (uint32_t)min_u64(2ULL * search->window_bytes, WINDOW_BYTES_MAX);
+    if (!search->gentle)
+        search->window_bytes = (uint32_t)min_u64(2ULL * search->window_bytes, WINDOW_BYTES_MAX);
     searches->running = true;
     searches->reader = search;
     searches->salt = events->fetch.salt;
