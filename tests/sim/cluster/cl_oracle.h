@@ -220,7 +220,7 @@ void *oracle_grow(void *array, uint64_t *cap, uint64_t at, size_t size);
 void oracle_log_start(struct oracle *oracle, uint32_t node);
 void oracle_log_end(struct oracle *oracle, uint32_t node);
 /* Notes what the disk of a node that doesn't run holds: its next start must find that. */
-void oracle_log_find_floor(struct oracle *oracle, uint32_t node);
+void oracle_find_floor(struct oracle *oracle, uint32_t node);
 void oracle_log_damage(struct oracle *oracle, uint32_t node, enum damage damage);
 void oracle_log_step(struct oracle *oracle, uint32_t node);
 void oracle_log_message(struct oracle *oracle, uint32_t from, uint32_t to, const struct msg *msg);

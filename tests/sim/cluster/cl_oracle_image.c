@@ -123,3 +123,18 @@ void oracle_check_image(struct oracle *oracle, uint32_t node, bool cut)
                     "acknowledged %lu in term %lu",
                     node, once.last_idx, once.term, self->acked_idx, self->acked_term);
 }
+
+void oracle_find_floor(struct oracle *oracle, uint32_t node)
+{
+    struct oracle_node *self = &oracle->nodes[node];
+    struct node *process = &oracle->cluster->nodes[node].node;
+    struct durable_log *durable = &self->durable;
+    durable_log_forget(durable);
+    self->floor_known = durable_log_read(durable, process->disk, &process->config) && !self->unsure;
+    if (!self->floor_known)
+        return;
+    self->floor_term = durable_log_last(durable).term;
+    self->floor_idx = durable->last_idx;
+    self->floor_vote_term = durable->term;
+    self->floor_vote = durable->voted_for;
+}

@@ -96,7 +96,7 @@ void oracle_log_end(struct oracle *oracle, uint32_t node)
     self->blind = self->was_damaged; /* until the next start has shown what it reads */
     self->acked_term = UINT64_MAX;
     self->term_said = 0;
-    oracle_log_find_floor(oracle, node);
+    oracle_find_floor(oracle, node);
     if (!self->floor_known)
         return;
     if (prng_chance(&oracle->prng, END_IMAGE_CHANCE))
@@ -108,20 +108,6 @@ void oracle_log_end(struct oracle *oracle, uint32_t node)
         self->floor_term = state->last_term;
         self->floor_idx = state->last_idx;
     }
-}
-
-void oracle_log_find_floor(struct oracle *oracle, uint32_t node)
-{
-    struct oracle_node *self = &oracle->nodes[node];
-    durable_log_forget(&self->durable);
-    const struct durable_log *durable = durable_of(oracle, node);
-    self->floor_known = durable != NULL && !self->unsure;
-    if (!self->floor_known)
-        return;
-    self->floor_term = durable_log_last(durable).term;
-    self->floor_idx = durable->last_idx;
-    self->floor_vote_term = durable->term;
-    self->floor_vote = durable->voted_for;
 }
 
 void oracle_log_damage(struct oracle *oracle, uint32_t node, enum damage damage)

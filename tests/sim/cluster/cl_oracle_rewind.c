@@ -56,7 +56,7 @@ static void rewind_node(struct oracle *oracle, uint32_t node)
     self->disks = 0;
     self->state = (struct replica_state){0};
     if (node < oracle->cluster->swarm.nodes)
-        oracle_log_find_floor(oracle, node);
+        oracle_find_floor(oracle, node);
 }
 
 bool oracle_is_restored(const struct oracle *oracle, uint32_t node)
