@@ -75,8 +75,9 @@ class Bench:
         """One row of one server; None if it can't do that."""
         profile = self.options.perf and isinstance(store, SierraDB)
         before = cpu_seconds(store.pid)
+        is_short = self.options.append_ms and method == "append" and isinstance(store, (SierraDB, Redis))
         with Profile(store.node, row, self.folder) if profile else contextlib.nullcontext():
-            result = getattr(store, method)(*args, self.options.seconds)
+            result = getattr(store, method)(*args, self.options.append_ms / 1000 if is_short else self.options.seconds)
         if result:
             result["cpu_us"] = (cpu_seconds(store.pid) - before) * 1e6 / result["done"]
             self.record(row, "appends/s" if method == "append" else "events/s", store, result)
@@ -119,6 +120,9 @@ def arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
     parser.add_argument("--seconds", type=int, default=1, help="for each row of each server in a round; default 1")
+    parser.add_argument("--append-ms", type=int, metavar="MS",
+                        help="in place of --seconds for the appends of SierraDB and Redis: many short rounds tell a "
+                             "small difference better than a few long ones")
     parser.add_argument("--only", action="append", metavar="TEXT",
                         help="rows whose name holds TEXT; may be repeated")
     parser.add_argument("--stores", default=",".join(STORES), metavar="NAMES", help="default: %(default)s")

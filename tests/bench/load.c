@@ -3,8 +3,8 @@
  *   load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]
  *       Each line of FILE is a command, its words separated by spaces. The connections take the
  *       lines in turn, from the first one again after the last. COUNT: that many commands, or as
- *       many as fit into a time: 2s. THINK_US: so long a connection rests between a reply and its
- *       next command, like a client that thinks or is far away.
+ *       many as fit into a time: 2s, 200ms. THINK_US: so long a connection rests between a reply
+ *       and its next command, like a client that thinks or is far away.
  *   load live PORT COUNT
  *       From sending an append to receiving its push, one event at a time.
  *   load fanout PORT SUBSCRIBERS COUNT
@@ -314,9 +314,11 @@ static struct run prepare_run(char **argv)
 
     run.pipeline = (unsigned)parse_number(argv[5], "pipeline", PIPELINE_MAX);
     if (unit && unit[1] == '\0') {
-        *unit = '\0';
+        bool in_ms = unit > count && unit[-1] == 'm';
+        unit[in_ms ? -1 : 0] = '\0';
         run.total = REQUESTS_MAX;
-        run.end_ns = parse_number(count, "seconds", SECONDS_MAX) * 1000000000u;
+        run.end_ns = in_ms ? parse_number(count, "milliseconds", SECONDS_MAX * 1000ull) * 1000000u
+                           : parse_number(count, "seconds", SECONDS_MAX) * 1000000000u;
     } else {
         run.total = parse_number(count, "count", REQUESTS_MAX);
     }

@@ -183,7 +183,7 @@ class RespStore(Store):
         return bench_load(self.build, "requests", self.port, path, connections, pipeline, count)
 
     def append(self, writers, in_flight, seconds):
-        return self.requests(self.commands.append, writers, in_flight, f"{seconds}s")
+        return self.requests(self.commands.append, writers, in_flight, f"{round(seconds * 1000)}ms")
 
     def append_events(self, count):
         """Many at a time."""
