@@ -118,7 +118,7 @@ struct expiry {
 
 struct pace {
     TAILQ_HEAD(, query) resting;
-    bool looked;                 /* a scan with a filter has begun */
+    bool looked;     /* a scan with a filter has begun */
     uint64_t stored; /* events, at the last look */
     uint64_t busy_until_ns;
 };

@@ -108,8 +108,7 @@ static struct giving begin(struct decision *decision)
 /* --- reading --- */
 
 /* The request has come before, and its answer was lost: it gets the same events, and no others.
- * Those that are deleted by now are done, or the later ones of their streams would wait for them.
- */
+ * Those that are deleted by now are done: later ones of their streams would wait for them. */
 static void repeat(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;
