@@ -26,14 +26,17 @@ struct bucket_copy {
 };
 
 static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret_more);
+static bool remove_begun(struct disk *disk);
+static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
+                             struct wal_front *ret_front);
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment);
 static bool find_last(const struct copy *copy, const char *name, char last[static 4096],
                       char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes);
 static bool link_last(struct copy *copy, const char *name);
 static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
-static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
-                        const struct segment_header *header);
+static enum err copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
+                            const struct segment_header *header);
 static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,
                              struct rewrite *rewrite);
 static bool note_copied(struct copy *copy, const char *name);
@@ -91,31 +94,52 @@ void copy_segment_name(uint32_t bucket, uint64_t segment, char name[static COPY_
 /* *ret_more: another one may follow. */
 static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret_more)
 {
-    struct wal_scan scan = {0};
-    struct wal_reader reader;
     struct wal_front front;
-    struct wal_pass pass;
-    enum err err =
-        wal_pass_open(&pass, &reader, bucket->from, &bucket->wal, segment, &scan, &front);
+    char name[COPY_NAME_SIZE];
+    copy_segment_name(bucket->point->bucket, segment, name);
+    enum err err = copy_if_open(bucket, segment, &front);
+    /* The bucket may have sealed it meanwhile, which makes the file shorter. That happens once. */
+    if (err != ERR_OK && err != ERR_NOTFOUND && err != ERR_FULL && remove_begun(bucket->to))
+        err = copy_if_open(bucket, segment, &front);
     *ret_more = err == ERR_OK && front.sealed;
     if (err == ERR_NOTFOUND)
         return true;
     if (err != ERR_OK) {
-        char name[COPY_NAME_SIZE];
-        copy_segment_name(bucket->point->bucket, segment, name);
-        fprintf(stderr, "sierradb: %s/%s: %s\n", bucket->copy->from, name, err_text(err));
+        const char *where = err == ERR_FULL ? bucket->copy->to : bucket->copy->from;
+        fprintf(stderr, "sierradb: %s/%s: %s\n", where, name, err_text(err));
         return false;
     }
-    bool copied = true;
-    if (front.sealed) {
-        copied = copy_sealed(bucket, segment);
-        bucket->last_idx = front.footer.last_idx;
-        bucket->events = front.checkpoint.events + front.footer.events;
-    } else if (front.checkpoint.last_idx < bucket->point->idx) {
-        copied = copy_newest(bucket, &pass, &front.header);
-    }
+    if (!front.sealed)
+        return front.checkpoint.last_idx >= bucket->point->idx || note_copied(bucket->copy, name);
+    bucket->last_idx = front.footer.last_idx;
+    bucket->events = front.checkpoint.events + front.footer.events;
+    return copy_sealed(bucket, segment);
+}
+
+static bool remove_begun(struct disk *disk)
+{
+    enum err err = rewrite_remove(disk);
+    if (err == ERR_OK)
+        err = disk->ops->unlink(disk, REWRITE_DIR);
+    return err == ERR_OK || err == ERR_NOTFOUND;
+}
+
+/* Copies it only if it isn't sealed, and has entries up to the point. ERR_NOTFOUND: there is no
+ * such segment. */
+static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
+                             struct wal_front *ret_front)
+{
+    struct wal_scan scan = {0};
+    struct wal_reader reader;
+    struct wal_pass pass;
+    enum err err =
+        wal_pass_open(&pass, &reader, bucket->from, &bucket->wal, segment, &scan, ret_front);
+    if (err != ERR_OK)
+        return err;
+    if (!ret_front->sealed && ret_front->checkpoint.last_idx < bucket->point->idx)
+        err = copy_newest(bucket, &pass, &ret_front->header);
     wal_pass_close(&pass);
-    return copied;
+    return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 
 /* --- sealed segments --- */
@@ -208,8 +232,8 @@ static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes
 
 /* It is being written. What stands before the point is final: the chain proves that it is what the
  * bucket has committed. `begin`: the state at the segment's beginning. */
-static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
-                        const struct segment_header *header)
+static enum err copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
+                            const struct segment_header *header)
 {
     const struct point *point = bucket->point;
     const struct rewrite_start start = {.segment = begin->salt.segment,
@@ -243,13 +267,7 @@ static bool copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin
     bucket->events = rewrite.state.events;
     rewrite_release(&rewrite);
     history_release(&read);
-    char name[COPY_NAME_SIZE];
-    copy_segment_name(point->bucket, start.segment, name);
-    if (err == ERR_OK)
-        return note_copied(bucket->copy, name);
-    const char *where = err == ERR_FULL ? bucket->copy->to : bucket->copy->from;
-    fprintf(stderr, "sierradb: %s/%s: %s\n", where, name, err_text(err));
-    return false;
+    return err;
 }
 
 static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,

@@ -1,0 +1,35 @@
+"""A backup reads the open segment while the bucket seals it, which makes the file shorter."""
+
+import os
+import signal
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from support.node import Node, process_children, wait_for
+
+CONFIG = {"segment.size_bytes": 131072, "bucket.count": 1, "partition.count": 1, "segment.compression": False}
+
+
+@pytest.mark.parametrize("looks", range(1, 6))
+def test_sealed_after_so_many_looks_at_its_size(start: Callable[..., Node], tmp_path: Path, looks: int) -> None:
+    with start(CONFIG) as node, node.client() as client:
+        client.ok("EAPPEND", "before", "Stored", "PAYLOAD", "x" * 1000)
+        [[segment]] = node.segments().values()
+        log = tmp_path / "calls"
+        stop = ["strace", "-o", log, "-P", segment, "-e", f"inject=%%stat:signal=STOP:when={looks}"]
+        words = [*stop, node.binary, "backup", tmp_path / "to", "-d", node.dir]
+        environment = node.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # its search for leaks traces, too
+        with subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as backup:
+            wait_for("it stands", lambda: backup.poll() is not None or (log.exists() and "stopped" in log.read_text()))
+            while len(node.segments()[0]) == 1:
+                client.ok("EAPPEND", "meanwhile", "Stored", "PAYLOAD", "x" * 30000)
+            for pid in process_children(backup.pid) if backup.poll() is None else ():
+                os.kill(pid, signal.SIGCONT)
+            said = backup.communicate(timeout=60.0)[0].decode()
+        assert backup.returncode == 0, said
+    with start(CONFIG, wait=None) as restored:
+        restored.cli("restore", said.split(":")[0], "-d", restored.dir)
+        with restored.start().client() as client:
+            assert client.ok("XLEN", "before") == 1
