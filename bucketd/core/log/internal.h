@@ -51,7 +51,6 @@ struct wal_roll {
     struct segment_footer footer;
     struct segment_header header;
     struct buf checkpoint; /* one copy */
-    struct format_salt salt;
 };
 
 struct wal_flush_job {
@@ -60,6 +59,11 @@ struct wal_flush_job {
     struct wal_group *group;
     struct wal_roll *roll; /* NULL: none */
     bool running, rolled;
+    /* segments/newest names an older segment. No batch may enter this one before that is mended, or
+     * nobody would notice its loss. It stays so from flush to flush while the disk is full. */
+    bool unrecorded;
+    struct format_salt salt; /* for that record */
+    uint64_t disk_id;
     uint32_t base;
     uint64_t zeros_end; /* nobody else writes before it */
     enum err result;

@@ -29,7 +29,7 @@ enum err wal_newest_write(struct disk *disk, const struct format_salt *salt, uin
         disk->ops->close(disk, file);
     if (err == ERR_OK && is_new)
         err = disk->ops->sync_dir(disk, "segments");
-    return err == ERR_FULL ? ERR_OK : err; /* an older record does no harm */
+    return err;
 }
 
 /* Durable with the next sync of the directory. */

@@ -66,8 +66,13 @@ enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery)
     if (err == ERR_OK)
         err = newest_open(wal, &recovery);
     /* Even what it says already may be in the page cache only, and go with the power. */
-    if (err == ERR_OK && !recovery.lost_end)
+    if (err == ERR_OK && !recovery.lost_end) {
         err = wal_newest_write(disk, &salt, recovery.segment, wal->disk_id);
+        wal->flush.unrecorded = err == ERR_FULL;
+        err = wal->flush.unrecorded ? ERR_OK : err;
+    }
+    wal->flush.salt = salt;
+    wal->flush.disk_id = wal->disk_id;
     *ret_recovery = recovery;
     return err;
 }

@@ -136,8 +136,7 @@ enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log) MUST_C
 
 /* --- segments/newest (newest.c); log.h has wal_newest_read --- */
 
-/* Notes which segment is the newest: durable afterwards, unless the disk is full. The salt's
- * segment doesn't matter. */
+/* Notes which segment is the newest: durable afterwards. The salt's segment doesn't matter. */
 enum err wal_newest_write(struct disk *disk, const struct format_salt *salt, uint64_t segment,
                           uint64_t disk_id) MUST_CHECK;
 /* Before a new log begins. Durable with the next sync of the directory. */

@@ -230,7 +230,6 @@ static void roll(struct wal *wal)
     wal->spare_job.need = 0;
     roll->header = wal_header_make(&wal->config, wal->head.segment, wal->disk_id);
     roll->header.begun_ms = wal->env->ops->clock_ms(wal->env);
-    roll->salt = wal_salt(&wal->config, 0);
     wal_checkpoint_make(wal, &roll->checkpoint);
     wal_group_open(wal, wal->open);
     wal->open->rolls = true;
@@ -278,10 +277,9 @@ enum err wal_roll_write(struct wal_flush_job *job, struct disk *disk)
         err = disk->ops->sync(disk, job->group->file);
     if (err == ERR_OK)
         err = wal_publish(disk, new_segment);
-    if (err == ERR_OK)
-        err = wal_newest_write(disk, &roll->salt, new_segment, roll->header.disk_id);
     if (err != ERR_OK)
         return err;
+    job->unrecorded = true;
     wal_handles_close(disk, &roll->old);
     return ERR_OK;
 }

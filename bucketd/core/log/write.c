@@ -63,6 +63,13 @@ static void flush_work(struct job *base, struct disk *disk)
             return;
         job->rolled = true;
     }
+    if (job->unrecorded) {
+        job->what = "record of the newest segment";
+        job->result = wal_newest_write(disk, &job->salt, group->batch.at.segment, job->disk_id);
+        if (job->result != ERR_OK)
+            return;
+        job->unrecorded = false;
+    }
     job->what = "write of a batch";
     job->result = batch_write_sync(&group->batch, job->base, disk, group->file, job->zeros_end);
 }
