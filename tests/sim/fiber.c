@@ -1,6 +1,11 @@
-/* Fibers by ucontext, with the notes that AddressSanitizer needs at each change of stack. */
+/* Fibers by ucontext, with the notes that AddressSanitizer needs at each change of stack.
+ *
+ * Only a stack's first use goes through ucontext, whose functions each make a system call: these
+ * were a fifth of a run's time. All later changes are jumps. */
+#undef _FORTIFY_SOURCE /* it refuses a jump to another stack */
 #include "tests/sim/fiber.h"
 
+#include <setjmp.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <ucontext.h>
@@ -22,55 +27,89 @@
 #endif
 
 struct fiber {
-    ucontext_t own, resumer;
+    jmp_buf own, resumer;
     void (*fn)(void *arg);
     void *arg;
     void *stack;
     void *fake_stack, *resumer_fake_stack; /* AddressSanitizer's */
     const void *resumer_bottom;
     size_t resumer_size;
-    bool ended;
+    bool entered, ended;
+    struct fiber *next_idle;
 };
 
+_Noreturn static void enter(struct fiber *fiber);
 static void fiber_main(unsigned high, unsigned low);
 
-struct fiber *fiber_new(void (*fn)(void *arg), void *arg)
+struct fiber *fiber_new(struct fibers *idle, void (*fn)(void *arg), void *arg)
 {
-    struct fiber *fiber = calloc(1, sizeof *fiber);
-    ASSERT(fiber != NULL);
+    struct fiber *fiber = idle->first;
+    if (fiber != NULL) {
+        idle->first = fiber->next_idle;
+    } else {
+        fiber = calloc(1, sizeof *fiber);
+        ASSERT(fiber != NULL);
+        fiber->stack = malloc(STACK_BYTES);
+        ASSERT(fiber->stack != NULL);
+    }
     fiber->fn = fn;
     fiber->arg = arg;
-    fiber->stack = malloc(STACK_BYTES);
-    ASSERT(fiber->stack != NULL && getcontext(&fiber->own) == 0);
-    fiber->own.uc_stack.ss_sp = fiber->stack;
-    fiber->own.uc_stack.ss_size = STACK_BYTES;
-    fiber->own.uc_link = NULL;
-    uintptr_t self = (uintptr_t)fiber;
-    makecontext(&fiber->own, (void (*)(void))fiber_main, 2, (unsigned)(self >> 32), (unsigned)self);
+    fiber->ended = false;
     return fiber;
 }
 
 bool fiber_resume(struct fiber *fiber)
 {
     ASSERT(!fiber->ended);
-    SWITCH_BEGIN(&fiber->resumer_fake_stack, fiber->stack, STACK_BYTES);
-    ASSERT(swapcontext(&fiber->resumer, &fiber->own) == 0);
+    if (_setjmp(fiber->resumer) == 0)
+        enter(fiber);
     SWITCH_END(fiber->resumer_fake_stack, NULL, NULL);
     return fiber->ended;
 }
 
 void fiber_yield(struct fiber *fiber)
 {
-    SWITCH_BEGIN(&fiber->fake_stack, fiber->resumer_bottom, fiber->resumer_size);
-    ASSERT(swapcontext(&fiber->own, &fiber->resumer) == 0);
+    if (_setjmp(fiber->own) == 0) {
+        SWITCH_BEGIN(&fiber->fake_stack, fiber->resumer_bottom, fiber->resumer_size);
+        _longjmp(fiber->resumer, 1);
+    }
     SWITCH_END(fiber->fake_stack, &fiber->resumer_bottom, &fiber->resumer_size);
 }
 
-void fiber_free(struct fiber *fiber)
+void fiber_free(struct fibers *idle, struct fiber *fiber)
 {
     ASSERT(fiber->ended);
-    free(fiber->stack);
-    free(fiber);
+    fiber->next_idle = idle->first;
+    idle->first = fiber;
+}
+
+void fibers_release(struct fibers *idle)
+{
+    while (idle->first != NULL) {
+        struct fiber *fiber = idle->first;
+        idle->first = fiber->next_idle;
+        free(fiber->stack);
+        free(fiber);
+    }
+}
+
+_Noreturn static void enter(struct fiber *fiber)
+{
+    if (fiber->entered) {
+        SWITCH_BEGIN(&fiber->resumer_fake_stack, fiber->stack, STACK_BYTES);
+        _longjmp(fiber->own, 1);
+    }
+    fiber->entered = true;
+    ucontext_t first;
+    ASSERT(getcontext(&first) == 0);
+    first.uc_stack.ss_sp = fiber->stack;
+    first.uc_stack.ss_size = STACK_BYTES;
+    first.uc_link = NULL;
+    uintptr_t self = (uintptr_t)fiber;
+    makecontext(&first, (void (*)(void))fiber_main, 2, (unsigned)(self >> 32), (unsigned)self);
+    SWITCH_BEGIN(&fiber->resumer_fake_stack, fiber->stack, STACK_BYTES);
+    setcontext(&first);
+    abort();
 }
 
 /* makecontext passes ints only: the pointer comes in two halves. */
@@ -78,9 +117,9 @@ static void fiber_main(unsigned high, unsigned low)
 {
     struct fiber *fiber = (struct fiber *)(((uintptr_t)high << 32) | low);
     SWITCH_END(NULL, &fiber->resumer_bottom, &fiber->resumer_size);
-    fiber->fn(fiber->arg);
-    fiber->ended = true;
-    /* NULL: this stack is never entered again. */
-    SWITCH_BEGIN(NULL, fiber->resumer_bottom, fiber->resumer_size);
-    setcontext(&fiber->resumer);
+    for (;;) {
+        fiber->fn(fiber->arg);
+        fiber->ended = true;
+        fiber_yield(fiber);
+    }
 }

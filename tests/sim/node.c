@@ -82,6 +82,7 @@ void node_release(struct node *node)
         node->callbacks.on_end = NULL;
         bury(node);
     }
+    fibers_release(&node->idle);
     sim_disk_free(node->disk);
 }
 
@@ -342,7 +343,7 @@ static void bury(struct node *node)
         while (job->fiber != NULL && !job->worked)
             (void)fiber_resume(job->fiber);
         if (job->fiber != NULL)
-            fiber_free(job->fiber);
+            fiber_free(&node->idle, job->fiber);
         free(job);
     }
     node->job_count = node->running = 0;
@@ -385,7 +386,7 @@ static void start_jobs(struct node *node)
         struct fiber_job *job = node->jobs[i];
         if (job->fiber != NULL)
             continue;
-        job->fiber = fiber_new(run_fiber, job);
+        job->fiber = fiber_new(&node->idle, run_fiber, job);
         job->number = prng_next(&node->prng);
         node->running++;
         sched_after(node->sched, prng_range(&node->prng, 1, 20) * US, on_job_event, node,
@@ -435,7 +436,7 @@ static void end_job(struct node *node, unsigned i)
     memmove(&node->jobs[i], &node->jobs[i + 1], (node->job_count - i - 1) * sizeof node->jobs[0]);
     node->job_count--;
     struct job *done = job->job;
-    fiber_free(job->fiber);
+    fiber_free(&node->idle, job->fiber);
     free(job);
     trace_mix(node->trace, 0xd0e);
     node->in_turn = true;

@@ -77,6 +77,7 @@ struct node {
     struct fiber_job *jobs[NODE_JOBS_MAX]; /* waiting and running, in order of submission */
     unsigned job_count, running;
     struct fiber_job *current;
+    struct fibers idle;
     struct node_link {
         uint32_t id;
         struct buf outbox;

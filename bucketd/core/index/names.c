@@ -16,7 +16,7 @@ struct named {
     struct nidx_entry entry;
 };
 
-/* What is known of the names so far. Memory that isn't written to takes no room. */
+/* What is known of the names so far. Of list and texts, only what is used is written to. */
 struct names {
     struct named list[NAMES_MAX];
     uint32_t count;
@@ -85,8 +85,12 @@ static enum err make_image(struct disk *disk, const struct format_salt *salt,
     enum err err = read_positions(disk, salt, &events, &positions);
     if (err != ERR_OK)
         return err;
-    struct names *names = calloc(1, sizeof *names);
+    struct names *names = malloc(sizeof *names);
     ASSERT(names != NULL);
+    memset(names->cells, 0, sizeof names->cells);
+    names->count = 0;
+    names->text_bytes = 0;
+    names->too_many = false;
     uint64_t last = events.keys > 0 ? positions[events.keys - 1] : 0;
     names->hash_seed = events.hash_seed;
     names->stretch_bytes = last / NAMES_STRETCHES + 1;
@@ -230,7 +234,7 @@ static struct named *find_or_add(struct names *names, struct span name)
     names->cells[cell] = names->count;
     memcpy(text, name.ptr, name.len);
     names->text_bytes += name.len;
-    named->name = span_of(text, name.len);
+    *named = (struct named){.name = span_of(text, name.len)};
     return named;
 }
 

@@ -2,11 +2,11 @@
 #include "tests/sim/cluster/cl_run.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/time.h>
 #include <sys/time.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -135,6 +135,9 @@ _Noreturn static void run_child(const struct cl_options *options, unsigned secon
     /* Of CPU, so that a busy machine fails no seed. */
     const struct itimerval limit = {.it_value.tv_sec = (time_t)seconds_max};
     setitimer(ITIMER_PROF, &limit, NULL);
+    /* Memory that is given back and taken again costs a tenth of a run. */
+    mallopt(M_TRIM_THRESHOLD, 1 << 30);
+    mallopt(M_MMAP_THRESHOLD, 32 << 20);
     result.ok = cluster_run(options, &result.totals, result.failure);
     if (LEAKS() != 0 && result.ok) {
         result.ok = false;
