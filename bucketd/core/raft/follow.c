@@ -271,6 +271,7 @@ void follow_commit(struct raft *raft, uint64_t commit_idx)
                           ? wal_last_idx(raft->log)
                           : raft->following.verified_idx;
     uint64_t idx = min_u64(commit_idx, proven);
+    raft->following.told_idx = max_u64(raft->following.told_idx, commit_idx);
     raft->group_idx = max_u64(raft->group_idx, commit_idx);
     if (idx > wal_commit_idx(raft->log)) {
         raft_remember(raft);
@@ -331,6 +332,10 @@ void follow_turn(struct raft *raft)
 {
     if (raft->leader == 0 || !raft_term_durable(raft) || raft->damaged)
         return;
+    /* Parked entries were taken since the leader's last message: they may fill the segment. */
+    const struct following *following = &raft->following;
+    if (min_u64(following->told_idx, following->verified_idx) > wal_commit_idx(raft->log))
+        follow_commit(raft, following->told_idx);
     uint32_t node = raft->leader - 1;
     struct pending_refusal *refusal = &raft->owed.refusal;
     if (refusal->waits) {

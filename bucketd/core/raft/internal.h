@@ -134,6 +134,7 @@ struct pending_refusal {
 /* Following, from the begin of a term. */
 struct following {
     uint64_t verified_idx; /* proven equal to the log of this term's leader */
+    uint64_t told_idx;     /* committed, as this term's leader has told */
     uint64_t floor_idx;    /* committed before this term, or this start: every leader has it */
     /* How far this replica is: the oldest statement of a settled leader that isn't reached yet. */
     uint64_t statement_idx, statement_ns; /* ns 0: none open */

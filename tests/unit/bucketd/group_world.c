@@ -78,7 +78,8 @@ static void open_node(struct group_world *group, uint32_t number)
                                    .partition_count = 1,
                                    .cluster_id = {{1}},
                                    .node = number,
-                                   .segment_bytes = 256u << 20,
+                                   .segment_bytes =
+                                       node->segment_bytes != 0 ? node->segment_bytes : 256u << 20,
                                    .event_bytes_max = 64u << 20,
                                    .transaction_bytes_max = 64u << 20,
                                    .cache_bytes = 1u << 20,

@@ -27,6 +27,7 @@ struct group_node {
     struct lane control[GROUP_PLACES], bulk[GROUP_PLACES]; /* to each other node */
     uint64_t random;
     uint64_t starts;
+    uint64_t segment_bytes; /* from its next start on; 0: the default */
     bool listed; /* from its next start on */
     bool ended;  /* its process, to begin again; group_run starts it */
 };

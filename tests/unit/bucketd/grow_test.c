@@ -115,6 +115,22 @@ START_TEST(the_second_of_two_nodes_offers_a_backup_of_unknown_age)
 }
 END_TEST
 
+/* A segment is left when its entries are committed. Ticks, 100 ms apart, needn't tell that anew. */
+START_TEST(a_newcomer_fills_its_segments_without_waiting_for_ticks)
+{
+    struct group_world *group = group_new(MS);
+    for (uint64_t number = 0; number < 400; number++) {
+        group_append(group, group_leader(group), number, 4096);
+        group_run(group, 5 * MS, MS);
+    }
+    group->nodes[3].segment_bytes = 32 << 10;
+    want(group, 0xf);
+    ck_assert_uint_lt(await_voters(group, 0xf), SECOND);
+    ck_assert_uint_gt(wal_segment(group->nodes[3].bucket->wal), 50);
+    group_free(group);
+}
+END_TEST
+
 /* Only a log that no older program opens may be without entries. */
 START_TEST(a_newcomer_begins_without_entries)
 {
@@ -324,6 +340,7 @@ int main(void)
     tcase_add_test(tc, a_single_node_leads_at_once_and_takes_two_together);
     tcase_add_test(tc, the_second_of_two_nodes_offers_a_backup_of_unknown_age);
     tcase_add_test(tc, a_newcomer_begins_without_entries);
+    tcase_add_test(tc, a_newcomer_fills_its_segments_without_waiting_for_ticks);
     tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
     tcase_add_test(tc, of_the_most_voters_one_goes_first);
     tcase_add_test(tc, three_voters_never_become_fewer);
