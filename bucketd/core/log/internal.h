@@ -23,6 +23,11 @@
 #define WAL_SPARE_AT_ONCE_BYTES (1ull << 20)
 /* Compression is tried from this many bytes of metadata and payload on. */
 #define WAL_COMPRESS_BYTES_MIN 128u
+/* Where a program encrypts its events, none gets smaller. After so many tries in vain, only each
+ * eighth of the small events is tried, until one does get smaller. */
+#define WAL_VAIN_TRIES        32u
+#define WAL_TRY_EACH          8u
+#define WAL_TRIED_BYTES_MIN   4096u
 
 /* What one flush writes. */
 struct wal_group {
@@ -123,6 +128,7 @@ struct wal {
     struct wal_space_job spare_job; /* makes or extends the spare */
     struct entry_head copied;       /* of the last entry of another replica */
     struct buf compressed;
+    uint64_t incompressible; /* events in a row that were stored as they came */
     void *lz4;
     uint8_t *zeros;
 

@@ -247,6 +247,9 @@ static const struct span *event_compress(struct wal *wal, const struct wal_event
     size_t len = event->metadata.len + event->payload.len, room = len - len / 16;
     if (!wal->config.compression || len < WAL_COMPRESS_BYTES_MIN)
         return NULL;
+    uint64_t vain = wal->incompressible++;
+    if (vain >= WAL_VAIN_TRIES && vain % WAL_TRY_EACH != 0 && len < WAL_TRIED_BYTES_MIN)
+        return NULL;
     buf_clear(&wal->compressed, WAL_BATCH_BYTES);
     const uint8_t *data = event->payload.ptr;
     if (event->metadata.len > 0) {
@@ -259,6 +262,9 @@ static const struct span *event_compress(struct wal *wal, const struct wal_event
     LZ4_resetStream_fast(wal->lz4);
     int got = LZ4_compress_fast_continue(wal->lz4, (const char *)data, (char *)to, (int)len,
                                          (int)room, 1);
-    *ret_packed = span_of(to, got > 0 ? (size_t)got : 0);
-    return got > 0 ? ret_packed : NULL;
+    if (got <= 0)
+        return NULL;
+    wal->incompressible = 0;
+    *ret_packed = span_of(to, (size_t)got);
+    return ret_packed;
 }

@@ -199,6 +199,40 @@ START_TEST(compressed_events_come_back_and_take_less)
 }
 END_TEST
 
+/* What the log takes for one event with this payload. */
+static uint64_t bytes_for(struct run *run, struct span payload)
+{
+    struct wal_event event = {.stream = span_str("s"), .payload = payload};
+    struct uuid id = {.bytes = {9}};
+    uint32_t position;
+    while (wal_fits(run->wal, wal_entry_bound(&event, 1), ROOM_WAIT) != ERR_OK)
+        run_flush(run);
+    wal_append_tx(run->wal, 1, &id, &id, &event, 1, &position);
+    return batch_next_offset(&run->wal->open->batch) - position;
+}
+
+START_TEST(compression_goes_on_behind_events_that_it_cannot_shrink)
+{
+    struct run *run = run_new(4 << 20, 10, NULL);
+    run->config.compression = true;
+    open_and_begin(run);
+    static uint8_t noise[256], same[WAL_TRIED_BYTES_MIN];
+    for (size_t i = 0; i < sizeof noise; i++)
+        noise[i] = (uint8_t)i;
+    for (unsigned noises = 0; noises < 60; noises++) {
+        for (unsigned i = 0; i < noises; i++)
+            ck_assert_uint_gt(bytes_for(run, span_of(noise, sizeof noise)), sizeof noise);
+        size_t len = _i == 0 ? 1000 : sizeof same;
+        unsigned passed_over = 0;
+        while (bytes_for(run, span_of(same, len)) > len)
+            ck_assert_uint_lt(++passed_over, WAL_TRY_EACH);
+        ck_assert_int_eq(passed_over > 0, _i == 0 && noises > WAL_VAIN_TRIES &&
+                                              noises % WAL_TRY_EACH != 0);
+    }
+    run_free(run);
+}
+END_TEST
+
 /* A transaction of as many events as fill the largest entry, and events of several MiB. */
 START_TEST(large_transactions_and_large_events)
 {
@@ -507,6 +541,7 @@ int main(void)
     tcase_add_test(tcase, slow_preparation_of_space_does_no_harm);
     tcase_add_test(tcase, the_sequences_of_a_new_segments_checkpoint_are_those_before_it);
     tcase_add_test(tcase, compressed_events_come_back_and_take_less);
+    tcase_add_loop_test(tcase, compression_goes_on_behind_events_that_it_cannot_shrink, 0, 2);
     tcase_add_test(tcase, large_transactions_and_large_events);
     tcase_add_test(tcase, a_flipped_bit_of_an_event_is_never_returned);
     tcase_add_test(tcase, every_event_can_be_read_at_its_position);
