@@ -68,6 +68,7 @@ struct router {
     const struct log *log;
     uint64_t now_ms;
     uint64_t started_ms; /* the first turn */
+    uint64_t frame_ms;   /* when the last frame of appends was sent */
     uint64_t expire_all_at_ms;
     uint64_t origin; /* 0: one node, no order is kept beyond the links' */
     uint64_t own_origin; /* what it is from the moment that there are others */

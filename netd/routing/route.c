@@ -317,7 +317,7 @@ void route_send_frame(struct route *route, struct target *target)
     uint64_t room = router->config->network.bucket_inflight_bytes, bytes = 0;
     bool was_full = !route_has_room(route);
     router->stats.frames++;
-    router->stats.frame_ms = router->now_ms;
+    router->frame_ms = router->now_ms;
     route->frame_target = target;
     route->frame_sent_ms = route->frame_moved_ms = router->now_ms;
     while (route->appends.first != NULL &&
@@ -381,7 +381,7 @@ static void fail_leaderless(struct route *route, struct call *call)
 /* What may look through much gives way to appends, whichever bucket these go to. */
 static void tell_of_appends(const struct router *router, struct msg *msg)
 {
-    if (router->stats.frames == 0 || router->stats.frame_ms + GENTLE_MS < router->now_ms)
+    if (router->stats.frames == 0 || router->frame_ms + GENTLE_MS < router->now_ms)
         return;
     if (msg->tag == TAG_scan_partition_req)
         msg->u.scan_partition_req.gentle = 1;

@@ -12,6 +12,9 @@
 /* After this time a frame no longer counts towards the limit of frames in flight. */
 #define WORKING_MS_MAX         3u
 #define EXPIRE_ALL_INTERVAL_MS 250u
+/* So many appends gain too little by waiting for more: they leave even if other frames are at work,
+ * and are stored while those wait for the disk. */
+#define LARGE_FRAME_APPENDS 80u
 
 static void init_route(struct router *router, struct route *route, uint32_t bucket);
 static void drop_target(struct target *target);
@@ -293,8 +296,9 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         router->marks[route->bucket] = false;
         bool waits = router->gathers && route->frame_pending == 0 &&
                      gather_waits(&router->gather, route->queued_appends, now_ns);
+        bool large = route->queued_appends >= LARGE_FRAME_APPENDS;
         if (!waits && route->frame_pending == 0 && route->appends.first != NULL)
-            working += flush_appends(route, few || working < router->working_max);
+            working += flush_appends(route, few || large || working < router->working_max);
         flush_route(route);
         if (route->appends.first != NULL || route->reads.first != NULL)
             route_mark(route);

@@ -53,7 +53,6 @@ struct router_stats {
     uint64_t shown; /* reads that needed no bucket */
     uint64_t frames, frame_appends, resent, retried;
     uint64_t queued_appends, queued_bytes;
-    uint64_t frame_ms; /* loop time at which the last frame was sent; 0: none was */
 };
 
 /* processors: of this machine. */

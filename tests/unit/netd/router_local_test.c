@@ -134,11 +134,13 @@ static void on_any_flush(void *ctx, uint32_t bucket)
     (void)ctx, (void)bucket;
 }
 
-/* With 4 buckets on 2 processors: 4 appends leave in 4 frames, and of more only 2 frames. */
+/* With 4 buckets on 2 processors: 4 appends leave in 4 frames, and of more only 2 frames, unless
+ * the frames are large. */
 START_TEST(only_many_appends_wait_for_a_processor)
 {
-    struct call calls[8];
-    const unsigned count = _i == 0 ? 4 : 8;
+    static const unsigned counts[] = {4, 8, 200, 400}, frames[] = {4, 2, 2, 4};
+    static struct call calls[400];
+    const unsigned count = counts[_i];
     router_free(router);
     config.bucket.count = config.partition.count = 4;
     router = router_new(&config, &logger, 7, 2,
@@ -155,7 +157,7 @@ START_TEST(only_many_appends_wait_for_a_processor)
     router_flush(router, now_ms, 0);
     struct router_stats stats;
     router_get_stats(router, &stats);
-    ck_assert_uint_eq(stats.frames, _i == 0 ? 4 : 2);
+    ck_assert_uint_eq(stats.frames, frames[_i]);
     for (unsigned i = 0; i < count; i++)
         router_cancel(router, &calls[i]);
 }
@@ -166,6 +168,6 @@ int main(void)
     TCase *tcase = tcase_create("router_local");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, calls_outlive_the_process);
-    tcase_add_loop_test(tcase, only_many_appends_wait_for_a_processor, 0, 2);
+    tcase_add_loop_test(tcase, only_many_appends_wait_for_a_processor, 0, 4);
     return run_case(tcase);
 }
