@@ -8,6 +8,8 @@
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "on-disk formats are little-endian");
 
+#define CACHE_LINE_BYTES 64u
+
 /* A borrowed view; never owns what it points at. */
 struct span {
     const uint8_t *ptr;

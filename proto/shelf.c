@@ -24,7 +24,6 @@
 #define LOOKS_MAX 2u
 /* So much is asked of the memory ahead of a scan. */
 #define EXPECTED_BYTES_MAX (8u << 10)
-#define CACHE_LINE_BYTES   64u
 
 /* The first words. Watermarks follow, one for each partition of the bucket. */
 enum { HEAD_TAIL, HEAD_LEVEL, HEAD_WORDS = 8 };

@@ -151,6 +151,7 @@ static void init_events(struct bucket *bucket)
     };
     events->partitions.list = calloc(events->partitions.count, sizeof *events->partitions.list);
     ASSERT(events->partitions.list != NULL);
+    TAILQ_INIT(&events->pace.resting);
 }
 
 static void init_groups(struct bucket *bucket)

@@ -12,7 +12,6 @@
 
 /* The first bytes of an event that are asked of the memory ahead. */
 #define PREFETCH_BYTES   320u
-#define CACHE_LINE_BYTES 64u
 
 static struct cached_place find_place(struct fetch *fetch, uint64_t segment, uint64_t offset);
 static void take_place(struct fetch *fetch, struct fetcher *fetcher, uint64_t segment,

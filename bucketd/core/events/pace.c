@@ -21,8 +21,6 @@ void pace_begin(struct events *events, struct query *query, bool gentle)
 {
     struct pace *pace = &events->pace;
     uint64_t now_ns = events->env->ops->now_ns(events->env);
-    if (!pace->looked)
-        TAILQ_INIT(&pace->resting);
     if (gentle || (pace->looked && pace->stored != events->counts.stored))
         pace->busy_until_ns = now_ns + BUSY_NS;
     pace->stored = events->counts.stored;
