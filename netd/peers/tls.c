@@ -264,13 +264,21 @@ static void drain(struct peer_tls *tls, struct buf *out)
     ASSERT(len == 0 || BIO_read(from, buf_extend(out, (size_t)len), len) == len);
 }
 
+/* SSL_get_error looks at what others left, too. To look is cheaper than to clear. */
+static void forget_errors(void)
+{
+    if (ERR_peek_error() != 0)
+        ERR_clear_error();
+}
+
 enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct buf *plain,
                                 struct buf *out)
 {
+    BIO *in = SSL_get_rbio(tls->ssl);
     int len = (int)bytes.len, done = 1;
     ASSERT(bytes.len <= INT32_MAX);
-    ASSERT(len == 0 || BIO_write(SSL_get_rbio(tls->ssl), bytes.ptr, len) == len);
-    ERR_clear_error(); /* SSL_get_error looks at what others left, too */
+    ASSERT(len == 0 || BIO_write(in, bytes.ptr, len) == len);
+    forget_errors();
     if (!tls->open) {
         tls->taken += bytes.len;
         done = SSL_do_handshake(tls->ssl);
@@ -278,16 +286,20 @@ enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct 
         tls->open = done == 1 && SSL_session_reused(tls->ssl) == 1;
         if (done == 1 && !tls->open)
             return PEER_REFUSED_TLS;
+        if (tls->open) /* only strangers are too many to keep their buffers */
+            SSL_clear_mode(tls->ssl, SSL_MODE_RELEASE_BUFFERS);
     }
-    while (done == 1) {
+    /* OpenSSL doesn't read ahead, and each read takes a whole record. */
+    while (done == 1 && BIO_ctrl_pending(in) > 0) {
         size_t taken;
         uint8_t *to = buf_reserve(plain, RECORD_BYTES);
         done = SSL_read_ex(tls->ssl, to, RECORD_BYTES, &taken);
         if (done == 1)
             plain->len += taken;
     }
-    bool waits = SSL_get_error(tls->ssl, done) == SSL_ERROR_WANT_READ;
-    ERR_clear_error();
+    bool waits = done == 1 || SSL_get_error(tls->ssl, done) == SSL_ERROR_WANT_READ;
+    if (done != 1)
+        forget_errors();
     drain(tls, out);
     if (tls->open)
         return waits ? PEER_OK : PEER_REFUSED_TLS;
