@@ -19,7 +19,7 @@ from tests.bench import flat, own, plot, report  # noqa: E402
 from tests.bench.perf import Profile  # noqa: E402
 from tests.bench.rivals import PostgreSQL, UmaDB  # noqa: E402
 from tests.bench.stores import (Commands, Redis, SierraDB, cpu_seconds, disk_probe, hop_probe,  # noqa: E402
-                                settle)
+                                other_build, settle)
 
 STORES = {store.name: store for store in (SierraDB, Redis, UmaDB, PostgreSQL)}
 
@@ -59,7 +59,7 @@ class Bench:
         """A server in a new folder; of those that run at a time, each has a port of its own."""
         self.opened += 1
         if store is Before:
-            options["node_build"] = self.options.before
+            options["node_build"] = other_build(self.options.before)
         if issubclass(store, SierraDB):
             options["config"] = {**dict(self.options.set), **options.get("config", {})}
         return store(os.path.join(self.folder, f"{store.name}-{self.opened}"), self.options.port + self.opened % 8,
@@ -127,7 +127,8 @@ def arguments():
                         help="rows whose name holds TEXT; may be repeated")
     parser.add_argument("--stores", default=",".join(STORES), metavar="NAMES", help="default: %(default)s")
     parser.add_argument("--json", metavar="FILE", help="keep the results")
-    parser.add_argument("--before", metavar="DIR", help="a build directory of another commit, measured in turn, too")
+    parser.add_argument("--before", metavar="DIR",
+                        help="a build directory of another commit, or 0.1.0: measured in turn, too")
     parser.add_argument("--plot", metavar="FILE", help="draw the results as an SVG")
     parser.add_argument("--flat", action="store_true",
                         help="compare an empty node with one of many segments and one of many streams instead")
@@ -167,7 +168,8 @@ def about(options):
     commit = subprocess.run(["git", "describe", "--always", "--dirty"], cwd=ROOT, capture_output=True, text=True,
                             check=False).stdout.strip()
     return {"date": time.strftime("%Y-%m-%d"), "commit": commit, "processors": os.cpu_count(),
-            "busy": round(busy_processors(), 1), "rounds": options.rounds, "seconds": options.seconds}
+            "busy": round(busy_processors(), 1), "rounds": options.rounds, "seconds": options.seconds,
+            "before": options.before, "settings": dict(options.set)}
 
 
 def run(bench):
@@ -186,6 +188,7 @@ def run(bench):
 
 def main():
     options = arguments()
+    other_build(options.before)  # before the machine is looked at
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=options.folder or ROOT) as folder:
         os.chmod(folder, 0o711)  # PostgreSQL runs as another user
         results = {"about": about(options), "disk": disk_probe(options.build, folder),

@@ -2,10 +2,12 @@
 medians of several rounds.
 
 All run on this machine, client included, so three nodes share the processors and the disk that one has for itself.
-The appends are those of tests/bench/run, sent to one node of the three: what others lead goes there first.
+The appends are those of tests/bench/run, sent to one node of the three: what others lead goes there first. Each node
+has its turn at that, so it doesn't matter where the leaders are.
 Bytes on peer links are those that the nodes have counted themselves, heartbeats included."""
 
 import argparse
+import contextlib
 import os
 import statistics
 import sys
@@ -19,7 +21,7 @@ from network import Loopback  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from support.node import build_dir, first_port  # noqa: E402
 from tests.bench.report import print_table  # noqa: E402
-from tests.bench.stores import Commands, bench_load  # noqa: E402
+from tests.bench.stores import Commands, bench_load, other_build  # noqa: E402
 
 # name: connections, in flight on each
 APPENDS = {"1 connection": (1, 1), "50 connections": (50, 1), "50 connections, 16 in flight each": (50, 16),
@@ -28,34 +30,51 @@ CONFIG = {"segment.size_bytes": 256 << 20}
 
 
 class Size:
-    """One size of cluster, through all rounds."""
+    """One size of cluster of one build, through all rounds."""
 
-    def __init__(self, options, folder, commands, count):
-        self.options, self.folder, self.commands, self.count = options, folder, commands, count
+    def __init__(self, options, folder, commands, name, count, build):
+        self.options, self.folder, self.commands = options, folder, commands
+        self.name, self.count, self.build = name, count, build
         self.results = {case: [] for case in APPENDS if not options.only or any(word in case for word in options.only)}
+        self.cluster = None
 
-    def run(self, number):
-        network = Loopback(self.count, self.options.port)
-        with Cluster(network, tempfile.mkdtemp(dir=self.folder), CONFIG | dict(self.options.set),
-                     self.options.build) as cluster:
-            cluster.start()
-            cluster.wait_settled()
-            port = network.client_port(0)
-            self.append(port, 10, 1, 1)
-            for case, found in self.results.items():
-                before = sent_bytes(cluster)
-                result = self.append(port, *APPENDS[case], self.options.seconds)
-                result["peer_bytes"] = (sent_bytes(cluster) - before) / result["done"]
-                found.append(result)
-                print(f"  round {number}, {self.count} nodes, {case}: {result['rate']:,.0f}/s, "
-                      f"p99 {result['p99_ms']:.2f} ms", file=sys.stderr, flush=True)
+    @contextlib.contextmanager
+    def running(self, port):
+        """A new cluster for each round: where its files and its leaders are, changes the figures."""
+        with tempfile.TemporaryDirectory(dir=self.folder) as folder, Cluster(
+                Loopback(self.count, port), folder, CONFIG | dict(self.options.set), self.build) as self.cluster:
+            self.cluster.start()
+            self.append(10, 1, 1)
+            yield
 
-    def append(self, port, connections, in_flight, seconds):
-        return bench_load(self.options.build, "requests", port, self.commands.append, connections, in_flight,
-                          f"{seconds}s")
+    def measure(self, number, case):
+        before = sent_bytes(self.cluster)
+        result = self.append(*APPENDS[case], self.options.seconds)
+        result["peer_bytes"] = (sent_bytes(self.cluster) - before) / result["done"]
+        self.results[case].append(result)
+        print(f"  round {number}, {self.name}, {case}: {result['rate']:,.0f}/s, p99 {result['p99_ms']:.2f} ms",
+              file=sys.stderr, flush=True)
+
+    def append(self, connections, in_flight, seconds):
+        """Means of all nodes."""
+        results = [bench_load(self.options.build, "requests", node.port, self.commands.append, connections, in_flight,
+                              f"{round(seconds * 1000 / self.count)}ms") for node in self.cluster.nodes]
+        means = {key: statistics.mean(result[key] for result in results) for key in ("rate", "p50_ms", "p99_ms")}
+        return means | {"done": sum(result["done"] for result in results)}
 
     def median(self, case, key):
         return statistics.median(result[key] for result in self.results[case])
+
+
+def run_round(number, sizes, port):
+    """All run side by side, and are measured one after the other, row by row."""
+    sizes = sizes if number % 2 else sizes[::-1]
+    with contextlib.ExitStack() as stack:
+        for place, size in enumerate(sizes):
+            stack.enter_context(size.running(port + 2 * max(size.count for size in sizes) * place))
+        for case in sizes[0].results:
+            for size in sizes:
+                size.measure(number, case)
 
 
 def sent_bytes(cluster):
@@ -71,30 +90,34 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/bench/cluster", description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
-    parser.add_argument("--seconds", type=int, default=2, help="for each row in a round; default 2")
+    parser.add_argument("--seconds", type=float, default=2, help="for each row in a round; default 2")
     parser.add_argument("--only", action="append", metavar="TEXT", help="cases whose name holds TEXT; may be repeated")
     parser.add_argument("--nodes", type=int, default=3, help="default 3")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
                         help="a key of all nodes' configuration; may be repeated")
     parser.add_argument("--folder", help="where the data lies meanwhile (default: beside the project)")
     parser.add_argument("--build", default=build_dir())
+    parser.add_argument("--before", metavar="DIR", type=other_build,
+                        help="a build directory of another commit, or 0.1.0: its cluster is measured in turn, too")
     parser.add_argument("--port", type=int, default=first_port(9200))
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=options.folder or ROOT) as folder:
         print(f"{os.cpu_count()} processors, load {os.getloadavg()[0]:.1f} at the start, "
               f"{time.strftime('%Y-%m-%d %H:%M')}", flush=True)
         commands = Commands(folder)
-        one, many = sizes = [Size(options, folder, commands, count) for count in (1, options.nodes)]
+        kinds = [("1 node", 1, options.build), (f"{options.nodes} nodes", options.nodes, options.build)]
+        kinds += [("before", options.nodes, options.before)] if options.before else []
+        one, many, *before = sizes = [Size(options, folder, commands, *kind) for kind in kinds]
         for number in range(1, options.rounds + 1):
-            for size in sizes if number % 2 else sizes[::-1]:
-                size.run(number)
-    table = [["appends/s", "1 node", f"{options.nodes} nodes", "ratio", "1 node p50 ms", "p99 ms",
-              f"{options.nodes} nodes p50 ms", "p99 ms", "peer bytes/event"]]
+            run_round(number, sizes, options.port)
+    table = [["appends/s", one.name, many.name, "ratio", "1 node p50 ms", "p99 ms", f"{many.name} p50 ms", "p99 ms",
+              "peer bytes/event", *(["before", "/before"] if before else [])]]
     for case in one.results:
         rates = [size.median(case, "rate") for size in sizes]
-        table.append([case, *(f"{rate:,.0f}" for rate in rates), f"{rates[1] / rates[0]:.2f}",
-                      *(f"{size.median(case, key):.2f}" for size in sizes for key in ("p50_ms", "p99_ms")),
-                      f"{many.median(case, 'peer_bytes'):,.0f}"])
+        table.append([case, *(f"{rate:,.0f}" for rate in rates[:2]), f"{rates[1] / rates[0]:.2f}",
+                      *(f"{size.median(case, key):.2f}" for size in (one, many) for key in ("p50_ms", "p99_ms")),
+                      f"{many.median(case, 'peer_bytes'):,.0f}",
+                      *([f"{rates[2]:,.0f}", f"{rates[1] / rates[2]:.2f}"] if before else [])])
     print()
     print_table(table)
 

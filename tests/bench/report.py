@@ -78,18 +78,22 @@ def print_rows(results):
     print_table(table)
 
 
-def markdown(results):
-    """The table of docs/performance.md: the rows that others can do, too. The best figure of a row is bold."""
+def markdown(results, compared):
+    """The table of docs/performance.md: the rows that others can do, too. The best figure of a row is bold, and the
+    first store's is divided by those of the `compared` ones."""
     stores = stores_of(results)
-    lines = [f"| | {' | '.join(stores)} | {stores[0]} / {stores[1]} |", "|---" * (len(stores) + 2) + "|"]
+    compared = [store for store in compared if store in stores]
+    heads = [*stores, *(f"× {store}" for store in compared)]
+    lines = [f"| | {' | '.join(heads)} |", "|---" * (len(heads) + 1) + "|"]
     for name, row in results["rows"].items():
         rates = {store: result["rate"] for store, result in row["stores"].items()}
         if len(rates) > 1:
             best = (min if row["unit"] in LOWER_IS_BETTER else max)(rates.values())
             cells = ["–" if store not in rates else f"**{number(best)}**" if rates[store] == best else
                      number(rates[store]) for store in stores]
-            lines.append(f"| {name}, {row['unit']} | {' | '.join(cells)} | {ratio(row, *stores[:2])} |")
-    return lines + own_markdown(results, stores[0]) + hop_markdown(results["hops"])
+            cells += [ratio(row, stores[0], store) for store in compared]
+            lines.append(f"| {name}, {row['unit']} | {' | '.join(cells)} |")
+    return lines
 
 
 def hop_markdown(hops):

@@ -14,6 +14,7 @@ import subprocess
 import time
 
 from tests.support.node import Node, process_children, wait_for
+from tests.upgrade import released
 
 PAYLOAD_BYTES = 256
 APPEND_STREAMS = 100000
@@ -60,6 +61,11 @@ def bench_load(build, *words):
     result = json.loads(done.stdout)
     return {**result, "rate": result["per_second"], "p50_ms": result["p50_us"] / 1000,
             "p99_ms": result["p99_us"] / 1000}
+
+
+def other_build(text):
+    """What --before names: a build directory, or the released version, which is built if need be."""
+    return released.build(optimised=True) if text == released.VERSION else text
 
 
 def probe(build, program, *words):
@@ -195,6 +201,7 @@ class RespStore(Store):
 
     def fill(self):
         self.requests(self.commands.fill, 16, 100, READ_EVENTS)
+        self.requests(self.commands.streams, 16, 10, READ_STREAMS)  # so that the first round is like the others
 
     def read_streams(self, readers, seconds):
         return times(self.requests(self.commands.streams, readers, 1, f"{seconds}s"), STREAM_EVENTS)

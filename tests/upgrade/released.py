@@ -7,7 +7,8 @@ import subprocess
 import tarfile
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-# The commit that is version 0.1.0.
+VERSION = "0.1.0"
+# The commit that is this version.
 RELEASED = "1933a93c03bb3ad6e63017cb4474828d9bcea3ae"
 
 
