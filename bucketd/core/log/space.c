@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+static bool may_try(struct wal *wal, const struct wal_space_job *job);
 static void space_ahead(struct wal *wal, uint64_t need, bool awaited);
 static void space_spare(struct wal *wal, uint64_t need);
 static unsigned memory_used(const struct wal *wal);
@@ -41,7 +42,8 @@ enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room)
         return ERR_FULL;
     if (end <= wal->zeroed_end)
         return ERR_OK;
-    space_ahead(wal, end, true);
+    if (may_try(wal, &wal->ahead))
+        space_ahead(wal, end, true);
     return wal->disk_full ? ERR_FULL : ERR_AGAIN;
 }
 
@@ -98,6 +100,7 @@ void wal_space_poll(struct wal *wal)
 
 void wal_retry_space(struct wal *wal)
 {
+    wal->tried = false;
     if (wal->no_room) {
         wal_flush_again(wal);
         return;
@@ -113,6 +116,16 @@ void wal_retry_space(struct wal *wal)
         space_spare(wal, wal->spare_job.need);
     else
         wal->disk_full = false;
+}
+
+/* A job's end brings a turn, and in it the record may ask again. So on a full disk, records get one
+ * job between two calls of wal_retry_space. */
+static bool may_try(struct wal *wal, const struct wal_space_job *job)
+{
+    if (job->running || (wal->disk_full && wal->tried))
+        return false;
+    wal->tried = wal->disk_full;
+    return true;
 }
 
 /* awaited: a record waits for the space up to `need`. It fills that itself, so nothing is gained by
@@ -182,11 +195,13 @@ static enum err space_roll(struct wal *wal, uint64_t bound)
     if (changing)
         return wal->disk_full ? ERR_FULL : ERR_AGAIN;
     if (!wal->sealed && footer_end > wal->zeroed_end) {
-        space_ahead(wal, footer_end, true);
+        if (may_try(wal, &wal->ahead))
+            space_ahead(wal, footer_end, true);
         return wal->disk_full ? ERR_FULL : ERR_AGAIN;
     }
     if (wal->spare_job.running || wal->spare.log == NULL || wal->spare_zeroed < need) {
-        space_spare(wal, need);
+        if (may_try(wal, &wal->spare_job))
+            space_spare(wal, need);
         return wal->disk_full ? ERR_FULL : ERR_AGAIN;
     }
     roll(wal);

@@ -441,6 +441,14 @@ START_TEST(a_full_disk_is_met_before_anything_is_encoded_and_passes)
         ck_assert(!run_append(run));
         ck_assert(wal_disk_full(run->wal));
 
+        /* Who asks again after each job doesn't keep the disk busy. */
+        spaces = run->spaces;
+        for (int i = 0; i < 10; i++) {
+            ck_assert_int_eq(wal_fits(run->wal, 8 << 10, ROOM_WAIT), ERR_FULL);
+            mem_disk_settle(run->mem);
+        }
+        ck_assert_uint_le(run->spaces, spaces + 1);
+
         run->mem->capacity = 0;
         wal_retry_space(run->wal);
         mem_disk_settle(run->mem);
