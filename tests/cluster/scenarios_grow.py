@@ -157,8 +157,10 @@ class Life:
 
     def run(self) -> None:
         trial = self.trial
+        least = trial.rounds(100, 500, quick=30)
+        trial.wait_progress("after the filling", least)  # its indexes are still written, and appends are slower
         with self.span("before"):
-            trial.wait_progress("on one node", least=trial.rounds(100, 500, quick=30))
+            trial.wait_progress("on one node", least)
         self.open()
         self.become_three()
         self.become_five()
