@@ -27,6 +27,7 @@
 #endif
 
 struct fiber {
+    ucontext_t first; /* not on a stack: AddressSanitizer would guard its place for ever */
     jmp_buf own, resumer;
     void (*fn)(void *arg);
     void *arg;
@@ -100,15 +101,15 @@ _Noreturn static void enter(struct fiber *fiber)
         _longjmp(fiber->own, 1);
     }
     fiber->entered = true;
-    ucontext_t first;
-    ASSERT(getcontext(&first) == 0);
-    first.uc_stack.ss_sp = fiber->stack;
-    first.uc_stack.ss_size = STACK_BYTES;
-    first.uc_link = NULL;
+    ucontext_t *first = &fiber->first;
+    ASSERT(getcontext(first) == 0);
+    first->uc_stack.ss_sp = fiber->stack;
+    first->uc_stack.ss_size = STACK_BYTES;
+    first->uc_link = NULL;
     uintptr_t self = (uintptr_t)fiber;
-    makecontext(&first, (void (*)(void))fiber_main, 2, (unsigned)(self >> 32), (unsigned)self);
+    makecontext(first, (void (*)(void))fiber_main, 2, (unsigned)(self >> 32), (unsigned)self);
     SWITCH_BEGIN(&fiber->resumer_fake_stack, fiber->stack, STACK_BYTES);
-    setcontext(&first);
+    setcontext(first);
     abort();
 }
 
