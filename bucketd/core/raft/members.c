@@ -221,17 +221,9 @@ enum log_verdict members_judge(const struct raft *raft, const struct peer *peer)
     return peer->old_copy ? JUDGED_OLD_COPY : JUDGED_FINE;
 }
 
-/* If its disk was too full to note the new term, it still leads, and appends may wait. */
-static void release(struct raft *raft)
-{
-    if (raft_leads(raft))
-        raft_become_follower(raft, 0);
-    raft->callbacks.released(raft->callbacks.ctx);
-}
-
 /* A later leader may count on this copy, so the word of an earlier one is void. And a copy that its
  * own node wants stays: one of the two nodes will soon have newer news. */
-void members_on_verdict(struct raft *raft, const struct msg_tick *tick)
+bool members_on_verdict(struct raft *raft, const struct msg_tick *tick)
 {
     bool current =
         tick->term >= wal_term(raft->log) || PLANTED(&raft->config.wal, PLANT_TERMS_NOT_COMPARED);
@@ -243,9 +235,9 @@ void members_on_verdict(struct raft *raft, const struct msg_tick *tick)
         raft->leaving = true;
         raft->next_tick_ns = raft->env->ops->now_ns(raft->env);
     } else if (tick->verdict == JUDGED_DISMISSED && current) {
-        if (raft->gives_up != NULL)
-            raft->callbacks.dismissed(raft->callbacks.ctx, raft->gives_up);
-        else if (raft->leaving)
-            release(raft);
+        if (raft->gives_up == NULL)
+            return raft->leaving;
+        raft->callbacks.dismissed(raft->callbacks.ctx, raft->gives_up);
     }
+    return false;
 }

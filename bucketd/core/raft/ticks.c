@@ -24,6 +24,7 @@ static void note_sender(struct raft *raft, struct peer *peer, const struct msg_t
 static void judge_disk(const struct raft *raft, struct peer *peer, const struct msg_tick *tick);
 static bool find_echoed(const struct raft *raft, const struct msg_tick *tick,
                         uint64_t *ret_sent_ns);
+static void release(struct raft *raft);
 static void hear_leader(struct raft *raft, struct peer *peer, const struct msg_tick *tick);
 static void note_moves(struct raft *raft, uint64_t now);
 static uint64_t tick_interval(const struct raft *raft, uint64_t now);
@@ -40,8 +41,9 @@ void ticks_on_tick(struct raft *raft, uint32_t node, const struct msg_tick *tick
         return;
     note_sender(raft, peer, tick);
     uint64_t sent_ns;
-    if (tick->verdict != JUDGED_FINE && find_echoed(raft, tick, &sent_ns))
-        members_on_verdict(raft, tick);
+    if (tick->verdict != JUDGED_FINE && find_echoed(raft, tick, &sent_ns) &&
+        members_on_verdict(raft, tick))
+        release(raft);
     /* Damage can keep the log from taking the new term, so this comes first. */
     if (tick->leads && tick->term > wal_term(raft->log) &&
         tick->last_idx < wal_commit_idx(raft->log))
@@ -138,6 +140,14 @@ static bool find_echoed(const struct raft *raft, const struct msg_tick *tick, ui
         return false;
     *ret_sent_ns = raft->tick_sent_ns[tick->echo_number % TICKS_REMEMBERED];
     return true;
+}
+
+/* If its disk was too full to note the new term, this copy still leads, and appends may wait. */
+static void release(struct raft *raft)
+{
+    if (raft_leads(raft))
+        raft_become_follower(raft, 0);
+    raft->callbacks.released(raft->callbacks.ctx);
 }
 
 /* A tick of the current term. */
