@@ -1,5 +1,6 @@
 /* Copies that come and go: times, limits, and messages that the simulator seldom or never makes. */
 #include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/log/internal.h"
 #include "bucketd/core/raft/internal.h"
 #include "tests/unit/bucketd/group_world.h"
 #include "tests/unit/run.h"
@@ -230,6 +231,26 @@ START_TEST(a_copy_goes_only_on_current_word_and_with_its_own)
 }
 END_TEST
 
+START_TEST(a_copy_that_still_leads_answers_what_waits_and_goes)
+{
+    struct group_world *group = group_new(MS);
+    uint32_t leader = group_leader(group);
+    uint64_t term = group_term(group);
+    group->one_way_ns = 60 * SECOND;
+    group_append(group, leader, 0, 100);
+    group_run(group, 10 * MS, MS);
+    group->nodes[leader].bucket->wal->no_room = true; /* for the new term */
+    tell(group, leader, 0xf0, (struct msg_wanted){0});
+    judge(group, leader, term + 1, JUDGED_UNWANTED);
+    ck_assert_int_eq(group_state(group, leader).role, ROLE_LEADER);
+    ck_assert_uint_eq(group->refused, 0);
+    judge(group, leader, term + 1, JUDGED_DISMISSED);
+    ck_assert_uint_eq(group->refused, 1);
+    ck_assert(bucket_is_released(group->nodes[leader].bucket));
+    group_free(group);
+}
+END_TEST
+
 START_TEST(guests_take_no_place_that_is_needed)
 {
     struct group_world *group = group_new(MS);
@@ -345,6 +366,7 @@ int main(void)
     tcase_add_test(tc, of_the_most_voters_one_goes_first);
     tcase_add_test(tc, three_voters_never_become_fewer);
     tcase_add_test(tc, a_copy_goes_only_on_current_word_and_with_its_own);
+    tcase_add_test(tc, a_copy_that_still_leads_answers_what_waits_and_goes);
     tcase_add_test(tc, guests_take_no_place_that_is_needed);
     tcase_add_test(tc, wrong_wanted_nodes_change_nothing);
     tcase_add_test(tc, who_has_heard_of_a_list_never_founds);
