@@ -51,16 +51,18 @@ static bool may_change(const struct raft *raft)
     return settled && committed && !PLANTED(config, PLANT_EMPTY_DISK_VOTES);
 }
 
-/* A voter that has lost its disk goes at once; one that asks to be let go, if it can be spared. */
+/* A voter that has lost its disk goes at once; one that asks to be let go, if it can be spared. The
+ * second of two stays until a third one votes: else appends would be acknowledged on one disk. */
 static const struct peer *find_lost(const struct raft *raft, uint64_t now)
 {
+    bool may_go = wal_voters(raft->log)->count > 2 || raft->wanted.count < VOTERS_MIN;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         const struct peer *peer = &raft->peers[i];
         const struct wal_voter *voter = members_find(raft, peer->node);
         if (voter == NULL || !is_current(raft, peer, now))
             continue;
         if (voter->disk_id != peer->disk_id || peer->old_copy ||
-            (!is_kept(peer) && others_suffice(raft, peer->node, now)))
+            (!is_kept(peer) && may_go && others_suffice(raft, peer->node, now)))
             return peer;
     }
     return NULL;
