@@ -174,6 +174,10 @@ void oracle_group_failed(struct oracle *oracle, const struct oracle_op *op,
     bool damage = oracle->nodes[op->node].was_damaged ||
                   oracle->cluster->nodes[op->node].node.read_errors_seen;
     bool unreadable = err == ERR_READ || err == ERR_CORRUPT || err == ERR_READONLY;
+    /* What one read changes fits into a segment, but not into the tiny ones of the simulator. */
+    bool tiny = oracle->cluster->swarm.config.segment_bytes < SEGMENT_SIZE_MIN / 2;
+    if (err == ERR_MAXSIZE && op->mode == GROUP_READ && tiny)
+        return;
     if (err_class(err) == ERR_CLASS_NONE && !(unreadable && damage) &&
         !(err == ERR_FULL && oracle->cluster->swarm.faults[CL_FULL]))
         oracle_fail(oracle, "refusals", "node %u refuses op %lu of group %d: %s %.*s", op->node,

@@ -74,7 +74,9 @@ static enum err recover(struct sim_disk *disk, const struct bucket_config *confi
     struct image image = {.prng = {.state = seed}, .log = {.level = LOG_ERROR, .sink = image_log}};
     image.env =
         (struct env){.ops = &image_ops, .disk = sim_disk_interface(disk), .log = &image.log};
-    struct bucket *bucket = bucket_new(config, &image.env);
+    struct bucket_config own = *config;
+    own.shelf = NULL; /* it is that of the process, which still runs */
+    struct bucket *bucket = bucket_new(&own, &image.env);
     enum err err = bucket_open(bucket);
     *ret_state = (struct replica_state){0};
     if (err == ERR_OK && !image.dead)
