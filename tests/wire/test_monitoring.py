@@ -164,7 +164,9 @@ def test_three_nodes(make_cluster):  # noqa: F811
     assert sum(total(one, "replica_leads") for one in now) == 4
     assert all(total(one, "replica_lag_entries") == 0 for one in now)
 
-    stopped = next(bucket for bucket, leader in cluster.leaders(0).items() if leader != 2)
+    stopped = 0
+    follower = 1 if cluster.leaders(0)[stopped] == 2 else 2
+    second, third = cluster.nodes[3 - follower], cluster.nodes[follower]
     both = third.pid, third.child(stopped)  # its supervisor would replace the bucket's process
     for pid in both:
         os.kill(pid, signal.SIGSTOP)
@@ -178,7 +180,7 @@ def test_three_nodes(make_cluster):  # noqa: F811
 
     third.kill()
     wait_for("the dead node is a problem", lambda: problems(first) == problems(second) == {"node_away": 1})
-    assert figures(first)['peer_up{peer="2"}'] == 0
+    assert figures(first)[f'peer_up{{peer="{follower}"}}'] == 0
 
 
 def append_transactions(node, bucket, count):
