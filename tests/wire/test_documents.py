@@ -46,6 +46,7 @@ def plain(text, roughly=False):
     text = re.sub(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "ID", text)
     text = re.sub(r"\b\d{13}\b", "MS", text)
     text = re.sub(r"\b\d\d:\d\d:\d\d\.\d{3}\b", "TIME", text)
+    text = re.sub(r"^\(\d+\.\d\ds\)$", "", text, flags=re.M)  # redis-cli tells when an answer took over 0.5 s
     if roughly:
         text = re.sub(r"/\S+", "PATH", re.sub(r" +", " ", text))
         text = re.sub(r"(?<= )(-|[\d.]+(ms|s)?)(?= |$)", "N", text, flags=re.M)
