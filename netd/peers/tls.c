@@ -24,6 +24,7 @@ struct secret {
 
 struct peer_tls_keys {
     SSL_CTX *ctx;
+    BIO_METHOD *buffers;
     EVP_KDF *hkdf;
     struct secret list[2]; /* the present one and the old one */
     unsigned count;
@@ -34,6 +35,8 @@ struct peer_tls_keys {
 struct peer_tls {
     const struct peer_tls_keys *keys;
     SSL *ssl;
+    struct span in;              /* during a call: what OpenSSL hasn't read yet */
+    struct buf *out;             /* during a call: where it writes */
     uint32_t node;               /* the other one */
     unsigned secret;             /* to dial with */
     char identity[IDENTITY_LEN]; /* to dial with */
@@ -43,6 +46,7 @@ struct peer_tls {
     uint64_t given;            /* bytes with the present key */
 };
 
+static BIO_METHOD *new_buffers(void);
 static int use_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ret_identity,
                    size_t *ret_len, SSL_SESSION **ret_session);
 static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SESSION **ret_session);
@@ -85,6 +89,7 @@ struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secr
     keys->node = node;
     keys->key_bytes_max = key_bytes_max;
     keys->ctx = new_context();
+    keys->buffers = new_buffers();
     keys->hkdf = EVP_KDF_fetch(NULL, "HKDF", NULL);
     ASSERT(keys->hkdf != NULL);
     add_secret(keys, secret, cluster_name);
@@ -98,6 +103,7 @@ void peer_tls_keys_free(struct peer_tls_keys *keys)
     if (keys == NULL)
         return;
     SSL_CTX_free(keys->ctx);
+    BIO_meth_free(keys->buffers);
     EVP_KDF_free(keys->hkdf);
     for (unsigned i = 0; i < keys->count; i++) {
         OPENSSL_cleanse(keys->list[i].bytes.ptr, keys->list[i].bytes.len);
@@ -197,6 +203,43 @@ static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SES
     return 1;
 }
 
+/* --- OpenSSL reads and writes the caller's buffers: its own would be two copies more --- */
+
+static int buffers_read(BIO *bio, char *to, size_t len, size_t *ret_read)
+{
+    struct span *in = &((struct peer_tls *)BIO_get_data(bio))->in;
+    *ret_read = min_u64(len, in->len);
+    if (*ret_read == 0)
+        return 0;
+    memcpy(to, in->ptr, *ret_read);
+    *in = span_of(in->ptr + *ret_read, in->len - *ret_read);
+    return 1;
+}
+
+static int buffers_write(BIO *bio, const char *from, size_t len, size_t *ret_written)
+{
+    buf_append(((struct peer_tls *)BIO_get_data(bio))->out, from, len);
+    *ret_written = len;
+    return 1;
+}
+
+static long buffers_control(BIO *bio, int command, long number, void *pointer)
+{
+    (void)bio;
+    (void)number;
+    (void)pointer;
+    return command == BIO_CTRL_FLUSH;
+}
+
+static BIO_METHOD *new_buffers(void)
+{
+    BIO_METHOD *method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "buffers");
+    ASSERT(method != NULL && BIO_meth_set_read_ex(method, buffers_read) == 1 &&
+           BIO_meth_set_write_ex(method, buffers_write) == 1 &&
+           BIO_meth_set_ctrl(method, buffers_control) == 1);
+    return method;
+}
+
 /* --- Connections --- */
 
 static struct peer_tls *new_connection(const struct peer_tls_keys *keys)
@@ -204,11 +247,11 @@ static struct peer_tls *new_connection(const struct peer_tls_keys *keys)
     struct peer_tls *tls = calloc(1, sizeof *tls);
     ASSERT(tls != NULL);
     *tls = (struct peer_tls){.keys = keys, .ssl = SSL_new(keys->ctx), .refusal = PEER_REFUSED_TLS};
-    BIO *in = BIO_new(BIO_s_mem()), *out = BIO_new(BIO_s_mem());
-    ASSERT(tls->ssl != NULL && in != NULL && out != NULL);
-    BIO_set_mem_eof_return(in, -1);
-    BIO_set_mem_eof_return(out, -1);
-    SSL_set_bio(tls->ssl, in, out);
+    BIO *bio = BIO_new(keys->buffers);
+    ASSERT(tls->ssl != NULL && bio != NULL);
+    BIO_set_data(bio, tls);
+    BIO_set_retry_read(bio); /* the only reason why it ever fails */
+    SSL_set_bio(tls->ssl, bio, bio);
     SSL_set_app_data(tls->ssl, tls);
     return tls;
 }
@@ -256,14 +299,6 @@ bool peer_tls_joins(const struct peer_tls *tls)
     return tls->joins;
 }
 
-/* What OpenSSL has written for the other side. */
-static void drain(struct peer_tls *tls, struct buf *out)
-{
-    BIO *from = SSL_get_wbio(tls->ssl);
-    int len = (int)BIO_ctrl_pending(from);
-    ASSERT(len == 0 || BIO_read(from, buf_extend(out, (size_t)len), len) == len);
-}
-
 /* SSL_get_error looks at what others left, too. To look is cheaper than to clear. */
 static void forget_errors(void)
 {
@@ -274,10 +309,9 @@ static void forget_errors(void)
 enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct buf *plain,
                                 struct buf *out)
 {
-    BIO *in = SSL_get_rbio(tls->ssl);
-    int len = (int)bytes.len, done = 1;
-    ASSERT(bytes.len <= INT32_MAX);
-    ASSERT(len == 0 || BIO_write(in, bytes.ptr, len) == len);
+    int done = 1;
+    tls->in = bytes;
+    tls->out = out;
     forget_errors();
     if (!tls->open) {
         tls->taken += bytes.len;
@@ -290,7 +324,7 @@ enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct 
             SSL_clear_mode(tls->ssl, SSL_MODE_RELEASE_BUFFERS);
     }
     /* OpenSSL doesn't read ahead, and each read takes a whole record. */
-    while (done == 1 && BIO_ctrl_pending(in) > 0) {
+    while (done == 1 && tls->in.len > 0) {
         size_t taken;
         uint8_t *to = buf_reserve(plain, RECORD_BYTES);
         done = SSL_read_ex(tls->ssl, to, RECORD_BYTES, &taken);
@@ -300,7 +334,6 @@ enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct 
     bool waits = done == 1 || SSL_get_error(tls->ssl, done) == SSL_ERROR_WANT_READ;
     if (done != 1)
         forget_errors();
-    drain(tls, out);
     if (tls->open)
         return waits ? PEER_OK : PEER_REFUSED_TLS;
     return !waits                                  ? tls->refusal
@@ -312,11 +345,11 @@ void peer_tls_give(struct peer_tls *tls, struct span plain, struct buf *out)
 {
     size_t given;
     ASSERT(tls->open);
+    tls->out = out;
     tls->given += plain.len;
     if (tls->given > tls->keys->key_bytes_max) {
         ASSERT(SSL_key_update(tls->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1);
         tls->given = plain.len;
     }
     ASSERT(SSL_write_ex(tls->ssl, plain.ptr, plain.len, &given) == 1 && given == plain.len);
-    drain(tls, out);
 }
