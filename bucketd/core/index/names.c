@@ -16,15 +16,16 @@ struct named {
     struct nidx_entry entry;
 };
 
-/* What is known of the names so far. Of list and texts, only what is used is written to. */
+/* What is known of the names so far. */
 struct names {
-    struct named list[NAMES_MAX];
     uint32_t count;
     uint32_t cells[CELLS]; /* by the name's hash: number + 1; 0: empty */
     size_t text_bytes;
-    uint8_t texts[NAMES_MAX * EVENT_NAME_LEN_MAX];
     bool too_many;
     uint64_t hash_seed, stretch_bytes;
+    /* Large, so only what is used is written to. All above begins with zeros. */
+    struct named list[NAMES_MAX];
+    uint8_t texts[NAMES_MAX * EVENT_NAME_LEN_MAX];
 };
 
 static enum err make_image(struct disk *disk, const struct format_salt *salt,
@@ -87,10 +88,7 @@ static enum err make_image(struct disk *disk, const struct format_salt *salt,
         return err;
     struct names *names = malloc(sizeof *names);
     ASSERT(names != NULL);
-    memset(names->cells, 0, sizeof names->cells);
-    names->count = 0;
-    names->text_bytes = 0;
-    names->too_many = false;
+    memset(names, 0, offsetof(struct names, list));
     uint64_t last = events.keys > 0 ? positions[events.keys - 1] : 0;
     names->hash_seed = events.hash_seed;
     names->stretch_bytes = last / NAMES_STRETCHES + 1;

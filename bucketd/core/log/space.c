@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-static bool may_try(struct wal *wal, const struct wal_space_job *job);
+static enum err await_space(struct wal *wal, const struct wal_space_job *job, uint64_t need);
 static void space_ahead(struct wal *wal, uint64_t need, bool awaited);
 static void space_spare(struct wal *wal, uint64_t need);
 static unsigned memory_used(const struct wal *wal);
@@ -40,11 +40,7 @@ enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room)
     }
     if (end > WAL_SEGMENT_BYTES_MAX)
         return ERR_FULL;
-    if (end <= wal->zeroed_end)
-        return ERR_OK;
-    if (may_try(wal, &wal->ahead))
-        space_ahead(wal, end, true);
-    return wal->disk_full ? ERR_FULL : ERR_AGAIN;
+    return end <= wal->zeroed_end ? ERR_OK : await_space(wal, &wal->ahead, end);
 }
 
 uint64_t wal_leave(struct wal *wal)
@@ -118,14 +114,19 @@ void wal_retry_space(struct wal *wal)
         wal->disk_full = false;
 }
 
-/* A job's end brings a turn, and in it the record may ask again. So on a full disk, records get one
- * job between two calls of wal_retry_space. */
-static bool may_try(struct wal *wal, const struct wal_space_job *job)
+/* A record needs space up to `need` in the job's file. The job's end brings a turn, and in it the
+ * record may ask again. So on a full disk, records get one job between two calls of
+ * wal_retry_space. */
+static enum err await_space(struct wal *wal, const struct wal_space_job *job, uint64_t need)
 {
-    if (job->running || (wal->disk_full && wal->tried))
-        return false;
-    wal->tried = wal->disk_full;
-    return true;
+    if (!job->running && !(wal->disk_full && wal->tried)) {
+        wal->tried = wal->disk_full;
+        if (job == &wal->ahead)
+            space_ahead(wal, need, true);
+        else
+            space_spare(wal, need);
+    }
+    return wal->disk_full ? ERR_FULL : ERR_AGAIN;
 }
 
 /* awaited: a record waits for the space up to `need`. It fills that itself, so nothing is gained by
@@ -194,16 +195,10 @@ static enum err space_roll(struct wal *wal, uint64_t bound)
     bool changing = wal->ahead.running || (wal->flushing && wal->flush.roll != NULL);
     if (changing)
         return wal->disk_full ? ERR_FULL : ERR_AGAIN;
-    if (!wal->sealed && footer_end > wal->zeroed_end) {
-        if (may_try(wal, &wal->ahead))
-            space_ahead(wal, footer_end, true);
-        return wal->disk_full ? ERR_FULL : ERR_AGAIN;
-    }
-    if (wal->spare_job.running || wal->spare.log == NULL || wal->spare_zeroed < need) {
-        if (may_try(wal, &wal->spare_job))
-            space_spare(wal, need);
-        return wal->disk_full ? ERR_FULL : ERR_AGAIN;
-    }
+    if (!wal->sealed && footer_end > wal->zeroed_end)
+        return await_space(wal, &wal->ahead, footer_end);
+    if (wal->spare_job.running || wal->spare.log == NULL || wal->spare_zeroed < need)
+        return await_space(wal, &wal->spare_job, need);
     roll(wal);
     return ERR_OK;
 }

@@ -370,8 +370,8 @@ uint64_t members_quorum_until(const struct raft *raft);
 bool members_quorum_heard(const struct raft *raft, uint64_t now);
 /* What this replica tells the peer of the peer's log. */
 enum log_verdict members_judge(const struct raft *raft, const struct peer *peer);
-/* What a peer tells of this replica's log in a tick, knowing this process. */
-/* True: this copy is let go. */
+/* What a peer tells of this replica's log in a tick, knowing this process. True: this copy is let
+ * go. */
 bool members_on_verdict(struct raft *raft, const struct msg_tick *tick);
 /* This log isn't the group's: no votes, no entries, no reads, until it may be set aside. */
 void members_disown(struct raft *raft, const char *why);
