@@ -191,6 +191,27 @@ START_TEST(three_voters_never_become_fewer)
 }
 END_TEST
 
+/* Alone, the leader would acknowledge appends that are on one disk. */
+START_TEST(the_second_of_two_voters_stays_until_a_third_votes)
+{
+    struct group_world *group = group_new(MS);
+    uint32_t leader = group_leader(group), second = (leader + 1) % 3, lost = (leader + 2) % 3;
+    uint32_t two = 1u << leader | 1u << second;
+    group->nodes[lost].listed = true;
+    group_restart(group, lost, mem_disk_new());
+    for (uint32_t node = 0; node < GROUP_NODES; node++)
+        tell(group, node, two | 0x8, (struct msg_wanted){0});
+    await_voters(group, two);
+    group->nodes[second].bucket->raft->gives_up = "its log can't be repaired";
+    group_run(group, 10 * SECOND, MS);
+    ck_assert_uint_eq(voters(group), two);
+    ck_assert_uint_eq(group->nodes[second].starts, 1);
+    want(group, two | 0x8);
+    await_voters(group, 1u << leader | 0x8);
+    group_free(group);
+}
+END_TEST
+
 /* A tick of node 7 that echoes the newest one of this node. */
 static void judge(struct group_world *group, uint32_t node, uint64_t term, enum log_verdict verdict)
 {
@@ -365,6 +386,7 @@ int main(void)
     tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
     tcase_add_test(tc, of_the_most_voters_one_goes_first);
     tcase_add_test(tc, three_voters_never_become_fewer);
+    tcase_add_test(tc, the_second_of_two_voters_stays_until_a_third_votes);
     tcase_add_test(tc, a_copy_goes_only_on_current_word_and_with_its_own);
     tcase_add_test(tc, a_copy_that_still_leads_answers_what_waits_and_goes);
     tcase_add_test(tc, guests_take_no_place_that_is_needed);
