@@ -209,7 +209,6 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
     netd->has_rules =
         retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
     uv_idle_init(loop, &netd->awake);
-    netd->awake.data = netd;
     uv_timer_init(loop, &netd->tick);
     netd->tick.data = netd;
     uv_timer_start(&netd->tick, on_tick, TICK_MS, TICK_MS);
@@ -327,25 +326,25 @@ static void end_turn(void *ctx)
         clients_write(clients, dirty);
     } while (clients->dirty != NULL);
     send_calls(netd);
-    if (router_is_gathering(netd->services.router))
-        uv_idle_start(&netd->awake, stay_awake);
     leave_if_quiet(netd);
     uint64_t format = netd->child != NULL ? formats_take_question(&netd->services.formats) : 0;
     if (format != 0)
         child_need_format(netd->child, format);
     if (netd->child != NULL)
         child_flush(netd->child);
+    if (router_is_gathering(netd->services.router)) {
+        uv_idle_start(&netd->awake, stay_awake);
+        sched_yield(); /* those who are waited for may need this processor */
+    } else {
+        uv_idle_stop(&netd->awake);
+    }
 }
 
 /* While this is started, the loop looks for events, but doesn't sleep: its timers count
- * milliseconds. Those who are waited for may need this processor. */
+ * milliseconds. */
 static void stay_awake(uv_idle_t *awake)
 {
-    const struct netd *netd = awake->data;
-    if (router_is_gathering(netd->services.router))
-        sched_yield();
-    else
-        uv_idle_stop(awake);
+    (void)awake;
 }
 
 /* Calls leave before answers to clients: buckets and nodes work while those are written. */

@@ -1,15 +1,9 @@
-/* Before the loop waits and after it, what has happened is worked off. */
+/* Before the loop waits, what has happened is worked off. */
 #include "proto/turns.h"
 
 static void on_prepare(uv_prepare_t *prepare)
 {
     struct turns *turns = prepare->data;
-    turns->end_turn(turns->ctx);
-}
-
-static void on_check(uv_check_t *check)
-{
-    struct turns *turns = check->data;
     turns->end_turn(turns->ctx);
 }
 
@@ -24,12 +18,8 @@ void turns_start(struct turns *turns, uv_loop_t *loop, void (*end_turn)(void *ct
     turns->ctx = ctx;
     uv_timer_init(loop, &turns->timer);
     uv_prepare_init(loop, &turns->prepare);
-    uv_check_init(loop, &turns->check);
-    turns->prepare.data = turns->check.data = turns;
-    /* libuv runs timers before it waits, and all other callbacks after it: without the first of
-     * these, the loop would wait while there is work that a timer has left. */
+    turns->prepare.data = turns;
     uv_prepare_start(&turns->prepare, on_prepare);
-    uv_check_start(&turns->check, on_check);
 }
 
 void turns_set_wait(struct turns *turns, uint64_t ms)
