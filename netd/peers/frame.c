@@ -11,9 +11,7 @@
 #include "common/assert.h"
 
 #define MAGIC 0x50424453u /* "SDBP" */
-/* Below it compressing saves no packet worth the time. */
-#define COMPRESS_BYTES_MIN 4096u
-#define KEY_BYTES          32u
+#define KEY_BYTES 32u
 
 struct peer_key {
     EVP_MAC_CTX *ctx;
@@ -128,7 +126,7 @@ size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struc
     own.flags |= key == NULL ? PEER_TLS : 0;
     uint8_t *at = to + PEER_HEAD_BYTES;
     int packed = 0;
-    if (body.len >= COMPRESS_BYTES_MIN)
+    if ((head->flags & PEER_LZ4) != 0)
         packed = LZ4_compress_default((const char *)body.ptr, (char *)at, (int)body.len,
                                       (int)(body.len - body.len / 8));
     if (packed > 0) {

@@ -75,8 +75,8 @@ uint64_t peer_key_number(struct span secret, const char *label, struct span cont
 
 /* Writes a frame of `body` (PEER_BODY_BYTES_MAX at most) to `to`, which has room for
  * peer_frame_bytes_max(body.len), and returns its length. `key` NULL: for a TLS connection.
- * Version, raw_bytes and PEER_LZ4 are set here: a body above 4 KiB is compressed where that saves
- * an eighth. */
+ * Version and raw_bytes are set here. With PEER_LZ4 the body is compressed, if that saves an
+ * eighth; else the frame doesn't get that flag. */
 size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struct span body,
                        uint8_t *to);
 static inline size_t peer_frame_bytes_max(size_t body_len)

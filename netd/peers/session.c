@@ -6,6 +6,12 @@
 #include "common/assert.h"
 #include "common/data_format.h"
 
+/* Below it compressing saves no packet worth the time. */
+#define COMPRESS_BYTES_MIN 4096u
+/* Behind a frame of which lz4 saves less than a quarter, so many large ones aren't tried: their
+ * events are compressed already, or encrypted. */
+#define AS_THEY_ARE 15u
+
 #define VERSION_LEN_MAX 48u
 
 static enum peer_refusal check_number(const struct peer_session *session,
@@ -49,7 +55,14 @@ size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t
     struct peer_head head = head_of(session);
     head.to_boot = session->boot;
     head.session = session->id_out;
-    return peer_frame_seal(&head, session->key_out, body, to);
+    if (body.len >= COMPRESS_BYTES_MIN && session->as_they_are > 0)
+        session->as_they_are--;
+    else if (body.len >= COMPRESS_BYTES_MIN)
+        head.flags = PEER_LZ4;
+    size_t len = peer_frame_seal(&head, session->key_out, body, to);
+    if (head.flags == PEER_LZ4 && len > body.len - body.len / 4)
+        session->as_they_are = AS_THEY_ARE;
+    return len;
 }
 
 size_t peer_session_seal_hello(struct peer_session *session, bool tls,

@@ -57,6 +57,7 @@ struct peer_session {
     struct uuid heard_nonce;    /* of its last hello; zero: none yet */
     uint64_t sent;              /* number of the last frame made for it */
     uint64_t boot, number;      /* of the last frame believed */
+    unsigned as_they_are;       /* so many large frames go without lz4 before the next try */
     bool open;
     struct uuid peer_nonce; /* from here on: of the open session; its boot is `boot` */
     bool tls;

@@ -1,6 +1,7 @@
 /* Connections made to this node: strangers until they prove to be peers. */
 #include "netd/peers/wire.h"
 
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <sys/random.h>
 
@@ -25,6 +26,8 @@
 #define READ_KEEP_BYTES (256u << 10)
 /* Bytes that nobody acknowledges for so long mean that the connection is dead. */
 #define USER_TIMEOUT_MS_MIN 2000u
+/* Half the time for which Linux delays an acknowledgement at least. */
+#define BUSY_MS 20u
 
 struct peer_source {
     struct peer_wire *wire;
@@ -32,7 +35,8 @@ struct peer_source {
     enum standing standing;
     uv_tcp_t tcp;
     uint64_t since_ms; /* of its standing */
-    bool closing, vouched;
+    uint64_t read_ms;  /* of the last read */
+    bool closing, vouched, busy;
     bool looked;          /* at the first bytes */
     struct peer_tls *tls; /* NULL: plain */
     struct buf in;        /* frames */
@@ -49,6 +53,7 @@ static void rise(struct peer_source *source, enum standing standing);
 static void make_place(struct peer_wire *wire);
 static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf);
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
+static void delay_acks(struct peer_source *source);
 static bool look(struct peer_source *source);
 static bool take_sealed(struct peer_source *source, struct span bytes);
 static bool take_frames(struct peer_source *source);
@@ -323,6 +328,22 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
     }
     if (!go_on || !take_frames(source))
         close_source(source);
+    else if (source->standing == SOURCE_BELIEVED)
+        delay_acks(source);
+}
+
+/* Nothing is sent on this connection, so Linux acknowledges each frame with a packet of its own,
+ * before the read returns. While frames come quickly, it is told to do that for every second one.
+ * It forgets that after a pause. */
+static void delay_acks(struct peer_source *source)
+{
+    uint64_t now_ms = uv_now(source->wire->loop);
+    bool busy = now_ms - source->read_ms < BUSY_MS;
+    int fd, quick = 0;
+    if (busy && !source->busy && uv_fileno((uv_handle_t *)&source->tcp, &fd) == 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &quick, sizeof quick);
+    source->busy = busy;
+    source->read_ms = now_ms;
 }
 
 static bool look(struct peer_source *source)

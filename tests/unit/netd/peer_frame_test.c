@@ -14,6 +14,7 @@ static uint8_t body[PEER_BODY_BYTES_MAX];
 
 static const struct peer_head head = {
     .cluster_id = {{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}},
+    .flags = PEER_LZ4,
     .from_node = 1,
     .to_node = 2,
     .from_boot = 0x1122334455667788,
@@ -52,7 +53,7 @@ static enum peer_refusal open_frame(struct span bytes, struct span *ret_body)
 START_TEST(what_is_sealed_opens)
 {
     static const size_t sizes[] = {
-        1, 2, 100, 4095, 4096, 4097, 65536, 200000, PEER_BODY_BYTES_MAX - 1, PEER_BODY_BYTES_MAX};
+        1, 2, 15, 4095, 4096, 4097, 65536, 200000, PEER_BODY_BYTES_MAX - 1, PEER_BODY_BYTES_MAX};
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
         for (int noise = 0; noise < 2; noise++) {
             struct span given = fill(sizes[i], noise == 1), got;
@@ -60,7 +61,7 @@ START_TEST(what_is_sealed_opens)
             struct peer_head back;
             ck_assert_uint_le(len, peer_frame_bytes_max(given.len));
             ck_assert_int_eq(peer_frame_head(span_of(frame, len), &back), PEER_OK);
-            bool shorter = noise == 0 && given.len >= 4096;
+            bool shorter = noise == 0 && given.len > 15;
             ck_assert_uint_eq(back.flags, shorter ? PEER_LZ4 : 0);
             ck_assert_uint_eq(back.version, PEER_FRAME_VERSION);
             ck_assert(uuid_equal(&back.cluster_id, &head.cluster_id));

@@ -555,6 +555,24 @@ START_TEST(who_knows_the_secret_may_vouch)
 }
 END_TEST
 
+static bool is_compressed(size_t len, bool noise)
+{
+    uint8_t body[FRAME_MAX], frame[2 * FRAME_MAX];
+    for (size_t i = 0; i < len; i++)
+        body[i] = noise ? (uint8_t)prng_next(&a.prng) : 'x';
+    return peer_session_seal(&a.session, span_of(body, len), frame) < len;
+}
+
+START_TEST(lz4_rests_behind_a_frame_that_stays_large)
+{
+    shake_hands(&a, &b);
+    ck_assert(is_compressed(4096, false) && !is_compressed(4096, true));
+    for (int large = 0; large < 15; large++)
+        ck_assert(!is_compressed(4095, false) && !is_compressed(4096, false));
+    ck_assert(is_compressed(4096, false) && is_compressed(4096, false));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("peer_session");
@@ -577,5 +595,6 @@ int main(void)
     tcase_add_test(tcase, a_program_that_does_not_know_the_data_is_refused);
     tcase_add_test(tcase, a_program_that_cannot_be_told_hears_no_echo);
     tcase_add_test(tcase, who_knows_the_secret_may_vouch);
+    tcase_add_test(tcase, lz4_rests_behind_a_frame_that_stays_large);
     return run_case(tcase);
 }
