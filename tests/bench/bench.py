@@ -18,8 +18,8 @@ sys.path.insert(0, ROOT)
 from tests.bench import flat, own, plot, report  # noqa: E402
 from tests.bench.perf import Profile  # noqa: E402
 from tests.bench.rivals import PostgreSQL, UmaDB  # noqa: E402
-from tests.bench.stores import (Commands, Redis, SierraDB, cpu_seconds, disk_probe, hop_probe,  # noqa: E402
-                                other_build, settle)
+from tests.bench.stores import (Commands, Redis, RespStore, SierraDB, cpu_seconds, disk_probe,  # noqa: E402
+                                hop_probe, other_build, settle)
 
 STORES = {store.name: store for store in (SierraDB, Redis, UmaDB, PostgreSQL)}
 
@@ -59,7 +59,7 @@ class Bench:
         """A server in a new folder; of those that run at a time, each has a port of its own."""
         self.opened += 1
         if store is Before:
-            options["node_build"] = other_build(self.options.before)
+            options["node_build"] = self.options.before_build
         if issubclass(store, SierraDB):
             options["config"] = {**dict(self.options.set), **options.get("config", {})}
         return store(os.path.join(self.folder, f"{store.name}-{self.opened}"), self.options.port + self.opened % 8,
@@ -75,9 +75,9 @@ class Bench:
         """One row of one server; None if it can't do that."""
         profile = self.options.perf and isinstance(store, SierraDB)
         before = cpu_seconds(store.pid)
-        is_short = self.options.append_ms and method == "append" and isinstance(store, (SierraDB, Redis))
+        seconds = self.options.seconds / self.options.slices if isinstance(store, RespStore) else self.options.seconds
         with Profile(store.node, row, self.folder) if profile else contextlib.nullcontext():
-            result = getattr(store, method)(*args, self.options.append_ms / 1000 if is_short else self.options.seconds)
+            result = getattr(store, method)(*args, seconds)
         if result:
             result["cpu_us"] = (cpu_seconds(store.pid) - before) * 1e6 / result["done"]
             self.record(row, "appends/s" if method == "append" else "events/s", store, result)
@@ -86,7 +86,9 @@ class Bench:
 
 
 def compare(bench, stores):
-    """All rows, each with all servers in turn."""
+    """All rows, each with all servers in turn. The clients of the others count whole seconds: they have no slices."""
+    sliced = [store for store in stores if isinstance(store, RespStore)]
+    whole = [store for store in stores if store not in sliced]
     for rows, prepare in (APPENDS, lambda store: store.append(4, 1, 1)), (READS, lambda store: store.fill()):
         rows = [row for row in rows if bench.wanted(row[0])]
         for store in stores if rows else ():
@@ -95,7 +97,10 @@ def compare(bench, stores):
             settle(store)
         for number in range(bench.options.rounds):
             for row in rows:
-                for store in stores if number % 2 == 0 else stores[::-1]:
+                for part in range(bench.options.slices):
+                    for store in sliced if (number + part) % 2 == 0 else sliced[::-1]:
+                        bench.measure(store, *row)
+                for store in whole:
                     bench.measure(store, *row)
 
 
@@ -120,9 +125,9 @@ def arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
     parser.add_argument("--seconds", type=int, default=1, help="for each row of each server in a round; default 1")
-    parser.add_argument("--append-ms", type=int, metavar="MS",
-                        help="in place of --seconds for the appends of SierraDB and Redis: many short rounds tell a "
-                             "small difference better than a few long ones")
+    parser.add_argument("--slices", type=int, default=5,
+                        help="SierraDB and Redis take turns so often within these seconds, because a machine's speed "
+                             "changes; default 5")
     parser.add_argument("--only", action="append", metavar="TEXT",
                         help="rows whose name holds TEXT; may be repeated")
     parser.add_argument("--stores", default=",".join(STORES), metavar="NAMES", help="default: %(default)s")
@@ -188,7 +193,7 @@ def run(bench):
 
 def main():
     options = arguments()
-    other_build(options.before)  # before the machine is looked at
+    options.before_build = other_build(options.before)  # before the machine is looked at
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=options.folder or ROOT) as folder:
         os.chmod(folder, 0o711)  # PostgreSQL runs as another user
         results = {"about": about(options), "disk": disk_probe(options.build, folder),

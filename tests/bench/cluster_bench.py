@@ -17,11 +17,12 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [ROOT, os.path.join(ROOT, "tests"), os.path.join(ROOT, "tests", "cluster")]
 
+from doc_tables import replace_table  # noqa: E402
 from network import Loopback  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from support.node import build_dir, first_port  # noqa: E402
-from tests.bench.report import print_table  # noqa: E402
-from tests.bench.stores import Commands, bench_load, other_build  # noqa: E402
+from tests.bench.report import paired, print_table  # noqa: E402
+from tests.bench.stores import Commands, as_time, bench_load, other_build  # noqa: E402
 
 # name: connections, in flight on each
 APPENDS = {"1 connection": (1, 1), "50 connections": (50, 1), "50 connections, 16 in flight each": (50, 16),
@@ -44,37 +45,39 @@ class Size:
         with tempfile.TemporaryDirectory(dir=self.folder) as folder, Cluster(
                 Loopback(self.count, port), folder, CONFIG | dict(self.options.set), self.build) as self.cluster:
             self.cluster.start()
-            self.append(10, 1, 1)
+            for part in range(self.count):
+                self.append(part, 10, 1, 0.1)
             yield
 
-    def measure(self, number, case):
+    def measure(self, part, case):
         before = sent_bytes(self.cluster)
-        result = self.append(*APPENDS[case], self.options.seconds)
+        result = self.append(part, *APPENDS[case], self.options.seconds / self.options.slices)
         result["peer_bytes"] = (sent_bytes(self.cluster) - before) / result["done"]
         self.results[case].append(result)
-        print(f"  round {number}, {self.name}, {case}: {result['rate']:,.0f}/s, p99 {result['p99_ms']:.2f} ms",
+        print(f"  {self.name}, {case}: {result['rate']:,.0f}/s, p99 {result['p99_ms']:.2f} ms",
               file=sys.stderr, flush=True)
 
-    def append(self, connections, in_flight, seconds):
-        """Means of all nodes."""
-        results = [bench_load(self.options.build, "requests", node.port, self.commands.append, connections, in_flight,
-                              f"{round(seconds * 1000 / self.count)}ms") for node in self.cluster.nodes]
-        means = {key: statistics.mean(result[key] for result in results) for key in ("rate", "p50_ms", "p99_ms")}
-        return means | {"done": sum(result["done"] for result in results)}
+    def append(self, part, connections, in_flight, seconds):
+        return bench_load(self.options.build, "requests", self.cluster.nodes[part % self.count].port,
+                          self.commands.append, connections, in_flight, as_time(seconds))
 
     def median(self, case, key):
         return statistics.median(result[key] for result in self.results[case])
 
+    def times(self, other, case):
+        return paired(*([result["rate"] for result in size.results[case]] for size in (self, other)))
 
-def run_round(number, sizes, port):
-    """All run side by side, and are measured one after the other, row by row."""
+
+def run_round(number, sizes, port, slices):
+    """All run side by side, and are measured one after the other, row by row and slice by slice."""
     sizes = sizes if number % 2 else sizes[::-1]
     with contextlib.ExitStack() as stack:
         for place, size in enumerate(sizes):
             stack.enter_context(size.running(port + 2 * max(size.count for size in sizes) * place))
         for case in sizes[0].results:
-            for size in sizes:
-                size.measure(number, case)
+            for part in range(slices):
+                for size in sizes if part % 2 else sizes[::-1]:
+                    size.measure(part, case)
 
 
 def sent_bytes(cluster):
@@ -91,6 +94,10 @@ def main():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
     parser.add_argument("--seconds", type=float, default=2, help="for each row in a round; default 2")
+    parser.add_argument("--slices", type=int, default=12,
+                        help="all take turns so often within these seconds, each time at the next node; default 12")
+    parser.add_argument("--publish", action="store_true",
+                        help="put the table into docs/performance.md; that has --before 0.1.0")
     parser.add_argument("--only", action="append", metavar="TEXT", help="cases whose name holds TEXT; may be repeated")
     parser.add_argument("--nodes", type=int, default=3, help="default 3")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
@@ -109,17 +116,20 @@ def main():
         kinds += [("before", options.nodes, options.before)] if options.before else []
         one, many, *before = sizes = [Size(options, folder, commands, *kind) for kind in kinds]
         for number in range(1, options.rounds + 1):
-            run_round(number, sizes, options.port)
-    table = [["appends/s", one.name, many.name, "ratio", "1 node p50 ms", "p99 ms", f"{many.name} p50 ms", "p99 ms",
-              "peer bytes/event", *(["before", "/before"] if before else [])]]
+            run_round(number, sizes, options.port, options.slices)
+    table = [["appends/s", one.name, many.name, f"{many.name}: p50 / p99", "bytes between nodes for each event",
+              *(["× before"] if before else [])]]
     for case in one.results:
-        rates = [size.median(case, "rate") for size in sizes]
-        table.append([case, *(f"{rate:,.0f}" for rate in rates[:2]), f"{rates[1] / rates[0]:.2f}",
-                      *(f"{size.median(case, key):.2f}" for size in (one, many) for key in ("p50_ms", "p99_ms")),
-                      f"{many.median(case, 'peer_bytes'):,.0f}",
-                      *([f"{rates[2]:,.0f}", f"{rates[1] / rates[2]:.2f}"] if before else [])])
+        table.append([case, *(f"{size.median(case, 'rate'):,.0f}" for size in (one, many)),
+                      f"{many.median(case, 'p50_ms'):.2f} / {many.median(case, 'p99_ms'):.2f} ms",
+                      f"{many.median(case, 'peer_bytes'):,.0f}", *(f"{many.times(size, case):.2f}" for size in before)])
     print()
     print_table(table)
+    if options.publish:
+        lines = [f"| {' | '.join(line)} |" for line in table]
+        replace_table("docs/performance.md", "cluster", [
+            f"{time.strftime('%Y-%m-%d')}, {os.cpu_count()} processors, medians of {options.rounds} rounds:", "",
+            lines[0], "|---" * len(table[0]) + "|", *lines[1:]])
 
 
 if __name__ == "__main__":

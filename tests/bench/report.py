@@ -8,10 +8,11 @@ LOWER_IS_BETTER = {"ms", "µs", "bytes", "MiB"}
 
 
 def medians(rows):
-    """Of all rounds."""
+    """Of all rounds; `rates` are the single figures, in their order."""
     return {row: {"unit": found["unit"], "stores": {
         store: {key: statistics.median(result[key] for result in results)
                 for key in ("rate", "p50_ms", "p99_ms") if key in results[0]}
+        | {"rates": [result["rate"] for result in results]}
         for store, results in found["stores"].items()}} for row, found in rows.items()}
 
 
@@ -37,10 +38,18 @@ def stores_of(results):
     return list(dict.fromkeys(store for row in results["rows"].values() for store in row["stores"]))
 
 
-def ratio(row, store, other, key="rate"):
+def paired(ours, theirs):
+    """The median ratio of figures that were measured one behind the other."""
+    return statistics.median(our / their for our, their in zip(ours, theirs, strict=True))
+
+
+def ratio(row, store, other):
     """How often `other`'s figure goes into that of `store`; "" if one of them has none."""
-    values = [row["stores"].get(name, {}).get(key) for name in (store, other)]
-    return f"{values[0] / values[1]:.2f}" if all(values) else ""
+    ours, theirs = (row["stores"].get(name) for name in (store, other))
+    if not ours or not theirs:
+        return ""
+    in_pairs = len(ours["rates"]) == len(theirs["rates"]) and all(theirs["rates"])
+    return f"{paired(ours['rates'], theirs['rates']) if in_pairs else ours['rate'] / theirs['rate']:.2f}"
 
 
 def print_head(results):

@@ -63,6 +63,11 @@ def bench_load(build, *words):
             "p99_ms": result["p99_us"] / 1000}
 
 
+def as_time(seconds):
+    """For bench-load."""
+    return f"{round(seconds * 1000)}ms"
+
+
 def other_build(text):
     """What --before names: a build directory, or the released version, which is built if need be."""
     return released.build(optimised=True) if text == released.VERSION else text
@@ -189,7 +194,7 @@ class RespStore(Store):
         return bench_load(self.build, "requests", self.port, path, connections, pipeline, count)
 
     def append(self, writers, in_flight, seconds):
-        return self.requests(self.commands.append, writers, in_flight, f"{round(seconds * 1000)}ms")
+        return self.requests(self.commands.append, writers, in_flight, as_time(seconds))
 
     def append_events(self, count):
         """Many at a time."""
@@ -204,7 +209,7 @@ class RespStore(Store):
         self.requests(self.commands.streams, 16, 10, READ_STREAMS)  # so that the first round is like the others
 
     def read_streams(self, readers, seconds):
-        return times(self.requests(self.commands.streams, readers, 1, f"{seconds}s"), STREAM_EVENTS)
+        return times(self.requests(self.commands.streams, readers, 1, as_time(seconds)), STREAM_EVENTS)
 
 
 class Redis(RespStore):
@@ -266,4 +271,4 @@ class SierraDB(RespStore):
                                  for start, number in sorted(starts)))
 
     def read_all(self, readers, seconds):
-        return times(self.requests(self.chunks, readers, 1, f"{seconds}s"), CHUNK)
+        return times(self.requests(self.chunks, readers, 1, as_time(seconds)), CHUNK)
