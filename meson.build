@@ -19,6 +19,15 @@ if get_option('fuzz') # libraries report their coverage; the targets bring libFu
   add_project_link_arguments('-fsanitize=fuzzer-no-link', language: 'c')
 endif
 
+# netd and bucketd are optimised as whole programs: a process that wakes up finds little of its code in the processor's
+# caches, and so it needs less of it. Objects have plain code, too, so that all other programs are linked quickly.
+whole_program = []
+if cc.get_id() == 'gcc' and get_option('optimization') in ['2', '3'] and not get_option('b_lto')
+  add_project_arguments('-flto', '-ffat-lto-objects', '-fno-plt', language: 'c')
+  add_project_link_arguments('-fno-lto', language: 'c')
+  whole_program = ['-flto', '-flto=auto'] # only the first takes -fno-lto back
+endif
+
 nng = cc.find_library('nng')
 msgpack = dependency('msgpack-c', 'msgpack') # Debian 13 and 12
 uv = dependency('libuv')

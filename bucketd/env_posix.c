@@ -1,4 +1,5 @@
-/* struct env over libuv: jobs go to its thread pool and come back as events of the loop. */
+/* struct env over libuv: jobs go to its thread pool and come back as events of the loop. Flushes go
+ * to a thread of their own. */
 #include "bucketd/env_posix.h"
 
 #include <errno.h>
@@ -109,8 +110,24 @@ static void job_ran(uv_work_t *work, int status)
     job->done(job);
 }
 
-bool env_posix_do_jobs(struct env_posix *env)
+static bool end_flush(struct env_posix *env, bool awaited)
 {
+    struct job *job = flusher_take(&env->flusher, awaited);
+    if (job != NULL)
+        job->done(job);
+    return job != NULL;
+}
+
+void env_posix_begin_step(struct env_posix *env)
+{
+    (void)end_flush(env, false);
+}
+
+bool env_posix_do_jobs(struct env_posix *env, bool flush_awaited)
+{
+    struct job_list *flushes = &env->lanes[JOB_FLUSH].waiting;
+    if (env->flusher.job == NULL && flushes->first != NULL)
+        flusher_start(&env->flusher, take_first(flushes));
     for (unsigned kind = 0; kind < JOB_KINDS; kind++)
         start_waiting(env, &env->lanes[kind]);
     struct job *job;
@@ -121,7 +138,7 @@ bool env_posix_do_jobs(struct env_posix *env)
         job->work(job, env->env.disk);
         job->done(job);
     }
-    return any;
+    return any || end_flush(env, flush_awaited);
 }
 
 static struct buf *posix_outbox(struct env *env, uint32_t link)
@@ -167,10 +184,16 @@ void env_posix_init(struct env_posix *env, uv_loop_t *loop, struct disk *disk,
         .lanes = {[JOB_READ] = {.threads = read_threads},
                   [JOB_BUILD] = {.threads = build_threads},
                   [JOB_SPACE] = {.threads = 1},
-                  [JOB_FLUSH] = {.threads = 1}},
+                  [JOB_FLUSH] = {.threads = 0}}, /* none of the pool */
     };
+    flusher_init(&env->flusher, loop, disk);
     /* libuv reads it when the first job comes. */
     char threads[16];
-    snprintf(threads, sizeof threads, "%u", read_threads + build_threads + 2);
+    snprintf(threads, sizeof threads, "%u", read_threads + build_threads + 1);
     ASSERT(setenv("UV_THREADPOOL_SIZE", threads, 1) == 0);
+}
+
+void env_posix_release(struct env_posix *env)
+{
+    flusher_release(&env->flusher);
 }

@@ -360,10 +360,11 @@ static void end_turn(void *ctx)
 {
     struct daemon *d = ctx;
     uint64_t next_ns;
+    env_posix_begin_step(&d->env);
     do {
         next_ns = bucket_turn(d->bucket);
         send_packed(d);
-    } while (env_posix_do_jobs(&d->env));
+    } while (env_posix_do_jobs(&d->env, bucket_awaits_flush(d->bucket)));
     uint64_t now_ns = uv_hrtime();
     uint64_t wait_ns = next_ns > now_ns ? next_ns - now_ns : 0;
     turns_set_wait(&d->turns,

@@ -45,7 +45,9 @@ INSTRUMENTATION = re.compile(r"_*(asan|odr_asan|ubsan|sanitizer|sancov|llvm|gcov
 
 def symbols(program, library):
     """Yields object file, name, nm's class letter and section of each symbol of an archive."""
-    result = subprocess.run([program, "-f", "sysv", library], capture_output=True, text=True, check=False)
+    # With a target, nm reads the machine code of objects that were compiled for link-time optimisation, too.
+    result = subprocess.run([program, "--target=elf64-little", "-f", "sysv", library], capture_output=True, text=True,
+                            check=False)
     if result.returncode != 0:
         sys.exit(f"{program} {library}: {result.stderr.strip()}")
     member = ""

@@ -555,7 +555,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
 {
     struct bucket *bucket = ctx;
     bucket->flushed_ns = bucket->env->ops->now_ns(bucket->env);
-    bucket->flush_took_ns = bucket->flushed_ns - bucket->flush_started_ns;
+    bucket->flush_took_ns = wal_flush_ended_ns(bucket->wal) - bucket->flush_started_ns;
     histogram_add(&bucket->stats.syncs, bucket->flush_took_ns, 1);
     bucket->stats.flushes++;
     bucket->stats.flushed_bytes += written.len;

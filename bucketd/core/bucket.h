@@ -107,6 +107,9 @@ uint64_t bucket_turn(struct bucket *bucket);
 /* Takes no more requests: they are left unanswered, and sent again to the next incarnation. What
  * is in flight goes on. */
 void bucket_stop(struct bucket *bucket);
+/* After a turn: whether the end of the running flush needs a turn at once. If not, it may wait for
+ * the next turn, which another replica's answer or the wanted time brings. */
+bool bucket_awaits_flush(const struct bucket *bucket);
 /* Nothing in flight: no job runs, no answer is owed. */
 bool bucket_idle(const struct bucket *bucket);
 

@@ -94,7 +94,7 @@ struct env {
 };
 
 struct env_ops {
-    /* Monotonic time in nanoseconds; drives timers only. */
+    /* Monotonic time in nanoseconds; drives timers only. Jobs may ask for it, too. */
     uint64_t (*now_ns)(struct env *);
     /* The clock, in milliseconds since the epoch. It may jump. */
     uint64_t (*clock_ms)(struct env *);

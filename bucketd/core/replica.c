@@ -70,6 +70,11 @@ void replica_commit(struct bucket *bucket, uint64_t now, uint64_t idx, struct ls
     answers_send(&bucket->events.answers, &bucket->events.answers.appends);
 }
 
+bool bucket_awaits_flush(const struct bucket *bucket)
+{
+    return bucket->stopping || wal_pending(bucket->wal) || !raft_awaits_others(bucket->raft);
+}
+
 static bool has_room(void *ctx)
 {
     const struct bucket *bucket = ctx;

@@ -101,6 +101,7 @@ unit_tests = [
       [bucket_core_lib, proto_lib, common_lib]],
   ['names', ['bucketd/names_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['flusher', ['bucketd/flusher_test.c', '../../bucketd/flusher.c'], [common_lib]],
   ['holes', ['bucketd/holes_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['deletion', ['bucketd/deletion_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
@@ -134,7 +135,7 @@ endforeach
 # Real threads and files; a build with -Db_sanitize=thread is what it is for.
 test('threads', executable('threads_test',
     'bucketd/threads_test.c', '../../bucketd/disk_direct.c', '../../bucketd/disk_posix.c',
-    '../../bucketd/env_posix.c',
+    '../../bucketd/env_posix.c', '../../bucketd/flusher.c',
     include_directories: root, link_with: [bucket_core_lib, proto_lib, common_lib],
     dependencies: [uv, threads, lz4, xxhash, isal, crypto, msgpack]),
   suite: 'unit', timeout: 300)

@@ -321,6 +321,8 @@ void wal_on_resized(struct wal *wal, uint64_t bytes_before, uint64_t bytes);
 /* Something waits to be flushed. */
 bool wal_pending(const struct wal *wal);
 bool wal_flushing(const struct wal *wal);
+/* In on_durable, which may be called later: when the disk had done its work. */
+uint64_t wal_flush_ended_ns(const struct wal *wal);
 /* Starts the flush of the open group if none is running and there is something to flush. */
 void wal_flush(struct wal *wal);
 /* Whether the next flushes should be done in the core's thread (struct job, brief). */

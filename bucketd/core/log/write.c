@@ -16,6 +16,11 @@ void wal_set_brief(struct wal *wal, bool brief)
     wal->brief = brief;
 }
 
+uint64_t wal_flush_ended_ns(const struct wal *wal)
+{
+    return wal->flush.ended_ns;
+}
+
 bool wal_flush_witness(struct wal *wal)
 {
     bool room = wal->head.offset + WAL_RESERVE_BYTES <= wal->zeroed_end;
@@ -72,6 +77,7 @@ static void flush_work(struct job *base, struct disk *disk)
     }
     job->what = "write of a batch";
     job->result = batch_write_sync(&group->batch, job->base, disk, group->file, job->zeros_end);
+    job->ended_ns = job->wal->env->ops->now_ns(job->wal->env);
 }
 
 static void flush_done(struct job *base)

@@ -279,6 +279,22 @@ static void on_refusal(struct raft *raft, struct peer *peer, const struct msg_en
 
 /* --- commit --- */
 
+bool raft_awaits_others(const struct raft *raft)
+{
+    bool on_their_way = false;
+    if (!raft_leads(raft))
+        return false;
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        const struct peer *peer = &raft->peers[i];
+        if (!members_is_voter(raft, peer->node, peer->match_disk_id))
+            continue;
+        if (peer->match > wal_commit_idx(raft->log))
+            return false;
+        on_their_way |= peer->flights_len > 0;
+    }
+    return on_their_way;
+}
+
 /* Commits up to the largest idx that a quorum of voters has durable, this replica included. That
  * entry must be of the leader's own term (Raft, 3.6.2, says why). */
 void lead_advance_commit(struct raft *raft)

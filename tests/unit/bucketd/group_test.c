@@ -1,6 +1,8 @@
 /* Replicas of one bucket over links that are slow or far. */
 #include <stdlib.h>
 
+#include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/raft/internal.h"
 #include "tests/unit/bucketd/group_world.h"
 #include "tests/unit/run.h"
 
@@ -305,6 +307,43 @@ START_TEST(who_is_read_hears_of_commits_at_once)
 }
 END_TEST
 
+/* Leaves the leader's flush running. */
+static struct bucket *begin_flush(struct group_world *group)
+{
+    uint32_t leader = group_leader(group);
+    struct bucket *bucket = group->nodes[leader].bucket;
+    group_run(group, 50 * MS, MS);
+    group_append(group, leader, 1, 100);
+    bucket_turn(bucket);
+    ck_assert(wal_flushing(bucket->wal));
+    return bucket;
+}
+
+START_TEST(a_leader_awaits_its_flush_only_if_something_follows_from_it)
+{
+    struct group_world *group = group_new(MS);
+    uint32_t leader = group_leader(group), follower = (leader + 1) % GROUP_NODES;
+    struct bucket *bucket = begin_flush(group);
+    ck_assert(!bucket_awaits_flush(bucket));
+    ck_assert(bucket_awaits_flush(group->nodes[follower].bucket));
+    struct msg_entries_ack ack = {.ok = true,
+                                  .term = group_term(group),
+                                  .match_idx = wal_last_idx(bucket->wal),
+                                  .disk_id = raft_peer(bucket->raft, follower)->match_disk_id};
+    if (_i == 0) /* a commit */
+        bucket_on_peer_message(bucket, follower,
+                               &(struct msg){.tag = TAG_entries_ack, .u.entries_ack = ack});
+    else if (_i == 1) /* the next flush */
+        group_append(group, leader, 2, 100);
+    else
+        bucket_stop(bucket);
+    bucket_turn(bucket);
+    ck_assert(wal_flushing(bucket->wal) && bucket_awaits_flush(bucket));
+    group_run(group, 50 * MS, MS);
+    group_free(group);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tc = tcase_create("links");
@@ -319,5 +358,6 @@ int main(void)
     tcase_add_test(tc, any_replica_lists_streams);
     tcase_add_test(tc, commits_are_timed_by_the_leader);
     tcase_add_test(tc, who_is_read_hears_of_commits_at_once);
+    tcase_add_loop_test(tc, a_leader_awaits_its_flush_only_if_something_follows_from_it, 0, 3);
     return run_case(tc);
 }

@@ -113,6 +113,7 @@ int main(int argc, char **argv)
     ASSERT(stats.events == driver.events && stats.segments > 1);
     printf("%u events, %u reads, %lu segments\n1 passed, 0 failed\n", driver.events, driver.reads,
            stats.segments);
+    env_posix_release(&driver.env);
     uv_run(&driver.loop, UV_RUN_DEFAULT); /* jobs that opening started */
     bucket_free(driver.bucket);
     disk_posix_close(disk);
@@ -184,8 +185,10 @@ static void on_turn(uv_prepare_t *prepare)
     do {
         answered = driver->answered;
         send_more(driver);
-        bucket_turn(driver->bucket);
-        env_posix_do_jobs(&driver->env);
+        env_posix_begin_step(&driver->env);
+        do
+            bucket_turn(driver->bucket);
+        while (env_posix_do_jobs(&driver->env, bucket_awaits_flush(driver->bucket)));
         take_answers(driver);
     } while (driver->answered != answered);
     bool all = driver->answered == driver->events && driver->reads_answered == driver->reads;

@@ -1,0 +1,57 @@
+/* See flusher.h. The semaphore hands the job to the thread, and the state hands it back. */
+#include "bucketd/flusher.h"
+
+#include "common/assert.h"
+
+static void run(void *ctx);
+
+void flusher_init(struct flusher *flusher, uv_loop_t *loop, struct disk *disk)
+{
+    *flusher = (struct flusher){.disk = disk};
+    ASSERT(uv_sem_init(&flusher->started, 0) == 0);
+    ASSERT(uv_async_init(loop, &flusher->ended, NULL) == 0);
+    uv_unref((uv_handle_t *)&flusher->ended);
+    ASSERT(uv_thread_create(&flusher->thread, run, flusher) == 0);
+}
+
+void flusher_release(struct flusher *flusher)
+{
+    ASSERT(flusher->job == NULL);
+    uv_sem_post(&flusher->started);
+    ASSERT(uv_thread_join(&flusher->thread) == 0);
+    uv_sem_destroy(&flusher->started);
+    uv_close((uv_handle_t *)&flusher->ended, NULL);
+}
+
+void flusher_start(struct flusher *flusher, struct job *job)
+{
+    ASSERT(flusher->job == NULL && job != NULL);
+    flusher->job = job;
+    atomic_store(&flusher->state, FLUSHER_RUNNING);
+    uv_sem_post(&flusher->started);
+}
+
+struct job *flusher_take(struct flusher *flusher, bool awaited)
+{
+    struct job *job = flusher->job;
+    enum flusher_state running = FLUSHER_RUNNING;
+    if (job != NULL && awaited)
+        atomic_compare_exchange_strong(&flusher->state, &running, FLUSHER_AWAITED);
+    if (job == NULL || atomic_load(&flusher->state) != FLUSHER_ENDED)
+        return NULL;
+    flusher->job = NULL;
+    return job;
+}
+
+static void run(void *ctx)
+{
+    struct flusher *flusher = ctx;
+    for (;;) {
+        uv_sem_wait(&flusher->started);
+        if (flusher->job == NULL)
+            return;
+        flusher->job->work(flusher->job, flusher->disk);
+        if (atomic_exchange(&flusher->state, FLUSHER_ENDED) == FLUSHER_AWAITED)
+            uv_async_send(&flusher->ended);
+    }
+}

@@ -1,0 +1,33 @@
+/* The thread that flushes the log, one job at a time. Unlike libuv's pool, it wakes the loop only
+ * if the loop waits for the job. Otherwise the loop finds the end when something else wakes it.
+ *
+ * All functions are for the loop's thread. */
+#pragma once
+
+#include <stdatomic.h>
+#include <uv.h>
+
+#include "bucketd/core/env.h"
+
+enum flusher_state {
+    FLUSHER_RUNNING,
+    FLUSHER_AWAITED, /* it runs, and its end wakes the loop */
+    FLUSHER_ENDED,
+};
+
+struct flusher {
+    struct disk *disk;
+    struct job *job; /* from flusher_start until flusher_take gives it back; else NULL */
+    _Atomic enum flusher_state state;
+    uv_thread_t thread;
+    uv_sem_t started;
+    uv_async_t ended;
+};
+
+void flusher_init(struct flusher *flusher, uv_loop_t *loop, struct disk *disk);
+/* Without a job. The loop must run once more before the memory is freed. */
+void flusher_release(struct flusher *flusher);
+/* Without a job. */
+void flusher_start(struct flusher *flusher, struct job *job);
+/* The job, if its work is done; else NULL. If it is `awaited`, its end then wakes the loop. */
+struct job *flusher_take(struct flusher *flusher, bool awaited);
