@@ -1,10 +1,10 @@
 /* Counts whole RESP values: see the header. */
 #include "tests/bench/reply_counter.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 static void counter_line(struct reply_counter *counter);
+static long long number_of(const char *text);
 static void counter_end(struct reply_counter *counter);
 
 uint64_t reply_counter_feed(struct reply_counter *counter, const char *bytes, size_t len)
@@ -21,15 +21,12 @@ uint64_t reply_counter_feed(struct reply_counter *counter, const char *bytes, si
                 counter_end(counter);
             continue;
         }
-        const char *end = memchr(bytes, '\n', len);
-        size_t part = end ? (size_t)(end - bytes) + 1 : len;
-        size_t room = REPLY_LINE_MAX - 1 - counter->line_len;
-        size_t kept = part < room ? part : room;
-        memcpy(counter->line + counter->line_len, bytes, kept);
-        counter->line_len += (unsigned)kept;
-        bytes += part;
-        len -= part;
-        if (end)
+        /* Lines are short: calls of the C library would cost more than this loop. */
+        char byte = *bytes++;
+        len--;
+        if (counter->line_len < REPLY_LINE_MAX - 1)
+            counter->line[counter->line_len++] = byte;
+        if (byte == '\n')
             counter_line(counter);
     }
     return counter->replies - before;
@@ -58,7 +55,7 @@ static void counter_line(struct reply_counter *counter)
     case '>':
     case '~':
     case '%': {
-        long long count = strtoll(line + 1, NULL, 10);
+        long long count = number_of(line + 1);
         if (count > 0)
             counter->owed += (uint64_t)count * (line[0] == '%' ? 2 : 1);
         break;
@@ -66,7 +63,7 @@ static void counter_line(struct reply_counter *counter)
     case '$':
     case '=':
     case '!': {
-        long long count = strtoll(line + 1, NULL, 10);
+        long long count = number_of(line + 1);
         if (count >= 0)
             counter->skip = (uint64_t)count + 2;
         break;
@@ -80,6 +77,17 @@ static void counter_line(struct reply_counter *counter)
     }
     if (counter->skip == 0)
         counter_end(counter);
+}
+
+/* Of a length or a count; -1 stands for none. */
+static long long number_of(const char *text)
+{
+    unsigned long long number = 0;
+    if (*text == '-')
+        return -1;
+    for (; *text >= '0' && *text <= '9'; text++)
+        number = number * 10 + (unsigned)(*text - '0');
+    return (long long)number;
 }
 
 static void counter_end(struct reply_counter *counter)
