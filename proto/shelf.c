@@ -22,8 +22,9 @@
 #define TAIL_PART 32u
 /* A reader tries so often to find no commit under way. */
 #define LOOKS_MAX 2u
-/* So much is asked of the memory ahead of a scan. */
+/* So much is asked of the memory ahead of a scan: when its events' size is known, and before. */
 #define EXPECTED_BYTES_MAX (8u << 10)
+#define GUESSED_EVENTS_MAX 8u
 
 /* The first words. Watermarks follow, one for each partition of the bucket. */
 enum { HEAD_TAIL, HEAD_LEVEL, HEAD_WORDS = 8 };
@@ -111,6 +112,7 @@ static void read_words(const struct shelf *shelf, uint64_t place, void *to, size
     const _Atomic uint64_t *from = words_at(shelf, place);
     uint64_t room = shelf->events_bytes - (place & (shelf->events_bytes - 1));
     size_t count = min_u64(len, room) / WORD;
+#pragma GCC unroll 8
     for (size_t i = 0; i < count; i++) {
         uint64_t word = atomic_load_explicit(&from[i], memory_order_acquire);
         memcpy((uint8_t *)to + i * WORD, &word, WORD);
@@ -147,16 +149,20 @@ static uint64_t slot_place(uint64_t slot)
     return (slot >> 16) * WORD;
 }
 
+static _Atomic uint64_t *line_of(const struct shelf *shelf, struct span stream, uint64_t *ret_tag)
+{
+    uint64_t hash = XXH3_64bits(stream.ptr, stream.len);
+    *ret_tag = hash >> 48;
+    return shelf->slots + (hash & (shelf->lines - 1)) * LINE_SLOTS;
+}
+
 /* The slot of a stream, or the one that it may take: that with the oldest event. *ret_head: of its
  * newest event, which was whole when this returns; *ret_place 0: it isn't there. */
 static _Atomic uint64_t *find(const struct shelf *shelf, uint64_t partition, struct span stream,
                               uint64_t *ret_tag, uint64_t *ret_place, struct event_head *ret_head)
 {
-    uint64_t hash = XXH3_64bits(stream.ptr, stream.len);
-    _Atomic uint64_t *line = shelf->slots + (hash & (shelf->lines - 1)) * LINE_SLOTS,
-                     *oldest = line;
+    _Atomic uint64_t *line = line_of(shelf, stream, ret_tag), *oldest = line;
     uint64_t oldest_slot = UINT64_MAX;
-    *ret_tag = hash >> 48;
     *ret_place = 0;
     for (unsigned i = 0; i < LINE_SLOTS; i++) {
         uint64_t slot = atomic_load_explicit(&line[i], memory_order_acquire);
@@ -351,17 +357,37 @@ static bool copy_event(const struct shelf *shelf, uint64_t place, uint64_t versi
     return stored.version == version;
 }
 
+static void prefetch_back(const struct shelf *shelf, uint64_t end, uint64_t len)
+{
+    for (uint64_t at = 0; at < len; at += CACHE_LINE_BYTES)
+        __builtin_prefetch(words_at(shelf, end - at));
+}
+
+void shelf_expect_name(const struct shelf *shelf, const struct msg_scan_stream_req *req)
+{
+    uint64_t tag;
+    __builtin_prefetch(line_of(shelf, req->stream, &tag));
+}
+
+void shelf_expect_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req)
+{
+    uint64_t tag, len = min_u64(req->count, GUESSED_EVENTS_MAX) * EVENT_BYTES;
+    const _Atomic uint64_t *line = line_of(shelf, req->stream, &tag);
+    for (unsigned i = 0; i < LINE_SLOTS; i++) {
+        uint64_t slot = atomic_load_explicit(&line[i], memory_order_relaxed);
+        if ((slot & 0xffff) == tag)
+            prefetch_back(shelf, slot_place(slot) + sizeof(struct event_head), len);
+    }
+}
+
 /* A stream that was shown at once lies in one piece, and its events are often alike. Each one tells
  * where the one before is: without this, the processor would wait for memory once for each. */
 static void expect_events(const struct shelf *shelf, uint64_t place,
                           const struct shelf_event *newest, uint64_t count)
 {
     uint64_t each = place - newest->previous;
-    if (newest->previous == 0 || each > EXPECTED_BYTES_MAX)
-        return;
-    uint64_t len = min_u64(count * each, EXPECTED_BYTES_MAX);
-    for (uint64_t at = 0; at < len; at += CACHE_LINE_BYTES)
-        __builtin_prefetch(words_at(shelf, place + each - at));
+    if (newest->previous != 0 && each <= EXPECTED_BYTES_MAX)
+        prefetch_back(shelf, place + each, min_u64(count * each, EXPECTED_BYTES_MAX));
 }
 
 bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req, uint64_t now_ns,

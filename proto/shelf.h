@@ -64,3 +64,7 @@ bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req
                 struct buf *events, struct msg_events_reply *ret_reply);
 bool shelf_version(const struct shelf *shelf, const struct msg_version_req *req, uint64_t now_ns,
                    struct msg_number_reply *ret_reply);
+/* Hints, so that the processor fetches memory while it does other work: first what finds the
+ * stream, then its newest events. */
+void shelf_expect_name(const struct shelf *shelf, const struct msg_scan_stream_req *req);
+void shelf_expect_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req);

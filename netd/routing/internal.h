@@ -146,8 +146,8 @@ void route_send_frame(struct route *route, struct target *target);
 void route_send_reads(struct route *route);
 
 /* --- shelves.c --- */
-/* The local process's shelf may answer it. */
-bool route_may_show(const struct route *route, const struct call *call);
+/* To those that the local process's shelf may answer, or else to the route's reads. */
+void route_add_read(struct route *route, struct call *call);
 /* Tells the local process how many reads it was spared. */
 void route_tell_shown(struct route *route);
 void route_on_message(struct target *target, const struct msg *msg);

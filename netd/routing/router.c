@@ -229,7 +229,7 @@ void router_submit(struct router *router, uint32_t bucket, struct call *call)
         route->queued_appends++;
         call_list_add(&route->appends, call);
     } else {
-        call_list_add(route_may_show(route, call) ? &router->fresh : &route->reads, call);
+        route_add_read(route, call);
     }
 }
 

@@ -17,7 +17,7 @@ void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf
     router->routes[bucket].has_shelf = true;
 }
 
-bool route_may_show(const struct route *route, const struct call *call)
+static bool may_show(const struct route *route, const struct call *call)
 {
     const struct msg *msg = &call->msg;
     return route->has_shelf && runs_here(route) &&
@@ -26,11 +26,29 @@ bool route_may_show(const struct route *route, const struct call *call)
              msg->u.scan_stream_req.filter.len == 0));
 }
 
+/* The events of a scan are fetched while the call before it is answered; those of the first one
+ * now.
+ */
+void route_add_read(struct route *route, struct call *call)
+{
+    struct call_list *list = may_show(route, call) ? &route->router->fresh : &route->reads;
+    call_list_add(list, call);
+    if (list == &route->reads || call->msg.tag != TAG_scan_stream_req)
+        return;
+    if (list->first == call)
+        shelf_expect_scan(&route->shelf, &call->msg.u.scan_stream_req);
+    else
+        shelf_expect_name(&route->shelf, &call->msg.u.scan_stream_req);
+}
+
 struct call *router_take_shown(struct router *router, uint64_t now_ns, struct msg *ret_reply)
 {
     struct call *call;
     while ((call = router->fresh.first) != NULL) {
         struct route *route = &router->routes[call->bucket];
+        const struct call *next = call->next;
+        if (next != NULL && next->msg.tag == TAG_scan_stream_req)
+            shelf_expect_scan(&router->routes[next->bucket].shelf, &next->msg.u.scan_stream_req);
         call_list_remove(call);
         if (answer(route, call, now_ns, ret_reply)) {
             route->shown++;

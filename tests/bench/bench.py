@@ -96,6 +96,8 @@ def compare(bench, stores):
             prepare(store)
             settle(store)
         for number in range(bench.options.rounds):
+            for store in sliced if rows and number > 0 else ():
+                settle(store)
             for row in rows:
                 for part in range(bench.options.slices):
                     for store in sliced if (number + part) % 2 == 0 else sliced[::-1]:
