@@ -14,6 +14,8 @@
  * through it. */
 #define TRIM_MS    1000u
 #define TRIM_BYTES (16u << 20)
+/* Smaller buffers come from the heap. Larger ones are mapped, and go back to Linux when freed. */
+#define MAPPED_BYTES_MIN (4u << 20)
 
 static void on_tick(uv_timer_t *timer);
 static void ask_for_rules(struct netd *netd, uint64_t now_ms);
@@ -208,6 +210,9 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
     struct span word;
     netd->has_rules =
         retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
+    /* By itself, malloc may give back the pages of each large reply, and fetch them for the next. */
+    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
+    (void)mallopt(M_TRIM_THRESHOLD, TRIM_BYTES);
     uv_idle_init(loop, &netd->awake);
     uv_timer_init(loop, &netd->tick);
     netd->tick.data = netd;

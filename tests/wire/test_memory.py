@@ -139,3 +139,22 @@ def test_memory_of_clients_that_left_is_given_back(start, memory_counts, waits):
     for client in stay:
         client.close()
     node.stop()
+
+
+def page_faults(pid: int) -> int:
+    with open(f"/proc/{pid}/stat", encoding="ascii") as file:
+        return int(file.read().rpartition(")")[2].split()[7])
+
+
+def test_large_replies_use_the_same_memory_again(start, memory_counts):
+    """Each reply has some 100 pages. To get them from Linux anew would take a third of the time."""
+    node = start({"bucket.count": 1, "partition.count": 1})
+    netd = node.child("netd")
+    with node.client() as client:
+        client.pipeline([("XADD", "s", "*", "event_name", "E", "payload", b"x" * 400)] * 1000)
+        faults = []
+        for _ in range(50):
+            client.ok("EPSCAN", 0, 0, "+", "COUNT", 1000, "FIELDS", 2, "event_name", "payload")
+            faults.append(page_faults(netd))
+    assert faults[-1] - faults[9] < 400 or not memory_counts
+    node.stop()
