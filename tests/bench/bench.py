@@ -127,9 +127,9 @@ def arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
     parser.add_argument("--seconds", type=int, default=1, help="for each row of each server in a round; default 1")
-    parser.add_argument("--slices", type=int, default=5,
+    parser.add_argument("--slices", type=int, default=10,
                         help="SierraDB and Redis take turns so often within these seconds, because a machine's speed "
-                             "changes; default 5")
+                             "changes; default 10")
     parser.add_argument("--only", action="append", metavar="TEXT",
                         help="rows whose name holds TEXT; may be repeated")
     parser.add_argument("--stores", default=",".join(STORES), metavar="NAMES", help="default: %(default)s")

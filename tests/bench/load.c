@@ -19,6 +19,7 @@
 #include <sys/epoll.h>
 #include <sys/queue.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -233,7 +234,19 @@ static int wait_events(int epoll, struct epoll_event *events, int max)
 /* --- requests --------------------------------------------------------------------------------- */
 
 /* One line of words as an array of bulk strings. */
-static void encode_line(FILE *out, char *line)
+static char *put_length(char *out, char type, size_t length)
+{
+    size_t digits = 1;
+    for (size_t rest = length; rest >= 10; rest /= 10)
+        digits++;
+    *out++ = type;
+    for (size_t i = digits; i-- > 0; length /= 10)
+        out[i] = (char)('0' + length % 10);
+    return stpcpy(out + digits, "\r\n");
+}
+
+/* Returns the end of what it wrote. */
+static char *encode_line(char *out, char *line)
 {
     char *words[1024];
     size_t count = 0;
@@ -245,20 +258,23 @@ static void encode_line(FILE *out, char *line)
     }
     if (count == 0)
         fail("an empty line among the commands");
-    fprintf(out, "*%zu\r\n", count);
+    out = put_length(out, '*', count);
     for (size_t i = 0; i < count; i++)
-        fprintf(out, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
+        out = stpcpy(stpcpy(put_length(out, '$', strlen(words[i])), words[i]), "\r\n");
+    return out;
 }
 
 static struct commands load_commands(const char *path)
 {
     struct commands commands = {0};
-    size_t size = 0, line_size = 0, max = 0;
+    size_t line_size = 0, max = 0;
     char *line = NULL;
     FILE *file = fopen(path, "re");
-    FILE *out = open_memstream(&commands.bytes, &size);
-    if (!file || !out)
+    struct stat info;
+    if (!file || fstat(fileno(file), &info) != 0)
         fail("%s: %s", path, strerror(errno));
+    /* A line of one letter becomes 11 bytes. What isn't written to takes no memory. */
+    char *out = commands.bytes = allocate((size_t)info.st_size + 2, 6);
     while (getline(&line, &line_size, file) > 0) {
         if (commands.count + 1 >= max) {
             max = max ? max * 2 : 1024;
@@ -266,13 +282,12 @@ static struct commands load_commands(const char *path)
             if (!commands.starts)
                 fail("out of memory");
         }
-        commands.starts[commands.count++] = (size_t)ftell(out);
-        encode_line(out, line);
+        commands.starts[commands.count++] = (size_t)(out - commands.bytes);
+        out = encode_line(out, line);
     }
     if (commands.count == 0)
         fail("%s holds no command", path);
-    commands.starts[commands.count] = (size_t)ftell(out);
-    fclose(out);
+    commands.starts[commands.count] = (size_t)(out - commands.bytes);
     fclose(file);
     free(line);
     return commands;
