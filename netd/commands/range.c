@@ -135,6 +135,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
     if (ahead)
         ask_ahead(lookup);
     enum err err;
+    buf_reserve(&lookup->body, chunk->events.len); /* at once: each step of growth would copy */
     uint64_t written = reply_events(&lookup->body, &lookup->form, chunk->events, count, &err);
     if (err != ERR_OK || written != count || (count == 0 && !last && request->filter == NULL)) {
         fail(request, reply);
