@@ -141,6 +141,8 @@ static struct stream *new_stream(nng_aio *aio, const char *path, name_fn *name)
     stream->nng = nng_aio_get_output(aio, 0);
     stream->fd = claim_fd(path, name);
     ASSERT(stream->fd >= 0);
+    int room = SCAN_CHUNK_BYTES; /* Linux doubles it: a chunk of events then leaves in one write */
+    (void)setsockopt(stream->fd, SOL_SOCKET, SO_SNDBUF, &room, sizeof room);
     return stream;
 }
 
