@@ -210,7 +210,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
     struct span word;
     netd->has_rules =
         retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
-    /* By itself, malloc may give back the pages of each large reply, and fetch them for the next. */
+    /* Else malloc may give back the pages of each large reply, and fetch them for the next. */
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, TRIM_BYTES);
     uv_idle_init(loop, &netd->awake);

@@ -299,12 +299,20 @@ bool peer_tls_joins(const struct peer_tls *tls)
     return tls->joins;
 }
 
+/* SSL_get_error looks at what others left, too. To look is cheaper than to clear. */
+static void forget_errors(void)
+{
+    if (ERR_peek_error() != 0)
+        ERR_clear_error();
+}
+
 enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct buf *plain,
                                 struct buf *out)
 {
     int done = 1;
     tls->in = bytes;
     tls->out = out;
+    forget_errors();
     if (!tls->open) {
         tls->taken += bytes.len;
         done = SSL_do_handshake(tls->ssl);
@@ -323,9 +331,9 @@ enum peer_refusal peer_tls_take(struct peer_tls *tls, struct span bytes, struct 
         if (done == 1)
             plain->len += taken;
     }
-    bool waits = done == 1 || SSL_want_read(tls->ssl);
+    bool waits = done == 1 || SSL_get_error(tls->ssl, done) == SSL_ERROR_WANT_READ;
     if (done != 1)
-        ERR_clear_error();
+        forget_errors();
     if (tls->open)
         return waits ? PEER_OK : PEER_REFUSED_TLS;
     return !waits                                  ? tls->refusal
