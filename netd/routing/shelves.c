@@ -26,9 +26,8 @@ static bool may_show(const struct route *route, const struct call *call)
              msg->u.scan_stream_req.filter.len == 0));
 }
 
-/* The events of a scan are fetched while the call before it is answered; those of the first one
- * now.
- */
+/* The events of a scan are fetched from memory while the call before it is answered. The first call
+ * has none before it, so its events are fetched now. */
 void route_add_read(struct route *route, struct call *call)
 {
     struct call_list *list = may_show(route, call) ? &route->router->fresh : &route->reads;

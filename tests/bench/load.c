@@ -233,7 +233,6 @@ static int wait_events(int epoll, struct epoll_event *events, int max)
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-/* One line of words as an array of bulk strings. */
 static char *put_length(char *out, char type, size_t length)
 {
     size_t digits = 1;
@@ -245,7 +244,7 @@ static char *put_length(char *out, char type, size_t length)
     return stpcpy(out + digits, "\r\n");
 }
 
-/* Returns the end of what it wrote. */
+/* One line of words as an array of bulk strings. Returns the end of what it wrote. */
 static char *encode_line(char *out, char *line)
 {
     char *words[1024];

@@ -136,7 +136,7 @@ bool raft_may_get_leader(const struct raft *raft, uint64_t now);
 /* Another node is the only voter, and hasn't been heard for long: nobody can take over. */
 bool raft_is_orphan(const struct raft *raft, uint64_t now);
 /* This replica leads, and its own flush alone would commit nothing: no other voter has acknowledged
- * the next entry yet. Entries are on their way to one that is heard, so its answer will come. */
+ * the next entry yet. Entries are on their way to one: its answer or a timeout follows. */
 bool raft_awaits_others(const struct raft *raft);
 /* A job runs, or leadership is being handed over. */
 bool raft_busy(const struct raft *raft);
