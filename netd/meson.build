@@ -6,6 +6,7 @@ resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.
   include_directories: root, link_with: common_lib)
 # The parts without sockets, loops and clocks: unit tests link these alone.
 netd_core_lib = static_library('netd_core',
+  'cluster/ranks.c',
   'clients/arrivals.c', 'clients/replies.c', 'clients/seen.c', 'clients/strangers.c', 'clients/times.c',
   'clients/transaction.c',
   'commands/args.c', 'commands/args_scan.c', 'commands/args_streams.c', 'commands/args_subscribe.c',

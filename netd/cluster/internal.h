@@ -2,7 +2,7 @@
  * nodes), report.c (what is told and shown) and moves.c (where copies belong). */
 #pragma once
 
-#include "common/placement.h"
+#include "netd/cluster/ranks.h"
 #include "netd/cluster/relay.h"
 
 /* A bucket, as far as this node has to do with it. */
@@ -36,13 +36,12 @@ struct holders {
     } list[2 * REPLICAS_MAX];
 };
 
-/* All of it is empty while there is no list. */
+/* While there is no list, only `ranks` is kept. */
 struct moves {
-    enum placement_rank ranks[NODE_COUNT_MAX];
-    uint64_t silent_ms[NODE_COUNT_MAX]; /* unheard, while most others were heard */
-    struct placement *wanted;           /* by bucket */
-    struct holders *holders;            /* by bucket */
-    bool stale;                         /* holders are older than the gossip */
+    struct ranks ranks;
+    struct placement *wanted; /* by bucket */
+    struct holders *holders;  /* by bucket */
+    bool stale;               /* holders are older than the gossip */
     uint32_t fed; /* the bucket whose new copies get their entries first; VIEW_NONE: none */
     uint64_t ticked_ms, hold_at_ms;
 };
@@ -90,6 +89,8 @@ static inline bool cluster_is_listed(const struct cluster *cluster)
 void moves_on_roster(struct cluster *cluster);
 /* Whether this node has the bucket, or its process, has changed. */
 void moves_on_local(struct cluster *cluster, uint32_t bucket);
+/* Another node's gossip_silence records. */
+void moves_on_silences(struct cluster *cluster, struct span records);
 void moves_tick(struct cluster *cluster, uint64_t now_ms);
 
 /* --- report.c --- */

@@ -8,10 +8,8 @@
 #include "netd/cluster/internal.h"
 
 #define HOLD_MS 300U
-/* Ticks that are further apart: this process stood still, and can't tell who was silent. */
-#define TICK_MS_MAX 1000U
 
-static bool rank_nodes(struct cluster *cluster, uint64_t passed_ms);
+static void rank(struct cluster *cluster);
 static void place(struct cluster *cluster);
 static void find_holders(struct cluster *cluster);
 static void forget_replaced(struct cluster *cluster, uint32_t bucket);
@@ -43,10 +41,11 @@ void moves_on_roster(struct cluster *cluster)
         moves->holders = calloc(cluster->bucket_count, sizeof *moves->holders);
         ASSERT(moves->wanted != NULL && moves->holders != NULL);
         moves->fed = VIEW_NONE;
+        moves->ticked_ms = uv_now(cluster->config.loop);
         for (uint32_t i = 0; i < cluster->bucket_count; i++)
             cluster->locals[i].placed = cluster->locals[i].held;
     }
-    rank_nodes(cluster, 0);
+    ranks_update(&moves->ranks);
     place(cluster);
     find_holders(cluster);
 }
@@ -57,13 +56,19 @@ void moves_on_local(struct cluster *cluster, uint32_t bucket)
     tell_wanted(cluster, bucket);
 }
 
+/* At once: a bucket hears of other wanted nodes before it hears that node's replica. */
+void moves_on_silences(struct cluster *cluster, struct span records)
+{
+    ranks_take_silences(&cluster->moves.ranks, records);
+    rank(cluster);
+}
+
 void moves_tick(struct cluster *cluster, uint64_t now_ms)
 {
     struct moves *moves = &cluster->moves;
-    uint64_t passed_ms = now_ms - moves->ticked_ms;
+    ranks_tick(&moves->ranks, now_ms - moves->ticked_ms);
     moves->ticked_ms = now_ms;
-    if (rank_nodes(cluster, passed_ms <= TICK_MS_MAX ? passed_ms : 0))
-        place(cluster);
+    rank(cluster);
     if (moves->stale)
         find_holders(cluster);
     choose_fed(cluster);
@@ -76,53 +81,18 @@ void moves_tick(struct cluster *cluster, uint64_t now_ms)
 
 /* --- Where copies belong --- */
 
-/* Who hears few others is more likely the one that is cut off. */
-static bool hears_most(const struct cluster *cluster)
+static void rank(struct cluster *cluster)
 {
-    uint32_t count = 0;
-    uint32_t heard = 0;
-    for (uint32_t node = 0; node < cluster->roster.count; node++) {
-        const struct roster_entry *entry = &cluster->roster.entries[node];
-        bool alive = is_alive(cluster, node);
-        count += entry->listed && (alive || !entry->removed);
-        heard += entry->listed && alive;
-    }
-    return 2 * heard > count;
-}
-
-/* True: a rank has changed. */
-static bool rank_nodes(struct cluster *cluster, uint64_t passed_ms)
-{
-    struct moves *moves = &cluster->moves;
-    uint64_t silent_ms_max = cluster->config.config->cluster.replace_after_ms;
-    uint64_t counted_ms = hears_most(cluster) ? passed_ms : 0;
-    bool changed = false;
-    for (uint32_t node = 0; node < cluster->roster.count; node++) {
-        const struct roster_entry *entry = &cluster->roster.entries[node];
-        bool alive = is_alive(cluster, node);
-        moves->silent_ms[node] = alive || !entry->listed ? 0 : moves->silent_ms[node] + counted_ms;
-        enum placement_rank rank = RANK_WANTED;
-        if (!entry->listed)
-            rank = RANK_NONE;
-        else if (entry->removed)
-            rank = alive ? RANK_REMOVED : RANK_GONE;
-        else if (silent_ms_max != 0 && moves->silent_ms[node] >= silent_ms_max)
-            rank = RANK_SILENT;
-        if (rank == RANK_SILENT && moves->ranks[node] != rank)
-            log_warn(cluster->config.log, "cluster.node_silent",
-                     "node=%u for_ms=%lu effect=\"other nodes take its copies, if there are "
-                     "enough\"",
-                     node, moves->silent_ms[node]);
-        changed |= moves->ranks[node] != rank;
-        moves->ranks[node] = rank;
-    }
-    return changed;
+    if (!ranks_update(&cluster->moves.ranks))
+        return;
+    place(cluster);
+    cluster->gossip_now = true;
 }
 
 static void place(struct cluster *cluster)
 {
     struct moves *moves = &cluster->moves;
-    placement_wanted(moves->ranks, cluster->roster.count,
+    placement_wanted(moves->ranks.list, cluster->roster.count,
                      cluster->config.config->replication.factor, cluster->bucket_count,
                      moves->wanted);
     moves->stale = true;

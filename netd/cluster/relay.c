@@ -23,7 +23,7 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
                     struct span bytes);
 static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive);
 static void on_gone(void *ctx, uint32_t node);
-static void on_gossip(void *ctx, uint32_t node);
+static void on_gossip(void *ctx, uint32_t node, struct span silences);
 static void be_patient(struct cluster *cluster);
 static void on_patience_end(uv_timer_t *timer);
 static void pass_to_local(struct cluster *cluster, uint32_t bucket, const struct msg_relay *m);
@@ -46,6 +46,8 @@ enum err cluster_new(const struct cluster_config *config, struct cluster **ret_c
     cluster->rules = report_hash_rules(c);
     roster_take_records(&cluster->roster, config->nodes);
     c->listed = roster_size(&cluster->roster);
+    ranks_init(&cluster->moves.ranks, &cluster->roster, config->log, c->cluster.replace_after_ms);
+    ranks_on_node(&cluster->moves.ranks, cluster->self, true);
     cluster->locals = calloc(c->bucket.count, sizeof *cluster->locals);
     ASSERT(cluster->locals != NULL);
     /* With a list, the supervisor will say which they are. Until then nobody is told that this node
@@ -181,6 +183,7 @@ static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive)
                 out, &(struct msg_relay){.kind = RELAY_LINK_LOST, .node = node, .boot = boot});
     }
     router_node_state(cluster->config.router, node, alive);
+    ranks_on_node(&cluster->moves.ranks, node, alive);
     cluster->moves.stale = true;
 }
 
@@ -201,13 +204,15 @@ static void on_gone(void *ctx, uint32_t node)
     buf_release(&notice);
 }
 
-static void on_gossip(void *ctx, uint32_t node)
+static void on_gossip(void *ctx, uint32_t node, struct span silences)
 {
     struct cluster *cluster = ctx;
     struct peer_info info;
     if (!peers_get_node(cluster->peers, node, &info))
         return;
     cluster->moves.stale = true;
+    if (cluster_is_listed(cluster) && silences.len > 0)
+        moves_on_silences(cluster, silences);
     for (unsigned i = 0; i < info.bucket_count; i++) {
         const struct rec_gossip_bucket *heard = &info.buckets[i];
         if (heard->bucket < cluster->bucket_count && heard->leader <= NODE_COUNT_MAX)

@@ -22,6 +22,10 @@ void report_gossip(struct cluster *cluster)
         if (cluster->locals[i].placed)
             rec_pack_gossip_bucket(&cluster->gossip, &bucket);
     }
+    struct buf silences = {0};
+    ranks_pack_silences(&cluster->moves.ranks, &silences);
+    peers_set_silences(cluster->peers, buf_span(&silences));
+    buf_release(&silences);
     peers_set_gossip(cluster->peers, health_of(cluster), cluster->load, buf_span(&cluster->gossip),
                      cluster->gossip_now);
     cluster->gossip_changed = cluster->gossip_now = false;

@@ -53,6 +53,12 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
         peers->nodes[node].gossip_due = peers->nodes[node].alive;
 }
 
+void peers_set_silences(struct peers *peers, struct span silences)
+{
+    peers->silences.len = 0;
+    buf_append_span(&peers->silences, silences);
+}
+
 void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules)
 {
     peers->rules = rules;
@@ -77,6 +83,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .users = to->session.tls ? peers->users : 0,
                                       .list = peers->roster_hash,
                                       .rules = peers->rules,
+                                      .silences = buf_span(&peers->silences),
                                   });
     return buf_span(&peers->body);
 }

@@ -81,7 +81,7 @@ struct peers {
     uint64_t load;
     uint64_t sends; /* the newest format of what leaves */
     uint64_t users, rules;
-    struct buf buckets;
+    struct buf buckets, silences;
     uint64_t format_heard;
 };
 

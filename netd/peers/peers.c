@@ -143,6 +143,7 @@ static void free_nodes(struct peers *peers)
     buf_release(&peers->scratch);
     buf_release(&peers->body);
     buf_release(&peers->buckets);
+    buf_release(&peers->silences);
     free(peers);
 }
 
@@ -442,7 +443,8 @@ static enum peer_refusal on_messages(struct peer_node *node, struct peer_source 
             if (peers_take_gossip(node, &msg.u.gossip) != ERR_OK)
                 refusal = PEER_REFUSED_BODY;
             else if (node->peers->callbacks.on_gossip != NULL)
-                node->peers->callbacks.on_gossip(node->peers->callbacks.ctx, node->node);
+                node->peers->callbacks.on_gossip(node->peers->callbacks.ctx, node->node,
+                                                 msg.u.gossip.silences);
         } else if ((msg.tag == TAG_nodes || msg.tag == TAG_hold) &&
                    node->peers->callbacks.on_growth != NULL) {
             node->peers->callbacks.on_growth(node->peers->callbacks.ctx, &msg);

@@ -36,8 +36,8 @@ struct peers_callbacks {
     /* For a while nobody has listened where a node was whose session has ended: none of its
      * processes will be heard soon. Once after each session at most. May be NULL. */
     void (*on_gone)(void *ctx, uint32_t node);
-    /* News in peers_get_node(node). May be NULL. */
-    void (*on_gossip)(void *ctx, uint32_t node);
+    /* News in peers_get_node(node), and its gossip_silence records. May be NULL. */
+    void (*on_gossip)(void *ctx, uint32_t node, struct span silences);
     /* These three may be NULL where the cluster never changes. Another node's `nodes` or `hold`. */
     void (*on_growth)(void *ctx, const struct msg *msg);
     /* A node at this IP wants to join: packs the join_reply. */
@@ -132,6 +132,8 @@ void peers_tick(struct peers *peers);
  * flush, instead of with the next heartbeat. */
 void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t load,
                       struct span buckets, bool now);
+/* gossip_silence records, packed: told with the next gossip. */
+void peers_set_silences(struct peers *peers, struct span silences);
 /* The list has changed: new nodes are dialled, and all get it. Sessions with machines that have
  * lost their index end, with on_node. */
 void peers_on_roster(struct peers *peers);

@@ -398,3 +398,38 @@ def grow_replaced(trial: Trial) -> None:
     wait_placed(cluster, 0, 1, 2, 3, 4)
     trial.healed()
     trial.finish()
+
+
+def first_full_report(node: ClusterNode, others: set[int]) -> Report:
+    """The first one since its netd has heard what these nodes hold."""
+
+    def full() -> Report | None:
+        report = node.report()
+        heard = {r["node"] for r in replicas_of(report) if r["state"] != "unknown"} if report else set()
+        return report if others <= heard else None
+
+    return wait_for(f"node {node.index} hears nodes {others}", full, MOVE_S)
+
+
+@scenario(quick=True, config={"cluster.replace_after_ms": SILENT_MS["quick"]}, writers=4)
+def grow_silent(trial: Trial) -> None:
+    """Others have taken the copies of a silent node; a new netd, a restarted node and a new one know that at once"""
+    cluster, nodes = trial.cluster, trial.cluster.nodes
+    add_fourth(trial)
+    trial.fault("node 3 lost for good")
+    nodes[3].kill()
+    wait_placed(cluster, 0, 1, 2)
+
+    def agrees(node: ClusterNode) -> None:
+        report = first_full_report(node, {0, 1, 2} - {node.index})
+        wanted = [replica["bucket"] for replica in replicas_of(report) if replica["node"] == nodes[3].index]
+        trial.expect(not wanted, f"node {node.index} wants no copy on the silent node: {wanted}")
+
+    nodes[0].wait_child_replaced("netd", nodes[0].kill_child("netd"))
+    agrees(nodes[0])
+    nodes[1].stop()
+    agrees(nodes[1].start())
+    agrees(join(cluster, 4))
+    wait_placed(cluster, 0, 1, 2, 4)
+    trial.healed()
+    trial.finish(down=(3,))

@@ -87,8 +87,9 @@ static void on_node(void *ctx, uint32_t from, uint64_t boot, bool alive)
     ASSERT(peers_boot(node->peers, from) == (alive ? boot : 0));
 }
 
-static void on_gossip(void *ctx, uint32_t from)
+static void on_gossip(void *ctx, uint32_t from, struct span silences)
 {
+    (void)silences;
     struct test_node *node = ctx;
     node->gossips[from]++;
 }
