@@ -11,6 +11,7 @@
 #include "common/limits.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/cluster_status.h"
+#include "supervisor/operator/leaving.h"
 #include "supervisor/operator/operate.h"
 
 #define POLL_US        200000U
@@ -20,20 +21,13 @@
 #define HOST_LEN         256U
 #define PEER_LEN         (HOST_LEN + ADDRESS_TEXT_LEN)
 
-/* What a node that is to go still has. */
-struct leaving {
-    bool alive, taken_back;
-    unsigned moves; /* copies that go when their successors vote */
-    unsigned stays; /* copies that no other node can take */
-};
-
 static int run(const struct options *options, enum node_change change);
 static void print_start(const struct msg_change_reply *reply);
 static void print_start_json(const struct msg_change_reply *reply);
 static bool wait_until_empty(struct control_client *client, uint64_t node, bool json);
-static struct leaving look_at(const struct msg_cluster_reply *reply, uint64_t node);
-static void print_leaving(uint64_t node, const struct leaving *leaving);
-static void print_leaving_json(uint64_t node, const struct leaving *leaving, bool empty);
+static void print_unheard(const struct leaving *leaving);
+static void print_leaving(const struct leaving *leaving);
+static void print_leaving_json(const struct leaving *leaving);
 
 int change_add(const struct options *options)
 {
@@ -163,7 +157,7 @@ static void print_moving(const struct msg_cluster_reply *reply)
 
 static bool wait_until_empty(struct control_client *client, uint64_t node, bool json)
 {
-    struct leaving told = {0};
+    struct leaving told = {.node = node};
     for (unsigned poll = 1, silent = 0;; poll++, usleep(POLL_US)) {
         struct msg answer;
         struct span why;
@@ -176,49 +170,43 @@ static bool wait_until_empty(struct control_client *client, uint64_t node, bool 
         }
         silent = 0;
         const struct msg_cluster_reply *reply = &answer.u.cluster_reply;
-        struct leaving now = look_at(reply, node);
+        struct leaving now = told;
+        leaving_look(&now, reply, (uint64_t)poll * POLL_US / 1000);
         if (now.taken_back) {
             fprintf(stderr, "sierradb: node %lu stays: somebody took it back\n", node);
             return false;
         }
-        /* Of a node that is away it may not be known what it held. */
-        bool empty = now.moves + now.stays == 0 && (now.alive || reply->moving.len == 0);
+        if (now.unheard != 0 && now.unheard != told.unheard)
+            print_unheard(&now);
         if (json) {
-            if (empty || now.stays != told.stays || now.moves != told.moves)
-                print_leaving_json(node, &now, empty);
-        } else if (empty) {
+            if (now.empty || now.stays != told.stays || now.moves != told.moves)
+                print_leaving_json(&now);
+        } else if (now.empty) {
             printf("node %lu holds nothing any more%s\n", node,
                    now.alive ? ": it may be stopped" : "");
         } else if (now.stays != told.stays || now.moves > told.moves) {
-            print_leaving(node, &now);
+            print_leaving(&now);
         } else if (poll % PROGRESS_POLLS == 0) {
             print_moving(reply);
         }
-        if (empty)
+        if (now.empty)
             return true;
         told = now;
         (void)fflush(stdout);
     }
 }
 
-static struct leaving look_at(const struct msg_cluster_reply *reply, uint64_t node)
+static void print_unheard(const struct leaving *leaving)
 {
-    struct leaving leaving = {0};
-    struct rec_report_node its;
-    for (struct span list = reply->nodes; rec_next_report_node(&list, &its) == ERR_OK;) {
-        if (its.node == node)
-            leaving = (struct leaving){.alive = its.alive, .taken_back = its.removed == 0};
-    }
-    struct rec_report_replica copy;
-    for (struct span list = reply->replicas; rec_next_report_replica(&list, &copy) == ERR_OK;) {
-        leaving.moves += copy.node == node && copy.change == COPY_GOES;
-        leaving.stays += copy.node == node && copy.change != COPY_GOES;
-    }
-    return leaving;
+    fprintf(stderr,
+            "sierradb: node %lu may still be needed: neither it nor node %lu is heard. Start them, "
+            "or remove both if they are lost for good. This goes on then\n",
+            leaving->node, leaving->unheard - 1);
 }
 
-static void print_leaving(uint64_t node, const struct leaving *leaving)
+static void print_leaving(const struct leaving *leaving)
 {
+    uint64_t node = leaving->node;
     if (leaving->moves > 0)
         printf("node %lu: %u %s to other nodes\n", node, leaving->moves,
                leaving->moves == 1 ? "copy moves" : "copies move");
@@ -228,8 +216,8 @@ static void print_leaving(uint64_t node, const struct leaving *leaving)
                node, leaving->stays, leaving->stays == 1 ? "copy" : "copies");
 }
 
-static void print_leaving_json(uint64_t node, const struct leaving *leaving, bool empty)
+static void print_leaving_json(const struct leaving *leaving)
 {
-    printf("{\"node\":%lu,\"moving_copies\":%u,\"waiting_copies\":%u,\"empty\":%s}\n", node,
-           leaving->moves, leaving->stays, empty ? "true" : "false");
+    printf("{\"node\":%lu,\"moving_copies\":%u,\"waiting_copies\":%u,\"empty\":%s}\n",
+           leaving->node, leaving->moves, leaving->stays, leaving->empty ? "true" : "false");
 }

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -143,4 +144,29 @@ def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: Machines) -> Non
     *before, last = said("remove", "2")
     assert last == {"node": 2, "moving_copies": 0, "waiting_copies": 0, "empty": True}
     assert all(not line["empty"] and line["node"] == 2 for line in before)
+    assert has_the_event(first)
+
+
+def test_a_netd_that_has_heard_nobody_calls_no_node_empty(machines: Machines) -> None:
+    first = machines.first
+    assert cluster(first, "add")[0] == 0
+    others = [machines.make(index).start() for index in (1, 2, 3)]
+    wait_for("a copy is on node 2", lambda: any(Path(others[1].dir).glob("buckets/*")), WAIT_S, 0.05)
+    for node in others:
+        node.kill()
+    first.wait_child_replaced("netd", first.kill_child("netd"))
+    wait_for("netd answers", lambda: cluster(first, "keep", "2")[0] == 0, WAIT_S, 0.05)
+    words = [first.binary, "cluster", "remove", "2", "-d", first.dir]
+    with subprocess.Popen(
+        words, env=first.environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as remove:
+        assert remove.stdout is not None
+        try:
+            assert "node 2 may still be needed: neither it nor node" in remove.stdout.readline()
+            for node in others[1], others[0], others[2]:
+                node.start(wait=False)
+            assert "node 2 holds nothing any more" in remove.communicate(timeout=WAIT_S)[0]
+        finally:
+            remove.kill()
+    assert remove.returncode == 0
     assert has_the_event(first)
