@@ -133,6 +133,9 @@ struct target *route_follow_target(struct route *route, uint64_t now_ms);
 /* The replica on that node; NULL: it holds none. */
 struct target *route_find_target(struct route *route, uint32_t node);
 bool route_is_up(const struct route *route);
+/* No process of the bucket is expected here, and no other node's is reached. Other nodes are waited
+ * for in the first seconds after the start. */
+bool route_is_down(const struct route *route);
 /* No replica sees a quorum: each one that is up has said so not long ago, or none was up for long.
  * False in the first seconds after the start. */
 bool route_has_no_quorum(const struct route *route, uint64_t now_ms);

@@ -32,6 +32,18 @@ bool route_is_up(const struct route *route)
     return false;
 }
 
+static bool has_others(const struct route *route)
+{
+    return route->target_count > 1 || route->local == NULL;
+}
+
+bool route_is_down(const struct route *route)
+{
+    const struct router *router = route->router;
+    bool young = router->started_ms == 0 || router->now_ms - router->started_ms < APPEAR_MS;
+    return route->down && !route_is_up(route) && !(young && has_others(route));
+}
+
 struct target *route_append_target(struct route *route, uint64_t now_ms)
 {
     struct target *leader =
@@ -100,8 +112,7 @@ bool route_has_no_quorum(const struct route *route, uint64_t now_ms)
         any |= target->up;
     }
     /* One process that is its bucket's only replica is waited for. */
-    bool others = route->target_count > 1 || route->local == NULL;
-    return any || (others && now_ms - route->up_ms >= UNREACHED_MS);
+    return any || (has_others(route) && now_ms - route->up_ms >= UNREACHED_MS);
 }
 
 void route_learn_leader(struct route *route, uint64_t leader, uint64_t term)

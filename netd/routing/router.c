@@ -129,7 +129,7 @@ void router_bucket_state(struct router *router, uint32_t bucket, enum bucket_sta
     struct route *route = &router->routes[bucket];
     log_debug(router->log, "bucket.state", "bucket=%u state=%s", bucket, view_process_name(state));
     route->down = state == BUCKET_DOWN;
-    if (route->down && !route_is_up(route))
+    if (route_is_down(route))
         route_expire(route, UINT64_MAX, true);
 }
 
@@ -266,8 +266,7 @@ bool router_bucket_is_up(const struct router *router, uint32_t bucket)
 
 bool router_bucket_is_down(const struct router *router, uint32_t bucket)
 {
-    const struct route *route = &router->routes[bucket];
-    return route->down && !route_is_up(route);
+    return route_is_down(&router->routes[bucket]);
 }
 
 bool router_is_gathering(const struct router *router)
@@ -373,7 +372,7 @@ void router_tick(struct router *router, uint64_t now_ms)
             route_take_back_silent(route, now_ms);
             route_follow_best(route);
         }
-        if (route->down && !route_is_up(route))
+        if (route_is_down(route))
             route_expire(route, UINT64_MAX, true);
         else
             route_expire(route, now_ms, all);

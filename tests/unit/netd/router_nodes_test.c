@@ -69,6 +69,31 @@ START_TEST(subscriptions_follow_the_bucket)
 }
 END_TEST
 
+/* The supervisor calls a bucket down that doesn't run on its node. 0: another node is heard soon.
+ * 1: none is. */
+START_TEST(after_a_start_the_nodes_of_a_bucket_are_waited_for)
+{
+    struct test_call append;
+    world_teardown();
+    world_setup_young(0);
+    router_bucket_state(world.router, 0, BUCKET_DOWN);
+    world_submit(&append, TAG_append_req, 0);
+    world_pass(100);
+    ck_assert_uint_eq(append.done, 0);
+    ck_assert(!router_bucket_is_down(world.router, 0));
+    if (_i == 0) {
+        router_node_state(world.router, world.replicas[0], true);
+        world_flush();
+        world_stored(world_next_of(TAG_append_req), 0);
+        ck_stored(&append);
+    } else {
+        world_pass(3000);
+        ck_failed(&append, ERR_DOWN);
+        ck_assert(router_bucket_is_down(world.router, 0));
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_nodes");
@@ -76,5 +101,6 @@ int main(void)
     tcase_add_test(tcase, what_a_replica_that_has_gone_owes_is_asked_of_its_successor);
     tcase_add_test(tcase, a_replica_that_stays_is_not_asked_again);
     tcase_add_test(tcase, subscriptions_follow_the_bucket);
+    tcase_add_loop_test(tcase, after_a_start_the_nodes_of_a_bucket_are_waited_for, 0, 2);
     return run_case(tcase);
 }
