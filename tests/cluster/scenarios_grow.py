@@ -191,7 +191,7 @@ class Life:
             line = f"sierradb --peers {self.first.config['network.cluster_address']} --cluster-secret-file secret -i 1"
             self.says(command(self.first, "add"), re.escape(line))
             for bucket in range(BUCKETS):
-                self.first.wait_child_replaced(bucket, buckets[bucket], MOVE_S)
+                self.first.wait_child_replaced(bucket, buckets.get(bucket), MOVE_S)
             trial.wait_progress("after cluster add")
             if direct:
                 trial.expect(direct.cmd("ECLUSTER")[b"mode"] == b"cluster", "a connection outlives it")
@@ -309,7 +309,7 @@ def grow(trial: Trial) -> None:
     life.finish()
 
 
-@scenario(prepare=prepare, **LOAD)
+@scenario(quick=True, prepare=prepare, **LOAD)
 def grow_kills(trial: Trial) -> None:
     """The same with SIGKILL to a random process each second"""
     fill(trial, FILL_MIB[trial.level] << 20)
