@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import signal
 import sys
 
 import pytest
@@ -12,6 +13,7 @@ from support.node import Node, first_port, port_free, sanitized  # noqa: E402
 
 PORT_FIRST = first_port(9140)
 PORT_COUNT = 100
+TEST_S_MAX = 600
 _ports = itertools.cycle(range(PORT_FIRST, PORT_FIRST + PORT_COUNT))
 _names = itertools.count()
 
@@ -29,6 +31,15 @@ def pytest_collection_modifyitems(items):
             item.add_marker("builds_differ")
         if item.get_closest_marker("optimised_is_enough"):
             item.add_marker("builds_differ")
+
+
+@pytest.fixture(autouse=True)
+def ends_in_time():
+    """A test that waits for ever fails, and shows where; the others still run."""
+    signal.signal(signal.SIGALRM, lambda *_: pytest.fail(f"the test has not ended within {TEST_S_MAX} s"))
+    signal.alarm(TEST_S_MAX)
+    yield
+    signal.alarm(0)
 
 
 @pytest.fixture(scope="session")

@@ -190,16 +190,22 @@ def test_the_projection_counts_once(tmp_path, postgresql):  # noqa: F811
     page, chance = Page(tmp_path), random.Random(1)
     page.use_postgresql(postgresql)
     program = page.text(next(s.body for s in doc_tables.snippets("docs/groups.md") if "psycopg" in s.body))
-    workers = []
+    workers, rounds = [], []
+
+    def has_printed(output):
+        """Another worker may take all that waits, so more is added until this one gets some."""
+        with node.client() as client:
+            rounds.append(client.pipeline(
+                ("XADD", f"order-{chance.randrange(20)}", "*", "event_name", "ItemAdded",
+                 "payload", json.dumps({"item": item, "qty": 1})) for item in ["tea", "rice"] * 50))
+        return output.stat().st_size > 0
 
     def begin():
         """Returns when it has handled an event."""
-        with node.client() as client:
-            client.pipeline(("XADD", f"order-{chance.randrange(20)}", "*", "event_name", "ItemAdded",
-                             "payload", json.dumps({"item": item, "qty": 1})) for item in ["tea", "rice"] * 50)
-        workers.append(subprocess.Popen([sys.executable, "-u", "-c", program], env=page.environment,
-                                        stdout=subprocess.PIPE))
-        assert workers[-1].stdout.readline()
+        output = tmp_path / f"worker-{len(workers)}"
+        with open(output, "wb") as file:
+            workers.append(subprocess.Popen([sys.executable, "-u", "-c", program], env=page.environment, stdout=file))
+        wait_for("the worker has handled an event", lambda: has_printed(output), 60.0, 0.25)
         return workers[-1]
 
     with Node(tmp_path / "data", page.ports, {"groups.lease_ms": 100}) as node, node.client() as client:
@@ -216,6 +222,6 @@ def test_the_projection_counts_once(tmp_path, postgresql):  # noqa: F811
         finally:
             for worker in workers:
                 worker.kill()
-                worker.communicate()
+                worker.wait()
     sold = subprocess.run([*postgresql, "-c", "SELECT * FROM sales ORDER BY item"], capture_output=True, check=True)
-    assert sold.stdout == b"rice|150\ntea|150\n"
+    assert sold.stdout.decode() == f"rice|{50 * len(rounds)}\ntea|{50 * len(rounds)}\n"
