@@ -92,10 +92,15 @@ static void look(struct clients *clients)
     if (users != NULL) {
         accounts->hash = XXH3_64bits(text.ptr, text.len);
         take_over(clients, users);
-    } else {
+        accounts->locked_out = !users_admit_anybody(users);
+        if (accounts->locked_out)
+            buf_printf(&error, USERS_ADMIT_NOBODY);
+    }
+    accounts->locked_out |= accounts->users == NULL;
+    if (error.len > 0) {
         buf_printf(&accounts->wrong, "%s: %.*s; %s", path, (int)error.len, (const char *)error.ptr,
-                   accounts->users != NULL ? "the users stay as they were"
-                                           : "until it is right, only the operator gets in");
+                   accounts->locked_out ? "until it is right, only the operator gets in"
+                                        : "the users stay as they were");
         log_error(clients->log, "users.refused", "reason=\"%.*s\"", (int)accounts->wrong.len,
                   (const char *)accounts->wrong.ptr);
     }
@@ -192,8 +197,17 @@ static void end(struct client *client)
     client_mark(client, false);
 }
 
+enum accounts_state accounts_get_state(const struct accounts *accounts, struct span *ret_why)
+{
+    *ret_why = buf_span(&accounts->wrong);
+    if (accounts->locked_out)
+        return ACCOUNTS_LOCKED_OUT;
+    return accounts->wrong.len > 0 ? ACCOUNTS_STALE : ACCOUNTS_FINE;
+}
+
 void accounts_print_stats(const struct accounts *accounts, struct buf *out)
 {
+    buf_printf(out, "users_locked_out %d\n", accounts->locked_out);
     if (accounts->wrong.len > 0)
         buf_printf(out, "users_file %.*s\n", (int)accounts->wrong.len,
                    (const char *)accounts->wrong.ptr);

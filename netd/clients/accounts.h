@@ -21,12 +21,21 @@ struct accounts {
     /* As it was when it was read, and when it was looked at last. */
     struct stat read, seen;
     struct buf wrong; /* with the file; empty: nothing */
+    bool locked_out;  /* none of the users in force can log in */
+};
+
+enum accounts_state {
+    ACCOUNTS_FINE,
+    ACCOUNTS_STALE,      /* the file is wrong, and the last good one is in force */
+    ACCOUNTS_LOCKED_OUT, /* nobody but the operator can log in */
 };
 
 void accounts_init(struct clients *clients);
 /* Every 100 ms or more often. */
 void accounts_tick(struct clients *clients);
-/* Prints `users_file` and what is wrong with it. */
+/* *ret_why: a sentence that names the file, valid until the next tick; empty if all is fine. */
+enum accounts_state accounts_get_state(const struct accounts *accounts, struct span *ret_why);
+/* Prints `users_locked_out` 0 or 1, and `users_file` with what is wrong with it, if anything. */
 void accounts_print_stats(const struct accounts *accounts, struct buf *out);
 
 /* This connection is this user's from now on. NULL: nobody's, or its user may do everything. */

@@ -28,6 +28,15 @@ void tls_server_release(struct tls_server *server)
 {
     SSL_CTX_free(server->context);
     server->context = NULL;
+    buf_release(&server->wrong);
+}
+
+enum tls_state tls_server_get_state(const struct tls_server *server, struct span *ret_why)
+{
+    *ret_why = buf_span(&server->wrong);
+    if (server->wrong.len == 0)
+        return TLS_FINE;
+    return server->context != NULL ? TLS_STALE : TLS_UNSERVED;
 }
 
 static void load(struct tls_server *server, const struct config *config, const struct log *log)
@@ -44,6 +53,7 @@ static void load(struct tls_server *server, const struct config *config, const s
         certificate_release(&certificate);
     }
     ERR_clear_error();
+    server->wrong.len = 0;
     if (context != NULL) {
         SSL_CTX_free(server->context); /* connections that use it keep it */
         server->context = context;
@@ -54,10 +64,12 @@ static void load(struct tls_server *server, const struct config *config, const s
                      "file=\"%s\" effect=\"clients that check it don't connect\"",
                      config->network.tls_cert_file);
     } else {
+        const char *effect =
+            server->context != NULL ? "the last one stays in use" : "nobody can connect with TLS";
         log_error(log, "certificate.refused", "reason=\"%.*s\" effect=\"%s\"", (int)error.len,
-                  (const char *)error.ptr,
-                  server->context != NULL ? "the last one stays in use"
-                                          : "nobody can connect with TLS");
+                  (const char *)error.ptr, effect);
+        buf_printf(&server->wrong, "the certificate can't be loaded: %.*s; %s", (int)error.len,
+                   (const char *)error.ptr, effect);
     }
     buf_release(&error);
 }

@@ -18,6 +18,13 @@ struct tls_server {
     uint64_t expires_s;
     struct certificate_look look;
     uint64_t look_at_ms;
+    struct buf wrong; /* with the files; empty: nothing */
+};
+
+enum tls_state {
+    TLS_FINE,     /* also where no certificate is configured */
+    TLS_STALE,    /* the files can't be served, and the last good certificate is */
+    TLS_UNSERVED, /* nobody can connect with TLS */
 };
 
 /* Every 100 ms or more often: reads the files again where they have changed. New connections get
@@ -25,6 +32,9 @@ struct tls_server {
 void tls_server_tick(struct tls_server *server, const struct config *config, const struct log *log,
                      uint64_t now_ms);
 void tls_server_release(struct tls_server *server);
+/* *ret_why: a sentence that names the file, valid until the next tick; empty if all is fine. An
+ * expired certificate is served: see expires_s. */
+enum tls_state tls_server_get_state(const struct tls_server *server, struct span *ret_why);
 
 /* A connection whose first byte is still to be read. It never blocks if the socket doesn't. */
 SSL *tls_new(const struct tls_server *server, int fd);

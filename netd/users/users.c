@@ -76,6 +76,14 @@ struct user *users_find(const struct users *users, struct span name)
     return NULL;
 }
 
+bool users_admit_anybody(const struct users *users)
+{
+    for (uint32_t i = 0; i < users->count; i++)
+        if (users->list[i]->on && (users->list[i]->nopass || users->list[i]->password_count > 0))
+            return true;
+    return false;
+}
+
 static bool is_space(uint8_t c)
 {
     return c == ' ' || c == '\t' || c == '\r';

@@ -7,6 +7,8 @@
 #define USERS_MAX       10000u
 #define USERS_BYTES_MAX (4u << 20)
 #define USERS_DEFAULT   "default"
+/* What is said where users_admit_anybody is false. */
+#define USERS_ADMIT_NOBODY "no user can log in: none is `on` with a password or nopass"
 
 struct users {
     uint32_t count;
@@ -21,3 +23,5 @@ struct users *users_parse(struct span text, const struct acts *acts, const char 
 void users_free(struct users *users);
 /* NULL: there is none. */
 struct user *users_find(const struct users *users, struct span name);
+/* Some user is on, and has a password or needs none. */
+bool users_admit_anybody(const struct users *users);
