@@ -250,6 +250,8 @@ static bool xread_options(struct args *args, bool of_group, struct xread_args *x
             args->left -= 2;
         } else if (of_group && args_take_word(args, "NOACK")) {
             xread->no_ack = true;
+        } else if (of_group && args_take_word(args, "CLAIM")) {
+            return args_fail(args, "syntax error: CLAIM isn't supported: send XAUTOCLAIM first");
         } else if (!of_group && (args_take_word(args, "GROUP") || args_take_word(args, "NOACK"))) {
             buf_printf(args->error,
                        "The %.*s option is only supported by XREADGROUP. You called "
@@ -302,7 +304,6 @@ bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
 
 static bool xadd_options(struct args *args, struct xadd_args *xadd)
 {
-    static const char *const unsupported[] = {"KEEPREF", "DELREF", "ACKED", "IDMPAUTO"};
     for (;;) {
         if (args_take_word(args, "NOMKSTREAM")) {
             xadd->must_exist = true;
@@ -318,11 +319,9 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd)
             break;
         }
     }
-    for (unsigned i = 0; i < sizeof unsupported / sizeof unsupported[0]; i++)
-        if (args_take_word(args, unsupported[i])) {
-            buf_printf(args->error, "%s isn't supported", unsupported[i]);
-            return false;
-        }
+    if (args_take_word(args, "IDMPAUTO"))
+        return args_fail(args, "IDMPAUTO isn't supported: use IDMP with a key of your own, such "
+                               "as a hash of the content");
     struct trim_args *trim = &xadd->trim;
     if (!trim_is_whole(args, trim))
         return false;
@@ -444,16 +443,23 @@ bool args_xtrim(struct args *args, struct trim_args *ret_trim)
 
 static bool is_trim_option(const struct args *args)
 {
-    if (args->left < 2)
-        return false;
-    struct span word = args->at->value;
-    return text_is(word, "MAXLEN") || text_is(word, "MINID") || text_is(word, "LIMIT");
+    struct span word = args->left > 0 ? args->at->value : span_str("");
+    if (text_is(word, "KEEPREF") || text_is(word, "DELREF") || text_is(word, "ACKED"))
+        return true;
+    return args->left > 1 &&
+           (text_is(word, "MAXLEN") || text_is(word, "MINID") || text_is(word, "LIMIT"));
 }
 
 /* LIMIT bounds Redis's work. Here a trim is one write, however much goes. */
 static bool trim_option(struct args *args, struct trim_args *trim)
 {
     int64_t number = 0;
+    /* With either of them, as without, a trimmed event counts as acknowledged. */
+    if (args_take_word(args, "KEEPREF") || args_take_word(args, "DELREF"))
+        return true;
+    if (args_take_word(args, "ACKED"))
+        return args_fail(args, "ACKED isn't supported: trim with MINID, up to the lowest id that "
+                               "XPENDING or last-delivered-id of XINFO GROUPS shows for any group");
     if (args_take_word(args, "LIMIT")) {
         trim->limited = true;
         return args_integer(args, NULL, &number) &&

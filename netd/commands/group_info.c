@@ -113,11 +113,13 @@ static void on_consumers(struct group_work *work)
     for (size_t i = 0; i < count; i++) {
         const struct rec_group_consumer *consumer =
             BUF_ITEMS(struct rec_group_consumer, &summing.consumers) + i;
-        resp_map(out, work->request->proto, 3);
+        resp_map(out, work->request->proto, 4);
         resp_bulk_str(out, "name");
         resp_bulk(out, consumer->name);
         resp_named_number(out, "pending", consumer->pending);
         resp_named_number(out, "idle", consumer->idle_ms);
+        resp_bulk_str(out, "inactive");
+        resp_number(out, (int64_t)consumer->inactive - 1);
     }
     summing_end(&summing);
     group_end(work);
@@ -311,6 +313,9 @@ static void merge_consumers(struct buf *list)
         }
         consumers[last].pending += consumers[i].pending;
         consumers[last].idle_ms = min_u64(consumers[last].idle_ms, consumers[i].idle_ms);
+        /* 0, for never, wraps around and loses against any time. */
+        consumers[last].inactive =
+            min_u64(consumers[last].inactive - 1, consumers[i].inactive - 1) + 1;
     }
     list->len = (last + 1) * sizeof *consumers;
 }

@@ -34,6 +34,7 @@ struct group_work {
     struct group_reading *reading;         /* XREADGROUP's ... */
     group_step *release;                   /* ... and what ends it */
     void (*then)(struct request *request); /* INFO's */
+    struct stream_report *report;          /* XINFO STREAM FULL's; `release` ends it */
     struct resp_arg arguments[];           /* copies: views into them last as long as the command */
 };
 

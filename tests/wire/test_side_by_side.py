@@ -84,6 +84,8 @@ def test_side_by_side(start, redis_server, file, protocol):
                 answer = in_protocol(answer, protocol, words[0])
                 pattern = re.escape(answer).replace(r"\*", ".*")
             got = shown(ours.cmd(*words))
+            if '"inactive"' not in answer:  # of Redis 7.2; test_redis_options.py checks its values
+                got = re.sub(r' "inactive" :-?\d+', "", got)
             if not re.fullmatch(pattern, got, re.S):
                 different.append(f"{b' '.join(words)}\n  expected {answer}\n  got      {got}")
     assert not different, f"{len(different)} answers differ:\n" + "\n".join(different)

@@ -123,6 +123,8 @@ static void pack_consumers(const struct group *group, uint64_t parked, uint64_t 
         struct rec_group_consumer record = {.name = consumer->label.name,
                                             .pending = consumer->held,
                                             .idle_ms = (now_ns - consumer->asked_ns) / NS_IN_MS};
+        if (consumer->given_ns > 0)
+            record.inactive = 1 + (now_ns - consumer->given_ns) / NS_IN_MS;
         rec_pack_group_consumer(out, &record);
     }
 }

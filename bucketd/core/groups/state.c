@@ -299,6 +299,8 @@ static void hold(const struct group *group, struct pending *event, struct holdin
         before->held--;
     if (now != NULL)
         now->held++;
+    if (now != NULL)
+        now->given_ns = event->since_ns;
     event->holding = holding;
 }
 

@@ -35,6 +35,7 @@ struct consumer {
     uint32_t holder;   /* HOLDER_NOBODY: it has only asked, and only the leader knows it */
     uint32_t held;     /* events */
     uint64_t asked_ns; /* the leader's */
+    uint64_t given_ns; /* the leader's: when it last got an event; 0: never */
 };
 
 struct group {
