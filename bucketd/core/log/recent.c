@@ -28,6 +28,7 @@ struct recent {
 static struct recent_head *head_of(const struct recent *recent, uint64_t idx);
 static uint64_t start_of(const struct recent *recent, uint64_t idx);
 static void ring_grow(struct recent *recent);
+static void shrink_to(struct recent *recent, size_t bytes, uint64_t keep_from);
 static void drop_front(struct recent *recent);
 
 struct recent *recent_new(size_t bytes_max)
@@ -77,8 +78,17 @@ void recent_cut(struct recent *recent, uint64_t from_idx)
 
 void recent_trim(struct recent *recent, uint64_t keep_from)
 {
-    while (recent->len > 0 && recent->first_idx < keep_from &&
-           recent_bytes(recent) > recent->bytes_max) {
+    shrink_to(recent, recent->bytes_max, keep_from);
+}
+
+void recent_forget(struct recent *recent, uint64_t keep_from)
+{
+    shrink_to(recent, 0, keep_from);
+}
+
+static void shrink_to(struct recent *recent, size_t bytes, uint64_t keep_from)
+{
+    while (recent->len > 0 && recent->first_idx < keep_from && recent_bytes(recent) > bytes) {
         recent->start = head_of(recent, recent->first_idx)->end;
         recent->first_idx++;
         recent->len--;

@@ -26,6 +26,8 @@ void recent_push(struct recent *recent, const struct entry_head *head, struct sp
 void recent_cut(struct recent *recent, uint64_t from_idx);
 /* Forgets the oldest entries below keep_from while more than bytes_max is held. */
 void recent_trim(struct recent *recent, uint64_t keep_from);
+/* Forgets all entries below keep_from, however little is held. */
+void recent_forget(struct recent *recent, uint64_t keep_from);
 /* Empties it: the next push may have any idx. */
 void recent_reset(struct recent *recent);
 
