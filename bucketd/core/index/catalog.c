@@ -264,7 +264,12 @@ void segments_replace(struct segments *segments, uint64_t number, struct index *
         segments->holed |= segments->list[i].hole_before;
     free(segments->starts); /* what was read of the old file may be wrong */
     segments->starts = NULL;
-    start_seal(segments, &segments->list[first]);
+    if (index == NULL) {
+        const enum err err = build_index(segments, first, true);
+        ASSERT(err == ERR_OK); /* what can't be read is a hole */
+    }
+    if (!segments->list[first].kept)
+        start_seal(segments, &segments->list[first]);
 }
 
 struct index *segments_open_index(struct segments *segments)

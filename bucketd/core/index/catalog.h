@@ -129,7 +129,8 @@ enum err segments_index(struct segments *segments, uint32_t i, struct index **re
 /* A lookup met a bad page: closes the index and builds the index from the data. A damaged
  * segment may come out as several parts: *ret_i is then the last of them. */
 enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i) MUST_CHECK;
-/* The segment was written anew: this is its index, and it has no index files yet. */
+/* The segment was written anew: this is its index, and it has no index files yet. NULL: it is still
+ * damaged, and indexed as far as it can be read. */
 void segments_replace(struct segments *segments, uint64_t number, struct index *index);
 /* Some files of the segment are new ones. */
 static inline void segments_forget_files(struct segments *segments, uint64_t number)
