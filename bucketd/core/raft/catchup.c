@@ -63,6 +63,15 @@ void catchup_abandon(struct peer *peer)
     peer->catchup = NULL;
 }
 
+void raft_reread_below(struct raft *raft, uint64_t idx)
+{
+    if (raft_is_alone(raft))
+        return;
+    recent_forget(raft->recent, min_u64(idx, wal_durable_idx(raft->log)));
+    for (uint32_t i = 0; i < raft->peer_count; i++)
+        catchup_abandon(&raft->peers[i]);
+}
+
 void catchup_forget(struct raft *raft, struct peer *peer)
 {
     catchup_abandon(peer);

@@ -142,5 +142,8 @@ bool raft_awaits_others(const struct raft *raft);
 bool raft_busy(const struct raft *raft);
 /* The newest entries, in memory; NULL where there is one replica only. */
 const struct recent *raft_recent(const struct raft *raft);
+/* Committed entries below idx have changed in the files: from now on they are sent only as a new
+ * read of the files gives them. */
+void raft_reread_below(struct raft *raft, uint64_t idx);
 /* All but `stale` and `holed`, which the bucket knows. */
 void raft_get_state(const struct raft *raft, struct replica_state *ret_state);
