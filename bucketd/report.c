@@ -43,6 +43,7 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
         r.lag, s.repairs);
     histogram_print(&s.commits, "commit_us", out);
     histogram_print(&s.syncs, "fsync_us", out);
+    buf_printf(out, "flush_waits_ms %lu\n", s.flush_waits_ms);
     buf_printf(out, "scrub_rounds %lu\nscrub_bytes %lu\nscrub_damaged %lu\n", s.scrub_rounds,
                s.scrub_bytes, s.scrub_damaged);
     buf_printf(out,

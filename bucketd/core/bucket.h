@@ -71,6 +71,7 @@ struct bucket_stats {
     uint64_t repairs;         /* segments written anew */
     struct histogram commits; /* leading: from taking a transaction to its commit */
     struct histogram syncs;   /* each flush of the log */
+    uint64_t flush_waits_ms;  /* of the flush that is running */
     uint64_t scrub_rounds, scrub_bytes, scrub_damaged;
     uint64_t erasures_waiting, rewritten_segments, freed_bytes;
     bool erasing_late, erasing_lacks_room;

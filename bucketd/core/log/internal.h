@@ -71,7 +71,7 @@ struct wal_flush_job {
     uint64_t disk_id;
     uint32_t base;
     uint64_t zeros_end; /* nobody else writes before it */
-    uint64_t ended_ns;
+    uint64_t started_ns, ended_ns;
     enum err result;
     const char *what; /* that failed */
 };

@@ -283,6 +283,7 @@ void wal_flush_again(struct wal *wal)
     if (wal->flush.running || wal->failed)
         return;
     wal->flush.running = true;
+    wal->flush.started_ns = wal->env->ops->now_ns(wal->env);
     wal->flush.job.brief = false;
     wal->env->ops->submit(wal->env, &wal->flush.job);
 }

@@ -323,6 +323,10 @@ bool wal_pending(const struct wal *wal);
 bool wal_flushing(const struct wal *wal);
 /* In on_durable, which may be called later: when the disk had done its work. */
 uint64_t wal_flush_ended_ns(const struct wal *wal);
+/* In on_durable: when the disk was given that work. Time spent waiting for space is before it. */
+uint64_t wal_flush_started_ns(const struct wal *wal);
+/* For how long the disk has had the flush that is running; 0: none is. */
+uint64_t wal_flush_waits_ns(const struct wal *wal, uint64_t now_ns);
 /* Starts the flush of the open group if none is running and there is something to flush. */
 void wal_flush(struct wal *wal);
 /* Whether the next flushes should be done in the core's thread (struct job, brief). */

@@ -21,6 +21,17 @@ uint64_t wal_flush_ended_ns(const struct wal *wal)
     return wal->flush.ended_ns;
 }
 
+uint64_t wal_flush_started_ns(const struct wal *wal)
+{
+    return wal->flush.started_ns;
+}
+
+uint64_t wal_flush_waits_ns(const struct wal *wal, uint64_t now_ns)
+{
+    return wal->flush.running && now_ns > wal->flush.started_ns ? now_ns - wal->flush.started_ns
+                                                                : 0;
+}
+
 bool wal_flush_witness(struct wal *wal)
 {
     bool room = wal->head.offset + WAL_RESERVE_BYTES <= wal->zeroed_end;
@@ -47,6 +58,7 @@ static void flush_start(struct wal *wal)
     job->rolled = false;
     job->base = wal->base;
     job->zeros_end = wal->zeroed_end;
+    job->started_ns = wal->env->ops->now_ns(wal->env);
     wal->flushing = job->running = true;
     wal->witness_due = group->batch.records > 0;
     wal->segment_batches++;
