@@ -20,6 +20,8 @@
 #define HOME      "\033[H"
 #define END_LINE  "\033[K\n"
 #define END_FRAME "\033[J"
+/* Uptime and the age of statistics are read from the clock one after the other. */
+#define SAME_ANSWER_MS 50
 
 /* Takes one row of the terminal off a text of whole lines: a longer line goes on in the next. */
 static struct span take_row(struct span *text, size_t columns)
@@ -107,7 +109,7 @@ static json_int_t find_p99(const char *now, const char *before)
     for (unsigned i = 0; i <= HISTOGRAM_BOUNDS; i++) {
         char *now_end, *before_end;
         uint64_t count = strtoull(now, &now_end, 10), old = strtoull(before, &before_end, 10);
-        counts[i] = count - min_u64(count, old); /* a process that began anew counts from 0 */
+        counts[i] = count - min_u64(count, old);
         all += counts[i];
         now = now_end;
         before = before_end;
@@ -120,28 +122,47 @@ static json_int_t find_p99(const char *now, const char *before)
     return all > 0 ? 2 * (json_int_t)histogram_bounds_ns[HISTOGRAM_BOUNDS - 1] / 1000 : 0;
 }
 
-/* Where a process has told nothing new, what was known stays. */
+/* When it sent its statistics, in its own uptime. */
+static json_int_t told_ms(const json_t *process)
+{
+    return json_integer_value(json_object_get(process, "uptime_ms")) -
+           json_integer_value(json_object_get(process, "stats_age_ms"));
+}
+
+/* Without an earlier look at the process there is no interval, and so no value. Where it hasn't
+ * been asked since that look, what was known stays. */
 static void add_p99(json_t *process, const json_t *before, const char *stat, const char *name)
 {
     const char *now = json_string_value(json_object_get(json_object_get(process, "stats"), stat));
     const char *old = json_string_value(json_object_get(json_object_get(before, "stats"), stat));
     if (now == NULL)
         return;
-    bool is_new = old == NULL || strcmp(now, old) != 0;
-    json_int_t us = is_new ? find_p99(now, old != NULL ? old : "")
-                           : json_integer_value(json_object_get(before, name));
+    json_int_t us = old != NULL ? find_p99(now, old) : 0;
+    if (us == 0 && old != NULL && llabs(told_ms(process) - told_ms(before)) < SAME_ANSWER_MS)
+        us = json_integer_value(json_object_get(before, name));
     json_object_set_new(process, name, json_integer(us));
+}
+
+/* The same run of the same process; NULL: there was none. Buckets come and go, and others move. */
+static const json_t *find_before(const json_t *process, const json_t *old)
+{
+    for (size_t i = 0; i < json_array_size(old); i++) {
+        const json_t *its = json_array_get(old, i);
+        if (json_equal(json_object_get(its, "boot"), json_object_get(process, "boot")))
+            return its;
+    }
+    return NULL;
 }
 
 /* *before: the last answer, which this one replaces. */
 static void compare(json_t *status, json_t **before)
 {
     json_t *processes = json_object_get(status, "processes");
-    const json_t *old = json_object_get(*before, "processes");
     for (size_t i = 0; i < json_array_size(processes); i++) {
         json_t *process = json_array_get(processes, i);
-        add_p99(process, json_array_get(old, i), "commit_us", "commit_p99_us");
-        add_p99(process, json_array_get(old, i), "fsync_us", "fsync_p99_us");
+        const json_t *old = find_before(process, json_object_get(*before, "processes"));
+        add_p99(process, old, "commit_us", "commit_p99_us");
+        add_p99(process, old, "fsync_us", "fsync_p99_us");
     }
     json_decref(*before);
     *before = json_incref(status);
