@@ -3,7 +3,9 @@
 
 #include <malloc.h>
 #include <sched.h>
+#include <stdio.h>
 
+#include "common/clock.h"
 #include "common/data_format.h"
 #include "common/retention.h"
 #include "netd/clients/client.h"
@@ -18,6 +20,8 @@
 #define MAPPED_BYTES_MIN (4u << 20)
 
 static void on_tick(uv_timer_t *timer);
+static void find_faults(struct netd *netd);
+static void find_certificate_faults(struct netd *netd);
 static void ask_for_rules(struct netd *netd, uint64_t now_ms);
 static void end_turn(void *ctx);
 static void stay_awake(uv_idle_t *awake);
@@ -142,6 +146,7 @@ static enum err open_cluster(struct netd *netd, struct config *config,
                                      .log = netd->log,
                                      .links = netd->links,
                                      .router = services->router,
+                                     .faults = &netd->faults,
                                      .cluster_id = args->cluster_id,
                                      .boot = args->boot,
                                      .age_ms = args->age_ms,
@@ -173,6 +178,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
                                      .services = services,
                                      .accounts.acts = &command_acts};
     clients_init(&netd->clients, load_u64(services_random(services, 8)));
+    find_faults(netd);
     netd->links = links_new(loop, config, log, args->boot,
                             &(struct links_callbacks){
                                 .ctx = netd,
@@ -267,6 +273,7 @@ void netd_print_stats(struct netd *netd, struct buf *out)
     buf_printf(out, "certificate_expiry_s %lu\n", clients->tls.expires_s);
     print_times_and_refusals(clients, out);
     accounts_print_stats(&clients->accounts, out);
+    faults_print(&netd->faults, out);
     cluster_print_stats(netd->services.cluster, out);
 }
 
@@ -276,6 +283,7 @@ static void on_tick(uv_timer_t *timer)
     const struct services *services = &netd->services;
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
+    find_faults(netd); /* before clients_tick ends a pause in accepting */
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
     if (netd->has_rules)
         ask_for_rules(netd, now);
@@ -287,6 +295,43 @@ static void on_tick(uv_timer_t *timer)
     lines_tick(&netd->services.lines, now, config_has_others(services->config));
     if (now >= netd->trim_at_ms)
         give_back_memory(netd, now);
+}
+
+static void find_faults(struct netd *netd)
+{
+    const struct clients *clients = &netd->clients;
+    struct span why;
+    netd->faults.bits = 0;
+    enum accounts_state users = accounts_get_state(&clients->accounts, &why);
+    if (users != ACCOUNTS_FINE)
+        faults_add(&netd->faults, users == ACCOUNTS_STALE ? FAULT_USERS_STALE : FAULT_LOCKED_OUT,
+                   why);
+    find_certificate_faults(netd);
+    const char *full = NULL;
+    if (!clients->accepting && clients->accept_warning_at_ms != 0)
+        full = "netd can't accept connections: it lacks file descriptors or memory";
+    else if (clients->count >= clients->max && clients->max < clients->config->network.max_clients)
+        full = "clients use all file descriptors: raise the limit (ulimit -Hn, LimitNOFILE)";
+    else if (clients->count >= clients->max)
+        full = "network.max_clients is reached: raise it, or close idle connections";
+    if (full != NULL)
+        faults_add(&netd->faults, FAULT_NO_CONNECTIONS, span_str(full));
+}
+
+static void find_certificate_faults(struct netd *netd)
+{
+    const struct tls_server *tls = &netd->clients.tls;
+    struct span why;
+    enum tls_state state = tls_server_get_state(tls, &why);
+    if (state != TLS_FINE)
+        faults_add(&netd->faults,
+                   state == TLS_STALE ? FAULT_CERTIFICATE_STALE : FAULT_NO_CERTIFICATE, why);
+    if (tls->context == NULL || clock_wall_ms() / 1000 < tls->expires_s)
+        return;
+    char text[FAULT_WHY_LEN];
+    snprintf(text, sizeof text, "renew %s, or correct this machine's clock",
+             netd->clients.config->network.tls_cert_file);
+    faults_add(&netd->faults, FAULT_CERTIFICATE_INVALID, span_str(text));
 }
 
 /* No command asks for the format that rules need. They wait until all nodes know it. */

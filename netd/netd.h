@@ -5,6 +5,7 @@
 #include "netd/routing/links.h"
 #include "netd/services.h"
 #include "proto/child.h"
+#include "proto/faults.h"
 #include "proto/turns.h"
 
 struct netd {
@@ -13,6 +14,7 @@ struct netd {
     const struct log *log;
     struct child *child; /* set once the supervisor's link is open */
     struct links *links;
+    struct faults faults; /* as of the last tick */
     struct turns turns;
     uv_timer_t tick;
     uv_idle_t awake; /* while the router gathers appends */

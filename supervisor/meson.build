@@ -20,7 +20,7 @@ sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../buck
   'files/tree.c',
   'files/verify_bucket.c', 'files/verify_streams.c', 'files/whole_end.c',
   'node/control.c', 'node/gather.c', 'node/grow.c', 'node/join.c', 'node/node.c', 'node/ports.c',
-  'node/process.c', 'node/report.c',
+  'node/notify.c', 'node/process.c', 'node/report.c',
   'node/requests.c', 'node/shelves.c', 'node/usage.c', 'node/web.c',
   'operator/append.c', 'operator/change.c', 'operator/commands.c', 'operator/completion.c', 'operator/config_show.c',
   'operator/connection.c', 'operator/help.c', 'operator/manual.c', 'operator/newest.c', 'operator/operate.c',

@@ -8,6 +8,7 @@
 #include "netd/peers/peers.h"
 #include "netd/routing/links.h"
 #include "netd/routing/router.h"
+#include "proto/faults.h"
 
 struct cluster;
 
@@ -17,6 +18,7 @@ struct cluster_config {
     const struct log *log;
     struct links *links;
     struct router *router;
+    const struct faults *faults; /* of this node; the caller keeps them up to date */
     struct uuid cluster_id;
     uint64_t boot;   /* of this netd */
     uint64_t age_ms; /* when this node started, ms since the epoch */

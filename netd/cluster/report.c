@@ -72,6 +72,8 @@ static enum node_health health_of(const struct cluster *cluster)
 {
     if (cluster->stopping)
         return NODE_STOPPING;
+    if (cluster->config.faults->bits != 0)
+        return NODE_DEGRADED;
     for (uint32_t i = 0; i < cluster->bucket_count; i++) {
         const struct local_bucket *local = &cluster->locals[i];
         if (local->placed && (!local->linked || (local->known && local->last.damaged)))
@@ -181,6 +183,7 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
     node->load = cluster->load;
     node->users = cluster->users;
     node->rules = cluster->rules;
+    node->faults = cluster->config.faults->bits;
 }
 
 static void view_peer(const struct cluster *cluster, const struct peer_info *info,
@@ -203,6 +206,7 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
     node->load = info->load;
     node->users = info->users;
     node->rules = info->rules;
+    node->faults = info->has_told ? info->faults : 0;
     /* A node may come back with other files than it told of. With a list it may have any bucket,
      * also one that others have taken over. */
     node->holds_unknown =

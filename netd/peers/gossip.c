@@ -65,6 +65,11 @@ void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules)
     peers->users = users;
 }
 
+void peers_set_faults(struct peers *peers, uint64_t faults)
+{
+    peers->faults = faults;
+}
+
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 {
     uint64_t now = now_us();
@@ -84,6 +89,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .list = peers->roster_hash,
                                       .rules = peers->rules,
                                       .silences = buf_span(&peers->silences),
+                                      .faults = peers->faults,
                                   });
     return buf_span(&peers->body);
 }
@@ -127,6 +133,7 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->load = gossip->load;
     node->users = gossip->users;
     node->rules = gossip->rules;
+    node->faults = gossip->faults;
     node->has_told = true;
     node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
     peers_take_format(node, gossip->format, gossip->sends);
@@ -219,6 +226,7 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .format = at->format,
         .users = at->users,
         .rules = at->rules,
+        .faults = at->faults,
         .has_told = at->has_told,
         .directory = at->directory,
         .stats = at->stats,

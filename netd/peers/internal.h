@@ -49,7 +49,7 @@ struct peer_node {
     size_t version_len;
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
-    uint64_t users, rules;
+    uint64_t users, rules, faults;
     bool has_told; /* a gossip has come in this session */
     struct rec_gossip_bucket *buckets;
     unsigned bucket_count;
@@ -80,7 +80,7 @@ struct peers {
     enum node_health health;
     uint64_t load;
     uint64_t sends; /* the newest format of what leaves */
-    uint64_t users, rules;
+    uint64_t users, rules, faults;
     struct buf buckets, silences;
     uint64_t format_heard;
 };

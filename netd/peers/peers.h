@@ -88,6 +88,7 @@ struct peer_info {
     uint64_t queued_bytes;
     uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
     uint64_t users, rules;  /* as in gossip */
+    uint64_t faults;        /* as in gossip */
     bool has_told;          /* its last gossip is of this session */
     uint64_t directory;     /* of its last session */
     struct peer_stats stats;
@@ -145,6 +146,8 @@ void peers_send_hold(struct peers *peers, uint32_t node, uint32_t bucket);
 void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket);
 /* The hashes of this node's users and of its deletion.rules, told with the next gossip. */
 void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules);
+/* The bits of proto/faults.h, told with the next gossip. */
+void peers_set_faults(struct peers *peers, uint64_t faults);
 
 /* A log has begun on this node: where another node's settings differ, it is that one's that are
  * wrong (netd/peers/settings.h). */

@@ -28,17 +28,21 @@ void gather_ask(struct node *node, uint64_t now_ms)
 {
     node->stats_asked_ms = now_ms;
     node->stats_req_id++;
-    for (unsigned i = 0; i < node->supervisor.count; i++) {
-        struct node_child *child = &node->children[i];
-        const struct supervised *c = &node->supervisor.children[i];
-        /* One that is silent isn't asked again until it answers: its link's queue must not grow. */
-        if (c->state != CHILD_UP || !child->link_up || c->silent)
-            continue;
-        child->stats.asked_id = node->stats_req_id;
-        msg_pack_stats_req(link_outbox(child->link),
-                           &(struct msg_stats_req){.req_id = node->stats_req_id});
-        supervisor_on_asked(&node->supervisor, i);
-    }
+    for (unsigned i = 0; i < node->supervisor.count; i++)
+        gather_ask_child(node, i);
+}
+
+void gather_ask_child(struct node *node, unsigned number)
+{
+    struct node_child *child = &node->children[number];
+    const struct supervised *c = &node->supervisor.children[number];
+    /* One that is silent isn't asked again until it answers: its link's queue must not grow. */
+    if (c->state != CHILD_UP || !child->link_up || c->silent)
+        return;
+    child->stats.asked_id = node->stats_req_id;
+    msg_pack_stats_req(link_outbox(child->link),
+                       &(struct msg_stats_req){.req_id = node->stats_req_id});
+    supervisor_on_asked(&node->supervisor, number);
 }
 
 void gather_look(struct node *node)

@@ -101,10 +101,14 @@ void report_forget(struct node_child *child);
 void report_status(const struct node *node, struct buf *answer);
 /* The node waits for nothing. */
 bool report_is_ready(const struct node *node);
+/* Appends report_problem records of what netd can't see, and returns their number. */
+unsigned report_hidden_faults(const struct node *node, struct buf *problems);
 
 /* --- gather.c --- */
 /* Asks all processes that do their work for their counters. */
 void gather_ask(struct node *node, uint64_t now_ms);
+/* The same for one of them. */
+void gather_ask_child(struct node *node, unsigned number);
 /* Once a second: sees what those do that owe an answer. Where they are many, each has its turn
  * later and is given more time. */
 void gather_look(struct node *node);

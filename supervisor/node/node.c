@@ -17,6 +17,7 @@
 #include "common/sandbox.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
+#include "supervisor/node/notify.h"
 #include "supervisor/node/password.h"
 
 #define STATS_MS 1000
@@ -192,6 +193,8 @@ static void node_ready(void *ctx)
               "address=%s buckets=%u down=%u recovery_ms=%lu start_ms=%lu",
               node->config->network.client_address, s->count - 1, down, recovery_us / 1000,
               node_now_ms() - node->started_ms);
+    /* Not readiness as a whole: in a cluster that waits for nodes that may be started later. */
+    notify_manager(&node->log, "READY=1");
 }
 
 /* Buckets are what work is spread by: nodes beyond them are of little use. */
@@ -349,6 +352,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         meta_raise_format(child->node->meta, msg->u.format_needed.format);
     else
         supervisor_on_message(&child->node->supervisor, child->number, msg, node_now_ms());
+    if (msg->tag == TAG_child_ready) /* readiness depends on its answer */
+        gather_ask_child(child->node, child->number);
 }
 
 static enum err open_child_link(struct node_child *child, uint64_t boot)

@@ -17,12 +17,21 @@ enum readiness ready_process(const struct supervised *process, const struct read
     if (process->reported_down && process->kind == CHILD_BUCKETD) {
         what = "doesn't start";
         readiness = READY_NOT_SOON;
+    } else if (ready_is_hidden_fault(process, word)) {
+        what = process->unstable ? "keeps crashing: the log says why"
+                                 : "is stalled: its disk doesn't complete a write";
+        readiness = READY_FAULTY;
     } else if (process->state != CHILD_UP) {
         what = what_of_state(process);
     } else if (process->silent) {
         what = "doesn't answer";
     } else if (process->kind == CHILD_BUCKETD && process->introduction != INTRODUCTION_UP) {
         what = "has no link to netd yet";
+    } else if (word->untold) {
+        what = "hasn't reported its state yet";
+    } else if (word->full) {
+        what = "has no disk space for appends";
+        readiness = READY_FAULTY;
     } else if (word->damaged || word->holed) {
         what = what_of_damage(word);
         readiness = READY_NOT_SOON;
@@ -36,6 +45,18 @@ enum readiness ready_process(const struct supervised *process, const struct read
     supervised_name(process, name);
     snprintf(why, READY_WHY_LEN, "%s %s", name, what);
     return readiness;
+}
+
+bool ready_is_hidden_fault(const struct supervised *process, const struct ready_word *word)
+{
+    return !process->reported_down &&
+           (process->unstable || word->flush_waits_ms > READY_FLUSH_MS_MAX);
+}
+
+/* A replica's lost end is repaired from the others. */
+bool ready_is_lost(const struct supervised *process, const struct ready_word *word)
+{
+    return process->reported_down || (word->damaged && !word->replicated);
 }
 
 static const char *what_of_state(const struct supervised *process)

@@ -1,6 +1,8 @@
 /* What `sierradb status` shows: the core's view of each process, its own statistics, its memory. */
+#include <stdio.h>
 #include <unistd.h>
 
+#include "proto/faults.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/ready.h"
 #include "supervisor/node/stats.h"
@@ -9,9 +11,10 @@
 /* Shorter times give no useful rate. */
 #define RATE_MS_MIN 500
 
-static void pack_readiness(const struct node *node, struct buf *waits_for, struct buf *problems);
-static enum readiness readiness_of(const struct node *node, unsigned number,
-                                   char why[static READY_WHY_LEN]);
+static bool pack_readiness(const struct node *node, struct buf *waits_for, struct buf *problems);
+static void pack_netd_faults(struct span stats, struct buf *waits_for, struct buf *problems);
+static void pack_text(struct buf *list, struct span text);
+static struct ready_word word_of(const struct node *node, unsigned number);
 static const char *pack_processes(const struct node *node, struct buf *out);
 static void pack_process(const struct node *node, unsigned number, struct buf *out);
 static void pack_web(const struct node *node, struct buf *out);
@@ -56,8 +59,8 @@ void report_status(const struct node *node, struct buf *answer)
 {
     struct buf processes = {0}, waits_for = {0}, problems = {0};
     const char *state = pack_processes(node, &processes);
-    pack_readiness(node, &waits_for, &problems);
-    if (problems.len > 0 && node->supervisor.children[0].state == CHILD_UP)
+    bool faulty = pack_readiness(node, &waits_for, &problems);
+    if (faulty && node->supervisor.children[0].state == CHILD_UP)
         state = "degraded";
     msg_pack_status_reply(answer,
                           &(struct msg_status_reply){
@@ -87,49 +90,97 @@ bool report_is_ready(const struct node *node)
     return ready;
 }
 
-/* What the node waits for, and what is wrong and won't be well by itself. */
-static void pack_readiness(const struct node *node, struct buf *waits_for, struct buf *problems)
+unsigned report_hidden_faults(const struct node *node, struct buf *problems)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < node->supervisor.count; i++) {
+        const struct supervised *c = &node->supervisor.children[i];
+        struct ready_word word = word_of(node, i);
+        char why[READY_WHY_LEN], text[READY_WHY_LEN + 32];
+        if (c->released || !ready_is_hidden_fault(c, &word))
+            continue;
+        ready_process(c, &word, why);
+        snprintf(text, sizeof text, "node %u: %s", node->config->node.index, why);
+        pack_text(problems, span_str(text));
+        count++;
+    }
+    return count;
+}
+
+/* What the node waits for, and what is wrong and won't be well by itself. True: there is a fault,
+ * in either list. */
+static bool pack_readiness(const struct node *node, struct buf *waits_for, struct buf *problems)
 {
     const struct supervisor *s = &node->supervisor;
-    char why[READY_WHY_LEN] = "the node is stopping";
-    struct rec_report_problem problem = {.text = span_str(why)};
+    unsigned buckets = 0, lost = 0;
+    bool faulty = false;
     if (s->stopping != STOP_NONE)
-        rec_pack_report_problem(waits_for, &problem);
+        pack_text(waits_for, span_str("the node is stopping"));
     for (unsigned i = 0; i < s->count && s->stopping == STOP_NONE; i++) {
         if (s->children[i].released)
             continue;
-        enum readiness readiness = readiness_of(node, i, why);
-        if (readiness == READY_SOON && node->children[i].comes)
+        char why[READY_WHY_LEN];
+        struct ready_word word = word_of(node, i);
+        enum readiness readiness = ready_process(&s->children[i], &word, why);
+        bool counts = i > 0 && !node->children[i].comes;
+        buckets += counts;
+        lost += counts && ready_is_lost(&s->children[i], &word);
+        if (readiness == READY || (readiness == READY_SOON && node->children[i].comes))
             continue;
-        problem.text = span_str(why);
-        if (readiness != READY)
-            rec_pack_report_problem(readiness == READY_SOON ? waits_for : problems, &problem);
+        bool waits = readiness != READY_NOT_SOON && !node->children[i].comes;
+        faulty |= readiness != READY_SOON;
+        pack_text(waits ? waits_for : problems, span_str(why));
     }
-    if (stats_find_text(buf_span(&node->children[0].stats.text), "refused", &problem.text))
-        rec_pack_report_problem(waits_for, &problem);
-    if (stats_find_text(buf_span(&node->children[0].stats.text), "users_file", &problem.text))
-        rec_pack_report_problem(problems, &problem);
+    if (buckets > 0 && lost == buckets)
+        pack_text(waits_for, span_str("no bucket of this node takes appends"));
+    pack_netd_faults(buf_span(&node->children[0].stats.text), waits_for, problems);
+    return faulty || problems->len > 0;
 }
 
-static enum readiness readiness_of(const struct node *node, unsigned number,
-                                   char why[static READY_WHY_LEN])
+/* /readyz shows waits_for to anybody, so the details go among the problems. */
+static void pack_netd_faults(struct span stats, struct buf *waits_for, struct buf *problems)
+{
+    struct span why;
+    if (stats_find_text(stats, "refused", &why))
+        pack_text(waits_for, why);
+    for (enum fault fault = 0; fault < FAULT_KINDS; fault++) {
+        const struct fault_kind *kind = fault_kind(fault);
+        char name[48];
+        snprintf(name, sizeof name, "why_%s", kind->name);
+        if (!stats_find_text(stats, name, &why))
+            continue;
+        if (kind->unready)
+            pack_text(waits_for, span_str(kind->text));
+        pack_text(problems, why);
+    }
+}
+
+static void pack_text(struct buf *list, struct span text)
+{
+    rec_pack_report_problem(list, &(struct rec_report_problem){.text = text});
+}
+
+static struct ready_word word_of(const struct node *node, unsigned number)
 {
     const struct supervised *c = &node->supervisor.children[number];
-    const struct child_stats *stats = &node->children[number].stats;
-    struct span text = buf_span(&stats->text);
-    uint64_t level = 0, stale = 0, damaged = 0, holed = 0;
+    struct span text = buf_span(&node->children[number].stats.text);
+    uint64_t level = 0, stale = 0, damaged = 0, holed = 0, full = 0;
     struct ready_word word = {
         .replicated = c->kind == CHILD_BUCKETD && config_has_others(node->config),
         .told = stats_find(text, "ready", &level),
+        .untold = c->kind == CHILD_NETD && text.len == 0,
     };
     stats_find(text, "stale", &stale);
     stats_find(text, "damaged", &damaged);
     stats_find(text, "holed", &holed);
+    stats_find(text, "disk_full", &full);
+    stats_find(text, "flush_waits_ms", &word.flush_waits_ms);
     word.level = level != 0;
     word.stale = stale != 0;
     word.damaged = damaged != 0;
     word.holed = holed != 0;
-    return ready_process(c, &word, why);
+    word.full = full != 0;
+    return word;
 }
 
 /* Returns the node's state. */
@@ -163,7 +214,8 @@ static void pack_process(const struct node *node, unsigned number, struct buf *o
     const struct node_child *child = &node->children[number];
     char name[24], why[READY_WHY_LEN];
     supervised_name(c, name);
-    readiness_of(node, number, why);
+    struct ready_word word = word_of(node, number);
+    ready_process(c, &word, why);
     struct rec_status_process r = {
         .name = span_str(name),
         .kind = span_str(c->kind == CHILD_NETD ? "netd" : "bucket"),

@@ -178,9 +178,14 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .replicas = report->replicas,
                                       .problems = report->problems,
                                       .moving = report->moving};
-    struct buf answer = {0};
+    struct buf answer = {0}, problems = {0};
+    if (report_hidden_faults(node, &problems) > 0)
+        reply.state = max_u64(reply.state, VIEW_DEGRADED);
+    buf_append_span(&problems, report->problems);
+    reply.problems = buf_span(&problems);
     msg_pack_cluster_reply(&answer, &reply);
     answer_awaited(node, report->req_id, &answer);
+    buf_release(&problems);
 }
 
 void requests_expire(struct node *node, uint64_t now_ms)

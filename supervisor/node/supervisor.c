@@ -228,6 +228,7 @@ static void child_crashed(struct supervisor *s, struct supervised *c, uint64_t n
         supervised_name(c, name);
         log_error(s->log, "process.unstable", "process=%s restarts=%u pause_ms=1000", name,
                   c->restarts);
+        c->unstable = true;
         c->start_ms = now_ms + 1000;
         enter(s, c, CHILD_BACKOFF);
     }
@@ -440,6 +441,8 @@ uint64_t supervisor_tick(struct supervisor *s, uint64_t now_ms)
 
 static void tick_child(struct supervisor *s, struct supervised *c, uint64_t now_ms)
 {
+    if (c->state == CHILD_UP && now_ms - c->ready_ms >= STABLE_MS_MIN)
+        c->unstable = false;
     if (c->running && now_ms >= c->kill_ms) {
         kill_child(s, c, c->state == CHILD_STOPPING ? "didn't stop in time" : "its link is lost");
     } else if (!c->running && s->stopping == STOP_NONE && now_ms >= c->start_ms &&

@@ -35,6 +35,8 @@
 #define BACKOFF_MS_MIN 100
 /* Restarts at once of a process that had been ready: so many in a row, then one a second. */
 #define QUICK_RESTARTS_MAX 20
+/* A process that has used these up counts as crash-looping until it has been up for so long. */
+#define STABLE_MS_MIN 5000
 
 enum child_kind { CHILD_NETD, CHILD_BUCKETD };
 enum child_state {
@@ -67,6 +69,7 @@ struct supervised {
     bool kill_sent;
     bool released;      /* it has said that its copy is gone */
     bool reported_down; /* crash_limit reached since it was last ready */
+    bool unstable;      /* it gets ready, but keeps crashing */
     uint64_t kill_ms;   /* kill it then; UINT64_MAX: never */
     uint64_t start_ms;  /* BACKOFF, DOWN: start it then */
     uint64_t started_ms, ready_ms;

@@ -117,7 +117,7 @@ def test_a_node_alone_says_what_it_has_lost(stopped):
         wait_for("status says it", lambda node=node: node.cli("status", "-d", node.dir, check=False).returncode == 0 and
                  node.status()["problems"] == [f"bucketd-0 {problem}"])
         status = node.status()
-        assert status["state"] == "degraded" and status["ready"]
+        assert status["state"] == "degraded" and status["ready"] == (state == "degraded")  # it has no other bucket
         assert f"\n! bucketd-0 {problem}\n" in node.cli("status", "-d", node.dir).stdout
         report = json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)
         assert report["state"] == state

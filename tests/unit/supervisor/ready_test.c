@@ -98,6 +98,62 @@ START_TEST(damage_holds_nobody_back)
 }
 END_TEST
 
+START_TEST(netd_is_ready_once_it_has_said_whether_clients_get_in)
+{
+    all_up();
+    check(0, &(struct ready_word){.untold = true}, READY_SOON,
+          "netd hasn't reported its state yet");
+}
+END_TEST
+
+START_TEST(a_full_or_stalled_disk_is_a_fault)
+{
+    all_up();
+    struct ready_word word = level;
+    word.flush_waits_ms = READY_FLUSH_MS_MAX;
+    check(1, &word, READY, "");
+    word.full = word.holed = true;
+    check(1, &word, READY_FAULTY, "bucketd-0 has no disk space for appends");
+    ck_assert(!ready_is_hidden_fault(&s.children[1], &word));
+    word.flush_waits_ms++;
+    check(1, &word, READY_FAULTY, "bucketd-0 is stalled: its disk doesn't complete a write");
+    ck_assert(ready_is_hidden_fault(&s.children[1], &word));
+}
+END_TEST
+
+START_TEST(a_crash_loop_is_a_fault_also_between_two_crashes)
+{
+    all_up();
+    for (unsigned i = 0; i <= QUICK_RESTARTS_MAX; i++) {
+        ck_assert(!ready_is_hidden_fault(&s.children[1], &alone));
+        ended(1);
+        if (s.children[1].state == CHILD_BACKOFF)
+            pass(1000);
+        linked(1);
+        ready(1);
+    }
+    make_link(1);
+    pass(STABLE_MS_MIN - 1);
+    supervisor_tick(&s, now_ms);
+    check(1, &alone, READY_FAULTY, "bucketd-0 keeps crashing: the log says why");
+    pass(1);
+    supervisor_tick(&s, now_ms);
+    check(1, &alone, READY, "");
+}
+END_TEST
+
+START_TEST(a_bucket_is_lost_where_nothing_repairs_it)
+{
+    all_up();
+    struct supervised *bucket = &s.children[1];
+    ck_assert(!ready_is_lost(bucket, &(struct ready_word){.holed = true}));
+    ck_assert(!ready_is_lost(bucket, &(struct ready_word){.damaged = true, .replicated = true}));
+    ck_assert(ready_is_lost(bucket, &(struct ready_word){.damaged = true}));
+    bucket->reported_down = true;
+    ck_assert(ready_is_lost(bucket, &level));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("ready");
@@ -107,5 +163,9 @@ int main(void)
     tcase_add_test(tcase, a_bucket_that_is_down_for_good_holds_nobody_back);
     tcase_add_test(tcase, a_replica_is_ready_when_level_or_told_that_it_is_stale);
     tcase_add_test(tcase, damage_holds_nobody_back);
+    tcase_add_test(tcase, netd_is_ready_once_it_has_said_whether_clients_get_in);
+    tcase_add_test(tcase, a_full_or_stalled_disk_is_a_fault);
+    tcase_add_test(tcase, a_crash_loop_is_a_fault_also_between_two_crashes);
+    tcase_add_test(tcase, a_bucket_is_lost_where_nothing_repairs_it);
     return run_case(tcase);
 }
