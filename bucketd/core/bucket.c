@@ -37,7 +37,7 @@ static void wal_on_roll(void *ctx, uint64_t new_segment);
 static void on_room(void *ctx);
 static unsigned memory_used(void *ctx);
 static uint64_t group_turn(struct bucket *bucket, uint64_t now);
-static void start_flush(struct bucket *bucket, uint64_t now);
+static void start_flush(struct bucket *bucket);
 static uint64_t look_for_room(struct bucket *bucket, uint64_t now);
 static uint64_t idle_turn(struct bucket *bucket, uint64_t now);
 
@@ -424,7 +424,7 @@ uint64_t bucket_turn(struct bucket *bucket)
         uint64_t now = env->ops->now_ns(env);
         stats_on_pending(bucket, now);
         if (!wal_flushing(bucket->wal))
-            start_flush(bucket, now);
+            start_flush(bucket);
     }
     if (wal_disk_full(bucket->wal))
         next = min_u64(next, look_for_room(bucket, env->ops->now_ns(env)));
@@ -473,13 +473,12 @@ static uint64_t idle_turn(struct bucket *bucket, uint64_t now)
 /* A flush runs in the pool, so that reads never wait for it. It runs in this thread if no read came
  * since the last flush and that one was short: the way through the pool costs as much as the disk.
  * The leader of a group always uses the pool: if its disk is slow for once, the others commit. */
-static void start_flush(struct bucket *bucket, uint64_t now)
+static void start_flush(struct bucket *bucket)
 {
     bool quiet = bucket->events.counts.reads == bucket->reads_at_flush &&
                  (raft_is_alone(bucket->raft) || !raft_leads(bucket->raft));
     wal_set_brief(bucket->wal, quiet && bucket->flush_took_ns < BRIEF_FLUSH_NS_MAX);
     bucket->reads_at_flush = bucket->events.counts.reads;
-    bucket->flush_started_ns = now;
     wal_flush(bucket->wal);
 }
 
@@ -566,7 +565,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
 {
     struct bucket *bucket = ctx;
     bucket->flushed_ns = bucket->env->ops->now_ns(bucket->env);
-    bucket->flush_took_ns = wal_flush_ended_ns(bucket->wal) - bucket->flush_started_ns;
+    bucket->flush_took_ns = wal_flush_ended_ns(bucket->wal) - wal_flush_started_ns(bucket->wal);
     histogram_add(&bucket->stats.syncs, bucket->flush_took_ns, 1);
     bucket->stats.flushes++;
     bucket->stats.flushed_bytes += written.len;

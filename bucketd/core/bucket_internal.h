@@ -39,7 +39,7 @@ struct bucket {
     struct scrub scrub;
     struct reclaim reclaim;
     uint64_t opened_ns;
-    uint64_t flush_started_ns, flush_took_ns; /* the last one */
+    uint64_t flush_took_ns; /* the last one */
     uint64_t reads_at_flush;                  /* counts.reads when it began */
     uint64_t told_at_ack;                     /* reads and live events when that was last sent */
     uint64_t flushed_ns;                      /* when the last flush ended */

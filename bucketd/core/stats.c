@@ -23,6 +23,8 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->commit_idx = wal_commit_idx(bucket->wal);
     ret_stats->term = wal_term(bucket->wal);
     ret_stats->disk_full = wal_disk_full(bucket->wal);
+    ret_stats->flush_waits_ms =
+        wal_flush_waits_ns(bucket->wal, bucket->env->ops->now_ns(bucket->env)) / NS_PER_MS;
     ret_stats->scrub_rounds = bucket->scrub.counts.rounds;
     ret_stats->scrub_bytes = bucket->scrub.counts.bytes;
     ret_stats->scrub_damaged = bucket->scrub.counts.damaged;

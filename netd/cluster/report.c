@@ -123,6 +123,7 @@ void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
         if (cluster->locals[i].placed)
             view_hear(ret_view, cluster->self, &bucket);
     }
+    ret_view->own_faults = cluster->config.faults;
     view_finish(ret_view);
 }
 

@@ -21,6 +21,8 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
 static void find_leader(struct cluster_view *view, struct view_bucket *bucket);
 static void find_moves(struct cluster_view *view, const struct view_bucket *bucket);
 static void find_node_problems(struct cluster_view *view);
+static void find_faults(struct cluster_view *view, const struct rec_report_node *node,
+                        const char *name);
 static void find_differences(struct cluster_view *view, enum view_reason reason);
 static void find_bucket_problems(struct cluster_view *view, uint32_t index);
 static bool is_empty(const struct rec_report_replica *r);
@@ -235,6 +237,7 @@ void view_print_reasons(const struct cluster_view *view, struct buf *out)
         [REASON_REPLICA_BEHIND] = "replica_behind", [REASON_PROCESS_DOWN] = "process_down",
         [REASON_LOG_DAMAGED] = "log_damaged",       [REASON_DISK_FULL] = "disk_full",
         [REASON_USERS_DIFFER] = "users_differ",     [REASON_RULES_DIFFER] = "rules_differ",
+        [REASON_NODE_FAULT] = "node_fault",
     };
     for (unsigned i = 0; i < VIEW_REASONS; i++)
         buf_printf(out, "problem_%s %u\n", names[i], view->reasons[i]);
@@ -277,6 +280,21 @@ static void find_node_problems(struct cluster_view *view)
             add_problem(view, VIEW_DEGRADED, REASON_DISK_FULL,
                         "node %u%s: the disk is full for %u of its %lu buckets", i, name, full[i],
                         node->replicas);
+        find_faults(view, node, name);
+    }
+}
+
+/* Only the node itself knows the cause. */
+static void find_faults(struct cluster_view *view, const struct rec_report_node *node,
+                        const char *name)
+{
+    for (enum fault fault = 0; node->alive && fault < FAULT_KINDS; fault++) {
+        if (!fault_is_in(fault, node->faults))
+            continue;
+        add_problem(view, VIEW_DEGRADED, REASON_NODE_FAULT, "node %lu%s: %s: %s", node->node, name,
+                    fault_kind(fault)->text,
+                    node->self && view->own_faults != NULL ? view->own_faults->whys[fault]
+                                                           : "`sierradb status` there says why");
     }
 }
 

@@ -5,6 +5,7 @@
 
 #include "common/buf.h"
 #include "common/placement.h"
+#include "proto/faults.h"
 #include "proto/messages.h"
 #include "proto/names.h"
 
@@ -21,9 +22,10 @@ enum view_reason {
     REASON_LOG_DAMAGED,
     REASON_DISK_FULL,
     REASON_USERS_DIFFER,
-    REASON_RULES_DIFFER
+    REASON_RULES_DIFFER,
+    REASON_NODE_FAULT
 };
-#define VIEW_REASONS 8u
+#define VIEW_REASONS 9u
 
 struct view_bucket {
     uint32_t first, count; /* of view.replicas, in the order of placement */
@@ -40,6 +42,7 @@ struct cluster_view {
     struct rec_report_node *nodes; /* by index */
     struct view_bucket *buckets;
     struct rec_report_replica *replicas;
+    const struct faults *own_faults; /* with their causes; NULL: not known */
     /* By view_finish: */
     enum view_state state;
     uint32_t nodes_shown, nodes_alive, buckets_led;

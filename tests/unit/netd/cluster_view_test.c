@@ -156,6 +156,23 @@ START_TEST(an_election_under_way_has_no_leader)
 }
 END_TEST
 
+START_TEST(faults_of_nodes_are_named_and_own_ones_explained)
+{
+    struct faults own = {0};
+    faults_add(&own, FAULT_LOCKED_OUT, span_str("users:\nline 2"));
+    hear_all();
+    view.own_faults = &own;
+    view.nodes[0].self = true;
+    view.nodes[0].faults = own.bits;
+    view.nodes[2].faults = 1U << FAULT_NO_CONNECTIONS | 1U << 30; /* of a later version */
+    ck_assert_str_eq(finish(), "node 0 (a:1): nobody can log in: users: line 2\n"
+                               "node 2 (c:1): new connections are refused: `sierradb status` there "
+                               "says why\n");
+    ck_assert_int_eq(view.state, VIEW_DEGRADED);
+    ck_assert_uint_eq(view.reasons[REASON_NODE_FAULT], 2);
+}
+END_TEST
+
 START_TEST(replicas_with_troubles)
 {
     hear_all();
@@ -184,7 +201,7 @@ START_TEST(replicas_with_troubles)
     ck_assert_str_eq((char *)reasons.ptr,
                      "problem_node_away 1\nproblem_no_leader 0\nproblem_replica_behind 1\n"
                      "problem_process_down 1\nproblem_log_damaged 1\nproblem_disk_full 1\n"
-                     "problem_users_differ 0\nproblem_rules_differ 0\n");
+                     "problem_users_differ 0\nproblem_rules_differ 0\nproblem_node_fault 0\n");
     buf_release(&reasons);
 }
 END_TEST
@@ -324,6 +341,7 @@ int main(void)
     tcase_add_test(tcase, a_leader_that_is_away_leads_nothing);
     tcase_add_test(tcase, the_highest_term_tells_who_leads);
     tcase_add_test(tcase, an_election_under_way_has_no_leader);
+    tcase_add_test(tcase, faults_of_nodes_are_named_and_own_ones_explained);
     tcase_add_test(tcase, replicas_with_troubles);
     tcase_add_test(tcase, nodes_with_other_users_than_most_are_named);
     tcase_add_test(tcase, a_replica_far_behind_is_told_although_it_answers_reads);
