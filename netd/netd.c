@@ -326,7 +326,8 @@ static void find_certificate_faults(struct netd *netd)
     if (state != TLS_FINE)
         faults_add(&netd->faults,
                    state == TLS_STALE ? FAULT_CERTIFICATE_STALE : FAULT_NO_CERTIFICATE, why);
-    if (tls->context == NULL || clock_wall_ms() / 1000 < tls->expires_s)
+    uint64_t now_s = clock_wall_ms() / 1000;
+    if (tls->context == NULL || (tls->begins_s <= now_s && now_s < tls->expires_s))
         return;
     char text[FAULT_WHY_LEN];
     snprintf(text, sizeof text, "renew %s, or correct this machine's clock",

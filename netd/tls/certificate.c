@@ -166,6 +166,10 @@ static enum err parse_chain(const struct config *config, struct certificate *cer
         ASN1_TIME_to_tm(X509_get0_notAfter(certificate->own), &expires) != 1)
         return refuse(error, "tls_cert_file", "a certificate in PEM format in '%.300s'",
                       config->network.tls_cert_file);
+    struct tm begins;
+    if (ASN1_TIME_to_tm(X509_get0_notBefore(certificate->own), &begins) == 1 &&
+        begins.tm_year >= 70)
+        certificate->begins_s = (uint64_t)timegm(&begins);
     time_t expires_s = timegm(&expires);
     certificate->expires_s = expires_s > 0 ? (uint64_t)expires_s : 0;
     return ERR_OK;

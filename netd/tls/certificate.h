@@ -12,7 +12,7 @@ struct certificate {
     X509 *own;
     STACK_OF(X509) * chain; /* of those who vouch for it; may be empty */
     EVP_PKEY *key;
-    uint64_t expires_s; /* since 1970 */
+    uint64_t begins_s, expires_s; /* since 1970 */
 };
 
 /* What a look at both files shows; zeroed before the first one. */

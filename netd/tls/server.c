@@ -46,10 +46,12 @@ static void load(struct tls_server *server, const struct config *config, const s
     SSL_CTX *context = NULL;
     if (certificate_read(config, &certificate, &error) == ERR_OK) {
         context = new_context(&certificate);
-        if (context == NULL)
+        if (context == NULL) {
             buf_printf(&error, "OpenSSL refuses it: %s", ERR_reason_error_string(ERR_peek_error()));
-        else
+        } else {
+            server->begins_s = certificate.begins_s;
             server->expires_s = certificate.expires_s;
+        }
         certificate_release(&certificate);
     }
     ERR_clear_error();

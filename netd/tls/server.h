@@ -15,7 +15,7 @@
 
 struct tls_server {
     SSL_CTX *context; /* NULL: no certificate, or none that can be served */
-    uint64_t expires_s;
+    uint64_t begins_s, expires_s;
     struct certificate_look look;
     uint64_t look_at_ms;
     struct buf wrong; /* with the files; empty: nothing */
