@@ -33,6 +33,7 @@ static void print_hex(struct span bytes, struct buf *out);
 static void print_time(uint64_t timestamp_ms, struct buf *out);
 static void join_fields(struct span items, uint64_t count, struct buf *out);
 static bool is_begun(struct span line);
+static bool is_left_out(struct span name, struct span value);
 static bool take_member(struct span name, struct span value, struct event_memory *memory,
                         struct event_line *event, struct buf *error);
 static bool expected(struct span name, const char *what, struct buf *error);
@@ -291,7 +292,7 @@ bool event_line_parse(struct span line, struct event_memory *memory, struct even
             return false;
         }
         name = span_of(memory->texts.ptr + start, memory->texts.len - start);
-        if (!take_member(name, value, memory, ret_event, error))
+        if (!is_left_out(name, value) && !take_member(name, value, memory, ret_event, error))
             return false;
     }
     if (ret_event->id.ptr == NULL && ret_event->timestamp_ms >= SECONDS_FROM &&
@@ -312,6 +313,21 @@ static bool is_begun(struct span line)
     while (last > line.ptr && (*last == ' ' || *last == '\r'))
         last--;
     return *last == '{' || *last == '[';
+}
+
+/* Serializers write null for what has no value. */
+static bool is_left_out(struct span name, struct span value)
+{
+    static const char *const names[] = {"stream",       "name",    "id",       "version",
+                                        "timestamp",    "payload", "metadata", "payload_hex",
+                                        "metadata_hex", "fields"};
+    if (!span_equal(value, span_str("null")))
+        return false;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (span_equal(name, span_str(names[i])))
+            return true;
+    }
+    return false;
 }
 
 static bool take_member(struct span name, struct span value, struct event_memory *memory,
@@ -369,12 +385,12 @@ static bool take_text(struct span name, struct span value, struct event_memory *
 static bool take_id(struct span name, struct span value, struct event_memory *memory,
                     struct span *ret_id, struct buf *error)
 {
-    if (ret_id->ptr == NULL && value.ptr[0] >= '0' && value.ptr[0] <= '9') {
+    if (ret_id->ptr == NULL && (isdigit(value.ptr[0]) || value.ptr[0] == '-')) {
         *ret_id = value;
         return true;
     }
     return take_text(name, value, memory, ret_id, error) &&
-           (ret_id->len > 0 || expected(name, "a string with the event type", error));
+           (ret_id->len > 0 || expected(name, "a number, or a string that isn't empty", error));
 }
 
 static bool take_number(struct span name, struct span value, uint64_t *ret_number,

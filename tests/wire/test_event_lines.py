@@ -150,3 +150,19 @@ def test_long_imports_show_their_progress(node: Node, client: resp.Client, name:
     pausing.join()
     assert status == 0 and printed.endswith("60000 events stored\n")
     assert "append: " in printed and " %, " in printed and " left" in printed, printed
+
+
+def test_null_is_no_value(node: Node, client: resp.Client, name: str) -> None:
+    keys = ["stream", "id", "version", "timestamp", "payload", "metadata", "payload_hex", "metadata_hex", "fields"]
+    lines = [{"name": "Bare", **dict.fromkeys(keys)}, {"name": "Text", "payload": "null", "metadata": "null", "id": -1},
+             {"name": "Hex", "payload": None, "payload_hex": "ff"}, {"name": None, "fields": {"a": "b"}}]
+    assert operate(node, "append", name, lines=lines).stdout == "4 events stored\n"
+    _, events = resp.scan(client.ok("ESCAN", name, 0, 2))
+    assert [(event["payload"], event["metadata"]) for event in events] == [(b"", b""), (b"null", b"null"),
+                                                                           (b"\xff", b"")]
+    assert events[0]["timestamp"] > 1_700_000_000_000
+    for line, error in [({"name": None, "stream": name}, "name is missing"),
+                        ({"name": "E", "stream": None}, "stream is missing"),
+                        ({"name": "E", "stream": name, "paylaod": None}, "unknown: 'paylaod'"),
+                        ({"name": "E", "stream": name, "id": ""}, "id: expected a number, or a string")]:
+        assert error in operate(node, "append", lines=[line], check=False).stderr
