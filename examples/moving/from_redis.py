@@ -4,16 +4,45 @@
     pip install redis
     python3 from_redis.py redis://127.0.0.1:6379 | sierradb append         # or: ... 6379 orders:17 orders:18
 
+For a Redis Cluster, name any of its nodes. The commands that recreate the consumer groups go to standard error.
 Run it again whenever you like: what is stored already is recognised by its id."""
 
+import argparse
 import json
+import os
+import re
+import shlex
 import sys
+from collections import Counter
 from collections.abc import Iterator
+from typing import Any
 
 import redis
 
 PAGE = 1000
-FIRST_TIME_MS = 10**12  # ids that somebody made by hand, such as 7-1, tell no time
+TIMES_MS = range(10**12, 2**64 // 10**6)  # ids that somebody made by hand, such as 7-1, tell no time
+NAME_BYTES_MAX = 255
+# SierraDB reads {UUID}name as the stream `name` with that partition key.
+PARTITION_KEY = re.compile(rb"^\{[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\}(?=.)", re.IGNORECASE | re.DOTALL)
+
+
+def connect(url: str) -> redis.Redis | redis.RedisCluster:
+    """A node of a cluster knows only the keys of its own shard."""
+    node = redis.Redis.from_url(url, protocol=2)
+    try:
+        is_cluster = bool(node.info("cluster").get("cluster_enabled"))
+    except redis.exceptions.NoPermissionError:
+        is_cluster = b"cluster" in node.execute_command("HELLO", 2)
+    return redis.RedisCluster.from_url(url, protocol=2) if is_cluster else node
+
+
+def note_other_databases(source: redis.Redis) -> None:
+    try:
+        others = set(source.info("keyspace")) - {f"db{source.get_connection_kwargs().get('db', 0)}"}
+    except redis.exceptions.NoPermissionError:
+        return
+    for name in sorted(others):
+        print(f"# {name} has keys too, and isn't read: for its streams, end the URL in /{name[2:]}", file=sys.stderr)
 
 
 def text(value: bytes) -> str | dict[str, str]:
@@ -24,34 +53,85 @@ def text(value: bytes) -> str | dict[str, str]:
         return {"hex": value.hex()}
 
 
-def lines(source: redis.Redis, stream: bytes) -> Iterator[dict[str, object]]:
+def new_names(keys: list[bytes], prefix: bytes) -> dict[bytes, str]:
+    """Exits before the first line is printed if a key can't be a stream of its own in SierraDB."""
+    names = {key: prefix + key if key[:1] in (b"$", b"") or PARTITION_KEY.match(key) else key for key in keys}
+    streams = {key: PARTITION_KEY.sub(b"", name) for key, name in names.items()}
+    uses = Counter(streams.values())
+    for key, stream in streams.items():
+        shown = key.decode(errors="backslashreplace")
+        if isinstance(text(stream), dict) or len(stream) > NAME_BYTES_MAX:
+            sys.exit(f"{shown}: a stream's name is UTF-8 text of at most {NAME_BYTES_MAX} bytes: RENAME it in Redis")
+        if stream[:1] in (b"$", b""):
+            sys.exit(f"{shown}: a stream's name can't be empty or begin with $: rename such keys with --prefix TEXT")
+        if uses[stream] > 1:
+            sys.exit(f"{shown}: {uses[stream]} keys would be the stream {stream.decode()}, since SierraDB reads a "
+                     "leading {UUID} as a partition key: rename such keys with --prefix TEXT")
+    return {key: name.decode() for key, name in names.items()}
+
+
+def numbers(entry: bytes) -> tuple[int, ...]:
+    return tuple(map(int, entry.split(b"-")))
+
+
+def done_up_to(node: redis.Redis, key: bytes) -> dict[bytes, tuple[int, ...]]:
+    """For each group, the id up to which it has acknowledged all entries."""
+    done = {}
+    groups: Any = node.xinfo_groups(key)
+    for group in groups:
+        pending: Any = node.xpending(key, group["name"])
+        if pending["pending"]:
+            time_ms, sequence = numbers(pending["min"])
+            done[group["name"]] = min((time_ms, sequence - 1), numbers(group["last-delivered-id"]))
+        else:
+            done[group["name"]] = numbers(group["last-delivered-id"])
+    return done
+
+
+def lines(node: redis.Redis, key: bytes, name: str) -> Iterator[dict[str, object]]:
+    node.set_response_callback("XRANGE", lambda reply, **_: reply)  # a dict would lose names that come twice
     # If nothing was ever deleted, each entry can say which version it must become.
-    info = source.xinfo_stream(stream)
+    info: Any = node.xinfo_stream(key)
     is_whole = info.get("entries-added") == info["length"]
+    groups = done_up_to(node, key) if info["groups"] else {}
+    done: Counter[bytes] = Counter()
     start, version = b"-", 0
-    while entries := source.execute_command("XRANGE", stream, start, "+", "COUNT", PAGE):
+    while entries := node.execute_command("XRANGE", key, start, "+", "COUNT", PAGE):
         for entry, fields in entries:
-            line: dict[str, object] = {"stream": stream.decode(), "id": entry.decode()}
+            line: dict[str, object] = {"stream": name, "id": entry.decode()}
             if is_whole:
                 line["version"] = version
-            if (time_ms := int(entry.partition(b"-")[0])) >= FIRST_TIME_MS:
+            if (time_ms := numbers(entry)[0]) in TIMES_MS:
                 line["timestamp"] = time_ms
             line["fields"] = [text(value) for value in fields]
             line["metadata"] = {"event_id": entry.decode()}
             yield line
+            done.update(group for group, last in groups.items() if numbers(entry) <= last)
             version += 1
             start = b"(" + entry
+    for group in groups:
+        # An earlier run may have stored entries that are trimmed by now. Then only the end is known exactly, and any
+        # other position is too early, never too late.
+        position = "$" if done[group] == version and not is_whole else f"{done[group] - 1}-1" if done[group] else "0"
+        command = ["sierradb", "run", "XGROUP", "CREATE", name, os.fsdecode(group), position, "MKSTREAM"]
+        print(shlex.join(command), file=sys.stderr)
 
 
 def main() -> None:
-    if len(sys.argv) < 2:
-        sys.exit("usage: from_redis.py redis://HOST:PORT [STREAM ...]")
-    source = redis.Redis.from_url(sys.argv[1], protocol=2)
-    source.set_response_callback("XRANGE", lambda reply, **_: reply)  # a dict would lose names that come twice
-    streams = [name.encode() for name in sys.argv[2:]] or sorted(set(source.scan_iter(count=PAGE, _type="stream")))
-    for stream in streams:
-        for line in lines(source, stream):
-            print(json.dumps(line, ensure_ascii=False))
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("url", help="redis://HOST:PORT")
+    parser.add_argument("streams", nargs="*", type=os.fsencode, help="all of them if none is named")
+    parser.add_argument("--prefix", default=b"", type=os.fsencode, metavar="TEXT",
+                        help="put this before the keys that begin with {UUID} or $")
+    options = parser.parse_intermixed_args()
+    source = connect(options.url)
+    if not options.streams and isinstance(source, redis.Redis):
+        note_other_databases(source)
+    keys = options.streams or sorted(set(source.scan_iter(count=PAGE, _type="stream")))
+    for key, name in new_names(keys, options.prefix).items():
+        node = source if isinstance(source, redis.Redis) else source.get_redis_connection(source.get_node_from_key(key))
+        for line in lines(node, key, name):
+            print(json.dumps(line))  # ASCII, whatever the locale's encoding is
 
 
 if __name__ == "__main__":

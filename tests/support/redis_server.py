@@ -11,11 +11,11 @@ from .resp import Client
 class RedisServer:
     """Keeps nothing on disk. folder: where it may put a link to its program."""
 
-    def __init__(self, folder, port):
+    def __init__(self, folder, port, *options):
         program = os.path.join(folder, "redis-server")
         os.symlink(shutil.which("redis-server") or shutil.which("redis-check-rdb"), program)
         self.port = port
-        self.process = subprocess.Popen([program, "--port", str(port), "--bind", "127.0.0.1", "--save", ""],
+        self.process = subprocess.Popen([program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", *options],
                                         cwd=folder, stdout=subprocess.DEVNULL)
         wait_for("redis-server answers", self.answers)
 

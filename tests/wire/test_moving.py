@@ -1,19 +1,25 @@
 """The programs in examples/moving bring events from other stores: all of them, once, in their order, with their times;
 also when they are run again."""
 
+import contextlib
 import glob
 import json
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
 import tempfile
+import time
+import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from support import resp
+from support.groups import entries_of
 from support.node import ROOT, Node, wait_for
 from support.redis_server import RedisServer
 from test_operator import BINARY, run
@@ -59,6 +65,83 @@ def test_from_redis(node: Node, client: resp.Client, name: str, next_port: Calla
     assert [event["timestamp"] for event in found] == [1_700_000_001_249, 1_800_000_000_000]
     assert json.loads(found[0]["metadata"]) == {"event_id": "1700000001249-1"}
     assert client.ok("XLEN", f"{name}-b") == 1
+
+
+@pytest.fixture
+def old_redis(next_port: Callable[[], int], tmp_path: Path) -> Iterator[tuple[resp.Client, list[str]]]:
+    """A client of a Redis, and the exporter's command."""
+    source = RedisServer(tmp_path, next_port())
+    try:
+        with source.client() as redis:
+            yield redis, [sys.executable, str(PROGRAMS / "from_redis.py"), f"redis://127.0.0.1:{source.port}"]
+    finally:
+        source.stop()
+
+
+@pytest.mark.slow
+def test_redis_groups_go_on_where_they_were(node: Node, client: resp.Client, name: str,
+                                            old_redis: tuple[resp.Client, list[str]]) -> None:
+    redis, program = old_redis
+    ids = [redis.ok("XADD", name, "*", "n", number) for number in range(5)]
+    for group, position in ("new", 0), ("half way", ids[2]), ("done", "$"), ("pending", 0):
+        redis.ok("XGROUP", "CREATE", name, group, position)
+    redis.ok("XREADGROUP", "GROUP", "pending", "ann", "STREAMS", name, ">")
+    redis.ok("XACK", name, "pending", *ids[:2], ids[3])
+    redis.ok("XTRIM", name, "MAXLEN", 4)
+    redis.ok("XGROUP", "CREATE", f"{name}-empty", "new", "$", "MKSTREAM")
+    redis.pipeline([("SELECT", 3), ("XADD", name, "*", "a", "b")])
+    printed = run(*program)
+    assert run(BINARY, "-d", node.dir, "append", input=printed.stdout).stdout == "4 events stored\n"
+    note, *commands = printed.stderr.splitlines()
+    assert note.startswith("# db3 has keys too") and len(commands) == 5
+    for command in commands:
+        assert run(BINARY, "-d", node.dir, *shlex.split(command)[1:]).returncode == 0
+    for group, numbers in ("new", [1, 2, 3, 4]), ("half way", [3, 4]), ("done", []), ("pending", [2, 3, 4]):
+        read = entries_of(client.ok("XREADGROUP", "GROUP", group, "bob", "STREAMS", name, ">"))
+        assert [int(fields["n"]) for _, fields in read] == numbers, group
+
+
+@pytest.mark.slow
+def test_redis_keys_that_need_another_name(node: Node, client: resp.Client,
+                                           old_redis: tuple[resp.Client, list[str]]) -> None:
+    redis, program = old_redis
+    tagged = [f"{{{uuid.uuid4()}}}:events" for _ in range(40)]
+    for keys, advice in (tagged, "--prefix"), (["$jobs"], "--prefix"), ([b"\xff"], "RENAME"), (["k" * 256], "RENAME"):
+        redis.ok("FLUSHALL")
+        for key in "Köln", *keys:
+            redis.ok("XADD", key, f"{2**62}-0", "a", "b")  # an id that is no time
+        refused = run(*program)
+        assert (refused.returncode, refused.stdout) == (1, "") and advice in refused.stderr
+        if advice == "--prefix":
+            assert move(node, "env", "PYTHONIOENCODING=latin-1", *program, "--prefix", "t:").split()[0] == \
+                str(len(keys) + 1)
+            assert client.ok("EXISTS", "Köln", *(f"t:{key}" for key in keys)) == len(keys) + 1
+
+
+@pytest.mark.slow
+def test_all_shards_of_a_redis_cluster(node: Node, client: resp.Client, name: str, next_port: Callable[[], int],
+                                       tmp_path: Path) -> None:
+    with contextlib.ExitStack() as stack:
+        shards = []
+        for number in range(2):
+            (folder := tmp_path / str(number)).mkdir()
+            bus = next_port()
+            server = RedisServer(folder, next_port(), "--cluster-enabled", "yes", "--cluster-port", str(bus))
+            stack.callback(server.stop)
+            shards.append(stack.enter_context(server.client()))
+            shards[-1].ok("CLUSTER", "ADDSLOTSRANGE", 8192 * number, 8192 * number + 8191)
+        shards[0].ok("CLUSTER", "MEET", "127.0.0.1", server.port, bus)
+        wait_for("the cluster", lambda: all(b"state:ok" in shard.ok("CLUSTER", "INFO") for shard in shards))
+        keys = [f"{name}:{number}" for number in range(30)]
+        for key in keys:
+            shards[shards[0].ok("CLUSTER", "KEYSLOT", key) // 8192].ok("XADD", key, "*", "tag", "a", "tag", "b")
+        shards[1].ok("ACL", "SETUSER", "default", "-info")
+        for shard in shards:
+            port = int(shard.ok("CONFIG", "GET", "port")["port"])
+            assert 0 < shard.ok("DBSIZE") < 30
+            assert move(node, sys.executable, str(PROGRAMS / "from_redis.py"), f"redis://127.0.0.1:{port}") == \
+                "30 events stored\n"
+    assert all(client.ok("XRANGE", key, "-", "+") == [[b"0-1", [b"tag", b"a", b"tag", b"b"]]] for key in keys)
 
 
 @pytest.fixture
@@ -121,24 +204,49 @@ def test_from_postgresql(node: Node, client: resp.Client, name: str, postgresql:
     assert json.loads(events(client, f"{name}-4")[0][2])["user"] == "ann"
 
 
-def test_from_kurrentdb(node: Node, client: resp.Client, name: str) -> None:
-    """Its client's library, and a server that answers one call as the real one does: the real one isn't tried here."""
+@pytest.mark.slow
+@pytest.mark.parametrize(("column", "encoding"), [("json", "UTF8"), ("text", "UTF8"), ("json", "LATIN1")])
+def test_postgresql_content_arrives_as_it_was(node: Node, client: resp.Client, name: str, postgresql: list[str],
+                                              column: str, encoding: str) -> None:
+    # (payload, metadata, the metadata afterwards)
+    rows = [('{"$type":"Made","id":7,"id":1.50}', '{"$type":"M","a":1}', '{"$type":"M","a":1,"event_id":"a-0"}'),
+            ('{\n  "city": "Köln"\n}', "null", '{"event_id": "a-1"}'),
+            ('{"note":"\\u0000"}', ' {"note":"\\u0000\\""}\n', '{"note":"\\u0000\\"","event_id":"a-2"}'),
+            ('"text"', "[1]", "[1]"), ("null", '{"event_id":"mine"}', '{"event_id":"mine"}'),
+            ("1", "{ }", '{"event_id": "a-5"}'), (None, None, '{"event_id": "a-6"}')]
+    values = ", ".join(f"({number}, $${data}$$, $${metadata}$$)".replace("$$None$$", "NULL")
+                       for number, (data, metadata, _) in enumerate(rows))
+    made = run(*postgresql, "-c", f"CREATE DATABASE old ENCODING '{encoding}' LOCALE 'C' TEMPLATE template0",
+               "-c", "\\c old", "-c", "\\encoding UTF8", "-c",
+               f"CREATE TABLE events AS SELECT n AS position, 'a-' || n AS id, '{name}' AS stream, "
+               f"NULL::int AS version, 'Made' AS type, d::{column} AS data, m::{column} AS metadata,"
+               f" now() AS created_at FROM (VALUES {values}) AS v(n, d, m)")
+    assert made.returncode == 0, made.stderr
+    assert move(node, *postgresql, "-d", "old", "-f", str(PROGRAMS / "from_postgresql.sql")) == "7 events stored\n"
+    assert [event[1:3] for event in events(client, name)] == [((data or "").encode(), metadata.encode())
+                                                              for data, _, metadata in rows]
+
+
+@contextlib.contextmanager
+def kurrentdb(stored: list[tuple[int, str, int, str, bytes, bytes]], began_ms: int) -> Iterator[list[str]]:
+    """The exporter's command, with its client's library, and a server that answers one call as the real one does: the
+    real one isn't tried here. stored: (commit position, stream, number in it, type, data, metadata); an event is as
+    many milliseconds younger than `began_ms` as its position says."""
     pytest.importorskip("kurrentdbclient", reason="no library for KurrentDB: tests/requirements.txt has it")
     import grpc
     from kurrentdbclient.protos.v1 import streams_pb2, streams_pb2_grpc
 
-    # (commit position, stream, number in it, type, data, metadata); the second stream's first events have expired.
-    stored = [(0, name, 0, "Placed", b'{"total": 12.50}', b""), (1, f"{name}-b", 5, "Fifth", b"\xff\x00", b"{}"),
-              (2, name, 1, "Paid", b"", b'{"$causationId":"x"}'), (3, f"{name}-b", 6, "Sixth", b"text", b"no JSON")]
-
     class Streams(streams_pb2_grpc.StreamsServicer):  # type: ignore[misc]
-        def Read(self, request: object, context: object) -> Iterator[object]:
+        def Read(self, request: streams_pb2.ReadReq, context: object) -> Iterator[object]:
+            by = request.options.filter
             for position, stream, number, kind, data, metadata in stored:
+                if not re.match(by.event_type.regex, kind) or not re.match(by.stream_identifier.regex, stream):
+                    continue
                 event = streams_pb2.ReadResp.ReadEvent.RecordedEvent(
                     stream_revision=number, commit_position=position, prepare_position=position, data=data,
                     custom_metadata=metadata, metadata={"type": kind, "content-type": "application/json",
-                                                        "created": str((1_700_000_000_123 + position) * 10_000)})
-                event.id.string = f"316ebe66-1c90-4ac1-8eac-3794480bce{position:02}"
+                                                        "created": str((began_ms + position) * 10_000)})
+                event.id.string = f"316ebe66-1c90-4ac1-8eac-3794480bce{position % 100:02}"
                 event.stream_identifier.stream_name = stream.encode()
                 yield streams_pb2.ReadResp(event=streams_pb2.ReadResp.ReadEvent(event=event, commit_position=position))
 
@@ -146,14 +254,50 @@ def test_from_kurrentdb(node: Node, client: resp.Client, name: str) -> None:
     streams_pb2_grpc.add_StreamsServicer_to_server(Streams(), server)
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
-    program = [sys.executable, str(PROGRAMS / "from_kurrentdb.py"), f"kurrentdb://127.0.0.1:{port}?tls=false"]
     try:
+        yield [sys.executable, str(PROGRAMS / "from_kurrentdb.py"), f"kurrentdb://127.0.0.1:{port}?tls=false"]
+    finally:
+        server.stop(None)
+
+
+def test_kurrentdb_as_its_readers_see_it(node: Node, client: resp.Client, name: str) -> None:
+    def written(stream: str, *types: str, first: int = 0) -> list[tuple[str, int, str, bytes, bytes]]:
+        return [(f"{name}-{stream}", first + number, kind, b"", b"") for number, kind in enumerate(types)]
+
+    def limited(stream: str, metadata: object) -> list[tuple[str, int, str, bytes, bytes]]:
+        return [(f"$${name}-{stream}", 0, "$metadata", json.dumps(metadata).encode(), b"")]
+
+    deleted, day_ms = 2**63 - 1, 86_400_000
+    rows = [*written("soft", "A"), *limited("soft", {"$tb": deleted}),
+            *written("hard", "A"), *written("hard", "$streamDeleted", first=deleted),
+            *written("again", "A"), *limited("again", {"$tb": deleted}), *written("again", "B", first=1),
+            *limited("again", {"$tb": 1}),
+            *limited("count", {"$maxCount": 2}), *written("count", "A", "B", "C"),
+            *limited("lifted", {"$maxCount": 1}), *written("lifted", "A", "B"), *limited("lifted", {"$acl": {}}),
+            *limited("odd", ["no object"]), *written("odd", "Result", "$>", "PersistentConfig1"),
+            ("$settings", 0, "update-default-acl", b"{}", b""), ("$ce-order", 0, "$>", b"0@order-1", b""),
+            (f"{name}-typed", 0, "A", b"", b'{"$type":"M"}'), (f"{name}-typed", 1, "B", b"", b"{no JSON"),
+            *limited("age", {"$maxAge": 86_400}), *written("age", "A")]
+    stored = [(position, *row) for position, row in enumerate(rows)]
+    stored.append((2 * day_ms + 99, *written("age", "B", first=1)[0]))
+    with kurrentdb(stored, int(time.time() * 1000) - 2 * day_ms) as program:
+        assert move(node, *program) == "11 events stored\n"
+    seen = {"soft": b"", "hard": b"", "again": b"B", "count": b"B C", "lifted": b"A B", "age": b"B",
+            "odd": b"Result $> PersistentConfig1"}
+    assert {stream: b" ".join(event[0] for event in events(client, f"{name}-{stream}")) for stream in seen} == seen
+    typed, broken = (event[2] for event in events(client, f"{name}-typed"))
+    assert list(json.loads(typed)) == ["$type", "event_id"] and broken == b"{no JSON"
+
+
+def test_from_kurrentdb(node: Node, client: resp.Client, name: str) -> None:
+    # The second stream's first events have expired.
+    stored = [(0, name, 0, "Placed", b'{"total": 12.50}', b""), (1, f"{name}-b", 5, "Fifth", b"\xff\x00", b"{}"),
+              (2, name, 1, "Paid", b"", b'{"$causationId":"x"}'), (3, f"{name}-b", 6, "Sixth", b"text", b"no JSON")]
+    with kurrentdb(stored, 1_700_000_000_123) as program:
         assert move(node, *program) == "4 events stored\n"
         stored[1:2] = []  # this one has expired now, too
         stored += [(4, name, 2, "Sent", b"", b""), (5, f"{name}-b", 7, "Seventh", b"", b"")]
         assert move(node, *program) == "5 events stored\n"
-    finally:
-        server.stop(None)
     assert events(client, name) == [
         (b"Placed", b'{"total": 12.50}', b'{"event_id":"316ebe66-1c90-4ac1-8eac-3794480bce00"}', 1_700_000_000_123),
         (b"Paid", b"", b'{"event_id":"316ebe66-1c90-4ac1-8eac-3794480bce02","$causationId":"x"}', 1_700_000_000_125),
