@@ -1,18 +1,21 @@
 """All accounts in a table of SQLite, for questions that no single stream answers: a projection.
 
 The place that was reached in the events is stored in the same transaction as what was made of them. So each event
-counts exactly once, whenever this program ends. For other tables, change `TABLES` and `take`, and delete the file: it
+counts exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`, and delete the file: it
 is made anew from all events."""
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from typing import Any
 
 import redis
-from store import event_of
+from store import event_of, version_of
 
 TABLES = """
+    PRAGMA secure_delete = ON;
+    CREATE TABLE IF NOT EXISTS replayed (stream TEXT PRIMARY KEY, last INTEGER);
     CREATE TABLE IF NOT EXISTS accounts (stream TEXT PRIMARY KEY, owner TEXT, cents INTEGER DEFAULT 0, open INTEGER);
     CREATE TABLE IF NOT EXISTS positions (partition TEXT PRIMARY KEY, last TEXT);
 """
@@ -23,7 +26,8 @@ class Overview:
         self.db = db
         self.sql = sqlite3.connect(path)
         self.sql.executescript(TABLES)
-        partitions = int(db.config_get("partition.count")["partition.count"])
+        hello: Any = db.execute_command("HELLO")  # unlike CONFIG GET, every user may send it
+        partitions = hello[hello.index("num_partitions") + 1]
         self.positions = {f"$partition-{number}": "0" for number in range(partitions)}
         self.positions.update(self.sql.execute("SELECT partition, last FROM positions"))
 
@@ -41,8 +45,27 @@ class Overview:
 
     def take(self, entry: dict[str, str]) -> None:
         stream = entry["stream_id"]
-        if not stream.startswith("account-"):
-            return
+        if stream.startswith("$deletions") and entry["event_name"] in ("Deleted", "Erased"):
+            for deleted in json.loads(entry["metadata"])["streams"]:
+                if deleted["stream"].startswith("account-"):
+                    self.replay(deleted["stream"])
+        elif stream.startswith("account-"):
+            is_replayed = self.sql.execute("SELECT 1 FROM replayed WHERE stream = ? AND last >= ?",
+                                           (stream, int(entry["stream_version"]))).fetchone()
+            if not is_replayed:
+                self.apply(stream, entry)
+
+    def replay(self, stream: str) -> None:
+        """Forgets what was erased: makes the row anew from the events that are left. These may be ahead of the
+        checkpoint, so `take` skips them when it gets there."""
+        self.sql.execute("DELETE FROM accounts WHERE stream = ?", (stream,))
+        entries: Any = self.db.xrange(stream)
+        for _, entry in entries:
+            self.apply(stream, entry)
+        if entries:
+            self.sql.execute("REPLACE INTO replayed VALUES (?, ?)", (stream, version_of(entries[-1][0])))
+
+    def apply(self, stream: str, entry: dict[str, str]) -> None:
         event = event_of(entry)
         match event.name:
             case "Opened":

@@ -28,6 +28,10 @@ def event_id(stream: str, cause: str) -> str:
     return str(uuid.UUID(int=uuid.uuid5(key, cause).int & ~KEY_BITS | key.int & KEY_BITS))
 
 
+def version_of(entry_id: str) -> int:
+    return int(entry_id.partition("-")[0])
+
+
 def event_of(entry: dict[str, str]) -> Event:
     """An event as Redis's commands for streams return it."""
     form = json.loads(entry["metadata"] or "{}").get("form", 1)
@@ -39,12 +43,16 @@ class Accounts:
         self.db = db
 
     def load(self, stream: str) -> tuple[Account, int]:
-        """The account, and how many events it is made of."""
+        """The account, and the version of its next event; 0 if it has no events. Versions go on after DEL, so they are
+        taken from the ids, not counted."""
         account, version = self.snapshot(stream)
-        entries: Any = self.db.xrange(stream, min=str(version))
-        for _, entry in entries:
-            account = apply(account, event_of(entry))
-        version += len(entries)
+        entries: Any = self.db.xrange(stream, min=str(max(version - 1, 0)))
+        if entries and version_of(entries[0][0]) == version - 1:
+            del entries[0]
+        else:  # no snapshot, or its last event is gone: it is of an account that was deleted
+            account, version = Account(), 0
+        for entry_id, entry in entries:
+            account, version = apply(account, event_of(entry)), version_of(entry_id) + 1
         if len(entries) >= SNAPSHOT_EVERY:
             state = {"form": STATE_FORM, "version": version, "account": asdict(account)}
             self.db.xadd(f"snapshot-{stream}", {"event_name": "Snapshot", "payload": json.dumps(state)})

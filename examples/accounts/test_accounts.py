@@ -1,4 +1,5 @@
-"""The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has."""
+"""The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has.
+Those about erasure need `account-*` in its `deletion.streams`."""
 
 from __future__ import annotations
 
@@ -101,3 +102,47 @@ def test_the_overview_counts_each_event_once(db: redis.Redis, stream: str, tmp_p
     assert cents() == 10**11
     db.xadd(stream, {"event_name": "Withdrawn", "payload": '{"cents": 99999999995}', "metadata": '{"form": 2}'})
     assert [cents(), cents()] == [5, 5]
+
+
+@pytest.fixture
+def erasable(db: redis.Redis, stream: str) -> str:
+    try:
+        db.delete(stream)
+    except redis.exceptions.NoPermissionError:
+        pytest.skip("deletion.streams doesn't cover account-*")
+    return stream
+
+
+@pytest.mark.parametrize("deposits", [1, SNAPSHOT_EVERY])
+def test_a_deleted_account_begins_anew(db: redis.Redis, erasable: str, deposits: int) -> None:
+    accounts = Accounts(db)
+    accounts.handle(erasable, "form 1", lambda account: open_for(account, "Ann"))
+    for _ in range(deposits):
+        db.xadd(erasable, {"event_name": "Deposited", "payload": '{"cents": 1}'})
+    assert accounts.load(erasable)[0].cents == deposits
+    db.delete(erasable)
+    assert accounts.load(erasable) == (Account(), 0)
+    accounts.handle(erasable, "form 2", lambda account: open_for(account, "Bob"))
+    accounts.handle(erasable, "payment 1", lambda account: deposit(account, 500))
+    assert accounts.load(erasable) == (Account(is_open=True, cents=500), deposits + 3)
+
+
+@pytest.mark.parametrize("command", [["DEL"], ["XDEL", "0-1", "1-1"]])
+def test_the_overview_forgets(db: redis.Redis, erasable: str, tmp_path: Path, command: list[str]) -> None:
+    overview = Overview(db, str(tmp_path / "overview.db"))
+
+    def open_with(owner: str, cents: int) -> None:
+        Accounts(db).handle(erasable, f"form of {owner}", lambda account: open_for(account, owner))
+        Accounts(db).handle(erasable, f"payment of {owner}", lambda account: deposit(account, cents))
+
+    def rows() -> list[tuple[str, int]]:
+        while overview.update():
+            pass
+        return [(owner, cents) for found, owner, cents in overview.richest(1_000_000) if found == erasable]
+
+    open_with("Annabel", 2000)
+    assert rows() == [("Annabel", 2000)]
+    db.execute_command(command[0], erasable, *command[1:])
+    open_with("Bob", 500)
+    assert rows() == [("Bob", 500)]
+    assert b"Annabel" not in (tmp_path / "overview.db").read_bytes()

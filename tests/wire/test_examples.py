@@ -8,18 +8,18 @@ from pathlib import Path
 
 import doc_tables
 import pytest
-from support.node import ROOT, Node
+from support.node import ROOT, Node, wait_for
 from test_documents import Page
 
 ACCOUNTS = Path(ROOT, "examples", "accounts")
 
 
-def test_accounts(start: Callable[[], Node]) -> None:
-    node = start()  # the overview reads everything
+def test_accounts(start: Callable[..., Node]) -> None:
+    node = start({"deletion.streams": "account-*"})  # the overview reads everything
     done = subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=ACCOUNTS, check=False,
                           env={**os.environ, "ACCOUNTS_URL": f"redis://127.0.0.1:{node.port}"}, capture_output=True,
                           text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == 0 and "skipped" not in done.stdout, done.stdout + done.stderr
     node.stop()
 
 
@@ -40,3 +40,35 @@ def test_the_page_of_accounts(tmp_path: Path) -> None:
         page.end()
         node.kill()
     assert not list(doc_tables.check_links("examples/accounts/README.md"))
+
+
+@pytest.mark.slow
+def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node], tmp_path: Path) -> None:
+    users = tmp_path / "users"
+    users.write_text("user default on nopass ~* +@all -@admin -@dangerous\n")
+    users.chmod(0o600)
+    node = start({"network.users_file": str(users), "deletion.streams": "person-*"})
+    programs = [snippet.body.replace("port=9090", f"port={node.port}") for page in ("redis", "modelling")
+                for snippet in doc_tables.snippets(f"docs/{page}.md") if 'f"$partition-' in snippet.body]
+    assert len(programs) == 2
+    for words in *(["-c", program] for program in programs), \
+            [str(ACCOUNTS / "bank.py"), "--url", f"redis://127.0.0.1:{node.port}", "richest"]:
+        done = subprocess.run([sys.executable, "-B", *words], cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.slow
+def test_the_process_manager_with_any_partition_key(start: Callable[..., Node]) -> None:
+    node, key = start(), "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
+    invoices = {"order-17": "invoice-{order-17}", "order-{cart-9}": "invoice-order-{cart-9}",
+                "{acme}order-18": "invoice-{acme}order-18", f"{key}order-19": f"{key}invoice-order-19"}
+    [program] = [snippet.body for snippet in doc_tables.snippets("docs/groups.md") if "InvoiceSent" in snippet.body]
+    with node.client() as client, \
+            subprocess.Popen([sys.executable, "-c", program.replace("port=9090", f"port={node.port}")]) as worker:
+        try:
+            for order in invoices:
+                client.ok("XADD", order, "*", "event_name", "OrderPaid", "payload", "12.50")
+            wait_for("all invoices", lambda: worker.poll() is not None or client.ok("EXISTS", *invoices.values()) == 4)
+            assert worker.poll() is None
+        finally:
+            worker.kill()
