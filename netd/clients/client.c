@@ -300,6 +300,8 @@ void client_set_limits(struct client *client)
                                              TRANSACTION_BYTES_DEFAULT) +
                                  (32 << 20),
             .skip_bytes_max = RESP_SKIP_BYTES_MAX,
+            .bulk_key = "append.max_event_bytes",
+            .request_key = "append.max_transaction_bytes",
         };
     resp_reader_set_limits(client->reader, &limits);
 }

@@ -60,7 +60,7 @@ struct clients {
         uv_poll_t poll;
     } listeners[LISTENERS_MAX];
     bool accepting;
-    uint64_t accept_warning_at_ms;
+    uint64_t accept_warning_at_ms, full_warning_at_ms;
 };
 
 void clients_init(struct clients *clients, uint64_t hash_seed);

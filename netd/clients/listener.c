@@ -129,7 +129,7 @@ static void accept_one(struct clients *clients, int fd, const struct sockaddr_st
     bool full = clients->count >= clients->max + (own_machine ? OWN_PLACES : 0);
     if (full && !(own_machine && login_make_trial(clients))) {
         static const char refusal[] = "-ERR max number of clients reached\r\n";
-        clients->stats.rejected++;
+        login_note_full(clients);
         ssize_t sent = send(fd, refusal, sizeof refusal - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
         (void)sent; /* it is a courtesy */
         close(fd);

@@ -6,6 +6,8 @@
 #include "common/address.h"
 #include "netd/clients/clients.h"
 
+#define FULL_WARNING_MS 10000u
+
 static bool check_account(const struct client *client, struct span user, struct span password,
                           struct identity *ret_identity);
 
@@ -32,6 +34,17 @@ static struct user *default_user(const struct clients *clients)
 static bool is_near(const struct client *client)
 {
     return client->own_machine || !client->clients->config->network.protected;
+}
+
+void login_note_full(struct clients *clients)
+{
+    clients->stats.rejected++;
+    if (uv_now(clients->loop) < clients->full_warning_at_ms)
+        return;
+    clients->full_warning_at_ms = uv_now(clients->loop) + FULL_WARNING_MS;
+    log_warn(clients->log, "clients.full",
+             "limit=%lu effect=\"new connections are refused (network.max_clients)\"",
+             clients->max);
 }
 
 bool login_make_trial(struct clients *clients)
@@ -134,7 +147,7 @@ static bool check_account(const struct client *client, struct span user, struct 
 
 static void refuse_trial(struct client *client, struct request *request)
 {
-    client->clients->stats.rejected++;
+    login_note_full(client->clients);
     client->no_more = true;
     request_fail(request, "ERR", span_str("max number of clients reached"));
 }

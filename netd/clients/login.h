@@ -44,3 +44,6 @@ bool login_is_denied(const struct client *client);
 void login_make_room(struct clients *clients);
 /* Every 100 ms or more often. */
 void login_tick(struct clients *clients);
+/* A connection is refused at the limit. Client libraries compare the whole text of that refusal, so
+ * only the log can name the key. */
+void login_note_full(struct clients *clients);

@@ -26,6 +26,7 @@ static void answer(struct request *request, const struct msg *reply);
 static bool answer_event(struct request *request, const struct msg_append_reply *reply);
 static bool answer_events(struct request *request, const struct msg_append_reply *reply);
 static bool answer_entry(struct request *request, const struct msg_append_reply *reply);
+static bool is_of_other_key(struct span text);
 static void print_wrong_version(struct buf *error, const struct rec_new_event *event,
                                 uint64_t length);
 static bool ids_differ(struct request *request, struct buf *error);
@@ -145,7 +146,8 @@ static enum handled check_event(struct services *services, const struct append_a
     }
     if ((event->given & OPTION_EVENT_ID) != 0 &&
         uuid_hash(&event->event_id) != uuid_hash(&event->partition_key)) {
-        buf_printf(error, "the event id must embed the partition hash");
+        buf_printf(error, "the event id must embed the partition hash: give an id of your own as "
+                          "IDEMPOTENCY_KEY instead of EVENT_ID");
         return HANDLED_FAILED;
     }
     if (span_equal(event->name, span_str(ENTRY_NAME)) && !entry_is_valid(event->payload)) {
@@ -361,11 +363,22 @@ void append_error(struct request *request, const struct command *command, const 
         buf_printf(error, "outcome unknown, retry with EVENT_ID %.*s", UUID_TEXT_LEN, id);
     } else if (err == ERR_CROSSSLOT) {
         buf_printf(error, "%s", APPEND_ACKS_ELSEWHERE);
+    } else if (err == ERR_INVALID && request->given_key && is_of_other_key(fail->text)) {
+        buf_append_span(error, fail->text);
+        buf_printf(error, ". {UUID}name means the stream `name` with that partition key; for a "
+                          "stream per UUID, put text before the braces, as in name{UUID}");
     } else {
         request_error_reply(request, reply);
         return;
     }
     request_error(request, err_code(err), buf_span(error));
+}
+
+/* Buckets have no error number of its own for this refusal. */
+static bool is_of_other_key(struct span text)
+{
+    const struct span begin = span_str("partition key must be the same");
+    return text.len >= begin.len && memcmp(text.ptr, begin.ptr, begin.len) == 0;
 }
 
 static void print_wrong_version(struct buf *error, const struct rec_new_event *event,

@@ -337,7 +337,7 @@ static void on_all(struct request *request)
         lookups_cancel(request);
         request_fail(request, "MAXSIZE",
                      span_str("the reply is too long for a transaction: expected a COUNT, or "
-                              "the command outside of MULTI"));
+                              "the command outside of MULTI (network.output_buffer_bytes)"));
     }
 }
 

@@ -71,7 +71,8 @@ static void drop(struct resp_reader *reader, size_t more);
 static void take_element(struct resp_reader *reader, char type, size_t offset, size_t len);
 static void add_arg(struct resp_reader *reader, enum resp_arg_type type, const char *kind,
                     size_t offset, size_t len);
-static enum err too_large(struct resp_reader *reader, const char *what, uint64_t limit);
+static enum err too_large(struct resp_reader *reader, const char *what, uint64_t limit,
+                          const char *key);
 static enum err fail(struct resp_reader *reader, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -353,7 +354,7 @@ static enum err read_bulk_header(struct resp_reader *reader, char type)
     if (len > reader->limits.bulk_bytes_max && !reader->skipping) {
         char what[48];
         snprintf(what, sizeof what, "argument of %" PRIu64 " bytes", len);
-        err = too_large(reader, what, reader->limits.bulk_bytes_max);
+        err = too_large(reader, what, reader->limits.bulk_bytes_max, reader->limits.bulk_key);
     }
     if (err != ERR_OK || (err = check_size(reader, after, null ? 0 : len + 2)) != ERR_OK)
         return err;
@@ -527,7 +528,8 @@ static enum err check_size(struct resp_reader *reader, size_t after, uint64_t bo
 {
     uint64_t limit = reader->limits.request_bytes_max;
     uint64_t size = after + body_len + (reader->args_count + 1) * ARGUMENT_OVERHEAD;
-    return size <= limit || reader->skipping ? ERR_OK : too_large(reader, "request", limit);
+    bool passes = size <= limit || reader->skipping;
+    return passes ? ERR_OK : too_large(reader, "request", limit, reader->limits.request_key);
 }
 
 /* Forgets what was read of the request, and `more` bytes behind that. */
@@ -572,12 +574,14 @@ static void add_arg(struct resp_reader *reader, enum resp_arg_type type, const c
 }
 
 /* ERR_OK: the rest of the request is skipped. */
-static enum err too_large(struct resp_reader *reader, const char *what, uint64_t limit)
+static enum err too_large(struct resp_reader *reader, const char *what, uint64_t limit,
+                          const char *key)
 {
     if (reader->limits.skip_bytes_max == 0)
         return fail(reader, "%s exceeds the limit of %" PRIu64 " bytes", what, limit);
     snprintf(reader->error, sizeof reader->error,
-             "MAXSIZE %s exceeds the limit of %" PRIu64 " bytes", what, limit);
+             "MAXSIZE %s exceeds the limit of %" PRIu64 " bytes%s%s", what, limit,
+             key != NULL ? ", which follows from " : "", key != NULL ? key : "");
     reader->skipping = true;
     return ERR_OK;
 }

@@ -56,6 +56,8 @@ struct resp_limits {
     /* Where this isn't 0, a request that is too large is refused with -MAXSIZE and skipped, as long
      * as no string in it is longer than this; else it ends the connection. */
     uint64_t skip_bytes_max;
+    /* Refusals name the configuration keys that these two limits follow from; NULL: none. */
+    const char *bulk_key, *request_key;
 };
 
 struct resp_reader;

@@ -250,7 +250,7 @@ def test_streams_named_like_keywords(free):
 def test_event_id_must_carry_the_hash(client, name):
     key = ids.default_key(name)
     other = ids.event_id(ids.key_for_partition((ids.partition_of(key) + 1) % 32), 5)
-    text = "the event id must embed the partition hash"
+    text = "the event id must embed the partition hash: give an id of your own as IDEMPOTENCY_KEY instead of EVENT_ID"
     refused(client.cmd("EAPPEND", name, "E", "EXPECTED_VERSION", "empty", "EVENT_ID", other), "INVALIDARG", text)
     refused(client.cmd("EMAPPEND", key, name, "E", "EXPECTED_VERSION", "empty", "EVENT_ID", other), "INVALIDARG", text)
     # Same partition, other hash: refused too, since the hash is compared, not the partition.

@@ -99,7 +99,8 @@ static bool is_taken(struct events *events, uint32_t link, const struct msg_appe
     if (!raft_is_alone(events->raft) &&
         uncommitted_bytes(events->wal) > events->uncommitted_bytes_max) {
         request_fail(events->env, link, req->req_id, ERR_BUSY,
-                     "bucket %u: too many appends await a quorum", events->config->bucket);
+                     "bucket %u: too many appends await a quorum (replication.uncommitted_bytes)",
+                     events->config->bucket);
         return false;
     }
     order_take(&events->order, req);
@@ -209,8 +210,8 @@ static enum err store(struct events *events, uint32_t link, const struct msg_app
     uint64_t bound = wal_entry_bound(events->append.events, (uint32_t)req->count);
     if (bound > wal_entry_max(events->wal)) {
         request_fail(events->env, link, req->req_id, ERR_MAXSIZE,
-                     "the transaction needs %lu bytes, a segment takes %lu", bound,
-                     wal_entry_max(events->wal));
+                     "the transaction needs %lu bytes, a segment takes %lu (segment.size_bytes)",
+                     bound, wal_entry_max(events->wal));
         return ERR_OK;
     }
     enum err err = events_find_room(events, bound);
@@ -286,9 +287,10 @@ static bool is_valid(struct events *events, uint32_t link, const struct msg_appe
     if (problem != NULL)
         request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
     else if (bytes > events->transaction_bytes_max) {
-        request_fail(events->env, link, req->req_id, ERR_MAXSIZE,
-                     "the transaction has %lu bytes, the limit is %lu", bytes,
-                     events->transaction_bytes_max);
+        request_fail(
+            events->env, link, req->req_id, ERR_MAXSIZE,
+            "the transaction has %lu bytes, the limit is %lu (append.max_transaction_bytes)", bytes,
+            events->transaction_bytes_max);
         return false;
     }
     return problem == NULL;
@@ -297,8 +299,9 @@ static bool is_valid(struct events *events, uint32_t link, const struct msg_appe
 static const char *event_problem(const struct events *events, const struct msg_append_req *req,
                                  const struct rec_new_event *event)
 {
+    _Static_assert(STREAM_ID_LEN_MAX == 255 && EVENT_NAME_LEN_MAX == 255, "the texts name them");
     if (event->stream.len < 1 || event->stream.len > STREAM_ID_LEN_MAX)
-        return "stream id must be between 1 and 64 characters in length";
+        return "stream id must be between 1 and 255 characters in length";
     if (event->name.len > EVENT_NAME_LEN_MAX)
         return "event name must be at most 255 bytes";
     if (event->metadata.len + event->payload.len > events->event_bytes_max)

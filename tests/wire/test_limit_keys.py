@@ -1,0 +1,48 @@
+"""A refusal at a limit that can be configured names the key."""
+
+import contextlib
+
+import pytest
+from support.node import wait_for
+from test_operator import operate
+
+MB = 10**6
+
+
+@pytest.mark.parametrize("size", [8 * 2**20 + 1, 9 * MB])
+def test_a_large_event(client, name, size):
+    for command in ("EAPPEND", name, "E", "PAYLOAD"), ("EAPPEND", name, "E", "METADATA"), ("XADD", name, "*", "a"):
+        refusal = client.cmd(*command, b"x" * size)
+        assert refusal.code == "MAXSIZE" and "append.max_event_bytes" in refusal.text, refusal
+
+
+@pytest.mark.slow
+def test_a_large_line(node, name):
+    done = operate(node, "append", name, lines=[{"name": "E", "payload": "x" * 9 * MB}], check=False)
+    assert "append.max_event_bytes" in done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [5, 13])
+def test_a_large_transaction(client, name, count):
+    refusal = client.cmd("EMAPPEND", "8b62c311-ce91-54c0-8d8d-1f88b4d14704",
+                         *[name, "E", "PAYLOAD", b"x" * 8 * MB] * count)
+    assert refusal.code == "MAXSIZE" and "append.max_transaction_bytes" in refusal.text, refusal
+
+
+def test_a_long_reply_in_a_transaction(start, name):
+    with start({"network.output_buffer_bytes": 1 << 20}).client() as client:
+        for _ in range(4):
+            client.ok("XADD", name, "*", "a", b"x" * (MB // 2))
+        *_, [refusal] = client.pipeline([("MULTI",), ("XRANGE", name, "-", "+"), ("EXEC",)])
+        assert refusal.code == "MAXSIZE" and "network.output_buffer_bytes" in refusal.text, refusal
+
+
+def test_too_many_clients(start):
+    """Client libraries compare the whole text of the refusal, so the log has the key."""
+    node = start({"network.max_clients": 2})
+    with contextlib.ExitStack() as stack:
+        replies = [stack.enter_context(node.client(None)).cmd("PING") for _ in range(21)]  # this machine gets 18
+    assert replies[-1].text == "ERR max number of clients reached"
+    wait_for("the warning", lambda: "network.max_clients" in node.log_text())
+    assert node.log_text().count("clients.full") == 1
