@@ -165,7 +165,8 @@ static bool fail_nack_option(struct args *args, struct span word)
     buf_printf(args->error, "Unrecognized XNACK option ");
     text_quote(args->error, word);
     if (text_is(word, "RETRYCOUNT") || text_is(word, "FORCE"))
-        buf_printf(args->error, ": it isn't supported here");
+        buf_printf(args->error, ": it isn't supported here: SILENT, FAIL or FATAL sets the count "
+                                "of deliveries, and only of pending events");
     return false;
 }
 
@@ -218,7 +219,8 @@ bool args_claim(struct args *args, const struct key *key, struct buf *places, ui
         return true;
     for (unsigned i = 0; i < sizeof unsupported / sizeof *unsupported; i++) {
         if (args_take_word(args, unsupported[i]))
-            return args_fail(args, "syntax error: XCLAIM has no option but JUSTID here");
+            return args_fail(args, "syntax error: XCLAIM has no option but JUSTID here: XNACK "
+                                   "releases an event at once, and XGROUP SETID moves the group");
     }
     buf_printf(args->error, "Unrecognized XCLAIM option ");
     text_quote(args->error, args->at->value);

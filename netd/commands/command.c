@@ -141,8 +141,13 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
     struct args args = {.at = arguments + 1, .left = count - 1, .error = &request->services->error};
     bool refused = transaction->refused;
     transaction->refused = true; /* until it is kept */
-    if ((command->flags & COMMAND_NO_MULTI) != 0)
-        return command_refuse(request, "ERR", "Command not allowed inside a transaction");
+    if ((command->flags & COMMAND_NO_MULTI) != 0) {
+        buf_printf(args.error,
+                   "Command not allowed inside a transaction: send %s before MULTI or after EXEC",
+                   command->name);
+        request_error(request, "ERR", buf_span(args.error));
+        return HANDLED_DONE;
+    }
     if (command->class == CLASS_APPEND) {
         enum handled handled = command_handle(command, request, &args);
         if (handled != HANDLED_LATER)

@@ -2,6 +2,7 @@
 #include "netd/commands/block.h"
 #include "netd/commands/group_work.h"
 #include "netd/commands/range.h"
+#include "netd/commands/stream_report.h"
 #include "netd/resp/entry.h"
 
 static enum handled read_range(struct request *request, struct args *args, bool reverse);
@@ -16,7 +17,6 @@ static void count_groups(struct request *request, struct lookup *lookup, const s
 static void keep_entry(struct call *call, const struct msg *reply);
 static void on_info(struct request *request);
 static void write_info(const struct request *request, struct buf *out, uint64_t groups);
-static void write_last_id(struct buf *out, const char *name, uint64_t count);
 static void write_entry(const struct request *request, struct buf *out, const char *name,
                         const struct lookup *lookup);
 
@@ -178,7 +178,7 @@ enum info { INFO_STREAM, INFO_GROUPS, INFO_CONSUMERS, INFO_HELP };
 
 enum handled cmd_xinfo(struct request *request, struct args *args)
 {
-    static const struct subcommand subcommands[] = {[INFO_STREAM] = {"STREAM", 1, 2},
+    static const struct subcommand subcommands[] = {[INFO_STREAM] = {"STREAM", 1, 4},
                                                     [INFO_GROUPS] = {"GROUPS", 1, 1},
                                                     [INFO_CONSUMERS] = {"CONSUMERS", 2, 2},
                                                     [INFO_HELP] = {"HELP", 0, 0},
@@ -189,6 +189,8 @@ enum handled cmd_xinfo(struct request *request, struct args *args)
         return HANDLED_FAILED;
     if (what == INFO_HELP)
         return command_help(request);
+    if (what == INFO_STREAM && args->left > 1)
+        return stream_report_start(request, args);
     /* Before the first group any replica can answer, also one of an older version. */
     bool has_groups = group_may_exist(request->services);
     bool of_all = key_parse(args->at->value, partitions(request)).kind == KEY_OF_GROUPS;
@@ -198,13 +200,6 @@ enum handled cmd_xinfo(struct request *request, struct args *args)
         return group_info_consumers(request, args);
     if (!args_readable_key(args, partitions(request), &key))
         return HANDLED_FAILED;
-    if (what == INFO_STREAM && args->left > 0) {
-        bool full = args_take_word(args, "FULL");
-        buf_printf(args->error, full ? "XINFO STREAM has no FULL: XRANGE returns all events"
-                                     : "unknown subcommand or wrong number of arguments for "
-                                       "'STREAM'. Try XINFO HELP.");
-        return HANDLED_FAILED;
-    }
     /* The error names both. */
     if (what == INFO_CONSUMERS)
         buf_printf(&request->bytes, "No such consumer group '%.*s' for key name '%.*s'",
@@ -278,26 +273,10 @@ static void write_info(const struct request *request, struct buf *out, uint64_t 
     const uint64_t trimmed = last->answer.u.events_reply.first;
     const uint64_t added = last->found > 0 ? last->position + 1 : trimmed;
     resp_map(out, request->proto, 10);
-    resp_named_number(out, "length", added - trimmed);
-    resp_named_number(out, "radix-tree-keys", 0);
-    resp_named_number(out, "radix-tree-nodes", 0);
-    write_last_id(out, "last-generated-id", added);
-    write_last_id(out, "max-deleted-entry-id", trimmed);
-    resp_named_number(out, "entries-added", added);
-    write_last_id(out, "recorded-first-entry-id", added > trimmed ? trimmed + 1 : 0);
+    stream_report_write_counts(out, trimmed, added);
     resp_named_number(out, "groups", groups);
     write_entry(request, out, "first-entry", first);
     write_entry(request, out, "last-entry", last);
-}
-
-/* The id of the last one of a stream's first `count` events. */
-static void write_last_id(struct buf *out, const char *name, uint64_t count)
-{
-    resp_bulk_str(out, name);
-    if (count > 0)
-        reply_entry_id(out, count - 1);
-    else
-        resp_bulk_str(out, "0-0");
 }
 
 /* A stream that has only groups has none. */

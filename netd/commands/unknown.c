@@ -18,6 +18,11 @@ static const char disk[] = "what is acknowledged is on disk; `sierradb backup` c
 static const char operators[] = "on the node's machine, `sierradb --help` lists the operator's "
                                 "commands";
 static const char cluster[] = "every node serves all streams; ECLUSTER describes the cluster";
+static const char sentinel[] = "there are no sentinels: every node serves all streams, so connect "
+                               "to any node; ECLUSTER NODES lists them";
+static const char copies[] = "`sierradb tail --json` exports events, and `sierradb append` imports "
+                             "them";
+static const char tokens[] = "XADD with IDMP records an idempotency key, and it never expires";
 static const char values[] = "only streams are kept here: XADD appends an event, XRANGE and XREAD "
                              "read them";
 
@@ -45,6 +50,13 @@ static const struct {
     {"LPOP", values},         {"RPOP", values},         {"BLPOP", values},
     {"BRPOP", values},        {"LRANGE", values},       {"SADD", values},
     {"SMEMBERS", values},     {"ZADD", values},         {"ZRANGE", values},
+    {"SENTINEL", sentinel},   {"READWRITE", cluster},   {"ASKING", cluster},
+    {"SYNC", copies},         {"PSYNC", copies},        {"DUMP", copies},
+    {"RESTORE", copies},      {"MIGRATE", copies},      {"COPY", copies},
+    {"PERSIST", expires},     {"EXPIRETIME", expires},  {"PEXPIRETIME", expires},
+    {"XCFGSET", tokens},      {"EVAL_RO", scripts},     {"EVALSHA_RO", scripts},
+    {"FCALL_RO", scripts},    {"DEBUG", operators},     {"UNSUBSCRIBE", channels},
+    {"XIDMPRECORD", tokens},
 };
 
 void command_print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count)

@@ -175,7 +175,8 @@ def test_a_refused_command_ends_it(client, name, command):
     if isinstance(replies[2], Error):
         assert replies[4] == b"EXECABORT Transaction discarded because of previous errors."
     if command[0] in ("SCAN", "ESUB", "EPSUB"):
-        assert replies[2] == b"ERR Command not allowed inside a transaction"
+        assert replies[2] == (b"ERR Command not allowed inside a transaction: send %s before MULTI or after EXEC"
+                              % command[0].encode())
     assert transaction(client, append) == [b"0-1"]
 
 

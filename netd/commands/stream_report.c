@@ -1,0 +1,321 @@
+/* Gathers XINFO STREAM FULL with one question at a time: the stream's ends, its events, its groups,
+ * and then the pending events of each group and of each consumer that has some. So the reply is no
+ * snapshot: the stream and its groups may change in between. */
+#include "netd/commands/stream_report.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/clock.h"
+#include "netd/commands/group_work.h"
+#include "netd/resp/entry.h"
+
+#define COUNT_DEFAULT 10
+
+struct stream_report {
+    uint64_t count; /* of each list, at most */
+    uint64_t first, next;
+    uint64_t at; /* the next event to read; they gather in work->entries */
+    struct buf out;
+
+    struct buf described; /* packed group_info */
+    struct span groups;   /* those that aren't written yet */
+    struct span consumers;
+    struct rec_group_info group;
+    struct rec_group_consumer consumer;
+};
+
+static group_starter start;
+static group_step release, read_events, end_events, on_groups, next_group, on_group_pending,
+    next_consumer, on_consumer_pending;
+static void on_ends(struct request *request);
+static void on_events(struct call *call, const struct msg *reply);
+static void ask_pending(struct group_work *work, uint64_t flags, group_step *answered);
+static bool write_pending(struct group_work *work, bool with_consumer);
+static void write_consumer(struct group_work *work);
+static bool fits(struct group_work *work);
+static void write_last_id(struct buf *out, const char *name, uint64_t count);
+
+enum handled stream_report_start(struct request *request, struct args *args)
+{
+    return group_start(request, args, start);
+}
+
+void stream_report_write_counts(struct buf *out, uint64_t trimmed, uint64_t added)
+{
+    resp_named_number(out, "length", added - trimmed);
+    resp_named_number(out, "radix-tree-keys", 0);
+    resp_named_number(out, "radix-tree-nodes", 0);
+    write_last_id(out, "last-generated-id", added);
+    write_last_id(out, "max-deleted-entry-id", trimmed);
+    resp_named_number(out, "entries-added", added);
+    write_last_id(out, "recorded-first-entry-id", added > trimmed ? trimmed + 1 : 0);
+}
+
+static enum handled start(struct group_work *work, struct args *args)
+{
+    struct request *request = work->request;
+    struct key key;
+    int64_t count = COUNT_DEFAULT;
+    if (!args_readable_key(args, request->services->config->partition.count, &key))
+        return HANDLED_FAILED;
+    bool full = args_take_word(args, "FULL");
+    if (full && args->left == 2 && args_take_word(args, "COUNT") &&
+        !args_integer(args, NULL, &count))
+        return HANDLED_FAILED;
+    if (!full || args->left > 0) {
+        buf_printf(args->error, "unknown subcommand or wrong number of arguments for 'STREAM'. Try "
+                                "XINFO HELP.");
+        return HANDLED_FAILED;
+    }
+    group_set_key(work, &key);
+    work->report = calloc(1, sizeof *work->report);
+    ASSERT(work->report != NULL);
+    work->release = release;
+    work->report->count = count < 0 ? COUNT_DEFAULT : count == 0 ? INT64_MAX : (uint64_t)count;
+    void (*cancel)(struct request *) = request->cancel; /* it ends the lookups, too */
+    lookup_last(lookups_new(request, 1), &key);
+    request->cancel = cancel;
+    lookups_send(request, NULL, on_ends);
+    return HANDLED_LATER;
+}
+
+static void release(struct group_work *work)
+{
+    buf_release(&work->report->out);
+    buf_release(&work->report->described);
+    free(work->report);
+}
+
+/* --- events --- */
+
+static void on_ends(struct request *request)
+{
+    struct group_work *work = request->group;
+    struct stream_report *report = work->report;
+    if (!lookups_succeeded(request, TAG_number_reply)) {
+        group_end(work);
+        return;
+    }
+    report->next = lookup_next(&request->lookup);
+    report->at = report->first = report->next - lookup_length(&request->lookup);
+    read_events(work);
+}
+
+static void read_events(struct group_work *work)
+{
+    const struct stream_report *report = work->report;
+    if (report->at >= report->next || work->entry_count >= report->count) {
+        end_events(work);
+        return;
+    }
+    lookup_events(&work->request->lookup, &work->key, report->at, report->next - 1, false,
+                  report->count - work->entry_count);
+    lookup_send(&work->request->lookup, on_events);
+}
+
+static void on_events(struct call *call, const struct msg *reply)
+{
+    struct request *request = lookup_of_call(call)->request;
+    struct group_work *work = request->group;
+    struct stream_report *report = work->report;
+    if (reply->tag != TAG_events_reply) {
+        request_error_reply(request, reply);
+        group_end(work);
+        return;
+    }
+    const struct msg_events_reply *chunk = &reply->u.events_reply;
+    struct rec_stored_event event;
+    for (struct span list = chunk->events; rec_next_stored_event(&list, &event) == ERR_OK;) {
+        group_write_event(work, &work->entries, &event);
+        work->entry_count++;
+    }
+    report->at = chunk->more ? chunk->next : report->next;
+    if (fits(work))
+        read_events(work);
+}
+
+static void end_events(struct group_work *work)
+{
+    struct stream_report *report = work->report;
+    resp_map(&report->out, work->request->proto, 9);
+    stream_report_write_counts(&report->out, report->first, report->next);
+    resp_bulk_str(&report->out, "entries");
+    resp_array(&report->out, work->entry_count);
+    buf_append_span(&report->out, buf_span(&work->entries));
+    buf_release(&work->entries);
+    lookups_end(work->request);
+    work->request->lookup_count = 0;
+    work->req.op = GROUP_INFO;
+    work->req.flags = GROUP_ALL;
+    /* Before the first group, a node of a version without groups may have the bucket. */
+    if (group_may_exist(work->request->services))
+        group_ask(work, on_groups);
+    else
+        on_groups(work);
+}
+
+/* --- groups: all those of a stream or a partition are in one bucket --- */
+
+static void on_groups(struct group_work *work)
+{
+    struct stream_report *report = work->report;
+    uint64_t outcome, count = 0;
+    if (!group_outcome(work, &outcome)) {
+        group_end(work);
+        return;
+    }
+    if (work->request->lookup_count > 0)
+        buf_append_span(&report->described, group_answer(work, 0)->found);
+    report->groups = buf_span(&report->described);
+    for (struct span list = report->groups; rec_next_group_info(&list, &report->group) == ERR_OK;)
+        count++;
+    if (count == 0 && report->first == report->next) {
+        request_error(work->request, "ERR", span_str("no such key"));
+        group_end(work);
+        return;
+    }
+    resp_bulk_str(&report->out, "groups");
+    resp_array(&report->out, count);
+    next_group(work);
+}
+
+static void next_group(struct group_work *work)
+{
+    struct stream_report *report = work->report;
+    const struct rec_group_info *group = &report->group;
+    struct buf *out = &report->out;
+    if (rec_next_group_info(&report->groups, &report->group) != ERR_OK) {
+        buf_append_span(request_out(work->request), buf_span(out));
+        group_end(work);
+        return;
+    }
+    resp_map(out, work->request->proto, 7);
+    resp_bulk_str(out, "name");
+    resp_bulk(out, group->group);
+    write_last_id(out, "last-delivered-id", group->next);
+    resp_named_number(out, "entries-read", group->next);
+    resp_named_number(out, "lag", group->lag);
+    resp_named_number(out, "pel-count", group->pending);
+    resp_bulk_str(out, "pending");
+    ask_pending(work, 0, on_group_pending);
+}
+
+static void on_group_pending(struct group_work *work)
+{
+    struct stream_report *report = work->report;
+    uint64_t count = 0;
+    if (!write_pending(work, true))
+        return;
+    report->consumers = report->group.consumers;
+    for (struct span list = report->consumers;
+         rec_next_group_consumer(&list, &report->consumer) == ERR_OK;)
+        count++;
+    resp_bulk_str(&report->out, "consumers");
+    resp_array(&report->out, count);
+    next_consumer(work);
+}
+
+static void next_consumer(struct group_work *work)
+{
+    struct stream_report *report = work->report;
+    while (rec_next_group_consumer(&report->consumers, &report->consumer) == ERR_OK) {
+        write_consumer(work);
+        if (report->consumer.pending > 0) {
+            ask_pending(work, GROUP_OWN, on_consumer_pending);
+            return;
+        }
+        resp_array(&report->out, 0);
+    }
+    if (fits(work))
+        next_group(work);
+}
+
+static void on_consumer_pending(struct group_work *work)
+{
+    if (write_pending(work, false))
+        next_consumer(work);
+}
+
+static void ask_pending(struct group_work *work, uint64_t flags, group_step *answered)
+{
+    const struct stream_report *report = work->report;
+    work->packed.len = 0;
+    place_pack(&work->packed, (struct group_place){0});
+    place_pack(&work->packed, (struct group_place){PARTITION_COUNT_MAX, UINT64_MAX});
+    work->req.op = GROUP_LIST;
+    work->req.flags = flags;
+    work->req.group = report->group.group;
+    work->req.consumer = (flags & GROUP_OWN) != 0 ? report->consumer.name : (struct span){0};
+    work->req.count = report->count;
+    work->req.places = buf_span(&work->packed);
+    group_ask(work, answered);
+}
+
+/* False: the request has ended with an error. A group that was destroyed meanwhile has none. */
+static bool write_pending(struct group_work *work, bool with_consumer)
+{
+    struct buf *out = &work->report->out;
+    struct rec_group_pending pending;
+    uint64_t outcome, count = 0, now_ms = clock_wall_ms();
+    if (!group_outcome(work, &outcome)) {
+        group_end(work);
+        return false;
+    }
+    struct span found = group_answer(work, 0)->found;
+    for (struct span list = found; rec_next_group_pending(&list, &pending) == ERR_OK;)
+        count++;
+    resp_array(out, count);
+    while (rec_next_group_pending(&found, &pending) == ERR_OK) {
+        resp_array(out, 3 + with_consumer);
+        reply_entry_id(out, pending.number);
+        if (with_consumer)
+            resp_bulk(out, pending.consumer);
+        resp_number(out, pending.held ? (int64_t)(now_ms - pending.idle_ms) : 0);
+        resp_number(out, (int64_t)pending.deliveries);
+    }
+    return fits(work);
+}
+
+/* All but the list of its pending events. */
+static void write_consumer(struct group_work *work)
+{
+    const struct rec_group_consumer *consumer = &work->report->consumer;
+    struct buf *out = &work->report->out;
+    uint64_t now_ms = clock_wall_ms();
+    resp_map(out, work->request->proto, 5);
+    resp_bulk_str(out, "name");
+    resp_bulk(out, consumer->name);
+    resp_named_number(out, "seen-time", now_ms - consumer->idle_ms);
+    resp_bulk_str(out, "active-time");
+    resp_number(out, consumer->inactive == 0 ? -1 : (int64_t)(now_ms - (consumer->inactive - 1)));
+    resp_named_number(out, "pel-count", consumer->pending);
+    resp_bulk_str(out, "pending");
+}
+
+/* False: the request has ended with an error. */
+static bool fits(struct group_work *work)
+{
+    uint64_t bytes_max = work->request->services->config->network.reply_bytes;
+    struct buf *error = &work->request->services->error;
+    if (work->entries.len + work->report->out.len <= bytes_max)
+        return true;
+    buf_clear(error, 4096);
+    buf_printf(error,
+               "the reply exceeds %lu bytes (network.reply_bytes): give a smaller COUNT, or page "
+               "with XRANGE and XPENDING",
+               bytes_max);
+    request_error(work->request, "MAXSIZE", buf_span(error));
+    group_end(work);
+    return false;
+}
+
+/* The id of the last one of a stream's first `count` events. */
+static void write_last_id(struct buf *out, const char *name, uint64_t count)
+{
+    resp_bulk_str(out, name);
+    if (count > 0)
+        reply_entry_id(out, count - 1);
+    else
+        resp_bulk_str(out, "0-0");
+}
