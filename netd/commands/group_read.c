@@ -325,7 +325,8 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     if (reply->outcome == GROUP_FULL) {
         buf_printf(text, "group ");
         text_quote(text, work->req.group);
-        buf_printf(text, " has %lu unacknowledged events: XACK them", reply->count);
+        buf_printf(text, " has %lu unacknowledged events: XACK them (groups.max_pending)",
+                   reply->count);
     } else if (reply->outcome == GROUP_BUCKET_FULL) {
         buf_printf(text, "the groups of a bucket have %u unacknowledged events: XACK them",
                    GROUP_PENDING_MAX);

@@ -222,7 +222,8 @@ def test_wrong_arguments(db: Client) -> None:
         assert error(db, *words).startswith(text), command[:40]
     for words in ("XDEL", stream, "0-1"), ("DEL", stream), ("UNLINK", stream), ("XTRIM", stream, "MAXLEN", 0):
         _, refusal, outcome = db.pipeline([("MULTI",), words, ("EXEC",)])
-        assert refusal.text == "ERR Command not allowed inside a transaction" and outcome.code == "EXECABORT"
+        assert refusal.text.startswith("ERR Command not allowed inside a transaction: send ")
+        assert refusal.text.endswith(" before MULTI or after EXEC") and outcome.code == "EXECABORT"
     assert names(db, stream) == [b"Made"] * 6
 
 

@@ -200,7 +200,7 @@ def test_a_group_with_too_much_pending_says_so(start: Callable[..., Node], categ
         one, many = Orders(client, category, f"$partition-{PARTITION}"), Group(client, "$all").create()
         one.add(" ".join(f"s{number}x0" for number in range(PENDING + 5)))
         assert len(one.read().split()) == len(many.read("c")) == PENDING
-        full = f"MAXSIZE group '{category}' has {PENDING} unacknowledged events: XACK them"
+        full = f"MAXSIZE group '{category}' has {PENDING} unacknowledged events: XACK them (groups.max_pending)"
         assert error(client, *one.group.reading("c")) == error(client, *one.group.reading("c", "BLOCK", 0)) == full
         assert many.read("c") == [], "its other partitions have room"
         assert one.nack("FAIL", "s0x0") == 1 and one.read() == "s0x0"
