@@ -241,7 +241,6 @@ START_TEST(numbers_and_times_are_read_as_programs_write_them)
         "1.7e12",
         "\"\"",
         "\".0\"",
-        "null",
         "true",
         "18446744073709551615",
         "18446744073709551616",
@@ -270,6 +269,8 @@ START_TEST(numbers_and_times_are_read_as_programs_write_them)
     ck_assert(!parse("{\"name\":\"A\",\"timestamp\":1700000000}", &event));
     ck_assert(parse("{\"name\":\"A\",\"timestamp\":1700000000,\"id\":\"copied\"}", &event));
     ck_assert(parse("{\"version\":\"17\"}", &event) && event.version == 17);
+    ck_assert(parse("{\"version\":null,\"timestamp\":null}", &event));
+    ck_assert(event.version == EVENT_NOT_GIVEN && event.timestamp_ms == EVENT_NOT_GIVEN);
     ck_assert(!parse("{\"version\":\"2024-02-29T00:00:00Z\"}", &event));
     ck_assert(!parse("{\"version\":1,\"version\":1}", &event));
 }
