@@ -30,6 +30,27 @@ groups:
         annotations:
           summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} has a corrupt log or a full disk"
 
+      - alert: ClientsRefused
+        expr: sierradb_fault{reason=~"locked_out|no_certificate|certificate_invalid|no_connections"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "new clients can't use {{ $labels.instance }}: {{ $labels.reason }}"
+
+      - alert: ProcessDown
+        expr: sierradb_process_up{process!="webd"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.process }} on {{ $labels.instance }} doesn't start, or doesn't respond"
+
+      - alert: FileNotLoaded
+        expr: sierradb_fault{reason=~"users_stale|certificate_stale"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} won't serve clients after a restart: {{ $labels.reason }}"
+
       - alert: DiskFullSoon
         expr: predict_linear(sierradb_disk_free_bytes[6h], 2 * 86400) < 0
         for: 30m

@@ -69,6 +69,44 @@ tests:
           - exp_labels: {severity: critical, instance: a, bucket: "1"}
             exp_annotations: {summary: "bucket 1 on a has a corrupt log or a full disk"}
 
+  - name: nobody can log in to a; b is at its limit of connections for a moment; c has a wrong users file
+    interval: 15s
+    input_series:
+      - series: 'sierradb_fault{instance="a", reason="locked_out"}'
+        values: '1x24'
+      - series: 'sierradb_fault{instance="b", reason="no_connections"}'
+        values: '1 1 0x22'
+      - series: 'sierradb_fault{instance="c", reason="users_stale"}'
+        values: '1x24'
+    alert_rule_test:
+      - {eval_time: 45s, alertname: ClientsRefused}
+      - eval_time: 1m
+        alertname: ClientsRefused
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, reason: locked_out}
+            exp_annotations: {summary: "new clients can't use a: locked_out"}
+      - {eval_time: 4m, alertname: FileNotLoaded}
+      - eval_time: 5m
+        alertname: FileNotLoaded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: c, reason: users_stale}
+            exp_annotations: {summary: "c won't serve clients after a restart: users_stale"}
+
+  - name: one bucket's process stays down, and another one needs some minutes to recover
+    interval: 1m
+    input_series:
+      - series: 'sierradb_process_up{instance="a", process="bucketd-0"}'
+        values: '0x10'
+      - series: 'sierradb_process_up{instance="a", process="bucketd-1"}'
+        values: '0x3 1x7'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ProcessDown}
+      - eval_time: 5m
+        alertname: ProcessDown
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, process: bucketd-0}
+            exp_annotations: {summary: "bucketd-0 on a doesn't start, or doesn't respond"}
+
   - name: one disk loses 2 GB an hour of 60, another one of 200
     interval: 10m
     input_series:

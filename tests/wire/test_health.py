@@ -1,0 +1,277 @@
+"""The states in which a node can't serve (docs/monitoring.md): readiness, `cluster status` and the metrics that
+alerts use agree on each, and on its end."""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+
+import pytest
+from support.certificate import Certificate
+from support.node import build_dir, wait_for
+from support.resp import Client, Error
+from support.timing import DEADLINE_S
+from support.wrapper import wrapped_build
+from test_cluster import make_cluster  # noqa: F401
+from test_monitoring import figures
+from test_users_nodes import USERS, write
+from test_web import Web
+
+WRONG_USERS = "usr shop on >secret\n"
+
+
+def cluster_status(node):
+    """In one line."""
+    return " ".join(node.cli("cluster", "status", "-d", node.dir, check=False).stdout.split())
+
+
+def faults(node):
+    return {name.split('"')[1] for name, value in figures(node).items() if name.startswith("fault{") and value}
+
+
+def check_shown(node, waits_for, problem, fault=None):
+    """waits_for: None where the node stays ready."""
+    expected = [waits_for] if waits_for else []
+    wait_for(f"cluster status says: {problem}", lambda: problem in cluster_status(node), every=0.05)
+    wait_for(f"the node waits for {expected}",
+             lambda: figures(node)["ready"] == (not expected) and node.status()["waits_for"] == expected, every=0.05)
+    assert "nothing is wrong" not in cluster_status(node)
+    assert json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)["state"] != "ok"
+    assert faults(node) == ({fault} if fault else set())
+
+
+def wait_well(node):
+    wait_for("all is well", lambda: "nothing is wrong" in cluster_status(node) and figures(node)["ready"], every=0.05)
+    assert node.status()["state"] == "up" and not faults(node)
+
+
+def replace_netd(node):
+    node.wait_child_replaced("netd", node.kill_child("netd"))
+
+
+# --- users, certificates, connections ---
+
+@pytest.mark.slow
+def test_a_wrong_users_file_is_harmless_until_netd_restarts(start, next_port, tmp_path):
+    path, web = tmp_path / "users", Web(next_port())
+    write(path, USERS)
+    node = start({"bucket.count": 1, "network.users_file": path, "http.address": f"127.0.0.1:{web.port}"})
+    node.hurry_webd()
+    wait_well(node)
+    write(path, WRONG_USERS)
+    check_shown(node, None, f"the users file can't be loaded: {path}: line 1", "users_stale")
+    assert web.get("/readyz") == (200, "ready\n")
+
+    replace_netd(node)
+    assert not node.status()["ready"], "not even before netd's first report"
+    check_shown(node, "nobody can log in", f"): nobody can log in: {path}: line 1", "locked_out")
+    assert web.get("/readyz") == (503, "nobody can log in\n"), "anybody may ask, so it names no file"
+    assert web.get("/healthz")[0] == 200, "a restart wouldn't help"
+    write(path, USERS)
+    wait_well(node)
+
+
+@pytest.mark.slow
+def test_a_users_file_that_admits_nobody(start, tmp_path):
+    write(tmp_path / "users", USERS)
+    node = start({"bucket.count": 1, "network.users_file": tmp_path / "users"})
+    write(tmp_path / "users", "user default off\nuser shop off nopass ~* +@all\n")
+    check_shown(node, "nobody can log in", "nobody can log in", "locked_out")
+
+
+def date(certificate, begin, end):
+    """Signs the certificate again, valid between the two years."""
+    folder = certificate.cert.parent
+    (folder / "index").write_text("")
+    (folder / "ca.cnf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\n"
+                                   "serial=serial\ndefault_md=sha256\npolicy=any\n[any]\ncommonName=supplied\n")
+    for command in (["req", "-new", "-key", certificate.key, "-subj", "/CN=sierradb", "-out", "request"],
+                    ["ca", "-batch", "-config", "ca.cnf", "-selfsign", "-keyfile", certificate.key, "-in", "request",
+                     "-startdate", f"{begin}0101000000Z", "-enddate", f"{end}0101000000Z", "-notext", "-out", "dated"]):
+        subprocess.run(["openssl", *command], cwd=folder, check=True, capture_output=True)
+    (folder / "dated").rename(certificate.cert)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("begin,end", [(2001, 2002), (2998, 2999)], ids=["expired", "not valid yet"])
+def test_a_certificate_that_clients_reject(start, tmp_path, begin, end):
+    certificate = Certificate(tmp_path / "tls")
+    node = start({"bucket.count": 1, **certificate.config})
+    date(certificate, begin, end)
+    invalid = "the TLS certificate has expired or isn't valid yet"
+    check_shown(node, invalid, f"{invalid}: renew {certificate.cert}", "certificate_invalid")
+    context = certificate.context()
+    context.check_hostname = False
+    with socket.create_connection(("127.0.0.1", node.port)) as plain, pytest.raises(ssl.SSLError, match="expired|yet"):
+        context.wrap_socket(plain)
+    certificate.renew()
+    wait_well(node)
+
+
+@pytest.mark.slow
+def test_an_unloadable_certificate_is_harmless_until_netd_restarts(start, tmp_path):
+    certificate = Certificate(tmp_path / "tls")
+    node = start({"bucket.count": 1, **certificate.config})
+    certificate.cert.write_text("half a file")
+    check_shown(node, None, "the last one stays in use", "certificate_stale")
+    replace_netd(node)
+    check_shown(node, "no TLS certificate is loaded", "nobody can connect with TLS", "no_certificate")
+    certificate.renew()
+    wait_well(node)
+
+
+def test_no_connection_is_left(start):
+    node = start({"bucket.count": 1, "network.max_clients": 3})
+    with contextlib.ExitStack() as held:
+        for _ in range(3):
+            held.enter_context(node.client())
+        check_shown(node, "new connections are refused", "network.max_clients is reached", "no_connections")
+    wait_well(node)
+
+
+@pytest.mark.slow
+def test_other_nodes_name_a_node_that_cannot_serve(make_cluster, tmp_path):  # noqa: F811
+    cluster = make_cluster()
+    certificate = Certificate(tmp_path / "tls")
+    cluster.nodes[1].config.update(certificate.config)
+    cluster.start()
+    date(certificate, 2001, 2002)
+    name = cluster.report(0)["nodes"][1]["name"]
+    for other in (cluster.nodes[0], cluster.nodes[2]):
+        check_shown(other, None, f"node 1 ({name}): the TLS certificate has expired")
+        assert figures(other)['problems{reason="node_fault"}'] == 1
+    assert [node["health"] for node in cluster.report(0)["nodes"]] == ["healthy", "degraded", "healthy"]
+    certificate.renew()
+    cluster.wait_ok()
+
+
+# --- disks ---
+
+@pytest.mark.slow
+def test_a_full_disk(start, tmp_path):
+    """The bucket's files may have 2 MiB each, until the limit is lifted."""
+    build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 4096\nexec "$REAL" "$@"\n')
+    node = start({"bucket.count": 1, "segment.size_bytes": 4 << 20}, build=build)
+    with node.client() as client:
+        assert isinstance(client.pipeline([("EAPPEND", "s", "E", "PAYLOAD", os.urandom(60000))] * 50)[-1], Error)
+    check_shown(node, "bucketd-0 has no disk space for appends", "the disk is full")
+    subprocess.run(["prlimit", f"--pid={node.child(0)}", "--fsize=unlimited:"], check=True)
+    wait_well(node)
+
+
+@pytest.mark.slow
+def test_a_disk_that_completes_no_write(start, tmp_path):
+    """The bucket's process still answers, because another thread waits for the disk."""
+    node = start({"bucket.count": 1})
+    delay = f"inject=pwritev2,fdatasync:delay_enter={int(DEADLINE_S) * 2}s"
+    with subprocess.Popen(["strace", "-f", "-o", tmp_path / "calls", "-e", "trace=pwritev2,fdatasync", "-e", delay,
+                           "-p", str(node.child(0))], stderr=subprocess.PIPE, text=True) as tracer, \
+            Client(node.port, None) as client:
+        try:
+            if "attached" not in tracer.stderr.readline():
+                pytest.skip("strace may not attach to the bucket's process")
+            client.ok("EPSCAN", 0, "-", "+")  # after a read, the bucket's own thread doesn't flush
+            client.sock.sendall(b"EAPPEND s E\r\n")
+            stalled = "bucketd-0 is stalled: its disk doesn't complete a write"
+            check_shown(node, stalled, f"node 0: {stalled}")
+        finally:
+            tracer.kill()
+    wait_well(node)
+
+
+def test_a_node_is_ready_while_any_bucket_takes_appends(start):
+    node = start({"bucket.count": 2})
+    with node.client() as client:
+        client.pipeline([("EAPPEND", f"s{i}", "E") for i in range(20)])
+    for bucket, waits_for in ((1, None), (0, "no bucket of this node takes appends")):
+        node.stop()
+        shutil.rmtree(os.path.dirname(node.segments()[bucket][-1]))
+        node.start(wait=False)
+        check_shown(node, waits_for, f"bucket {bucket} takes no appends: the end of its log is lost")
+        assert figures(node)[f'log_damaged{{bucket="{bucket}"}}'] == 1
+
+
+@pytest.mark.slow
+def test_an_idle_bucket_counts_no_slow_flush(start):
+    """The flush that follows an idle second took no part of that second."""
+    node = start({"bucket.count": 1})
+    with node.client() as client:
+        client.ok("EAPPEND", "s", "E")
+    before = figures(node)
+    count, total = (f'fsync_seconds_{name}{{bucket="0"}}' for name in ("count", "sum"))
+    wait_for("the idle bucket flushes", lambda: figures(node)[count] > before[count], every=0.05)
+    assert figures(node)[total] - before[total] < 1
+    with subprocess.Popen([node.binary, "top", "--json", "-d", node.dir], stdout=subprocess.PIPE, text=True) as top:
+        def latency():
+            bucket = next(p for p in json.loads(top.stdout.readline())["processes"] if p["kind"] == "bucket")
+            return bucket["commit_p99_us"] + bucket["fsync_p99_us"]
+        try:
+            assert latency() == 0, "the first frame has no interval"
+            with node.client() as client:
+                wait_for("top shows a latency", lambda: client.ok("EAPPEND", "s", "E") and latency() > 0)
+            wait_for("top shows none again", lambda: latency() == 0)
+        finally:
+            top.kill()
+
+
+# --- processes ---
+
+@pytest.mark.slow
+def test_buckets_that_do_not_start(start, tmp_path):
+    broken = tmp_path / "broken"
+    build = wrapped_build(build_dir(), str(tmp_path / "build"),
+                          f'[ -e {broken}"$1" ] && exit 1\nexec "$REAL" "$@"\n')
+    node = start({"bucket.count": 2, "supervisor.crash_limit": 2, "supervisor.restart_backoff_ms_max": 200},
+                 build=build)
+    for bucket, waits_for in ((0, None), (1, "no bucket of this node takes appends")):
+        (tmp_path / f"broken--index={bucket}").touch()
+        node.kill_child(bucket)
+        check_shown(node, waits_for, f"bucket {bucket}: its process on node 0 is down")
+        assert figures(node)[f'process_up{{process="bucketd-{bucket}"}}'] == 0
+    for path in tmp_path.glob("broken*"):
+        path.unlink()
+    wait_well(node)
+
+
+@pytest.mark.slow
+def test_a_bucket_that_starts_and_keeps_crashing(start):
+    node = start({"bucket.count": 1})
+
+    def crash():
+        bucket = next(p for p in node.status()["processes"] if p["kind"] == "bucket")
+        if bucket["state"] == "up":
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(bucket["pid"], signal.SIGKILL)
+        return "process.unstable" in node.log_text()
+    wait_for("it counts as a crash loop", crash)
+    crashing = "bucketd-0 keeps crashing: the log says why"
+    check_shown(node, crashing, f"node 0: {crashing}")
+    wait_well(node)
+
+
+def test_without_netd(start, tmp_path):
+    broken = tmp_path / "broken"
+    build = wrapped_build(build_dir(), str(tmp_path / "build"), None, f'[ -e {broken} ] && exit 1\nexec "$REAL" "$@"\n')
+    node = start({"bucket.count": 1}, build=build)
+    broken.touch()
+    node.kill_child("netd")
+    wait_for("the node isn't ready", lambda: not node.status()["ready"])
+    done = node.cli("cluster", "status", "-d", node.dir, check=False)
+    assert done.returncode == 1 and "netd" in done.stderr
+    assert figures(node)['process_up{process="netd"}'] == 0
+    broken.unlink()
+    wait_well(node)
+
+
+@pytest.mark.slow
+def test_a_lost_majority_leaves_readiness(make_cluster):  # noqa: F811
+    cluster = make_cluster()
+    cluster.start()
+    for node in cluster.nodes[1:]:
+        node.kill()
+    check_shown(cluster.nodes[0], None, "bucket 0 takes no appends: 1 of its 3 replicas can vote")
+    wait_for("the alert's metric", lambda: figures(cluster.nodes[0])['problems{reason="no_leader"}'] == 4)
