@@ -1,6 +1,7 @@
 // Which screen is shown, the line below it, and the keys.
 
 import * as cluster from "./cluster.js";
+import * as deletions from "./deletions.js";
 import * as figures from "./figures.js";
 import * as find from "./find.js";
 import * as groups from "./groups.js";
@@ -11,6 +12,7 @@ import {ask, look, node, verdict} from "./node.js";
 import * as now from "./now.js";
 import {copyable, decoded, make, show} from "./parts.js";
 import * as streams from "./streams.js";
+import {lookAtGroups} from "./workers.js";
 
 // A screen has title, open(main, argument) -> close, update(main), and shell(argument).
 const screens = {
@@ -21,6 +23,7 @@ const screens = {
   live,
   groups,
   metrics: figures,
+  deletions,
   find
 };
 // Earlier addresses of screens, which may be in bookmarks.
@@ -63,7 +66,10 @@ function tick() {
 }
 
 async function watch() {
-  await Promise.all([look(), turns++ % 2 === 0 && read()]);
+  const turn = turns++;
+  await Promise.all([look(), turn % 2 === 0 && read()]);
+  // Buckets that don't answer mustn't hold up the verdict on them.
+  if (node.status && turn % 5 === 0) await Promise.race([lookAtGroups(), new Promise(done => setTimeout(done, 500))]);
   tick();
   setTimeout(
     () => (document.hidden ? document.addEventListener("visibilitychange", watch, {once: true}) : watch()), 1000);

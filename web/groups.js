@@ -1,14 +1,14 @@
 // The consumer groups of the cluster; of one of them, its consumers and its parked events.
 
 import {eventRow} from "./events.js";
-import {ask, pairs, redisCli} from "./node.js";
+import {pairs, redisCli} from "./node.js";
 import {copyable, count, decoded, make, seconds, show, some, table, visible} from "./parts.js";
+import {command, overview, PARKED, textOf, trouble} from "./workers.js";
 
 export const title = "Groups";
-const PARKED = "$parked";
 const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
+const LATE_MAX = 5;                          // so many warnings are spelled out
 const GROUPS_STEP = 500;                     // so many at first, and with each click
-const OLD_MS = 600000;                       // as the alert GroupStuck
 
 // An address names a group as INFO does: key and name with their escapes, and a space between them.
 const groupOf = address => address.split(" ").map(decoded);
@@ -36,39 +36,8 @@ export function open(main, address) {
   };
 }
 
-// --- what the node says ---
-
-// right: what a user needs for the command, beside the command itself.
-async function command(right, ...words) {
-  const reply = await ask("/api/run", words.map(String));
-  if (!reply?.error) return reply;
-  const needs = `+${words[0].toLowerCase()}${right && " and " + visible(right)}`;
-  const refusal = `This user has no permission to do this. It requires ${needs} in network.users_file.`;
-  throw new Error(String(reply.error).startsWith("NOPERM") ? refusal : textOf(reply.error));
-}
-
-// Of a long text only the begin comes, and in hex if it isn't UTF-8.
-function textOf(value) {
-  if (value.hex == null) return value.text ?? value;
-  return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
-}
-
-// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms}], silent: buckets that aren't counted}
-async function overview() {
-  const text = textOf(await command("", "INFO", "groups"));
-  const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
-  return {groups, silent: Number(text.match(/\nbuckets_not_counted:(\d+)/)?.[1] ?? 0)};
-}
-
-function figuresOf(line) {
-  const {key, name, ...numbers} = Object.fromEntries(line.split(",").map(field => field.split("=")));
-  const figures = Object.entries(numbers).map(([field, value]) => [field, Number(value)]);
-  return {address: `${key} ${name}`, key: decoded(key), name: decoded(name), ...Object.fromEntries(figures)};
-}
-
 const byName = new Intl.Collator("en", {numeric: true}).compare;
-const isLate = group => group.oldest_ms > OLD_MS || (group.lag > 0 && group.consumers === 0);
-const level = group => (group.parked ? "bad" : isLate(group) ? "soon" : "good");
+const level = group => (group.parked ? "bad" : trouble(group) ? "soon" : "good");
 const oldest = group => (group.pending || group.parked ? seconds(Math.max(group.oldest_ms, 1) / 1000) : "–");
 const parked = group => (group.parked ? make("span.wrong", count(group.parked)) : "0");
 const problem = error => make("p.wrong", {role: "alert"}, visible(error.message));
@@ -104,9 +73,13 @@ function listed(groups, shown, more) {
     make("small", visible(group.key)));
   const row =
     group => [who(group), count(group.lag), count(group.pending), parked(group), oldest(group), count(group.consumers)];
+  const late = groups.filter(group => level(group) === "soon");
   return [
     make("p.lead", stuck ? `${some(stuck, "group has", "groups have")} parked events, which need your attention. ` : "",
       "Lag counts events not yet delivered; pending counts those delivered but not acknowledged."),
+    late.length > 0 &&
+      make("ul.late-groups", late.slice(0, LATE_MAX).map(g => make("li", `${visible(g.name)} ${trouble(g)}.`)),
+        late.length > LATE_MAX && make("li", `${some(late.length - LATE_MAX, "more group")} with a warning.`)),
     table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"],
       groups.slice(0, shown).map(row)),
     groups.length > shown &&
@@ -147,7 +120,8 @@ class Detail {
     const items = await Promise.all(held.map(async ([id, , , tries]) => [id, await this.item(id, tries)]));
     const group = all?.groups.find(group => group.key === key && group.name === name);
     return () => {
-      show(this.facts, group && facts(group));
+      show(this.facts, group && facts(group),
+        group && level(group) === "soon" && make("p.wrong", {role: "status"}, `This group ${trouble(group)}.`));
       this.drawParked(new Map(items), group?.parked ?? items.length);
       show(this.consumers, make("h2", "Consumers"), workers(consumers.map(pairs).filter(c => c.name !== PARKED)));
     };

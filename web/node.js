@@ -9,6 +9,7 @@ export const node = {
   status: null,
   cluster: null,
   samples: JSON.parse(sessionStorage.samples ?? "[]"),
+  groupProblems: [],
   lost: null
 };
 addEventListener("pagehide", () => (sessionStorage.samples = JSON.stringify(node.samples)));
@@ -60,7 +61,8 @@ export const pairs = list =>
   Object.fromEntries(Array.from({length: list.length / 2}, (_, i) => [list[2 * i], list[2 * i + 1]]));
 
 function logIn() {
-  const wrong = make("p.wrong", {role: "alert"}), button = make("button", "Log in");
+  const wrong = make("p.wrong", {role: "alert"}), unready = make("p.wrong", {role: "status"});
+  const button = make("button", "Log in");
   const form = make("form", {method: "dialog"}, make("img", {src: "icon.svg", alt: "", width: 44, height: 44}),
     make("h1", "SierraDB"),
     make("label", "User",
@@ -68,13 +70,14 @@ function logIn() {
     make("label", "Password",
       make("input",
         {name: "password", type: "password", autocomplete: "current-password", required: true, autofocus: true})),
-    button, wrong,
+    button, wrong, unready,
     make("p.dim", "Log in like any client: with ", make("code", "network.password"), ", or as a user of ",
       make("code", "network.users_file"), "."));
   const dialog = make("dialog.login", {"aria-label": "Log in"}, form);
   document.body.append(dialog);
   dialog.addEventListener("cancel", event => event.preventDefault());
   dialog.showModal();
+  tellUnready(unready);
   return new Promise(done => (form.onsubmit = async event => {
     event.preventDefault();
     button.disabled = true;
@@ -93,8 +96,16 @@ function logIn() {
         error?.startsWith("WRONGPASS")           ? "Wrong user or password." :
                                                    error;
       form.elements.password.select();
+      tellUnready(unready);
     }
   }));
+}
+
+// Where nobody can log in, the form is all that the console can show.
+async function tellUnready(place) {
+  const answer = await fetch("/readyz").catch(() => null);
+  const why = answer?.status === 503 ? (await answer.text().catch(() => "")).split("\n")[0] : "";
+  place.textContent = why && `This node isn't ready: ${why}. On its machine, sierradb status says more.`;
 }
 
 // --- events as they come ---
@@ -140,7 +151,9 @@ export const netd = () => node.status?.processes.find(p => p.kind === "netd");
 export const buckets = () => node.status?.processes.filter(p => p.kind === "bucket") ?? [];
 
 // This node's process of a bucket doesn't work. Where it leads, others may not know yet.
-export const isStuck = bucket => buckets().some(p => p.index === bucket && (p.state !== "up" || p.waits_for));
+// With a full disk, or without an older part of its log, it still responds.
+export const isStuck = bucket => buckets().some(p => p.index === bucket &&
+    (p.state !== "up" || (p.waits_for && !p.disk_full && !(p.stats?.holed && !p.stats.damaged))));
 
 export async function look() {
   try {
@@ -182,6 +195,12 @@ export function rates(name) {
 
 // --- in words ---
 
+// Faults of netd that keep new clients out (proto/faults.c).
+const SHUT = ["locked_out", "no_certificate", "certificate_invalid", "no_connections"];
+
+const takesAppends = (bucket, own) => bucket.leader != null && !(bucket.leader === own && isStuck(bucket.bucket)) &&
+  !bucket.replicas.some(replica => replica.node === bucket.leader && replica.disk_full);
+
 // How it is: {level: "good", "soon" or "bad", title, meaning, problems}.
 export function verdict() {
   const {status, cluster, lost} = node;
@@ -202,10 +221,11 @@ export function verdict() {
       meaning: node.why ?? "",
       problems: []
     };
-  const problems = [...new Set([...(cluster?.problems ?? []), ...status.problems, ...status.waits_for])];
+  const told = cluster?.problems ?? [];
+  const own = [...status.problems, ...status.waits_for].filter(text => !told.some(other => other.includes(text)));
+  const problems = [...new Set([...told, ...own, ...node.groupProblems])];
   if (!cluster && !problems.some(p => p.startsWith("netd"))) problems.push(node.why);
-  const leaderless =
-    cluster?.buckets.filter(b => b.leader == null || (b.leader === cluster.node && isStuck(b.bucket))).length ?? 0;
+  const leaderless = cluster?.buckets.filter(bucket => !takesAppends(bucket, cluster.node)).length ?? 0;
   if (problems.length === 0 && leaderless === 0 && cluster)
     return {level: "good", title: "All is well.", meaning: "", problems};
   const all = cluster?.buckets.length, alone = cluster?.node_count === 1;
@@ -215,6 +235,13 @@ export function verdict() {
       problems,
       title: "Clients can't reach this node.",
       meaning: "Their requests wait, or go to another node."
+    };
+  if (SHUT.some(fault => netd()?.stats?.["fault_" + fault]))
+    return {
+      level: "bad",
+      problems,
+      title: "New clients can't use this node.",
+      meaning: "It isn't ready, so load balancers avoid it."
     };
   if (leaderless)
     return {

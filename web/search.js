@@ -1,6 +1,6 @@
 // A command with a cursor, asked page by page: how far it is, and a way to stop it.
 
-import {buckets, glob, isStuck, pairs, run} from "./node.js";
+import {ask, buckets, glob, isStuck, pairs, run} from "./node.js";
 import {make, visible} from "./parts.js";
 
 const AGAIN_MS = 1000;
@@ -9,8 +9,9 @@ const FINAL = /^(This user|INVALIDARG|ERR|READERR|TRYAGAIN node \d+ runs)/;
 
 export class Search {
   // command: without its cursor. take(rows) gets each page; changed() is called whenever there is news.
-  constructor([name, ...args], take, changed) {
-    Object.assign(this, {name, args, take, changed, cursor: "0", percent: 0});
+  // complete(rows) gives what is taken instead; it may ask the node.
+  constructor([name, ...args], take, changed, complete = name === "ESTREAMS" ? withLengths : rows => rows) {
+    Object.assign(this, {name, args, take, changed, complete, cursor: "0", percent: 0});
     Object.assign(this, {running: false, asking: false, done: false, stopped: false, closed: false, error: null});
   }
 
@@ -33,10 +34,11 @@ export class Search {
   async page() {
     try {
       const reply = await run(this.name, this.cursor, ...this.args);
-      if (this.closed) return;
       const isScan = this.name === "SCAN", {cursor = reply[0], percent} = isScan ? {} : pairs(reply);
+      const rows = await this.complete(isScan ? reply[1].map(stream => ({stream})) : reply.at(-1).map(pairs));
+      if (this.closed) return;
       Object.assign(this, {cursor, percent: Math.max(percent, this.percent), done: cursor === "0", error: null});
-      this.take(isScan ? reply[1].map(stream => ({stream})) : reply.at(-1).map(pairs));
+      this.take(rows);
     } catch (error) {
       this.error = error.message;
       this.running &&= !FINAL.test(error.message);
@@ -54,6 +56,13 @@ export class Search {
     this.running = false;
     this.closed = true;
   }
+}
+
+// Versions also count trimmed events. A row gets no length where XLEN is refused.
+export async function withLengths(rows) {
+  if (rows.length === 0) return rows;
+  const lengths = await ask("/api/run", rows.map(row => ["XLEN", row.stream])).catch(() => []);
+  return rows.map((row, i) => (typeof lengths[i] === "number" ? {...row, length: lengths[i]} : row));
 }
 
 // A search goes through all buckets, so it waits for each.

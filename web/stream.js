@@ -1,5 +1,6 @@
 // One stream: its events from the newest one on, as a line of time, and its state at any of them.
 
+import {searchDeletions, who} from "./deletions.js";
 import {coloured, eventRow, members} from "./events.js";
 import {indented} from "./json.js";
 import {pairs, redisCli, run} from "./node.js";
@@ -169,7 +170,7 @@ export async function read(place, stream, isShown, written) {
     return fail(error);
   }
   if (!isShown()) return;
-  if (all.length === 0) return place.replaceChildren(heading(stream, null, written), nothing(stream));
+  if (all.length === 0) return place.replaceChildren(heading(stream, null, written), nothing(stream, isShown));
   panel = statePanel(stream, all[0].stream_version, mark);
   place.replaceChildren(
     heading(stream, all[0], written), line, make("div.story", make("div", events, older), panel.element));
@@ -188,9 +189,27 @@ const heading = (stream, newest, written) => make("header", named(stream), newes
 function length(stream, newest) {
   const ever = newest.stream_version + 1;
   const line = make("p.dim", `${some(ever, "event")}, the last one ${ago(newest.timestamp)}`);
-  run("XLEN", stream).then(left => left < ever && line.append(`; trimmed to ${some(left, "event")}`), () => {});
+  const trimmed = left => line.append(`; trimmed to ${some(left, "event")}. `, deletionsLink(stream));
+  run("XLEN", stream).then(left => left < ever && trimmed(left), () => {});
   return line;
 }
 
-const nothing = stream => make("div.empty", make("p", "This stream has no events. The first append creates it:"),
-  make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));
+const deletionsLink = stream => make("a", {href: "#deletions/" + encodeURIComponent(stream)}, "Its deletions");
+
+// Reads answer for a deleted stream as for one that never existed. Only the deletion log knows it.
+function nothing(stream, isShown) {
+  const told = make("p", {role: "status"}, "This stream has no events. The first append creates it:");
+  const element = make("div.empty", told,
+    make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));
+  const rows = [], last = () => rows.find(row => row.first != null);
+  const search = searchDeletions(stream, rows, () => {
+    const row = last();
+    if (row)
+      told.replaceChildren(`This stream was ${row.erased_below != null ? "deleted" : "trimmed"} by ${who(row)}, `,
+        `${ago(row.timestamp)}, and has no events left. `, deletionsLink(stream),
+        make("br"), "An append continues after its last version:");
+    if (search.error || !isShown()) search.close();
+  });
+  search.go(() => last() || (search.cursor !== "0" && !element.isConnected));
+  return element;
+}

@@ -2,7 +2,7 @@
 
 import {redisCli, run, sierradb} from "./node.js";
 import {ago, copyable, make, show, some, visible} from "./parts.js";
-import {anyCase, namesLike, progress, Search} from "./search.js";
+import {anyCase, namesLike, progress, Search, withLengths} from "./search.js";
 import {EVENTS, read} from "./stream.js";
 import {write} from "./write.js";
 
@@ -33,9 +33,10 @@ export function open(main, stream) {
       begin();
     }, 200);
   };
+  const deletions = make("a.deletions", {href: "#deletions"}, "Deleted and trimmed streams");
   list = make("div.names");
   detail = make("section.detail");
-  main.append(make("h1.hidden", title), make("div.finder", find, list), detail);
+  main.append(make("h1.hidden", title), make("div.finder", find, list, deletions), detail);
   begin();
   move(main, stream);
   return () => {
@@ -68,7 +69,7 @@ export async function exactly(stream) {
   const fields = ["FIELDS", 3, "stream_version", "event_name", "timestamp"];
   const reply = await run("ESCAN", stream, "+", "-", "COUNT", 1, ...fields).catch(() => null);
   const [stream_version, event_name, timestamp] = reply?.at(-1)[0] ?? [];
-  return timestamp === undefined ? null : {stream, stream_version, event_name, timestamp};
+  return timestamp === undefined ? null : (await withLengths([{stream, stream_version, event_name, timestamp}]))[0];
 }
 
 function begin(command = "ESTREAMS") {
@@ -100,10 +101,12 @@ function more() {
 }
 
 // isEarlier: the version is that of an event that was found, perhaps not the last one.
-export const streamRow = ({stream, stream_version: version, timestamp, isEarlier}, current) => make("a.row",
+export const streamRow = ({stream, stream_version: version, timestamp, length, isEarlier}, current) => make("a.row",
   {href: "#streams/" + encodeURIComponent(stream), "aria-current": current && "true"}, make("span", visible(stream)),
   timestamp !== undefined &&
-    make("small", `${isEarlier ? "version " + version : some(version + 1, "event")} · ${ago(timestamp)}`));
+    make("small", `${isEarlier || length == null ? "version " + version : size(length, version)} · ${ago(timestamp)}`));
+
+const size = (length, version) => some(length, "event") + (length <= version ? " left" : "");
 
 function draw() {
   const isLong = search.error?.startsWith("INVALIDARG");  // longer than any name

@@ -81,7 +81,7 @@ def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, w
 
 def test_same_from_a_shell(shop: Node, open_page: Callable[..., Any]) -> None:
     page = open_page(shop.url)
-    page.wait_for_selector("text=All is well.")
+    page.wait_for_selector("text=The group billing on $ce-order has 3 parked events")
     path = os.path.join(build_dir(), "supervisor") + ":" + os.environ["PATH"]
     for screen, text in ("groups", "name=billing"), (BILLING, PARKED):
         go(page, screen)

@@ -1,0 +1,72 @@
+// Who erased, deleted or trimmed what: the deletion logs of all partitions, newest first.
+
+import {sierradb, textOf} from "./node.js";
+import {clockSeconds, count, make, show, table, visible} from "./parts.js";
+import {progress, Search} from "./search.js";
+
+export const title = "Deletions";
+export const unlisted = true;
+export const shell = stream => sierradb("deletions", ...(stream ? ["--stream", stream] : []));
+const ROWS = 50;
+const VERSIONS_MAX = 5;  // of one XDEL are named
+
+// A search that adds to `rows`: {timestamp, user, address, stream, erased, first, erased_below}. One record may name
+// many streams. stream: only this one, unless it is empty.
+export function searchDeletions(stream, rows, changed) {
+  // The text only narrows the search, so it may end before a character that JSON escapes.
+  const text = stream.match(/^[\w{}.:@-]{0,64}/)[0];
+  const args = ["MATCH", "$deletions", "EVENT", 3, "Erased", "Deleted", "Trimmed", ...(text ? ["TEXT", text] : [])];
+  const take = page => page.flat().forEach(row => (!stream || row.stream === stream) && rows.push(row));
+  return new Search(["EFIND", ...args, "COUNT", ROWS], take, changed, events => Promise.all(events.map(rowsOf)));
+}
+
+async function rowsOf(event) {
+  const whole = typeof event.metadata === "string" ? event.metadata :
+                                                     new TextDecoder().decode(await textOf(event.event_id, "metadata"));
+  const {user, address} = parsed(event.payload), {streams} = parsed(whole);
+  return Array.isArray(streams) ? streams.map(done => ({...done, user, address, timestamp: event.timestamp})) : [];
+}
+
+// Clients of the first release could write anything to a stream of this name.
+function parsed(text) {
+  try {
+    return JSON.parse(text) ?? {};
+  } catch {
+    return {};
+  }
+}
+
+function what({erased, erased_below: below, first}) {
+  if (!erased) return below != null ? `Deleted: erased all before version ${count(below)}` :
+                                      `Trimmed: starts at version ${count(first)}`;
+  const more = erased.length > VERSIONS_MAX ? ` and ${count(erased.length - VERSIONS_MAX)} more` : "";
+  return `Erased version${erased.length === 1 ? "" : "s"} ${erased.slice(0, VERSIONS_MAX).join(", ")}${more}`;
+}
+
+// Retention policies have no user.
+export const who = ({user}) => (user ? visible(String(user)) : "a retention policy");
+
+export function open(main, stream) {
+  const rows = [], search = searchDeletions(stream, rows, () => draw());
+  let shown = 0;
+  const more = () => {
+    shown += ROWS;
+    search.go(() => rows.length > shown);
+  };
+  const cells = row => [
+    make("a.row", {href: "#streams/" + encodeURIComponent(row.stream)}, visible(String(row.stream))), what(row),
+    who(row), row.address ? visible(String(row.address)) : null, clockSeconds(row.timestamp)
+  ];
+  function draw() {
+    const columns = ["Stream", "Change", "By", "Address", "Time#"];
+    show(main, make("a", {href: stream ? "#deletions" : "#streams"}, stream ? "All deletions" : "All streams"),
+      make("div.top", make("h1", stream ? `Deletions in ${visible(stream)}` : title), make("div", progress([search]))),
+      make("p.lead", "Newest first. Trims by XADD or by a count policy aren't recorded. ",
+        make("code", "sierradb deletions"), " also tells whether erased content has left every disk."),
+      rows.length > 0 && table(title, columns, rows.slice(0, shown).map(cells)),
+      rows.length > shown && make("button.quiet.more", {type: "button", onclick: more}, "Older deletions"),
+      search.done && rows.length === 0 && make("p.empty", {role: "status"}, "There is no deletion that you may see."));
+  }
+  more();
+  return () => search.close();
+}

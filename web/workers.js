@@ -1,0 +1,78 @@
+// How the consumer groups are doing: for their screen, and for the node's verdict.
+
+import {ask, node, pairs} from "./node.js";
+import {decoded, seconds, some, visible} from "./parts.js";
+
+export const PARKED = "$parked";
+const OLD_MS = 600000;       // as the alert GroupStuck
+const IDLE_MS = 60000;       // while events wait, a worker reads far more often
+const ASKED_MAX = 500;       // groups whose consumers are looked at: one request takes so many commands
+const CONSUMERS_MAX = 1000;  // a group with more isn't asked for all of them
+
+// right: what a user needs for the command, beside the command itself.
+export async function command(right, ...words) {
+  const reply = await ask("/api/run", words.map(String));
+  if (!reply?.error) return reply;
+  const needs = `+${words[0].toLowerCase()}${right && " and " + visible(right)}`;
+  const refusal = `This user has no permission to do this. It requires ${needs} in network.users_file.`;
+  throw new Error(String(reply.error).startsWith("NOPERM") ? refusal : textOf(reply.error));
+}
+
+// Of a long text only the begin comes, and in hex if it isn't UTF-8.
+export function textOf(value) {
+  if (value.hex == null) return value.text ?? value;
+  return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
+}
+
+// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms, idle_ms}], silent: buckets that aren't
+// counted}. idle_ms: since any consumer has read; known only of groups whose events wait.
+export async function overview() {
+  const text = textOf(await command("", "INFO", "groups"));
+  const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
+  await addIdle(groups.filter(g => hasWork(g) && g.consumers > 0 && g.consumers <= CONSUMERS_MAX).slice(0, ASKED_MAX));
+  return {groups, silent: Number(text.match(/\nbuckets_not_counted:(\d+)/)?.[1] ?? 0)};
+}
+
+function figuresOf(line) {
+  const {key, name, ...numbers} = Object.fromEntries(line.split(",").map(field => field.split("=")));
+  const figures = Object.entries(numbers).map(([field, value]) => [field, Number(value)]);
+  return {address: `${key} ${name}`, key: decoded(key), name: decoded(name), ...Object.fromEntries(figures)};
+}
+
+// A worker that blocks on an idle group doesn't read either, so only waiting events tell that it has ended.
+const hasWork = group => group.lag > 0 || group.pending > 0;
+
+let mayAskConsumers = true;  // each refusal is a line in the node's log
+
+async function addIdle(groups) {
+  if (groups.length === 0 || !mayAskConsumers) return;
+  const replies = await ask("/api/run", groups.map(g => ["XINFO", "CONSUMERS", g.key, g.name])).catch(() => []);
+  groups.forEach((group, i) => {
+    mayAskConsumers &&= !/^NOPERM.*'xinfo/.test(replies[i]?.error ?? "");
+    const workers = Array.isArray(replies[i]) ? replies[i].map(pairs).filter(c => c.name !== PARKED) : [];
+    if (workers.length > 0) group.idle_ms = Math.min(...workers.map(c => c.idle));
+  });
+}
+
+// What is wrong with a group, in words that follow its name; null: nothing.
+export function trouble(group) {
+  if (group.parked) return `has ${some(group.parked, "parked event")}`;
+  if (hasWork(group) && group.consumers === 0) return "has no worker";
+  if (group.idle_ms > IDLE_MS) return `has had no active worker for ${seconds(group.idle_ms / 1000)}`;
+  return group.oldest_ms > OLD_MS ? `has had an event pending for ${seconds(group.oldest_ms / 1000)}` : null;
+}
+
+let asking = false, refused = false;
+
+// Sets node.groupProblems. If the node doesn't answer, they stay: its status says why.
+export async function lookAtGroups() {
+  if (asking || refused) return;
+  asking = true;
+  try {
+    node.groupProblems = (await overview()).groups.filter(trouble).map(
+      group => `the group ${visible(group.name)} on ${visible(group.key)} ${trouble(group)}`);
+  } catch (error) {
+    refused = error.message.startsWith("This user");
+  }
+  asking = false;
+}
