@@ -15,9 +15,10 @@ has_failed_often() { [[ $(systemctl show --property NRestarts --value sierradb) 
 expect "apt installs it" apt-get install -q -y "$package"
 expect "the node is there at once" answers
 for file in /usr/share/man/man1/sierradb.1.gz /usr/share/bash-completion/completions/sierradb.bash \
-    /usr/share/zsh/site-functions/_sierradb; do
+    /usr/share/zsh/vendor-completions/_sierradb; do
     expect "the package brings it" test -s "$file"
 done
+expect "its files have checksums" grep -q ' usr/bin/sierradb$' /var/lib/dpkg/info/sierradb.md5sums
 expect "the configuration may hold a password" says '^640 root sierradb$' stat -c '%a %U %G' "$config"
 expect "events are the service's alone" says '^700 sierradb$' stat -c '%a %U' "$data"
 expect "status finds the node" says "data in $data" sierradb status
