@@ -14,6 +14,14 @@ add_project_arguments(cc.get_supported_arguments([
 ]), language: 'c')
 add_project_arguments('-D_GNU_SOURCE', '-DSIERRADB_VERSION="' + meson.project_version() + '"',
   language: 'c')
+# Hardening. _FORTIFY_SOURCE needs the optimiser, and hides calls from the sanitizers. A distribution's own level stays.
+add_project_link_arguments(cc.get_supported_link_arguments('-Wl,-z,relro', '-Wl,-z,now'), language: 'c')
+if get_option('optimization') in ['1', '2', '3', 's'] and get_option('b_sanitize') == 'none' and not get_option('fuzz')
+  if (not ' '.join(get_option('c_args')).contains('_FORTIFY_SOURCE')
+      and cc.get_define('_FORTIFY_SOURCE', args: '-O2') == '')
+    add_project_arguments('-D_FORTIFY_SOURCE=2', language: 'c')
+  endif
+endif
 if get_option('fuzz') # libraries report their coverage; the targets bring libFuzzer itself
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'c')
   add_project_link_arguments('-fsanitize=fuzzer-no-link', language: 'c')
