@@ -44,7 +44,8 @@ void child_init(int argc, char **argv, const char *proc, struct child_args *ret_
     unsigned keep = (unsigned)ret_args->config_fd;
     if (keep > 3)
         close_range(3, keep - 1, 0);
-    close_range(keep + 1 + ret_args->shelves + ret_args->ports, ~0u, 0);
+    close_range(keep + 1 + ret_args->shelves + ret_args->ports + (ret_args->opener_fd >= 0), ~0u,
+                0);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     /* It was started by a descriptor: else `ps` would show that one's number. */
     prctl(PR_SET_NAME, program_invocation_short_name);
@@ -165,6 +166,7 @@ enum {
     LISTED,
     SHARERS,
     DIRECTORY,
+    OPENER, /* optional */
     OPTIONS
 };
 static const struct option options[] = {
@@ -183,6 +185,7 @@ static const struct option options[] = {
     {"listed", required_argument, NULL, LISTED},
     {"sharers", required_argument, NULL, SHARERS},
     {"directory", required_argument, NULL, DIRECTORY},
+    {"opener", no_argument, NULL, OPENER},
     {0},
 };
 
@@ -193,9 +196,9 @@ static void parse_args(int argc, char **argv, struct child_args *ret_args, uint6
     while ((option = getopt_long(argc, argv, "", options, NULL)) != -1) {
         if (option < INDEX || option >= OPTIONS)
             refuse("unknown option", "");
-        values[option] = optarg;
+        values[option] = option == OPENER ? "" : optarg;
     }
-    for (int i = INDEX; i < OPTIONS; i++) {
+    for (int i = INDEX; i < OPENER; i++) {
         if (values[i] == NULL)
             refuse("missing option --", options[i - INDEX].name);
     }
@@ -214,6 +217,8 @@ static void parse_args(int argc, char **argv, struct child_args *ret_args, uint6
         .sharers = (unsigned)max_u64(parse_number("sharers", values[SHARERS]), 1),
         .directory = parse_number("directory", values[DIRECTORY]),
     };
+    unsigned behind = 1 + ret_args->shelves + ret_args->ports;
+    ret_args->opener_fd = values[OPENER] != NULL ? ret_args->config_fd + (int)behind : -1;
     if (!uuid_parse(span_str(values[CLUSTER]), &ret_args->cluster_id))
         refuse("not a UUID: --", "cluster");
     *ret_parent = parse_number("parent", values[PARENT]);

@@ -15,7 +15,7 @@ struct child;
  *   sierradb-bucketd --index 3 --boot 17 --supervisor-boot 1 --age 1764000000000
  *     --supervisor /…/run/sup-b3.17.ipc --config-fd 3 --parent 4711
  *     --cluster 0c3f…  (its id) --had-log 1 --format 1 --shelves 1 --ports 0
- *     --listed 0 --sharers 4 --directory 0 */
+ *     --listed 0 --sharers 4 --directory 0 [--opener] */
 struct child_args {
     uint64_t index; /* bucket number; 0 for netd */
     uint64_t boot, supervisor_boot;
@@ -34,6 +34,7 @@ struct child_args {
     /* Further descriptors stand behind config_fd: shelves (proto/shelf_map.h), then sockets that
      * listen for clients. */
     unsigned shelves, ports;
+    int opener_fd; /* behind those (common/opener.h); -1: it has no files to ask for */
 };
 
 struct child_callbacks {

@@ -25,9 +25,10 @@ struct process {
     void *ctx;
 };
 
-static void make_args(const struct process_spec *spec, char *args[ARGS_MAX]);
+static void make_args(const struct process_spec *spec, bool has_opener, char *args[ARGS_MAX]);
 static void make_env(char *env[ENV_MAX]);
-static uv_stdio_container_t *make_stdio(const struct process_spec *spec, unsigned *ret_count);
+static uv_stdio_container_t *make_stdio(const struct process_spec *spec, int opener_fd,
+                                        unsigned *ret_count);
 static uv_stdio_container_t inherit(int fd);
 static void on_process_exit(uv_process_t *handle, int64_t status, int signal_number);
 static void free_process(uv_handle_t *handle);
@@ -50,9 +51,15 @@ struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
 {
     char *args[ARGS_MAX] = {0}, *env[ENV_MAX] = {0};
     unsigned count;
-    make_args(spec, args);
+    int opener_fd = opener_start(&spec->opens);
+    if (opener_fd < 0 && errno != 0) {
+        log_error(log, "process.spawn_failed", "exe=\"%s\" error=\"%s\"", spec->program.path,
+                  strerror(errno));
+        return NULL;
+    }
+    make_args(spec, opener_fd >= 0, args);
     make_env(env);
-    uv_stdio_container_t *stdio = make_stdio(spec, &count);
+    uv_stdio_container_t *stdio = make_stdio(spec, opener_fd, &count);
     /* Behind those that the child gets. It isn't closed by exec: what interprets a script, or the
      * code of another processor, reads it then. -1: there are too many, and uv_spawn fails. */
     int program_fd = fcntl(spec->program.fd, F_DUPFD, count);
@@ -71,6 +78,8 @@ struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
     int error = uv_spawn(loop, &process->handle, &options);
     if (program_fd >= 0)
         close(program_fd);
+    if (opener_fd >= 0)
+        close(opener_fd);
     free(file);
     free(stdio);
     for (unsigned i = 0; args[i] != NULL; i++)
@@ -86,7 +95,7 @@ struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
 }
 
 /* --index first: `ps` shows which bucket it is. */
-static void make_args(const struct process_spec *spec, char *args[ARGS_MAX])
+static void make_args(const struct process_spec *spec, bool has_opener, char *args[ARGS_MAX])
 {
     char cluster_id[UUID_TEXT_LEN];
     unsigned count = 0;
@@ -107,6 +116,8 @@ static void make_args(const struct process_spec *spec, char *args[ARGS_MAX])
     args[count++] = format("--listed=%d", spec->listed);
     args[count++] = format("--sharers=%u", spec->sharers);
     args[count++] = format("--directory=%lu", spec->directory);
+    if (has_opener)
+        args[count++] = format("--opener");
     ASSERT(count < ARGS_MAX);
 }
 
@@ -127,11 +138,12 @@ static void make_env(char *env[ENV_MAX])
     ASSERT(count < ENV_MAX);
 }
 
-static uv_stdio_container_t *make_stdio(const struct process_spec *spec, unsigned *ret_count)
+static uv_stdio_container_t *make_stdio(const struct process_spec *spec, int opener_fd,
+                                        unsigned *ret_count)
 {
     unsigned count = CONFIG_FD + 1;
     uv_stdio_container_t *stdio =
-        calloc(count + spec->shelves.count + spec->ports.count, sizeof *stdio);
+        calloc(count + spec->shelves.count + spec->ports.count + 1, sizeof *stdio);
     ASSERT(stdio != NULL);
     if (spec->input_fd != 0)
         stdio[0] = inherit(spec->input_fd);
@@ -142,6 +154,8 @@ static uv_stdio_container_t *make_stdio(const struct process_spec *spec, unsigne
         stdio[count++] = inherit(spec->shelves.list[i]);
     for (unsigned i = 0; i < spec->ports.count; i++)
         stdio[count++] = inherit(spec->ports.list[i]);
+    if (opener_fd >= 0)
+        stdio[count++] = inherit(opener_fd);
     *ret_count = count;
     return stdio;
 }

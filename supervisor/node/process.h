@@ -4,6 +4,7 @@
 #include <uv.h>
 
 #include "common/config.h"
+#include "common/opener.h"
 #include "common/uuid.h"
 
 struct process;
@@ -21,7 +22,7 @@ struct process_spec {
     const char *link_path; /* where it listens for the supervisor */
     uint64_t age_ms;       /* when this node started, ms since the epoch */
     struct uuid cluster_id;
-    bool had_log;  /* see proto/child.h */
+    bool had_log; /* see proto/child.h */
     uint32_t format;
     bool listed;
     unsigned sharers;
@@ -32,7 +33,8 @@ struct process_spec {
         const int *list;
         unsigned count;
     } shelves, ports;
-    int input_fd;  /* the child gets it as descriptor 0; 0: nothing */
+    struct opener_paths opens; /* for it, on request; it gets a socket behind the ports */
+    int input_fd;              /* the child gets it as descriptor 0; 0: nothing */
 };
 
 /* how: "exit 1" or "signal 9 (Killed)"; again: it ended in order to be started again
