@@ -27,6 +27,10 @@
 #define IDLE_S          60u
 #define BODY_BYTES_MAX  65536u
 #define COMMANDS_MAX    500u
+/* The versions and ciphers of netd/tls/server.c, in the words of GnuTLS. */
+#define TLS_PRIORITIES                                                                             \
+    "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2:-KX-ALL:+ECDHE-ECDSA:+ECDHE-RSA:"                  \
+    "-CIPHER-ALL:+AES-256-GCM:+CHACHA20-POLY1305:+AES-128-GCM"
 
 struct webd {
     const struct config *config;
@@ -91,7 +95,7 @@ int main(int argc, char **argv)
     struct certificate_look look = {0};
     webd->is_secure = certificate_is_configured(&config);
     if (webd->is_secure)
-        renewal_wait(&config, &log, &look, &webd->certificate);
+        renewal_wait(&config, NULL, &log, &look, &webd->certificate);
     webd->sampler = sampler_new(&config, &log); /* it opens a file */
     sandbox_enter_webd(&config, &log);
     sampler_start(webd->sampler);
@@ -101,7 +105,7 @@ int main(int argc, char **argv)
     }
     if (webd->is_secure) {
         struct certificate renewed;
-        renewal_wait(&config, &log, &look, &renewed);
+        renewal_wait(&config, NULL, &log, &look, &renewed);
         /* The library can't replace a certificate that it uses. Its threads still work. */
         _exit(CHILD_EXIT_AGAIN);
     }
@@ -120,7 +124,7 @@ static struct MHD_Daemon *begin(struct webd *webd)
         /* Without TLS the options end here. */
         webd->is_secure ? MHD_OPTION_HTTPS_MEM_KEY : MHD_OPTION_END, webd->certificate.key_text.ptr,
         MHD_OPTION_HTTPS_MEM_CERT, webd->certificate.chain_text.ptr, MHD_OPTION_HTTPS_PRIORITIES,
-        "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2", MHD_OPTION_END);
+        TLS_PRIORITIES, MHD_OPTION_END);
 }
 
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, const char *url,

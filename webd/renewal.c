@@ -5,17 +5,20 @@
 
 #define LOOK_S 1u
 
-void renewal_wait(const struct config *config, const struct log *log, struct certificate_look *look,
-                  struct certificate *ret_certificate)
+void renewal_wait(const struct config *config, struct opener *opener, const struct log *log,
+                  struct certificate_look *look, struct certificate *ret_certificate)
 {
-    struct buf error = {0};
-    while (!certificate_has_changed(config, look) ||
-           certificate_read(config, ret_certificate, &error) != ERR_OK) {
-        if (error.len > 0)
+    for (bool tries_again = false;; sleep(LOOK_S)) {
+        if (!certificate_has_changed(config, look) && !tries_again)
+            continue;
+        struct buf error = {0};
+        enum err err = certificate_read(config, opener, ret_certificate, &error);
+        if (err == ERR_OK)
+            return;
+        if (err != ERR_AGAIN || !tries_again)
             log_error(log, "certificate.refused", "reason=\"%.*s\"", (int)error.len,
                       (const char *)error.ptr);
-        buf_clear(&error, 0);
-        sleep(LOOK_S);
+        tries_again = err == ERR_AGAIN;
+        buf_release(&error);
     }
-    buf_release(&error);
 }

@@ -2,16 +2,17 @@
 #include "netd/tls/certificate.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <stdarg.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/lines.h"
 
 #define FILE_BYTES_MAX (256u << 10)
 /* What OpenSSL asks of a server's key by default: RSA with 2048 bits has 112. */
@@ -19,12 +20,17 @@
 
 static enum err refuse(struct buf *error, const char *key, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-static enum err read_text(const char *name, const char *path, bool is_secret, struct buf *text,
-                          struct buf *error);
+static enum err read_text(struct opener *opener, enum opener_file which, const char *path,
+                          struct buf *text, struct buf *error);
+static void tidy(struct buf *text);
+static void wipe(struct buf *text);
 static enum err parse_chain(const struct config *config, struct certificate *certificate,
                             struct buf *error);
 static enum err parse_key(const struct config *config, struct certificate *certificate,
                           struct buf *error);
+static void sort_chain(struct certificate *certificate);
+static void print_anew(struct certificate *certificate);
+static void take_text(BIO *writer, struct buf *text);
 static int no_passphrase(char *to, int size, int writes, void *ctx);
 static enum err try_to_serve(const struct config *config, const struct certificate *certificate,
                              struct buf *error);
@@ -34,19 +40,24 @@ bool certificate_is_configured(const struct config *config)
     return config->network.tls_cert_file[0] != '\0';
 }
 
-enum err certificate_read(const struct config *config, struct certificate *ret_certificate,
-                          struct buf *error)
+enum err certificate_read(const struct config *config, struct opener *opener,
+                          struct certificate *ret_certificate, struct buf *error)
 {
     struct certificate certificate = {0};
-    enum err err = read_text("tls_cert_file", config->network.tls_cert_file, false,
+    enum err err = read_text(opener, OPENER_CERTIFICATE, config->network.tls_cert_file,
                              &certificate.chain_text, error);
     if (err == ERR_OK)
-        err = read_text("tls_key_file", config->network.tls_key_file, true, &certificate.key_text,
+        err = read_text(opener, OPENER_KEY, config->network.tls_key_file, &certificate.key_text,
                         error);
     if (err == ERR_OK)
         err = parse_chain(config, &certificate, error);
     if (err == ERR_OK)
         err = parse_key(config, &certificate, error);
+    if (err == ERR_OK) {
+        sort_chain(&certificate);
+        print_anew(&certificate);
+        err = try_to_serve(config, &certificate, error);
+    }
     ERR_clear_error();
     if (err != ERR_OK) {
         certificate_release(&certificate);
@@ -58,9 +69,7 @@ enum err certificate_read(const struct config *config, struct certificate *ret_c
 
 void certificate_release(struct certificate *certificate)
 {
-    if (certificate->key_text.len > 0)
-        explicit_bzero(certificate->key_text.ptr, certificate->key_text.len);
-    buf_release(&certificate->key_text);
+    wipe(&certificate->key_text);
     buf_release(&certificate->chain_text);
     X509_free(certificate->own);
     sk_X509_pop_free(certificate->chain, X509_free);
@@ -73,11 +82,9 @@ enum err certificate_check(const struct config *config, struct buf *error)
     struct certificate certificate;
     if (!certificate_is_configured(config))
         return ERR_OK;
-    enum err err = certificate_read(config, &certificate, error);
-    if (err != ERR_OK)
-        return err;
-    err = try_to_serve(config, &certificate, error);
-    certificate_release(&certificate);
+    enum err err = certificate_read(config, NULL, &certificate, error);
+    if (err == ERR_OK)
+        certificate_release(&certificate);
     return err;
 }
 
@@ -111,13 +118,18 @@ static enum err refuse(struct buf *error, const char *key, const char *format, .
     return ERR_CONFIG;
 }
 
-static enum err read_text(const char *name, const char *path, bool is_secret, struct buf *text,
-                          struct buf *error)
+static enum err read_text(struct opener *opener, enum opener_file which, const char *path,
+                          struct buf *text, struct buf *error)
 {
-    /* Without blocking: the path may be that of a FIFO, which isn't read. */
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
-    if (fd < 0)
-        return refuse(error, name, "a file in PEM format, got '%.300s': %s", path, strerror(errno));
+    bool is_secret = which == OPENER_KEY;
+    const char *name = is_secret ? "tls_key_file" : "tls_cert_file";
+    int fd = opener_open(opener, which, path);
+    if (fd < 0) {
+        bool passes = opener_error_passes(errno);
+        enum err err =
+            refuse(error, name, "a file in PEM format, got '%.300s': %s", path, strerror(errno));
+        return passes ? ERR_AGAIN : err;
+    }
     struct stat file;
     bool regular = fstat(fd, &file) == 0 && S_ISREG(file.st_mode);
     bool closed = !is_secret || (file.st_mode & 027) == 0; /* as for network.password_file */
@@ -134,8 +146,47 @@ static enum err read_text(const char *name, const char *path, bool is_secret, st
                       file.st_mode & 0777u, path);
     if (text->len > FILE_BYTES_MAX)
         return refuse(error, name, "at most %u bytes, got more in '%.300s'", FILE_BYTES_MAX, path);
-    buf_append_zeros(text, 1);
+    if (memchr(text->ptr, '\0', text->len) != NULL &&
+        memmem(text->ptr, text->len, "-----", 5) == NULL)
+        return refuse(error, name,
+                      "a file in PEM format, got binary data in '%.300s': convert DER or PKCS#12 "
+                      "with openssl, and UTF-16 to UTF-8",
+                      path);
+    tidy(text);
     return ERR_OK;
+}
+
+/* OpenSSL skips a block whose lines are indented or end with CR, and stops at two blocks that `cat`
+ * has put into one line. Adds a 0. */
+static void tidy(struct buf *text)
+{
+    struct buf tidied = {0};
+    buf_reserve(&tidied, 2 * text->len + 2); /* it never moves, and leaves no copy of a key */
+    for (struct span rest = buf_span(text); rest.len > 0;) {
+        struct span line = lines_take(&rest);
+        while (line.len > 0 && (line.ptr[0] == ' ' || line.ptr[0] == '\t'))
+            line = span_of(line.ptr + 1, line.len - 1);
+        const uint8_t *joint = memmem(line.ptr, line.len, "----------BEGIN", 15);
+        size_t len = joint != NULL ? (size_t)(joint - line.ptr) + 5 : line.len;
+        if (len == 0)
+            continue;
+        buf_append(&tidied, line.ptr, len);
+        buf_append(&tidied, "\n", 1);
+        if (joint != NULL) {
+            buf_append(&tidied, line.ptr + len, line.len - len);
+            buf_append(&tidied, "\n", 1);
+        }
+    }
+    buf_append_zeros(&tidied, 1);
+    wipe(text);
+    *text = tidied;
+}
+
+static void wipe(struct buf *text)
+{
+    if (text->len > 0)
+        explicit_bzero(text->ptr, text->len);
+    buf_release(text);
 }
 
 static BIO *reader_of(const struct buf *text)
@@ -145,34 +196,25 @@ static BIO *reader_of(const struct buf *text)
     return reader;
 }
 
-/* The server's own certificate stands first. */
+/* All of the file, in its order: the key tells which is the server's own. */
 static enum err parse_chain(const struct config *config, struct certificate *certificate,
                             struct buf *error)
 {
-    struct tm expires;
     BIO *reader = reader_of(&certificate->chain_text);
     certificate->chain = sk_X509_new_null();
     ASSERT(certificate->chain != NULL);
     ERR_clear_error();
-    certificate->own = PEM_read_bio_X509(reader, NULL, no_passphrase, NULL);
-    for (X509 *next = certificate->own; next != NULL;) {
-        next = PEM_read_bio_X509(reader, NULL, no_passphrase, NULL);
-        ASSERT(next == NULL || sk_X509_push(certificate->chain, next) > 0);
-    }
+    for (X509 *next; (next = PEM_read_bio_X509(reader, NULL, no_passphrase, NULL)) != NULL;)
+        ASSERT(sk_X509_push(certificate->chain, next) > 0);
     BIO_free(reader);
     unsigned long end = ERR_peek_last_error();
     bool whole = ERR_GET_LIB(end) == ERR_LIB_PEM && ERR_GET_REASON(end) == PEM_R_NO_START_LINE;
-    if (certificate->own == NULL || !whole ||
-        ASN1_TIME_to_tm(X509_get0_notAfter(certificate->own), &expires) != 1)
-        return refuse(error, "tls_cert_file", "a certificate in PEM format in '%.300s'",
-                      config->network.tls_cert_file);
-    struct tm begins;
-    if (ASN1_TIME_to_tm(X509_get0_notBefore(certificate->own), &begins) == 1 &&
-        begins.tm_year >= 70)
-        certificate->begins_s = (uint64_t)timegm(&begins);
-    time_t expires_s = timegm(&expires);
-    certificate->expires_s = expires_s > 0 ? (uint64_t)expires_s : 0;
-    return ERR_OK;
+    if (sk_X509_num(certificate->chain) > 0 && whole)
+        return ERR_OK;
+    bool is_key = whole && strstr((char *)certificate->chain_text.ptr, "PRIVATE KEY-") != NULL;
+    return refuse(error, "tls_cert_file", "a certificate in PEM format in '%.300s'%s",
+                  config->network.tls_cert_file,
+                  is_key ? ", got a key: that belongs in network.tls_key_file" : "");
 }
 
 static enum err parse_key(const struct config *config, struct certificate *certificate,
@@ -185,7 +227,10 @@ static enum err parse_key(const struct config *config, struct certificate *certi
     if (certificate->key == NULL)
         return refuse(error, "tls_key_file",
                       "a private key in PEM format, without a passphrase, in '%.300s'", path);
-    if (X509_check_private_key(certificate->own, certificate->key) != 1)
+    for (int i = 0; i < sk_X509_num(certificate->chain) && certificate->own == NULL; i++)
+        if (X509_check_private_key(sk_X509_value(certificate->chain, i), certificate->key) == 1)
+            certificate->own = sk_X509_delete(certificate->chain, i);
+    if (certificate->own == NULL)
         return refuse(error, "tls_key_file",
                       "the key of the certificate in '%.200s', got another one in '%.200s'",
                       config->network.tls_cert_file, path);
@@ -193,7 +238,57 @@ static enum err parse_key(const struct config *config, struct certificate *certi
         return refuse(error, "tls_key_file",
                       "a stronger key (P-256, or RSA with 2048 bits), got a weak one in '%.300s'",
                       path);
+    struct tm expires;
+    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate->own), &expires) != 1)
+        return refuse(error, "tls_cert_file", "a certificate with a date of expiry in '%.300s'",
+                      config->network.tls_cert_file);
+    struct tm begins;
+    if (ASN1_TIME_to_tm(X509_get0_notBefore(certificate->own), &begins) == 1 &&
+        begins.tm_year >= 70)
+        certificate->begins_s = (uint64_t)timegm(&begins);
+    time_t expires_s = timegm(&expires);
+    certificate->expires_s = expires_s > 0 ? (uint64_t)expires_s : 0;
     return ERR_OK;
+}
+
+/* Each one's issuer follows it, as TLS 1.2 demands. Others stay behind those, in their order. */
+static void sort_chain(struct certificate *certificate)
+{
+    STACK_OF(X509) *chain = certificate->chain;
+    X509 *last = certificate->own;
+    for (int place = 0, count = sk_X509_num(chain); place < count; place++) {
+        int at = place;
+        while (at < count && X509_check_issued(sk_X509_value(chain, at), last) != X509_V_OK)
+            at++;
+        if (at == count)
+            return;
+        last = sk_X509_delete(chain, at);
+        ASSERT(sk_X509_insert(chain, last, place) > 0);
+    }
+}
+
+/* The console's library reads the texts, and must come to the same result. */
+static void print_anew(struct certificate *certificate)
+{
+    BIO *chain = BIO_new(BIO_s_mem()), *key = BIO_new(BIO_s_secmem());
+    ASSERT(chain != NULL && key != NULL && PEM_write_bio_X509(chain, certificate->own) == 1);
+    for (int i = 0; i < sk_X509_num(certificate->chain); i++)
+        ASSERT(PEM_write_bio_X509(chain, sk_X509_value(certificate->chain, i)) == 1);
+    take_text(chain, &certificate->chain_text);
+    if (PEM_write_bio_PrivateKey(key, certificate->key, NULL, NULL, 0, NULL, NULL) == 1)
+        take_text(key, &certificate->key_text);
+    BIO_free(chain);
+    BIO_free(key);
+}
+
+static void take_text(BIO *writer, struct buf *text)
+{
+    char *bytes;
+    size_t len = (size_t)BIO_get_mem_data(writer, &bytes);
+    wipe(text);
+    buf_reserve(text, len + 1);
+    buf_append(text, bytes, len);
+    buf_append_zeros(text, 1);
 }
 
 /* OpenSSL would ask for one at the terminal. */

@@ -4,13 +4,13 @@
 
 #include <openssl/x509.h>
 
-#include "common/config.h"
+#include "common/opener.h"
 
 struct certificate {
-    /* As in the files, each with a 0 at its end. */
+    /* In plain PEM, whatever the files look like, each with a 0 at its end. */
     struct buf chain_text, key_text;
     X509 *own;
-    STACK_OF(X509) * chain; /* of those who vouch for it; may be empty */
+    STACK_OF(X509) * chain; /* of those who vouch for it, its issuer first; may be empty */
     EVP_PKEY *key;
     uint64_t begins_s, expires_s; /* since 1970 */
 };
@@ -23,9 +23,10 @@ struct certificate_look {
 };
 
 bool certificate_is_configured(const struct config *config);
-/* ERR_CONFIG: *error says what is wrong with which file, without a line's end. */
-enum err certificate_read(const struct config *config, struct certificate *ret_certificate,
-                          struct buf *error) MUST_CHECK;
+/* opener: may be NULL. ERR_CONFIG: *error says what is wrong with which file, without a line's
+ * end. ERR_AGAIN: the same, but it may work later, even if the files don't change. */
+enum err certificate_read(const struct config *config, struct opener *opener,
+                          struct certificate *ret_certificate, struct buf *error) MUST_CHECK;
 void certificate_release(struct certificate *certificate);
 /* For a start: a certificate that is configured can be served. */
 enum err certificate_check(const struct config *config, struct buf *error) MUST_CHECK;

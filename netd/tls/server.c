@@ -9,9 +9,18 @@
 #include "common/assert.h"
 
 #define LOOK_MS 1000u
+/* Of a connection's backlog: the rest of a record, and replies to thousands of key updates. */
+#define BACKLOG_BYTES_MAX (128u << 10)
+/* For TLS 1.2: with forward secrecy and authenticated encryption, as all of TLS 1.3 are. */
+#define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
 
 static void load(struct tls_server *server, const struct config *config, const struct log *log);
 static SSL_CTX *new_context(const struct certificate *certificate);
+static int choose_groups(SSL *tls, int *alert, void *ctx);
+static void set_owed(SSL *tls, size_t bytes);
+static bool has_backlog(const SSL *tls);
+static bool begin_backlog(SSL *tls, int result);
+static bool send_backlog(SSL *tls);
 static ssize_t failed(SSL *tls, int result, int waits_for);
 
 void tls_server_tick(struct tls_server *server, const struct config *config, const struct log *log,
@@ -20,7 +29,7 @@ void tls_server_tick(struct tls_server *server, const struct config *config, con
     if (!certificate_is_configured(config) || now_ms < server->look_at_ms)
         return;
     server->look_at_ms = now_ms + LOOK_MS;
-    if (certificate_has_changed(config, &server->look))
+    if (certificate_has_changed(config, &server->look) || server->tries_again)
         load(server, config, log);
 }
 
@@ -44,7 +53,10 @@ static void load(struct tls_server *server, const struct config *config, const s
     struct certificate certificate;
     struct buf error = {0};
     SSL_CTX *context = NULL;
-    if (certificate_read(config, &certificate, &error) == ERR_OK) {
+    enum err err = certificate_read(config, server->opener, &certificate, &error);
+    bool is_told = err == ERR_AGAIN && server->tries_again;
+    server->tries_again = err == ERR_AGAIN;
+    if (err == ERR_OK) {
         context = new_context(&certificate);
         if (context == NULL) {
             buf_printf(&error, "OpenSSL refuses it: %s", ERR_reason_error_string(ERR_peek_error()));
@@ -68,8 +80,9 @@ static void load(struct tls_server *server, const struct config *config, const s
     } else {
         const char *effect =
             server->context != NULL ? "the last one stays in use" : "nobody can connect with TLS";
-        log_error(log, "certificate.refused", "reason=\"%.*s\" effect=\"%s\"", (int)error.len,
-                  (const char *)error.ptr, effect);
+        if (!is_told)
+            log_error(log, "certificate.refused", "reason=\"%.*s\" effect=\"%s\"", (int)error.len,
+                      (const char *)error.ptr, effect);
         buf_printf(&server->wrong, "the certificate can't be loaded: %.*s; %s", (int)error.len,
                    (const char *)error.ptr, effect);
     }
@@ -91,18 +104,37 @@ static SSL_CTX *new_context(const struct certificate *certificate)
     /* Many clients just close. A request has its length, so nothing cut off is carried out. */
     SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_TICKET);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-    /* With P-384, which the system's openssl.cnf may prefer, a handshake takes six times as long.
-     */
+    SSL_CTX_set_client_hello_cb(context, choose_groups, NULL);
     bool done = SSL_CTX_set_num_tickets(context, 0) == 1 &&
                 SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1 &&
                 SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION) == 1 &&
                 SSL_CTX_set1_groups_list(context, "X25519:P-256") == 1 &&
+                SSL_CTX_set_cipher_list(context, CIPHERS) == 1 &&
                 SSL_CTX_use_cert_and_key(context, certificate->own, certificate->key,
                                          certificate->chain, 1) == 1;
     if (done)
         return context;
     SSL_CTX_free(context);
     return NULL;
+}
+
+/* With P-384, which a client's openssl.cnf may prefer, a handshake takes six times as long. So it
+ * is only for clients that have nothing faster. */
+static int choose_groups(SSL *tls, int *alert, void *ctx)
+{
+    enum { P_256 = 23, X25519 = 29 }; /* RFC 8446, 4.2.7 */
+    const uint8_t *list;
+    size_t len;
+    (void)ctx;
+    if (SSL_client_hello_get0_ext(tls, TLSEXT_TYPE_supported_groups, &list, &len) != 1)
+        return SSL_CLIENT_HELLO_SUCCESS;
+    for (size_t at = 2; at + 1 < len; at += 2) /* behind the list's length */
+        if (list[at] == 0 && (list[at + 1] == P_256 || list[at + 1] == X25519))
+            return SSL_CLIENT_HELLO_SUCCESS;
+    if (SSL_set1_groups_list(tls, "P-384") == 1)
+        return SSL_CLIENT_HELLO_SUCCESS;
+    *alert = SSL_AD_INTERNAL_ERROR;
+    return SSL_CLIENT_HELLO_ERROR;
 }
 
 SSL *tls_new(const struct tls_server *server, int fd)
@@ -132,20 +164,83 @@ ssize_t tls_read(SSL *tls, void *to, size_t room)
     ASSERT(room >= TLS_RECORD_BYTES);
     ERR_clear_error();
     int result = SSL_read_ex(tls, to, room, &len);
+    if (begin_backlog(tls, result))
+        result = SSL_read_ex(tls, to, room, &len);
+    if (has_backlog(tls) && BIO_ctrl_pending(SSL_get_wbio(tls)) > BACKLOG_BYTES_MAX) {
+        SSL_set_quiet_shutdown(tls, 1);
+        errno = EPROTO;
+        return -1;
+    }
     return result == 1 ? (ssize_t)len : failed(tls, result, SSL_ERROR_WANT_READ);
 }
 
 ssize_t tls_write(SSL *tls, const void *from, size_t len)
 {
-    size_t sent;
+    if (has_backlog(tls) && !send_backlog(tls))
+        return -1;
+    size_t sent = (uintptr_t)SSL_get_app_data(tls);
+    if (sent > 0) {
+        set_owed(tls, 0);
+        return (ssize_t)sent;
+    }
     ERR_clear_error();
     int result = SSL_write_ex(tls, from, len, &sent);
+    if (begin_backlog(tls, result) && (result = SSL_write_ex(tls, from, len, &sent)) == 1) {
+        set_owed(tls, sent);
+        errno = EAGAIN;
+        return -1;
+    }
     return result == 1 ? (ssize_t)sent : failed(tls, result, SSL_ERROR_WANT_WRITE);
 }
 
-/* Reading that first has to write, or the other way round, is the end: only a client that asks for
- * new keys without reading the answers, or sends half a message, gets there. To wait for it would
- * keep the loop busy. */
+/* --- The backlog. OpenSSL can't read on while one of its writes waits to be repeated, if the
+ * client asks for new keys. And we must read on, or a client that sends a whole pipeline before it
+ * reads would wait for ever. So when the socket is full, OpenSSL finishes its record into memory,
+ * and writes there until all of that is sent. --- */
+
+/* Bytes of the caller's that are in the backlog: tls_write reports them when that is sent. */
+static void set_owed(SSL *tls, size_t bytes)
+{
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr): the one word that a connection has for us */
+    ASSERT(SSL_set_app_data(tls, (void *)bytes) == 1);
+}
+
+static bool has_backlog(const SSL *tls)
+{
+    return SSL_get_wbio(tls) != SSL_get_rbio(tls);
+}
+
+/* True: the call with this result found the socket full, and must be repeated. */
+static bool begin_backlog(SSL *tls, int result)
+{
+    if (result == 1 || SSL_get_error(tls, result) != SSL_ERROR_WANT_WRITE)
+        return false;
+    BIO *backlog = BIO_new(BIO_s_mem());
+    ASSERT(backlog != NULL);
+    SSL_set0_wbio(tls, backlog);
+    return true;
+}
+
+/* False: errno is EAGAIN or EPROTO. */
+static bool send_backlog(SSL *tls)
+{
+    BIO *backlog = SSL_get_wbio(tls), *socket = SSL_get_rbio(tls);
+    char *bytes, done[4096];
+    for (long len; (len = BIO_get_mem_data(backlog, &bytes)) > 0;) {
+        int sent = BIO_write(socket, bytes, (int)min_u64((uint64_t)len, sizeof done));
+        if (sent <= 0) {
+            errno = BIO_should_retry(socket) ? EAGAIN : EPROTO;
+            return false;
+        }
+        ASSERT(BIO_read(backlog, done, sent) == sent);
+    }
+    ASSERT(BIO_up_ref(socket) == 1);
+    SSL_set0_wbio(tls, socket);
+    return true;
+}
+
+/* A handshake that has to wait for the socket is the end, and so is writing that first has to read:
+ * only a client that sends half a message gets there. To wait for it would keep the loop busy. */
 static ssize_t failed(SSL *tls, int result, int waits_for)
 {
     int why = SSL_get_error(tls, result);
@@ -167,6 +262,8 @@ void tls_end(SSL *tls)
 {
     if ((SSL_get_shutdown(tls) & SSL_SENT_SHUTDOWN) == 0)
         SSL_shutdown(tls);
+    if (has_backlog(tls) && SSL_get_quiet_shutdown(tls) == 0)
+        (void)send_backlog(tls);
     ERR_clear_error();
 }
 

@@ -16,6 +16,8 @@
 struct tls_server {
     SSL_CTX *context; /* NULL: no certificate, or none that can be served */
     uint64_t begins_s, expires_s;
+    struct opener *opener; /* set when the sandbox is entered */
+    bool tries_again;      /* the files couldn't be opened just now */
     struct certificate_look look;
     uint64_t look_at_ms;
     struct buf wrong; /* with the files; empty: nothing */
@@ -41,7 +43,8 @@ SSL *tls_new(const struct tls_server *server, int fd);
 /* ERR_AGAIN: the client has to say more. ERR_PROTOCOL: it is over, and *ret_why says why. */
 enum err tls_shake_hands(SSL *tls, const char **ret_why) MUST_CHECK;
 /* Like recv and send: -1 with EAGAIN, or with EPROTO, and then it is over. One call reads one
- * record at most. What one call of tls_write didn't take stands first in the next one. */
+ * record at most. What one call of tls_write didn't take stands first in the next one; reads may
+ * come in between. */
 ssize_t tls_read(SSL *tls, void *to, size_t room);
 ssize_t tls_write(SSL *tls, const void *from, size_t len);
 /* All bytes that came, also those that carry no data. */

@@ -217,6 +217,10 @@ START_TEST(handshakes_are_cheap_and_leave_nothing)
     ck_assert(!SSL_SESSION_is_resumable(SSL_get_session(pair.client)));
     close_pair(&pair);
     SSL_CTX_set1_groups_list(dialler, "P-384");
+    open_session(&pair);
+    ck_assert_int_eq(SSL_get_negotiated_group(pair.client), NID_secp384r1);
+    close_pair(&pair);
+    SSL_CTX_set1_groups_list(dialler, "P-521:ffdhe8192");
     open_pair(&pair);
     ck_assert_int_eq(shake(&pair, &why), ERR_PROTOCOL);
     close_pair(&pair);
@@ -312,6 +316,68 @@ START_TEST(output_may_move_and_grow)
     ck_assert_uint_gt(blocked, 0);
     ck_assert_mem_eq(got, all, sizeof all);
     buf_release(&out);
+    close_pair(&pair);
+}
+END_TEST
+
+/* The server reads as long as a poll would wake it. Returns errno of the last read. */
+static int ask_for_new_keys(struct pair *pair)
+{
+    uint8_t room[TLS_RECORD_BYTES];
+    int error = EAGAIN;
+    ck_assert_int_eq(SSL_key_update(pair->client, SSL_KEY_UPDATE_REQUESTED), 1);
+    ck_assert_int_eq(SSL_do_handshake(pair->client), 1);
+    move_to_server(pair, SIZE_MAX);
+    for (unsigned i = 0; error == EAGAIN && recv(pair->fds[1], room, 1, MSG_PEEK) == 1; i++) {
+        ck_assert_uint_lt(i, 3);
+        ck_assert_int_eq(tls_read(pair->served, room, sizeof room), -1);
+        error = errno;
+    }
+    return error;
+}
+
+/* Requests are read all the same: a client may send a whole pipeline before it reads. */
+START_TEST(keys_may_change_while_the_socket_is_full)
+{
+    static uint8_t all[2 << 20], got[sizeof all];
+    uint8_t request[TLS_RECORD_BYTES];
+    struct pair pair;
+    size_t given = 0, have = 0, rounds = 0;
+    for (size_t i = 0; i < sizeof all; i++)
+        all[i] = (uint8_t)rand();
+    open_session(&pair);
+    for (; have < sizeof got; rounds++) {
+        ssize_t n = 0;
+        while (given < sizeof all &&
+               (n = tls_write(pair.served, all + given, sizeof all - given)) > 0)
+            given += (size_t)n;
+        ck_assert(given == sizeof all || errno == EAGAIN);
+        for (unsigned i = 0; i < 3; i++)
+            ck_assert_int_eq(ask_for_new_keys(&pair), EAGAIN);
+        ck_assert_int_eq(SSL_write(pair.client, "PING", 4), 4);
+        move_to_server(&pair, SIZE_MAX);
+        if ((n = tls_read(pair.served, request, sizeof request)) < 0 && errno == EAGAIN)
+            n = tls_read(pair.served, request, sizeof request); /* it has sent its own update */
+        ck_assert_int_eq(n, 4);
+        move_to_client(&pair);
+        while (have < sizeof got &&
+               (n = SSL_read(pair.client, got + have, (int)(sizeof got - have))) > 0)
+            have += (size_t)n;
+    }
+    ck_assert_uint_gt(rounds, 2);
+    ck_assert_mem_eq(got, all, sizeof all);
+    close_pair(&pair);
+}
+END_TEST
+
+/* Some versions of OpenSSL reply to each request, others only before the next data. */
+START_TEST(unread_replies_to_key_updates_have_a_bound)
+{
+    struct pair pair;
+    open_session(&pair);
+    for (unsigned i = 0; i < 12000 && ask_for_new_keys(&pair) == EAGAIN; i++)
+        continue;
+    ck_assert_uint_lt(BIO_ctrl_pending(SSL_get_wbio(pair.served)), 130 << 10);
     close_pair(&pair);
 }
 END_TEST
@@ -493,6 +559,8 @@ int main(void)
     tcase_add_test(tcase, versions);
     tcase_add_test(tcase, all_bytes_arrive_however_they_are_cut);
     tcase_add_test(tcase, output_may_move_and_grow);
+    tcase_add_test(tcase, keys_may_change_while_the_socket_is_full);
+    tcase_add_test(tcase, unread_replies_to_key_updates_have_a_bound);
     tcase_add_test(tcase, nonsense_is_refused);
     tcase_add_test(tcase, ends);
     tcase_add_test(tcase, a_pair_that_fits_is_served);
