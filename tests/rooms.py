@@ -45,7 +45,8 @@ ROOMS = {
                          " bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
     "webd": "supervisor/operator netd/tls/certificate.h",
 
-    "supervisor": "supervisor/node supervisor/operator supervisor/files supervisor/backup netd/tls/certificate.h",
+    "supervisor": "supervisor/node supervisor/operator supervisor/files supervisor/backup netd/tls/certificate.h"
+                  " netd/clients/users_file.h netd/commands/act_table.h netd/users",
 }
 
 

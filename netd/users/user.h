@@ -26,7 +26,8 @@ struct user {
     bool all_keys; /* patterns don't count */
     bool may_all;  /* all keys and commands: nothing needs to be checked */
     uint64_t acts[ACTS_MAX / 64];
-    struct buf rules; /* of commands, as ACL LIST shows them */
+    uint64_t named[ACTS_MAX / 64]; /* the last rule for it had its name, not a category */
+    struct buf rules;              /* of commands, as ACL LIST shows them */
     uint32_t password_count, pattern_count;
     uint8_t passwords[USER_PASSWORDS_MAX][PASSWORD_HASH_LEN];
     struct key_pattern patterns[USER_PATTERNS_MAX];
@@ -57,7 +58,13 @@ static inline bool user_may(const struct user *user, unsigned act)
     return (user->acts[act / 64] >> act % 64 & 1) != 0;
 }
 
-/* rights: enum key_right bits, all of them in one pattern; 0: any is enough. */
+static inline bool user_names(const struct user *user, unsigned act)
+{
+    return (user->named[act / 64] >> act % 64 & 1) != 0;
+}
+
+/* rights: enum key_right bits, all of them in one pattern; 0: any is enough. A name that begins
+ * with $ stands for events of many streams: it takes a pattern that begins with $, or * alone. */
 bool user_may_key(const struct user *user, struct span name, unsigned rights);
 /* All keys that this pattern matches, because it is, letter for letter, one of the user's. */
 bool user_may_pattern(const struct user *user, struct span pattern, unsigned rights);

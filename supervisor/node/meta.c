@@ -15,7 +15,7 @@
 #include "supervisor/node/datadir.h"
 
 #define NODE_JSON "{s:I, s:I, s:I, s:s, s:b}"
-#define NEVER "It can't change afterwards"
+#define NEVER     "It can't change afterwards"
 #define OF_BIRTH                                                                                   \
     "It records how the cluster was bootstrapped, and doesn't change when nodes join "             \
     "(`sierradb cluster add`)"
@@ -34,31 +34,40 @@ static enum err compare_cluster(struct meta *meta, const struct config *config, 
 enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *error)
 {
     struct meta *meta;
+    enum err err = meta_open_existing(config, ret_meta, error);
+    if (err != ERR_NOTFOUND || config_joins(config))
+        return err;
+    meta = calloc(1, sizeof *meta);
+    ASSERT(meta != NULL);
+    create_meta(meta, config);
+    err = take_content(meta, "meta.json", error);
+    if (err == ERR_OK)
+        err = meta_save(meta, error);
+    if (err == ERR_OK)
+        *ret_meta = meta;
+    else
+        meta_close(meta);
+    return err;
+}
+
+enum err meta_open_existing(struct config *config, struct meta **ret_meta, struct buf *error)
+{
+    struct meta *meta;
     char buckets[4096];
     snprintf(buckets, sizeof buckets, "%s/buckets", config->dir);
     enum err err = meta_read(config->dir, &meta, error);
-    if (err == ERR_OK) {
-        if (meta->listed)
-            err = complete(meta, config, error);
-        if (err == ERR_OK)
-            err = compare(meta, config, error);
-    } else if (err != ERR_NOTFOUND) {
-        return err;
-    } else if (access(buckets, F_OK) == 0) {
+    if (err == ERR_NOTFOUND && access(buckets, F_OK) == 0) {
         buf_printf(error,
                    "%s/meta.json is missing, but %s exists: restore the file from a backup\n",
                    config->dir, buckets);
         return ERR_CORRUPT;
-    } else if (config_joins(config)) {
-        return ERR_NOTFOUND;
-    } else {
-        meta = calloc(1, sizeof *meta);
-        ASSERT(meta != NULL);
-        create_meta(meta, config);
-        err = take_content(meta, "meta.json", error);
-        if (err == ERR_OK)
-            err = meta_save(meta, error);
     }
+    if (err != ERR_OK)
+        return err;
+    if (meta->listed)
+        err = complete(meta, config, error);
+    if (err == ERR_OK)
+        err = compare(meta, config, error);
     if (err == ERR_OK)
         *ret_meta = meta;
     else

@@ -16,7 +16,7 @@ struct meta {
     struct roster roster; /* empty: the cluster is as it was born */
     uint64_t directory;   /* this one's number, if the node has joined; else 0 */
     bool listed;          /* the file has a list */
-    bool unsaved; /* something has changed since it was written */
+    bool unsaved;         /* something has changed since it was written */
 };
 
 /* Creates the file on a fresh directory; else compares it with the configuration, which must
@@ -25,6 +25,9 @@ struct meta {
  * that aren't given are taken from the file. ERR_NOTFOUND: the directory is fresh, and the node has
  * to join first. */
 enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *error) MUST_CHECK;
+/* The same, but it writes nothing and needs no lock. ERR_NOTFOUND: the directory is fresh. */
+enum err meta_open_existing(struct config *config, struct meta **ret_meta,
+                            struct buf *error) MUST_CHECK;
 /* Creates the file of a node that the cluster has taken in. meta_open follows. */
 enum err meta_create_joined(const struct config *config, uint64_t directory,
                             const struct msg_join_reply *reply, struct buf *error) MUST_CHECK;
