@@ -19,9 +19,12 @@ netd_core_lib = static_library('netd_core',
   'routing/gather.c', 'routing/replicas.c', 'routing/route.c', 'routing/router.c', 'routing/shelves.c',
   'routing/slots.c',
   'subscriptions/hub.c', 'subscriptions/subscription.c', 'subscriptions/wait.c',
-  'users/acts.c', 'users/refusals.c', 'users/user.c', 'users/users.c',
+  'users/acts.c', 'users/redis_names.c', 'users/refusals.c', 'users/twins.c', 'users/user.c', 'users/users.c',
   include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],
   link_with: [resp_lib, proto_lib, common_lib])
+# The users file: netd reads it, and so does --check-config.
+users_file_lib = static_library('users_file', 'clients/users_file.c', 'commands/act_table.c',
+  include_directories: root, dependencies: [crypto, xxhash], link_with: [netd_core_lib, common_lib])
 # Connections and sessions with the other nodes.
 peers_lib = static_library('peers',
   'discovery/mdns.c', 'discovery/socket.c',
@@ -45,7 +48,8 @@ netd_lib = static_library('netd', 'netd.c', 'services.c', 'shelves.c',
   'commands/deletion.c', 'commands/find.c',
   'routing/links.c', 'tls/server.c',
   include_directories: root, dependencies: [uv, ssl],
-  link_with: [certificate_lib, peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib, common_lib])
+  link_with: [certificate_lib, users_file_lib, peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib,
+    common_lib])
 netd = executable('sierradb-netd', 'main.c', link_args: whole_program,
   include_directories: root, dependencies: [uv, nng, threads, msgpack, yaml, isal, crypto, ssl, xxhash],
   link_with: [netd_lib], install: true, install_dir: get_option('libexecdir') / 'sierradb')

@@ -14,7 +14,7 @@ supervisor_files_lib = static_library('supervisor_files',
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',
   'operator/control_client.c', 'operator/explain.c',
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
-sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
+sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
   'backup/adopt.c', 'backup/backup.c', 'backup/copy.c', 'backup/names.c', 'backup/points.c', 'backup/restore.c',
   'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/dump_json.c', 'files/running.c',
   'files/tree.c',
@@ -31,7 +31,7 @@ sierradb = executable('sierradb', 'main.c', '../bucketd/disk_direct.c', '../buck
   c_args: '-DSIERRADB_LIBEXEC_DIR="' + get_option('prefix') / get_option('libexecdir') / 'sierradb' + '"',
   include_directories: root, dependencies: [uv, jansson, threads, crypto],
   link_with: [supervisor_core_lib, supervisor_files_lib, operator_lib, bucket_core_lib, link_lib,
-    resp_client_lib, certificate_lib,
+    resp_client_lib, certificate_lib, users_file_lib,
     proto_lib, common_lib],
   install: true)
 

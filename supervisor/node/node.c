@@ -295,6 +295,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
     if (netd) {
         spec.shelves = (struct process_fds){node->shelves.readable, node->shelves.count};
         spec.ports = (struct process_fds){node->ports.fds, node->ports.count};
+        spec.opens = opener_paths_of(node->config, true);
     } else if (node->shelves.count > 0) {
         unsigned shelf = node->config->bucket.ids_count > 0 ? number - 1 : c->index;
         spec.shelves = (struct process_fds){&node->shelves.writable[shelf], 1};
@@ -443,6 +444,7 @@ static void start_loop(struct node *node)
                                .link_path = "",
                                .cluster_id = node->meta->cluster_id,
                                .listed = node->meta->listed,
+                               .opens = opener_paths_of(node->config, false),
                                .config_fd = node->open_config_fd};
     node->web = web_open(&node->loop, node->config->http.address, &web, &node->log);
 }
