@@ -228,7 +228,6 @@ int main(int argc, char **argv)
     ASSERT(d != NULL);
     child_init(argc, argv, "bucketd", &d->args, &d->config, &d->log);
     priority_prompt();
-    ASSERT(uv_loop_init(&d->loop) == 0);
     struct child_callbacks callbacks = {.ctx = d,
                                         .on_link_listen = on_link_listen,
                                         .on_link_dial = on_link_dial,
@@ -240,6 +239,7 @@ int main(int argc, char **argv)
     if (disk == NULL)
         return EXIT_FAILURE;
     sandbox_enter_bucketd(&d->config, d->args.index, &d->log);
+    ASSERT(uv_loop_init(&d->loop) == 0); /* in the sandbox: libuv may want an io_uring */
     if (child_open(&d->loop, &d->args, &d->log, &callbacks, &d->child) != ERR_OK)
         return EXIT_FAILURE;
     struct bucket_config config;

@@ -9,8 +9,10 @@
 #include <linux/capability.h>
 #include <linux/filter.h>
 #include <linux/landlock.h>
+#include <linux/limits.h>
 #include <linux/seccomp.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -49,7 +51,11 @@
 #define WRITE         (~(uint64_t)LANDLOCK_ACCESS_FS_EXECUTE)
 #define OF_FILES_ONLY (LANDLOCK_ACCESS_FS_READ_FILE | LANDLOCK_ACCESS_FS_WRITE_FILE | FS_TRUNCATE)
 
-#define FILTER_LEN_MAX 128u
+/* The first version refuses every rename between directories, whatever the rules say, and a
+ * bucket's compactions and repairs end with one. */
+#define VERSION_FOR_BUCKETS 2
+#define LINKS_MAX           8u
+#define FILTER_LEN_MAX      128u
 
 /* linux/landlock.h, version 6. An older kernel takes it, too, if what it doesn't know is 0. */
 struct ruleset {
@@ -70,18 +76,22 @@ struct filter {
     uint16_t len;
 };
 
-static struct sandbox begin(bool internet, bool netlink);
+static long landlock_version(void);
+static struct sandbox begin(long version, bool internet, bool netlink);
 static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access);
+static void note_owner(struct sandbox *sandbox, const char *path);
 static void allow(struct sandbox *sandbox, const char *path, uint64_t access);
-static void allow_folder_of(struct sandbox *sandbox, const char *file);
+static void allow_target_of(struct sandbox *sandbox, const char *link);
 static void allow_reports(struct sandbox *sandbox);
 static void enter(struct sandbox *sandbox, const struct log *log);
 static void drop_capabilities(bool is_guest);
 static bool restrict_calls(const struct sandbox *sandbox);
+static void restrict_rings(void);
 
 void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const struct log *log)
 {
-    struct sandbox sandbox = begin(false, false);
+    long version = landlock_version();
+    struct sandbox sandbox = begin(version >= VERSION_FOR_BUCKETS ? version : 0, false, false);
     struct buf path = {0};
     buf_printf(&path, "%s/buckets/%05lu", config->dir, bucket);
     buf_append_zeros(&path, 1);
@@ -95,51 +105,69 @@ void sandbox_enter_netd(const struct config *config, const struct log *log)
 {
     /* Names are resolved with what is installed for that: settings, and libraries that are loaded
      * when they are first needed. */
-    static const char *const resolver[] = {
-        "/etc",    "/run/systemd/resolve", "/run/NetworkManager", "/run/resolvconf", "/lib",
-        "/usr/lib"};
-    struct sandbox sandbox = begin(true, true);
+    static const char *const resolver[] = {"/etc",
+                                           "/run/systemd/resolve",
+                                           "/run/NetworkManager",
+                                           "/run/resolvconf",
+                                           "/lib",
+                                           "/lib64",
+                                           "/usr/lib",
+                                           "/usr/lib64"};
+    static const char *const settings[] = {"/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf",
+                                           "/etc/host.conf", "/etc/gai.conf"};
+    struct sandbox sandbox = begin(landlock_version(), true, true);
     for (unsigned i = 0; i < sizeof resolver / sizeof *resolver; i++)
         allow(&sandbox, resolver[i], READ);
+    for (unsigned i = 0; i < sizeof settings / sizeof *settings; i++)
+        allow_target_of(&sandbox, settings[i]);
     allow_own(&sandbox, config->run_dir, READ | MAKE_SOCKETS); /* the operator's key */
-    allow_folder_of(&sandbox, config->network.tls_cert_file);
-    allow_folder_of(&sandbox, config->network.tls_key_file);
-    allow_folder_of(&sandbox, config->network.users_file);
+    note_owner(&sandbox, config->network.tls_cert_file);
+    note_owner(&sandbox, config->network.tls_key_file);
+    note_owner(&sandbox, config->network.users_file);
     enter(&sandbox, log);
 }
 
 void sandbox_enter_webd(const struct config *config, const struct log *log)
 {
-    struct sandbox sandbox = begin(true, false);
-    allow_folder_of(&sandbox, config->network.tls_cert_file);
-    allow_folder_of(&sandbox, config->network.tls_key_file);
+    struct sandbox sandbox = begin(landlock_version(), true, false);
+    note_owner(&sandbox, config->network.tls_cert_file);
+    note_owner(&sandbox, config->network.tls_key_file);
     enter(&sandbox, log);
+}
+
+void sandbox_deny_io_uring(void)
+{
+    /* If this fails, so does entering, which logs it. */
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0)
+        restrict_rings();
 }
 
 const char *sandbox_missing(void)
 {
-    bool landlock =
-        syscall(SYS_landlock_create_ruleset, NULL, 0, LANDLOCK_CREATE_RULESET_VERSION) > 0;
+    long version = landlock_version();
     /* A filter at no address: who knows filters looks there. */
     bool seccomp = prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, NULL) != 0 && errno == EFAULT;
 #ifndef ARCH
     seccomp = false;
 #endif
-    if (landlock)
+    if (version >= VERSION_FOR_BUCKETS)
         return seccomp ? NULL : "seccomp";
+    if (version >= 1)
+        return seccomp ? "Landlock for bucketd" : "Landlock for bucketd and seccomp";
     return seccomp ? "Landlock" : "Landlock and seccomp";
 }
 
 /* --- Files --- */
 
-static struct sandbox begin(bool internet, bool netlink)
+static long landlock_version(void)
+{
+    return syscall(SYS_landlock_create_ruleset, NULL, 0, LANDLOCK_CREATE_RULESET_VERSION);
+}
+
+static struct sandbox begin(long version, bool internet, bool netlink)
 {
     struct sandbox sandbox = {
-        .version = syscall(SYS_landlock_create_ruleset, NULL, 0, LANDLOCK_CREATE_RULESET_VERSION),
-        .ruleset = -1,
-        .internet = internet,
-        .netlink = netlink};
-    long version = sandbox.version;
+        .version = version, .ruleset = -1, .internet = internet, .netlink = netlink};
     sandbox.fs = FS_FIRST | (version >= 2 ? FS_REFER : 0) | (version >= 3 ? FS_TRUNCATE : 0) |
                  (version >= 5 ? FS_IOCTL_DEV : 0);
     struct ruleset set = {.fs = sandbox.fs,
@@ -162,9 +190,15 @@ static struct sandbox begin(bool internet, bool netlink)
 /* Files of the user's, not of the system's. */
 static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access)
 {
+    note_owner(sandbox, path);
+    allow(sandbox, path, access);
+}
+
+/* Also of a file that the supervisor opens: the process itself looks whether it has changed. */
+static void note_owner(struct sandbox *sandbox, const char *path)
+{
     struct stat status;
     sandbox->is_guest |= stat(path, &status) == 0 && status.st_uid != geteuid();
-    allow(sandbox, path, access);
 }
 
 /* What isn't there needs no right. */
@@ -184,20 +218,25 @@ static void allow(struct sandbox *sandbox, const char *path, uint64_t access)
     close(fd);
 }
 
-/* Folders, since a renewed file is a new inode: the one that is named, and the one that a link
- * leads to. Kubernetes renews what lies below the first one, certbot what lies in the second. */
-static void allow_folder_of(struct sandbox *sandbox, const char *file)
+/* The folder that a link leads to, since the file there is replaced, or still to be written. */
+static void allow_target_of(struct sandbox *sandbox, const char *link)
 {
-    char *paths[] = {strdup(file), realpath(file, NULL)};
-    allow_own(sandbox, file, READ);
-    for (unsigned i = 0; i < 2; i++) {
-        char *slash = paths[i] != NULL ? strrchr(paths[i], '/') : NULL;
-        if (slash != NULL && slash != paths[i]) /* "/" would be everything */
-            *slash = '\0';
-        if (slash != NULL)
-            allow(sandbox, paths[i], READ);
-        free(paths[i]);
+    char path[PATH_MAX], target[PATH_MAX], folder[PATH_MAX];
+    snprintf(path, sizeof path, "%s", link);
+    for (unsigned i = 0; i < LINKS_MAX; i++) {
+        ssize_t len = readlink(path, target, sizeof target);
+        if (len <= 0)
+            break;
+        size_t kept = target[0] == '/' ? 0 : (size_t)(strrchr(path, '/') + 1 - path);
+        if (kept + (size_t)len >= sizeof path)
+            return;
+        memcpy(path + kept, target, (size_t)len);
+        path[kept + (size_t)len] = '\0';
     }
+    allow(sandbox, link, LANDLOCK_ACCESS_FS_READ_FILE);
+    strrchr(path, '/')[1] = '\0';
+    if (realpath(path, folder) != NULL && strcmp(folder, "/") != 0) /* that would be everything */
+        allow(sandbox, folder, LANDLOCK_ACCESS_FS_READ_FILE);
 }
 
 /* A sanitizer reads the program for the names of functions, and writes to the file that log_path
@@ -277,6 +316,22 @@ static void answer_if(struct filter *filter, long value, uint32_t action)
     answer(filter, action);
 }
 
+static bool install(struct filter *filter)
+{
+    struct sock_fprog program = {.len = filter->len, .filter = filter->code};
+    return prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
+}
+
+/* The call has the same number on all architectures. */
+static void restrict_rings(void)
+{
+    struct filter filter = {0};
+    load(&filter, offsetof(struct seccomp_data, nr));
+    answer_if(&filter, SYS_io_uring_setup, SECCOMP_RET_ERRNO | EPERM);
+    answer(&filter, SECCOMP_RET_ALLOW);
+    (void)install(&filter);
+}
+
 /* A list of what is allowed would break with the next C library. */
 static bool restrict_calls(const struct sandbox *sandbox)
 {
@@ -300,6 +355,8 @@ static bool restrict_calls(const struct sandbox *sandbox)
 #endif
     for (unsigned i = 0; i < sizeof denied / sizeof *denied; i++)
         answer_if(&filter, denied[i], no);
+    answer_if(&filter, SYS_io_uring_enter, no); /* a ring may be sent over a socket */
+    answer_if(&filter, SYS_io_uring_register, no);
     if (!SANITIZED) /* LeakSanitizer stops the other threads with it */
         answer_if(&filter, SYS_ptrace, no);
     add(&filter, BPF_JMP | BPF_JEQ | BPF_K, SYS_socket, 1, 0);
@@ -313,10 +370,13 @@ static bool restrict_calls(const struct sandbox *sandbox)
     if (sandbox->netlink)
         answer_if(&filter, AF_NETLINK, SECCOMP_RET_ALLOW);
     answer(&filter, SECCOMP_RET_ERRNO | EAFNOSUPPORT);
-    struct sock_fprog program = {.len = filter.len, .filter = filter.code};
-    return prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
+    return install(&filter);
 }
 #else
+static void restrict_rings(void)
+{
+}
+
 static bool restrict_calls(const struct sandbox *sandbox)
 {
     (void)sandbox;

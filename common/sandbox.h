@@ -9,13 +9,16 @@
 #include "common/config.h"
 #include "common/log.h"
 
-/* Its bucket's directory, which must exist. */
+/* Its bucket's directory, which must exist. With Landlock's first version, all files. */
 void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const struct log *log);
-/* TCP, names of other machines, and the folders of certificates and of users. */
+/* TCP, and names of other machines. Certificates and users come from common/opener.h. */
 void sandbox_enter_netd(const struct config *config, const struct log *log);
-/* TCP, and the folders of certificates. */
+/* TCP. */
 void sandbox_enter_webd(const struct config *config, const struct log *log);
+/* For a process that needs its loop before it can enter: call it before the loop is made. Newer
+ * versions of libuv make an io_uring, and what is done through one doesn't pass seccomp. */
+void sandbox_deny_io_uring(void);
 
 /* What this kernel, or a container's own filter, doesn't have: "Landlock", "seccomp", "Landlock and
- * seccomp"; NULL: nothing is missing. */
+ * seccomp", or the same with "Landlock for bucketd"; NULL: nothing is missing. */
 const char *sandbox_missing(void);

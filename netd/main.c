@@ -13,6 +13,7 @@ struct daemon {
     struct child_args args;
     struct config config;
     struct log log;
+    struct opener opener;
     uv_loop_t loop;
 };
 
@@ -102,6 +103,7 @@ int main(int argc, char **argv)
     if (attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_join_req)
         join(daemon, &msg.u.join_req);
     priority_prompt();
+    sandbox_deny_io_uring();
     int error = uv_loop_init(&daemon->loop);
     ASSERT(error == 0);
     if (netd_init(&daemon->netd, &daemon->loop, &daemon->config, &daemon->log, &daemon->args) !=
@@ -123,6 +125,8 @@ int main(int argc, char **argv)
         .on_stats = on_stats,
     };
     sandbox_enter_netd(&daemon->config, &daemon->log);
+    daemon->opener.fd = daemon->args.opener_fd;
+    daemon->netd.clients.tls.opener = daemon->netd.clients.accounts.opener = &daemon->opener;
     daemon->netd.clients.senders = senders_new(uv_available_parallelism());
     enum err err =
         child_open(&daemon->loop, &daemon->args, &daemon->log, &callbacks, &daemon->netd.child);

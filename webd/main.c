@@ -105,7 +105,7 @@ int main(int argc, char **argv)
     }
     if (webd->is_secure) {
         struct certificate renewed;
-        renewal_wait(&config, NULL, &log, &look, &renewed);
+        renewal_wait(&config, &(struct opener){.fd = args.opener_fd}, &log, &look, &renewed);
         /* The library can't replace a certificate that it uses. Its threads still work. */
         _exit(CHILD_EXIT_AGAIN);
     }

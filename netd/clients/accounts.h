@@ -10,9 +10,11 @@
 
 struct client;
 struct clients;
+struct opener;
 
 struct accounts {
     const struct acts *acts; /* set by the caller of clients_init */
+    struct opener *opener;   /* set when the sandbox is entered */
     struct users *users;     /* without a file: `default` alone */
     bool in_file;            /* network.users_file is set */
     uint64_t hash;           /* of the text that they are made of: nodes compare it */
@@ -20,6 +22,7 @@ struct accounts {
     uint64_t look_at_ms;
     /* As it was when it was read, and when it was looked at last. */
     struct stat read, seen;
+    bool tries_again; /* it couldn't be opened just now */
     struct buf wrong; /* with the file; empty: nothing */
     bool locked_out;  /* none of the users in force can log in */
 };

@@ -1,6 +1,7 @@
 /* What no process of a node needs, tried from inside: preloaded into it, this does all of it when
  * SIGUSR1 comes, and writes a line `acts NAME: act=denied ...` to its log. DATA_DIR comes from
  * acts.py. */
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/io_uring.h>
@@ -8,6 +9,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mount.h>
 #include <sys/ptrace.h>
 #include <sys/socket.h>
@@ -21,6 +23,20 @@
 
 static char line[4096];
 static int len;
+static bool loop_has_ring;
+
+int uv_loop_init(void *loop);
+
+/* As newer versions of libuv do. */
+int uv_loop_init(void *loop)
+{
+    struct io_uring_params params = {0};
+    int (*real)(void *);
+    void *found = dlsym(RTLD_NEXT, "uv_loop_init");
+    memcpy((void *)&real, (void *)&found, sizeof real);
+    loop_has_ring |= syscall(SYS_io_uring_setup, 1, &params) >= 0;
+    return real(loop);
+}
 
 static void note(const char *act, bool done)
 {
@@ -84,6 +100,7 @@ static void on_signal(int number)
     note("io_uring", ring >= 0);
     if (ring >= 0)
         close(ring);
+    note("ring_of_loop", loop_has_ring);
     try_program();
     len += snprintf(line + len, sizeof line - (size_t)len, "\n");
     (void)!write(STDERR_FILENO, line, (size_t)len);

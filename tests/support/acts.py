@@ -12,15 +12,15 @@ ALLOWED = {"sierradb-netd": {"tcp", "netlink"}, "sierradb-bucketd": {"bucket_0"}
 LANDLOCKS = {"settings", "password", "bucket_0", "bucket_1", "new_file", "elsewhere", "environment", "signal"}
 
 
-def place_programs(folder: Path, data: str, real: dict[str, str], seen: str) -> None:
+def place_programs(folder: Path, data: str, real: dict[str, str], seen: str, also: str = "") -> None:
     """Scripts in place of the node's programs, which stand at `real`: the supervisor looks for them beside itself.
-    seen: the folder as the node sees it."""
+    seen: the folder as the node sees it. also: one more library to preload."""
     subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", f'-DDATA_DIR="{data}"',
                     "-o", folder / "acts.so", Path(__file__).with_suffix(".c")], check=True)
     for program in PROGRAMS:
         script = folder / program
         script.write_text(f'#!/bin/sh\nexport ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"\n'
-                          f'LD_PRELOAD={seen}/acts.so exec {real[program]} "$@"\n')
+                          f'LD_PRELOAD={seen}/acts.so:{also} exec {real[program]} "$@"\n')
         script.chmod(0o755)
 
 

@@ -1,0 +1,79 @@
+"""The sandbox with each version of Landlock's ABI: what it denies, and that the node can do all its work in it."""
+
+import ctypes
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from support import acts
+from support.certificate import Certificate, Secure
+from support.node import ROOT, Node, build_dir, sanitized, wait_for
+from test_sandbox import try_all
+
+NEWEST = ctypes.CDLL(None).syscall(444, 0, 0, 1)
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    """Programs that see the version in the file `version`, and try all acts when they are told to."""
+    folder = tmp_path_factory.mktemp("landlock")
+    programs = folder / "build" / "supervisor"
+    programs.mkdir(parents=True)
+    shutil.copy(Path(build_dir()) / "supervisor" / "sierradb", programs)
+    subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC",
+                    f'-DVERSION_FILE="{folder}/version"', "-o", folder / "old.so",
+                    Path(ROOT) / "tests/support/old_landlock.c"], check=True)
+    real = {program: f"{build_dir()}/{program.removeprefix('sierradb-')}/{program}" for program in acts.PROGRAMS}
+    acts.place_programs(programs, str(folder / "data"), real, str(programs), also=f"{folder}/old.so")
+    return folder
+
+
+def on_disk(node, text):
+    for path in Path(node.dir, "buckets").rglob("data.evts"):
+        try:
+            if text in path.read_bytes():
+                return True
+        except FileNotFoundError:
+            return True  # it is being replaced: look again
+    return False
+
+
+@pytest.mark.parametrize("version", range(1, 8))
+def test_a_node_works_in_what_each_version_allows(folder, version, next_port, started):
+    if version > NEWEST:
+        pytest.skip(f"this kernel's Landlock has version {NEWEST}")
+    (folder / "version").write_text(str(version))
+    shutil.rmtree(folder / "data", ignore_errors=True)
+    certificate = Certificate(folder / "tls")
+    config = {"bucket.count": 2, "http.address": f"127.0.0.1:{next_port()}", "deletion.streams": "person-*",
+              "deletion.within_ms": 200, "segment.compression": False, "segment.size_bytes": "1MiB",
+              **certificate.config}
+    prefix = ["env", f"LD_PRELOAD={folder}/old.so",
+              f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"]
+    node = Node(folder / "data", next_port(), config, build=str(folder / "build"), prefix=prefix,
+                log_path=str(folder / f"{version}.log"))
+    started.append(node)
+    (folder / "data" / "password").write_text("for no process")
+    wait_for("the console is in its sandbox",
+             lambda: "Seccomp:\t2" in Path(f"/proc/{node.child('webd')}/status").read_text())
+    before = node.children()
+
+    with Secure(node, certificate) as client:
+        client.ok("XADD", "person-7", "*", "event_name", "Registered", "payload", "to-be-erased")
+        assert on_disk(node, b"to-be-erased")
+        assert client.ok("XDEL", "person-7", "0-1") == 1
+    wait_for("it is erased", lambda: not on_disk(node, b"to-be-erased") or "level=error" in node.log_text())
+    assert "level=error" not in node.log_text()
+    assert node.children() == before
+
+    for program, done in try_all(node).items():
+        expected = acts.ALLOWED[program] | ({"signal"} if version < 6 else set())
+        if version == 1 and program == "sierradb-bucketd":
+            assert expected <= done <= expected | acts.LANDLOCKS | ({"trace"} if sanitized() else set())
+        else:
+            assert done == expected, program
+    assert ('event=sandbox.partial missing="Landlock for bucketd"' in node.log_text()) == (version == 1)
+    assert ("event=sandbox." in node.log_text()) == (version == 1)
+    node.stop()
