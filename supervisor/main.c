@@ -6,6 +6,7 @@
 #include "netd/tls/certificate.h"
 #include "supervisor/backup/backup.h"
 #include "supervisor/backup/restore.h"
+#include "supervisor/check_files.h"
 #include "supervisor/files/dump.h"
 #include "supervisor/node/node.h"
 #include "supervisor/operator/append.h"
@@ -146,10 +147,12 @@ static int check_config(const struct options *options)
     }
     warn_of_readers(options, &config);
     config_print_shown(&config, &text);
-    printf("# The configuration is valid. In full:\n%.*s", (int)text.len, (char *)text.ptr);
+    bool valid = check_files(&config);
+    if (valid)
+        printf("# The configuration is valid. In full:\n%.*s", (int)text.len, (char *)text.ptr);
     buf_release(&text);
     config_release(&config);
-    return EXIT_SUCCESS;
+    return valid ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
 static int run_node(const struct options *options)

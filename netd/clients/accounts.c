@@ -1,16 +1,16 @@
 /* Users from their file, and the connections that they have. */
 #include "netd/clients/accounts.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 #include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/lines.h"
 #include "netd/clients/client.h"
 #include "netd/clients/clients.h"
+#include "netd/clients/users_file.h"
+#include "netd/users/twins.h"
 
 /* A file counts once it hasn't changed between two looks: nobody is still writing it. */
 #define LOOK_MS 250u
@@ -18,8 +18,7 @@
 #define CHANGES_MAX 100u
 
 static void look(struct clients *clients);
-static bool read_file(const char *path, struct stat *ret_status, struct buf *text,
-                      struct buf *error);
+static void log_warnings(const struct clients *clients, const struct users *users);
 static void take_over(struct clients *clients, struct users *users);
 static void log_changes(const struct log *log, const struct users *before, const struct users *now);
 static void end(struct client *client);
@@ -77,65 +76,55 @@ static void look(struct clients *clients)
     struct accounts *accounts = &clients->accounts;
     const char *path = clients->config->network.users_file;
     struct stat status = {0};
-    struct buf text = {0}, error = {0};
     bool there = stat(path, &status) == 0;
     bool settled = accounts->users == NULL || is_same(&status, &accounts->seen);
+    bool known = is_same(&status, &accounts->read) && (there || accounts->wrong.len > 0);
     accounts->seen = status;
-    if (!settled || (is_same(&status, &accounts->read) && (there || accounts->wrong.len > 0)))
+    if (!settled || (known && !accounts->tries_again))
         return;
     accounts->read = status;
-    struct users *users = NULL;
-    if (read_file(path, &accounts->read, &text, &error))
-        users =
-            users_parse(buf_span(&text), accounts->acts, clients->config->network.password, &error);
+    struct users_file file;
+    struct buf error = {0};
+    enum err err = users_file_read(clients->config, accounts->opener, accounts->acts,
+                                   &accounts->read, &file, &error);
+    bool is_told = err == ERR_AGAIN && accounts->tries_again;
+    accounts->tries_again = err == ERR_AGAIN;
     accounts->wrong.len = 0;
-    if (users != NULL) {
-        accounts->hash = XXH3_64bits(text.ptr, text.len);
-        take_over(clients, users);
-        accounts->locked_out = !users_admit_anybody(users);
+    if (err == ERR_OK) {
+        accounts->hash = file.hash;
+        log_warnings(clients, file.users);
+        take_over(clients, file.users);
+        accounts->locked_out = !users_admit_anybody(file.users);
         if (accounts->locked_out)
             buf_printf(&error, USERS_ADMIT_NOBODY);
     }
     accounts->locked_out |= accounts->users == NULL;
-    if (error.len > 0) {
+    if (error.len > 0)
         buf_printf(&accounts->wrong, "%s: %.*s; %s", path, (int)error.len, (const char *)error.ptr,
                    accounts->locked_out ? "until it is right, only the operator gets in"
                                         : "the users stay as they were");
+    if (error.len > 0 && !is_told)
         log_error(clients->log, "users.refused", "reason=\"%.*s\"", (int)accounts->wrong.len,
                   (const char *)accounts->wrong.ptr);
-    }
-    if (text.len > 0)
-        explicit_bzero(text.ptr, text.len);
-    buf_release(&text);
     buf_release(&error);
 }
 
-/* The rule for its mode is that of network.password_file. */
-static bool read_file(const char *path, struct stat *ret_status, struct buf *text,
-                      struct buf *error)
+static void log_warnings(const struct clients *clients, const struct users *users)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
-    if (fd < 0 || fstat(fd, ret_status) != 0) {
-        buf_printf(error, "%s", strerror(errno));
-    } else if (!S_ISREG(ret_status->st_mode)) {
-        buf_printf(error, "not a regular file");
-    } else if ((ret_status->st_mode & 027) != 0) {
-        buf_printf(error, "others may use it (chmod 600), its mode is %03o",
-                   ret_status->st_mode & 0777u);
-    } else if (ret_status->st_size > USERS_BYTES_MAX) {
-        buf_printf(error, "more than %u bytes", USERS_BYTES_MAX);
-    } else {
-        size_t size = (size_t)ret_status->st_size;
-        ssize_t len = read(fd, buf_reserve(text, size + 1), size + 1);
-        text->len = len > 0 ? (size_t)len : 0;
-        if (len < 0)
-            buf_printf(error, "%s", strerror(errno));
-        else if (text->len != size)
-            buf_printf(error, "it is being written");
+    struct buf text = {0};
+    twins_print_warnings(users, clients->accounts.acts, &text);
+    for (struct span rest = buf_span(&text); rest.len > 0;) {
+        struct span line = lines_take(&rest);
+        log_warn(clients->log, "users.still_allowed", "reason=\"%.*s\"", (int)line.len,
+                 (const char *)line.ptr);
     }
-    if (fd >= 0)
-        close(fd);
-    return error->len == 0;
+    buf_release(&text);
+    const struct user *everybody = users_find(users, span_str(USERS_DEFAULT));
+    if (everybody->on && everybody->nopass && !clients->config->network.protected)
+        log_warn(clients->log, "clients.unprotected",
+                 "reason=\"the user default has nopass, and network.protected is false: whoever "
+                 "reaches %s has that user's permissions\"",
+                 clients->config->network.client_address);
 }
 
 static void take_over(struct clients *clients, struct users *users)

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "netd/clients/client.h"
+#include "netd/commands/act_table.h"
 #include "netd/commands/args.h"
 #include "netd/services.h"
 
@@ -47,8 +48,6 @@ struct command {
 /* --- table.c --- */
 extern const struct command commands[];
 extern const unsigned command_count;
-/* The same commands in the same order, and their subcommands, as users have rights to them. */
-extern const struct acts command_acts;
 
 /* NULL where there is none. */
 const struct command *command_find(struct span name);

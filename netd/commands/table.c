@@ -9,20 +9,6 @@ const struct command commands[] = {
 };
 const unsigned command_count = sizeof commands / sizeof commands[0];
 
-static const struct act acts[] = {
-#define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax, categories,       \
-                right, keys)                                                                       \
-    {name, NULL, categories},
-#include "netd/commands/commands.def"
-#define SUBCOMMAND(command, name, categories) {command, name, categories},
-#include "netd/commands/commands.def"
-};
-_Static_assert(sizeof acts / sizeof acts[0] <= ACTS_MAX, "a user has a bit for each");
-
-const struct acts command_acts = {.list = acts,
-                                  .count = sizeof acts / sizeof acts[0],
-                                  .command_count = sizeof commands / sizeof commands[0]};
-
 const struct command *command_find(struct span name)
 {
     for (unsigned i = 0; i < command_count; i++)

@@ -9,11 +9,16 @@
 
 #include "common/assert.h"
 #include "common/glob.h"
+#include "netd/users/redis_names.h"
 
 static bool is_ignored(struct span word);
 static bool names_acts(struct span word);
+static bool is_of_redis(struct span word);
 static bool apply_word(struct user *user, const struct acts *acts, struct span word);
-static bool add_hash(struct user *user, struct span hex, struct buf *error);
+static bool change_passwords(struct user *user, struct span word, struct buf *error);
+static bool parse_hash(struct span hex, uint8_t ret_hash[static PASSWORD_HASH_LEN]);
+static bool remove_password(struct user *user, const uint8_t hash[static PASSWORD_HASH_LEN],
+                            struct buf *error);
 static bool add_password(struct user *user, const uint8_t hash[static PASSWORD_HASH_LEN],
                          struct buf *error);
 static void forget_passwords(struct user *user);
@@ -22,6 +27,10 @@ static void forget_patterns(struct user *user);
 static void allow_all(struct user *user, const struct acts *acts, bool allowed);
 static bool change_commands(struct user *user, const struct acts *acts, struct span word,
                             struct buf *error);
+static bool change_category(struct user *user, const struct acts *acts, struct span name,
+                            bool allowed);
+static bool change_command(struct user *user, const struct acts *acts, struct span name,
+                           bool allowed);
 static void allow(struct user *user, const struct acts *acts, unsigned act, bool allowed);
 
 static bool is(struct span word, const char *text)
@@ -33,6 +42,7 @@ static void set(struct user *user, unsigned act, bool allowed)
 {
     user->acts[act / 64] &= ~(1ull << act % 64);
     user->acts[act / 64] |= (uint64_t)allowed << act % 64;
+    user->named[act / 64] &= ~(1ull << act % 64);
 }
 
 struct user *user_new(struct span name)
@@ -68,19 +78,17 @@ bool user_apply(struct user *user, const struct acts *acts, struct span word, st
     if (apply_word(user, acts, word) || is_ignored(word))
         return true;
     switch (word.ptr[0]) {
-    case '>': {
-        uint8_t hash[PASSWORD_HASH_LEN];
-        SHA256(word.ptr + 1, word.len - 1, hash);
-        return add_password(user, hash, error);
-    }
+    case '>':
+    case '<':
     case '#':
-        return add_hash(user, span_of(word.ptr + 1, word.len - 1), error);
+    case '!':
+        return change_passwords(user, word, error);
     case '~':
     case '%':
         return add_pattern(user, word, error);
     case '+':
     case '-':
-        if (names_acts(word))
+        if (names_acts(word) || is_of_redis(word))
             return change_commands(user, acts, word, error);
         break;
     case '(':
@@ -104,6 +112,12 @@ static bool names_acts(struct span word)
         if (!isalpha(word.ptr[at]) && word.ptr[at] != '|' && word.ptr[at] != '-')
             return false;
     return true;
+}
+
+/* Some of its names have other characters, too. */
+static bool is_of_redis(struct span word)
+{
+    return is(word, "+select|0") || redis_has_command(span_of(word.ptr + 1, word.len - 1));
 }
 
 /* Those that stand alone. */
@@ -134,29 +148,58 @@ static bool apply_word(struct user *user, const struct acts *acts, struct span w
     return true;
 }
 
-/* There are no channels here. */
+/* There are no channels here, no selectors, and one database. */
 static bool is_ignored(struct span word)
 {
     return word.ptr[0] == '&' || is(word, "allchannels") || is(word, "resetchannels") ||
-           is(word, "sanitize-payload") || is(word, "skip-sanitize-payload");
+           is(word, "sanitize-payload") || is(word, "skip-sanitize-payload") ||
+           is(word, "clearselectors") || is(word, "alldbs");
 }
 
-static bool add_hash(struct user *user, struct span hex, struct buf *error)
+/* >password and #hash add one, <password and !hash remove one. */
+static bool change_passwords(struct user *user, struct span word, struct buf *error)
 {
-    uint8_t hash[PASSWORD_HASH_LEN] = {0};
-    bool valid = hex.len == 2 * sizeof hash;
+    uint8_t hash[PASSWORD_HASH_LEN], sign = word.ptr[0];
+    if (sign == '>' || sign == '<') {
+        SHA256(word.ptr + 1, word.len - 1, hash);
+    } else if (!parse_hash(span_of(word.ptr + 1, word.len - 1), hash)) {
+        buf_printf(error,
+                   "a %c without a password's SHA-256 after it: expected 64 of 0-9 and a-f, as "
+                   "sha256sum prints them%s",
+                   sign, sign == '#' ? ". A comment needs a line of its own" : "");
+        return false;
+    }
+    return sign == '>' || sign == '#' ? add_password(user, hash, error)
+                                      : remove_password(user, hash, error);
+}
+
+/* PowerShell prints capitals. */
+static bool parse_hash(struct span hex, uint8_t ret_hash[static PASSWORD_HASH_LEN])
+{
+    bool valid = hex.len == 2 * (size_t)PASSWORD_HASH_LEN;
+    memset(ret_hash, 0, PASSWORD_HASH_LEN);
     for (size_t i = 0; i < hex.len && valid; i++) {
         uint8_t c = hex.ptr[i];
         unsigned digit = c >= '0' && c <= '9'   ? c - '0' + 0u
                          : c >= 'a' && c <= 'f' ? c - 'a' + 10u
+                         : c >= 'A' && c <= 'F' ? c - 'A' + 10u
                                                 : 16;
         valid = digit < 16;
-        hash[i / 2] = (uint8_t)((unsigned)hash[i / 2] << 4 | (digit & 15));
+        ret_hash[i / 2] = (uint8_t)((unsigned)ret_hash[i / 2] << 4 | (digit & 15));
     }
-    if (valid)
-        return add_password(user, hash, error);
-    buf_printf(error, "a # without a password's SHA-256 after it: expected 64 of 0-9 and a-f, as "
-                      "sha256sum prints them");
+    return valid;
+}
+
+/* A typo would leave the password valid, so it is an error, as in Redis. */
+static bool remove_password(struct user *user, const uint8_t hash[static PASSWORD_HASH_LEN],
+                            struct buf *error)
+{
+    for (uint32_t i = 0; i < user->password_count; i++)
+        if (memcmp(user->passwords[i], hash, PASSWORD_HASH_LEN) == 0) {
+            memmove(user->passwords[i], user->passwords[--user->password_count], PASSWORD_HASH_LEN);
+            return true;
+        }
+    buf_printf(error, "it removes a password that the user doesn't have");
     return false;
 }
 
@@ -245,28 +288,13 @@ static bool change_commands(struct user *user, const struct acts *acts, struct s
 {
     bool allowed = word.ptr[0] == '+';
     struct span name = span_of(word.ptr + 1, word.len - 1);
-    if (name.len > 0 && name.ptr[0] == '@') {
-        unsigned category = category_find(span_of(name.ptr + 1, name.len - 1));
-        for (unsigned i = 0; i < acts->count && category != 0; i++)
-            if ((acts->list[i].categories & category) != 0)
-                allow(user, acts, i, allowed);
-        if (category == 0) {
-            buf_printf(error, "no such category: %.*s (ACL CAT lists them)",
-                       (int)min_u64(word.len, ACT_NAME_LEN), (const char *)word.ptr);
-            return false;
-        }
-    } else {
-        const uint8_t *bar = name.len > 0 ? memchr(name.ptr, '|', name.len) : NULL;
-        size_t len = bar != NULL ? (size_t)(bar - name.ptr) : name.len;
-        unsigned command = acts_find(acts, span_of(name.ptr, len)), act = command;
-        if (bar != NULL && command < acts->count)
-            act = acts_find_sub(acts, command, span_of(bar + 1, name.len - len - 1));
-        if (command == acts->count || (bar != NULL && act == command)) {
-            buf_printf(error, "no such command here: %.*s (COMMAND LIST lists them)",
-                       (int)min_u64(word.len, ACT_NAME_LEN), (const char *)word.ptr);
-            return false;
-        }
-        allow(user, acts, act, allowed);
+    bool is_category = name.len > 0 && name.ptr[0] == '@';
+    if (is_category ? !change_category(user, acts, span_of(name.ptr + 1, name.len - 1), allowed)
+                    : !change_command(user, acts, name, allowed)) {
+        buf_printf(error, "no such %s: %.*s (%s lists them)",
+                   is_category ? "category" : "command here", (int)min_u64(word.len, ACT_NAME_LEN),
+                   (const char *)word.ptr, is_category ? "ACL CAT" : "COMMAND LIST");
+        return false;
     }
     buf_append(&user->rules, " ", 1);
     for (size_t i = 0; i < word.len; i++) {
@@ -274,6 +302,36 @@ static bool change_commands(struct user *user, const struct acts *acts, struct s
         c = c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
         buf_append(&user->rules, &c, 1);
     }
+    return true;
+}
+
+static bool change_category(struct user *user, const struct acts *acts, struct span name,
+                            bool allowed)
+{
+    unsigned category = category_find(name);
+    for (unsigned i = 0; i < acts->count; i++)
+        if ((acts->list[i].categories & category) != 0)
+            allow(user, acts, i, allowed);
+    return category != 0 || redis_has_category(name);
+}
+
+/* What only Redis has is taken without effect. */
+static bool change_command(struct user *user, const struct acts *acts, struct span name,
+                           bool allowed)
+{
+    if (allowed && is(name, "select|0")) /* the only database */
+        name = span_str("select");
+    const uint8_t *bar = name.len > 0 ? memchr(name.ptr, '|', name.len) : NULL;
+    size_t len = bar != NULL ? (size_t)(bar - name.ptr) : name.len;
+    unsigned command = acts_find(acts, span_of(name.ptr, len)), act = command;
+    if (command == acts->count)
+        return redis_has_command(span_of(name.ptr, len));
+    if (bar != NULL)
+        act = acts_find_sub(acts, command, span_of(bar + 1, name.len - len - 1));
+    if (bar != NULL && act == command)
+        return redis_has_command(name);
+    allow(user, acts, act, allowed);
+    user->named[act / 64] |= 1ull << act % 64;
     return true;
 }
 
@@ -374,9 +432,23 @@ static bool may(const struct user *user, struct span text, unsigned rights,
     return false;
 }
 
+static bool begins_with(struct span text, const char *prefix)
+{
+    return text.len >= strlen(prefix) && memcmp(text.ptr, prefix, strlen(prefix)) == 0;
+}
+
+/* `*-20` is meant for order-20, not for $partition-20. */
+static bool opens(struct span pattern, struct span name)
+{
+    if (begins_with(name, "$") && !span_equal(pattern, span_str("*")) &&
+        !begins_with(pattern, "$") && !begins_with(pattern, "\\$") && !begins_with(pattern, "[$]"))
+        return false;
+    return glob_match(pattern, name);
+}
+
 bool user_may_key(const struct user *user, struct span name, unsigned rights)
 {
-    return may(user, name, rights, glob_match);
+    return may(user, name, rights, opens);
 }
 
 bool user_may_pattern(const struct user *user, struct span pattern, unsigned rights)

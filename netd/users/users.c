@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/lines.h"
 #include "common/operator_key.h"
 
 static bool parse_line(struct users *users, struct span line, const struct acts *acts,
@@ -19,21 +20,20 @@ struct users *users_parse(struct span text, const struct acts *acts, const char 
 {
     struct users *users = calloc(1, sizeof *users);
     ASSERT(users != NULL);
-    if (text.len >= 3 && memcmp(text.ptr, "\xef\xbb\xbf", 3) == 0) /* of Windows' editors */
-        text = span_of(text.ptr + 3, text.len - 3);
     for (unsigned number = 1; text.len > 0; number++) {
-        const uint8_t *end = memchr(text.ptr, '\n', text.len);
-        size_t len = end != NULL ? (size_t)(end - text.ptr) : text.len;
         struct buf why = {0};
-        bool valid = parse_line(users, span_of(text.ptr, len), acts, &why);
+        struct span line = lines_take(&text);
+        bool valid = parse_line(users, line, acts, &why);
         if (!valid)
-            buf_printf(error, "line %u: %.*s", number, (int)why.len, (const char *)why.ptr);
+            buf_printf(error, "line %u: %.*s%s", number, (int)why.len, (const char *)why.ptr,
+                       memmem(line.ptr, line.len, "\xc2\xa0", 2) != NULL
+                           ? "; the line has a no-break space"
+                           : "");
         buf_release(&why);
         if (!valid) {
             users_free(users);
             return NULL;
         }
-        text = end != NULL ? span_of(end + 1, text.len - len - 1) : (struct span){0};
     }
     sort(users);
     for (uint32_t i = 1; i < users->count; i++)
@@ -86,7 +86,7 @@ bool users_admit_anybody(const struct users *users)
 
 static bool is_space(uint8_t c)
 {
-    return c == ' ' || c == '\t' || c == '\r';
+    return c == ' ' || c == '\t';
 }
 
 /* Empty at the end of the line. */
@@ -105,6 +105,10 @@ static struct span next_word(struct span *line)
 static bool parse_line(struct users *users, struct span line, const struct acts *acts,
                        struct buf *error)
 {
+    if (line.len > 0 && memchr(line.ptr, '\0', line.len) != NULL) {
+        buf_printf(error, "a zero byte, as in UTF-16: save the file as UTF-8");
+        return false;
+    }
     struct span word = next_word(&line);
     if (word.len == 0 || word.ptr[0] == '#')
         return true;

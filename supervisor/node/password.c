@@ -82,7 +82,8 @@ static enum err make_file(const char *dir, const char *name, unsigned bytes, str
 
 static void tell_who_is_served(const struct config *config, const struct log *log)
 {
-    if (config->network.password[0] != '\0')
+    /* With a users file, that says who is served, from wherever. */
+    if (config->network.password[0] != '\0' || config->network.users_file[0] != '\0')
         return;
     if (config->network.protected)
         log_info(log, "clients.local_only",

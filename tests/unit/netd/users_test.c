@@ -5,6 +5,7 @@
 
 #include "netd/commands/command.h"
 #include "netd/users/refusals.h"
+#include "netd/users/twins.h"
 #include "netd/users/users.h"
 #include "tests/unit/run.h"
 
@@ -60,6 +61,183 @@ START_TEST(words_count_from_left_to_right)
     ck_assert(!may(find(users, "c"), "PING", NULL) &&
               !user_may_key(find(users, "c"), span_str("x"), 0));
     users_free(users);
+}
+END_TEST
+
+START_TEST(any_line_end_ends_a_comment)
+{
+    static const char *const ends[] = {"\n", "\r\n", "\r", "\n\xef\xbb\xbf"};
+    for (unsigned i = 0; i < sizeof ends / sizeof *ends; i++) {
+        char text[200];
+        snprintf(text, sizeof text, "# People%suser a on >x%suser default off", ends[i], ends[i]);
+        struct users *users = parse(text);
+        uint64_t mark;
+        ck_assert_msg(users != NULL, "%s", (char *)error.ptr);
+        ck_assert(user_logs_in(find(users, "a"), span_str("x"), &mark));
+        ck_assert(!find(users, "default")->on);
+        users_free(users);
+        snprintf(text, sizeof text, "# People%s%susr a", ends[i], ends[i]);
+        ck_assert_ptr_null(parse(text));
+        ck_assert_ptr_nonnull(strstr((char *)error.ptr, "line 3: "));
+    }
+}
+END_TEST
+
+static void expect_error(struct span text, const char *part)
+{
+    buf_clear(&error, 4096);
+    ck_assert_ptr_null(users_parse(text, &command_acts, "", &error));
+    buf_append(&error, "", 1);
+    ck_assert_msg(strstr((char *)error.ptr, part) != NULL, "%s", (char *)error.ptr);
+}
+
+START_TEST(errors_name_what_an_editor_has_done)
+{
+    expect_error(span_of("\xff\xfe#\0 \0a\0", 8), "UTF-16");
+    expect_error(span_of("#\0 \0a\0", 6), "UTF-16");
+    expect_error(span_str("user a on\xc2\xa0nopass"), "no-break space");
+    expect_error(span_str("user a on nopass # the shop"), "A comment needs a line of its own");
+}
+END_TEST
+
+START_TEST(keys_of_the_server_need_a_pattern_of_their_own)
+{
+    static const struct {
+        const char *pattern, *key;
+        bool opens;
+    } cases[] = {
+        {"*-20", "order-20", true},
+        {"*-20", "$partition-20", false},
+        {"*-20", "$deletions-20", false},
+        {"*-order", "$ce-order", false},
+        {"*Paid", "$et-OrderPaid", false},
+        {"????", "$all", false},
+        {"*s", "$deletions", false},
+        {"[^_]*", "$partition-1", false},
+        {"*$*", "$partition-1", false},
+        {"*$*", "price-in-$", true},
+        {"*", "$partition-20", true},
+        {"$*", "$all", true},
+        {"$partition-2?", "$partition-20", true},
+        {"$partition-2?", "$partition-30", false},
+        {"\\$ce-*", "$ce-order", true},
+        {"[$]ce-*", "$ce-order", true},
+    };
+    for (unsigned i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char line[100];
+        snprintf(line, sizeof line, "user a %%R~%s", cases[i].pattern);
+        struct users *users = parse(line);
+        ck_assert_msg(user_may_key(find(users, "a"), span_str(cases[i].key), KEY_READ) ==
+                          cases[i].opens,
+                      "%s, %s", line, cases[i].key);
+        users_free(users);
+    }
+}
+END_TEST
+
+START_TEST(what_only_redis_has_changes_nothing)
+{
+    static const char *const rules[] = {
+        "-flushall -FLUSHDB +keys -debug +debug|sleep -script|kill +cluster|info",
+        "+config|set -config|rewrite +client|pause -client|tracking +acl|log +memory|doctor",
+        "-eval_ro +restore-asking +psync +replconf -hexpire +json.get -FT.DROPINDEX",
+        "+@search -@json clearselectors alldbs resetchannels &news sanitize-payload",
+    };
+    static const char *const bases[] = {"+@all", "-@all", "+@read +client|id"};
+    for (unsigned i = 0; i < 3 * sizeof rules / sizeof *rules; i++) {
+        char text[300];
+        snprintf(text, sizeof text, "user a %s\nuser b %s %s", bases[i % 3], bases[i % 3],
+                 rules[i / 3]);
+        struct users *users = parse(text);
+        ck_assert_msg(users != NULL, "%s", (char *)error.ptr);
+        ck_assert_msg(user_equal(find(users, "a"), find(users, "b")), "%s", text);
+        users_free(users);
+    }
+    expect_error(span_str("user a -flushal"), "no such command here: -flushal ");
+    expect_error(span_str("user a -config|sett"), "no such command here: -config|sett ");
+    expect_error(span_str("user a +xadd|order-1"), "a word that isn't");
+    expect_error(span_str("user a +@serch"), "no such category");
+}
+END_TEST
+
+START_TEST(rules_of_redis_that_have_an_effect)
+{
+    struct users *users =
+        parse("user a on >one >two >secret <one +select|0 "
+              "!2BB80D537B1DA3E38BD30361AA855686BDE0EACD7162FEF6A25FE97BF527A25B");
+    uint64_t mark;
+    ck_assert_msg(users != NULL, "%s", (char *)error.ptr);
+    ck_assert(user_logs_in(find(users, "a"), span_str("two"), &mark));
+    ck_assert(!user_logs_in(find(users, "a"), span_str("one"), &mark));
+    ck_assert(!user_logs_in(find(users, "a"), span_str("secret"), &mark));
+    ck_assert(may(find(users, "a"), "SELECT", NULL));
+    users_free(users);
+    expect_error(span_str("user a >one <onr"), "a password that the user doesn't have");
+}
+END_TEST
+
+/* With a 0 at its end; valid until the next call of parse. */
+static const char *warnings_of(const char *text)
+{
+    struct users *users = parse(text);
+    ck_assert_msg(users != NULL, "%s", (char *)error.ptr);
+    error.len = 0;
+    twins_print_warnings(users, &command_acts, &error);
+    buf_append(&error, "", 1);
+    users_free(users);
+    return (char *)error.ptr;
+}
+
+START_TEST(what_is_denied_under_one_name_only_is_named)
+{
+    static const struct {
+        const char *rules, *advice; /* NULL: no warning */
+    } cases[] = {
+        {"+@stream -xadd", "can still append: add -eappend -emappend to"},
+        {"+@all -xadd -eappend", "can still append: add -emappend to"},
+        {"+@all -eappend", "add -xadd -emappend to"},
+        {"+@pubsub", "can still read events: add -esub -epsub to"},
+        {"+@stream -xrange -xrevrange -xread", "add -eget -escan -epscan -efind -esub -epsub to"},
+        {"+@all -keys -scan", "can still list streams: add -estreams to"},
+        {"+@all -del", "add -unlink to"},
+        {"+@all -xadd -eappend -emappend", NULL},
+        {"+@all -xadd +eappend +emappend", NULL},
+        {"-xadd +@all", NULL},
+        {"+eappend", NULL},
+        {"+@stream", NULL},
+        {"+@read -xrange", NULL},
+        {"+@all -@write", NULL},
+        {"+@all -@admin -@dangerous", NULL},
+        {"+@all -xadd off", NULL},
+    };
+    for (unsigned i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char line[100];
+        snprintf(line, sizeof line, "user a on ~a* %s", cases[i].rules);
+        const char *text = warnings_of(line);
+        if (cases[i].advice == NULL)
+            ck_assert_msg(text[0] == '\0', "%s: %s", line, text);
+        else
+            ck_assert_msg(strstr(text, cases[i].advice) != NULL && strchr(text, '\n')[1] == '\0',
+                          "%s: %s", line, text);
+    }
+    struct buf many = {0};
+    for (unsigned i = 0; i < TWINS_LINES_MAX + 7; i++)
+        buf_printf(&many, "user u%u on ~* +@all -xadd\n", i);
+    buf_append(&many, "", 1);
+    ck_assert_ptr_nonnull(strstr(warnings_of((char *)many.ptr), "\n7 more warnings"));
+    buf_release(&many);
+}
+END_TEST
+
+START_TEST(whether_anybody_can_log_in)
+{
+    static const char *const texts[] = {"user a on nopass", "user a on >x", "", "user a on",
+                                        "user a off >x\nuser default off"};
+    for (unsigned i = 0; i < sizeof texts / sizeof *texts; i++) {
+        struct users *users = users_parse(span_str(texts[i]), &command_acts, "", &error);
+        ck_assert_msg(users_admit_anybody(users) == (i < 2), "%s", texts[i]);
+        users_free(users);
+    }
 }
 END_TEST
 
@@ -266,6 +444,13 @@ int main(void)
     tcase_add_checked_fixture(tcase, NULL, teardown);
     tcase_add_test(tcase, names_are_found_and_lines_may_look_differently);
     tcase_add_test(tcase, words_count_from_left_to_right);
+    tcase_add_test(tcase, any_line_end_ends_a_comment);
+    tcase_add_test(tcase, errors_name_what_an_editor_has_done);
+    tcase_add_test(tcase, keys_of_the_server_need_a_pattern_of_their_own);
+    tcase_add_test(tcase, what_only_redis_has_changes_nothing);
+    tcase_add_test(tcase, rules_of_redis_that_have_an_effect);
+    tcase_add_test(tcase, what_is_denied_under_one_name_only_is_named);
+    tcase_add_test(tcase, whether_anybody_can_log_in);
     tcase_add_test(tcase, a_pattern_of_their_own);
     tcase_add_test(tcase, passwords);
     tcase_add_test(tcase, an_error_never_shows_a_password);
