@@ -1,0 +1,151 @@
+/* A group of a category or an event type gets only some of the events that lie before it. They are
+ * counted when somebody asks for its lag, so idle groups cost appends nothing. Each part remembers
+ * how far it is counted, in the leader's memory.
+ *
+ * The bucket runs one scan for this at a time, whoever asks, and other work goes on between them.
+ */
+#include "bucketd/core/events/events.h"
+
+/* A request counts for so long; what is left then makes its lag an upper bound. The console asks
+ * about all groups every few seconds. */
+#define KEY_NS (1000 * NS_PER_MS)
+#define ALL_NS (100 * NS_PER_MS)
+/* Short scans that follow each other without a pause. */
+#define SCANS_MAX 16U
+
+static void begin(struct events *events, struct lag_count *count, uint64_t until_ns);
+static bool go_on(struct events *events, const struct groups *groups, struct span key,
+                  struct lag_count *count);
+static const struct part *find_uncounted(const struct group *group, const uint64_t *ends);
+static void scan(struct events *events, const struct group *group, const struct part *part,
+                 uint64_t end);
+static void on_scanned(void *ctx, const struct msg_events_reply *reply);
+
+static uint64_t uncounted_from(const struct part *part)
+{
+    return max_u64(part->next, part->counted_end);
+}
+
+/* Events that were erased after they were counted stay in the count until the group has passed. */
+static uint64_t counted_of(const struct part *part)
+{
+    return min_u64(part->counted, uncounted_from(part) - part->next);
+}
+
+bool lag_count(struct events *events, const struct groups *groups, struct span key,
+               struct lag_count *count)
+{
+    const uint64_t now_ns = events->env->ops->now_ns(events->env);
+    if (count->ends.len == 0)
+        begin(events, count, now_ns + (key.len > 0 ? KEY_NS : ALL_NS));
+    if (now_ns >= count->until_ns || go_on(events, groups, key, count))
+        return true;
+    events->groups.arrived |= !events->groups.counting.runs;
+    return false;
+}
+
+void lag_count_some(struct events *events, const struct groups *groups)
+{
+    struct lag_count count = {0};
+    begin(events, &count, 0);
+    (void)go_on(events, groups, (struct span){0}, &count);
+    buf_release(&count.ends);
+}
+
+uint64_t lag_of(const struct part *part, uint64_t end)
+{
+    return counted_of(part) + end - min_u64(end, uncounted_from(part));
+}
+
+void lag_forget(struct group *group)
+{
+    for (uint32_t i = 0; i < group->part_count; i++)
+        group->parts[i].counted = group->parts[i].counted_end = 0;
+}
+
+static void begin(struct events *events, struct lag_count *count, uint64_t until_ns)
+{
+    for (uint32_t slot = 0; slot < events->partitions.count; slot++)
+        BUF_PUSH(uint64_t, &count->ends, events->partitions.list[slot].watermark);
+    count->until_ns = until_ns;
+    count->first = events->groups.counted_next;
+}
+
+/* True: all are counted. Each request begins behind the group that was last worked on, so that one
+ * with much to count doesn't keep the others from it. */
+static bool go_on(struct events *events, const struct groups *groups, struct span key,
+                  struct lag_count *count)
+{
+    const struct own_scan *last = &events->groups.counting;
+    const uint64_t *ends = BUF_ITEMS(uint64_t, &count->ends);
+    size_t first = 0;
+    const size_t all = key.len > 0 ? groups_of_key(groups, key, &first) : groups_count(groups);
+    for (uint32_t scans = 0; count->done < all;) {
+        const size_t i = (count->first + count->done) % all;
+        const struct group *group = groups_at(groups, first + i);
+        const struct part *part = find_uncounted(group, ends);
+        /* Reading the group tells why a scan has failed. */
+        if (part == NULL || (last->failed && last->group == group->number)) {
+            events->groups.counting.failed &= part == NULL;
+            count->done++;
+            continue;
+        }
+        if (last->runs || scans++ == SCANS_MAX)
+            return false;
+        events->groups.counted_next = i + 1;
+        scan(events, group, part, ends[part - group->parts]);
+        if (last->runs || (!last->failed && uncounted_from(part) < last->end))
+            return false;
+    }
+    return true;
+}
+
+static const struct part *find_uncounted(const struct group *group, const uint64_t *ends)
+{
+    const bool filters = group->key.kind == KEY_OF_GROUPS && group->key.name.len > 0;
+    for (uint32_t i = 0; filters && i < group->part_count; i++) {
+        if (uncounted_from(&group->parts[i]) < ends[i])
+            return &group->parts[i];
+    }
+    return NULL;
+}
+
+static void scan(struct events *events, const struct group *group, const struct part *part,
+                 uint64_t end)
+{
+    struct buf filter = {0};
+    key_pack_filter(&group->key, &filter);
+    events->groups.counting = (struct own_scan){.runs = true,
+                                                .group = group->number,
+                                                .token = group->token,
+                                                .from = {part->partition, uncounted_from(part)},
+                                                .end = end};
+    struct msg msg = {.tag = TAG_scan_partition_req};
+    msg.u.scan_partition_req =
+        (struct msg_scan_partition_req){.partition = part->partition,
+                                        .from = uncounted_from(part),
+                                        .to = end - 1,
+                                        .count = UINT32_MAX,
+                                        .bytes = SCAN_CHUNK_BYTES,
+                                        .watermark = UINT64_MAX,
+                                        .omit = PART_STREAM | PART_METADATA | PART_PAYLOAD,
+                                        .filter = buf_span(&filter)};
+    query_run(events, PAGER_NO_LINK, &msg, on_scanned, events);
+    buf_release(&filter);
+}
+
+/* Where the group has moved meanwhile, the scan was in vain. */
+static void on_scanned(void *ctx, const struct msg_events_reply *reply)
+{
+    struct events *events = ctx;
+    struct own_scan *scan = &events->groups.counting;
+    scan->runs = false;
+    scan->failed = reply == NULL;
+    events->groups.arrived |= events->groups.task_count > 0;
+    const struct group *group = own_scan_group(events, scan);
+    struct part *part = group != NULL ? group_find_part(group, scan->from.partition) : NULL;
+    if (reply == NULL || part == NULL || uncounted_from(part) != scan->from.number)
+        return;
+    part->counted = counted_of(part) + reply->count;
+    part->counted_end = reply->more ? reply->next : scan->end;
+}

@@ -1,0 +1,117 @@
+/* A parked event holds up its stream, and no consumer reads it. If it is trimmed or erased, the
+ * leader acknowledges it here. It looks at one when it comes to stand first in its chain, and again
+ * whenever events of its partition key are deleted. A new leader looks at all of them once.
+ *
+ * Events that a consumer holds are left alone: its XACK still counts. */
+#include "bucketd/core/events/events.h"
+
+#include "common/stream_name.h"
+
+/* Events that are looked at in one turn. */
+#define CHECKS_MAX 64U
+/* The log had no room for an acknowledgement. */
+#define RETRY_NS (100 * NS_PER_MS)
+
+static void check(struct events *events, const struct chain *chain);
+static void on_read(void *ctx, const struct msg_events_reply *reply);
+static bool is_deleted(struct events *events, const struct msg_events_reply *reply);
+static void acknowledge(struct events *events, const struct group *group,
+                        const struct pending *event);
+
+void parked_on_stored(struct events *events, uint32_t partition, const struct uuid *key,
+                      const struct wal_event *stored, uint32_t count)
+{
+    struct groups *groups = &events->groups.ledger->newest;
+    bool trims = false;
+    for (uint32_t i = 0; groups->pending > 0 && i < count; i++) {
+        struct span list = stored[i].deletes;
+        struct deletion deletion;
+        while (deletion_next(&list, &deletion))
+            chains_on_deletion(groups, partition, tag_of(&deletion.partition_key));
+        trims |= stored[i].first > stored[i].first_before;
+    }
+    if (trims)
+        chains_on_deletion(groups, partition, tag_of(key));
+}
+
+uint64_t parked_turn(struct events *events)
+{
+    struct group_requests *requests = &events->groups;
+    struct groups *groups = &requests->ledger->newest;
+    if (TAILQ_EMPTY(&groups->suspects) || !events->deletions->possible)
+        return UINT64_MAX;
+    const uint64_t now_ns = events->env->ops->now_ns(events->env);
+    for (uint32_t i = 0; i < CHECKS_MAX && now_ns >= requests->check_at_ns; i++) {
+        if (requests->checking.runs || !groups_may_decide(events))
+            return UINT64_MAX;
+        const struct chain *chain = chains_take_suspect(groups);
+        if (chain == NULL)
+            return UINT64_MAX;
+        check(events, chain);
+    }
+    return max_u64(now_ns, requests->check_at_ns);
+}
+
+static void check(struct events *events, const struct chain *chain)
+{
+    const struct group_place place = {chain->part->partition, chain->first};
+    events->groups.checking = (struct own_scan){
+        .runs = true, .group = chain->group->number, .token = chain->group->token, .from = place};
+    struct msg msg = {.tag = TAG_scan_partition_req};
+    msg.u.scan_partition_req =
+        (struct msg_scan_partition_req){.partition = place.partition,
+                                        .from = place.number,
+                                        .to = place.number,
+                                        .count = 1,
+                                        .bytes = SCAN_CHUNK_BYTES,
+                                        .watermark = UINT64_MAX,
+                                        .omit = PART_METADATA | PART_PAYLOAD};
+    query_run(events, PAGER_NO_LINK, &msg, on_read, events);
+}
+
+/* An event that can't be read stays parked. */
+static void on_read(void *ctx, const struct msg_events_reply *reply)
+{
+    struct events *events = ctx;
+    struct own_scan *scan = &events->groups.checking;
+    scan->runs = false;
+    const struct group *group = own_scan_group(events, scan);
+    const struct pending *event = group != NULL ? group_find_pending(group, scan->from) : NULL;
+    if (reply != NULL && event != NULL && event->holding.holder == HOLDER_PARKED &&
+        is_deleted(events, reply))
+        acknowledge(events, group, event);
+}
+
+/* Also by a deletion that isn't committed yet: the acknowledgement follows it in the log. */
+static bool is_deleted(struct events *events, const struct msg_events_reply *reply)
+{
+    const struct group_place place = events->groups.checking.from;
+    struct span list = reply->events;
+    struct rec_stored_event record;
+    if (rec_next_stored_event(&list, &record) != ERR_OK)
+        return reply->next > place.number;
+    const struct uuid key = stream_name_key(&record.partition_key, record.stream);
+    struct stream_ends ends;
+    return deletions_will_take(events->deletions, place.partition, record.stream, record.version) ||
+           (versions_ends(events, place.partition, &key, record.stream, &ends) == ERR_OK &&
+            record.version < ends.first);
+}
+
+static void acknowledge(struct events *events, const struct group *group,
+                        const struct pending *event)
+{
+    struct group_requests *requests = &events->groups;
+    const struct group_place place = requests->checking.from;
+    const uint64_t now_ns = events->env->ops->now_ns(events->env);
+    struct changes done = {0};
+    changes_add(&done,
+                &(struct change){.kind = CHANGE_DONE, .group = group->number, .place = place});
+    if (groups_may_decide(events) && joint_add(events, buf_span(&done.bytes)) == ERR_OK) {
+        ledger_on_decided(requests->ledger, buf_span(&done.bytes), now_ns);
+        joint_write(events);
+    } else {
+        chains_on_deletion(&requests->ledger->newest, place.partition, event->tag);
+        requests->check_at_ns = now_ns + RETRY_NS;
+    }
+    buf_release(&done.bytes);
+}

@@ -1,0 +1,272 @@
+/* Chains and leases in hash tables, and which events of a part are no longer quiet. */
+#include "bucketd/core/groups/chains.h"
+
+#include <stdlib.h>
+
+#include "bucketd/core/groups/tags.h"
+#include "common/assert.h"
+#include "common/limits.h"
+
+_Static_assert(GROUPS_MAX <= 1U << 16 && PARTITION_COUNT_MAX <= 1U << 16, "see key_of");
+
+/* The events that consumers hold with one token. */
+struct lease {
+    struct hash_entry entry;
+    uint64_t renewed_ns;
+    uint32_t count;
+};
+
+static struct chain *chain_new(struct groups *groups, struct group *group, struct part *part,
+                               uint32_t tag);
+static void chain_free(struct groups *groups, struct chain *chain);
+static void review(struct groups *groups, struct group *group, struct part *part,
+                   struct pending *event, const struct pending *earlier);
+static void suspect(struct groups *groups, struct chain *chain);
+static struct lease *find_lease(const struct groups *groups, const struct group *group,
+                                uint32_t token);
+static void join_lease(struct groups *groups, const struct group *group, struct holding holding);
+static void leave_lease(struct groups *groups, const struct group *group, struct holding holding);
+
+static uint64_t key_of(uint32_t group, uint32_t partition, uint32_t word)
+{
+    return (uint64_t)group << 48 | (uint64_t)partition << 32 | word;
+}
+
+static bool is_linked(const struct group *group, uint32_t tag)
+{
+    return group_is_ordered(group) && tag != 0;
+}
+
+static bool starts_parked(const struct chain *chain)
+{
+    const struct pending *first = part_find(chain->part, chain->first);
+    return first != NULL && first->holding.holder == HOLDER_PARKED;
+}
+
+void chains_begin(struct groups *groups, uint64_t seed)
+{
+    groups->is_indexed = true;
+    groups->chains_by_tag.seed = groups->chains_by_group.seed = groups->leases.seed = seed;
+    TAILQ_INIT(&groups->suspects);
+}
+
+struct chain *chains_first(const struct groups *groups, uint32_t partition, uint32_t tag)
+{
+    return (struct chain *)hash_index_first(&groups->chains_by_tag, key_of(0, partition, tag));
+}
+
+struct chain *chains_next(const struct chain *chain)
+{
+    return (struct chain *)hash_index_next(&chain->by_tag);
+}
+
+const struct pending *chain_next_event(const struct chain *chain, const struct pending *event)
+{
+    const struct part *part = chain->part;
+    if (group_is_ordered(chain->group))
+        return part_find(part, event != NULL ? event->later : chain->first);
+    const size_t i = event != NULL ? (size_t)(event - part->events) + 1 : 0;
+    return i < part->count ? &part->events[i] : NULL;
+}
+
+struct chain *chains_find(const struct groups *groups, const struct group *group,
+                          uint32_t partition, uint32_t tag)
+{
+    char *entry =
+        (char *)hash_index_first(&groups->chains_by_group, key_of(group->number, partition, tag));
+    return entry != NULL ? (struct chain *)(entry - offsetof(struct chain, by_group)) : NULL;
+}
+
+void chains_on_deletion(struct groups *groups, uint32_t partition, uint32_t tag)
+{
+    for (struct chain *at = chains_first(groups, partition, tag); at != NULL;
+         at = chains_next(at)) {
+        if (starts_parked(at))
+            suspect(groups, at);
+    }
+}
+
+const struct chain *chains_take_suspect(struct groups *groups)
+{
+    struct chain *chain;
+    while ((chain = TAILQ_FIRST(&groups->suspects)) != NULL) {
+        TAILQ_REMOVE(&groups->suspects, chain, suspects);
+        chain->is_suspect = false;
+        if (starts_parked(chain))
+            break;
+    }
+    return chain;
+}
+
+uint64_t leases_since_ns(const struct groups *groups, const struct group *group,
+                         const struct pending *event)
+{
+    if (event->holding.holder < HOLDER_FIRST)
+        return event->since_ns;
+    return max_u64(event->since_ns, find_lease(groups, group, event->holding.token)->renewed_ns);
+}
+
+bool leases_have(const struct groups *groups, const struct group *group, uint32_t token)
+{
+    return find_lease(groups, group, token) != NULL;
+}
+
+void leases_renew(const struct groups *groups, const struct group *group, uint32_t token,
+                  uint64_t now_ns)
+{
+    find_lease(groups, group, token)->renewed_ns = now_ns;
+}
+
+/* --- changes --- */
+
+void chains_on_created(struct groups *groups, struct group *group)
+{
+    if (groups->is_indexed && !group_is_ordered(group))
+        (void)chain_new(groups, group, group->parts, tag_of(&group->key.partition_key));
+}
+
+void chains_on_destroyed(struct groups *groups, struct group *group)
+{
+    if (groups->is_indexed && !group_is_ordered(group))
+        chain_free(groups, chains_find(groups, group, group->parts->partition,
+                                       tag_of(&group->key.partition_key)));
+}
+
+void chains_add(struct groups *groups, struct group *group, struct part *part,
+                struct pending *event)
+{
+    struct pending *earlier = NULL;
+    if (!groups->is_indexed)
+        return;
+    join_lease(groups, group, event->holding);
+    if (is_linked(group, event->tag)) {
+        struct chain *chain = chains_find(groups, group, part->partition, event->tag);
+        if (chain == NULL)
+            chain = chain_new(groups, group, part, event->tag);
+        struct pending *later = NULL;
+        for (earlier = part_find(part, chain->last);
+             earlier != NULL && earlier->number > event->number;
+             earlier = part_find(part, earlier->earlier))
+            later = earlier;
+        event->earlier = earlier != NULL ? earlier->number : NO_PENDING;
+        event->later = later != NULL ? later->number : NO_PENDING;
+        *(earlier != NULL ? &earlier->later : &chain->first) = event->number;
+        *(later != NULL ? &later->earlier : &chain->last) = event->number;
+    }
+    review(groups, group, part, event, earlier);
+}
+
+void chains_remove(struct groups *groups, struct group *group, struct part *part,
+                   const struct pending *event)
+{
+    if (!groups->is_indexed)
+        return;
+    leave_lease(groups, group, event->holding);
+    if (!is_linked(group, event->tag))
+        return;
+    struct chain *chain = chains_find(groups, group, part->partition, event->tag);
+    struct pending *earlier = part_find(part, event->earlier);
+    struct pending *later = part_find(part, event->later);
+    *(earlier != NULL ? &earlier->later : &chain->first) = event->later;
+    *(later != NULL ? &later->earlier : &chain->last) = event->earlier;
+    if (later != NULL)
+        review(groups, group, part, later, earlier);
+    else if (earlier == NULL)
+        chain_free(groups, chain);
+}
+
+void chains_on_held(struct groups *groups, struct group *group, struct part *part,
+                    struct pending *event, struct holding before)
+{
+    if (!groups->is_indexed)
+        return;
+    join_lease(groups, group, event->holding);
+    leave_lease(groups, group, before);
+    review(groups, group, part, event, part_find(part, event->earlier));
+}
+
+static struct chain *chain_new(struct groups *groups, struct group *group, struct part *part,
+                               uint32_t tag)
+{
+    struct chain *chain = malloc(sizeof *chain);
+    ASSERT(chain != NULL);
+    *chain = (struct chain){.group = group, .part = part, .first = NO_PENDING, .last = NO_PENDING};
+    hash_index_add(&groups->chains_by_tag, &chain->by_tag, key_of(0, part->partition, tag));
+    hash_index_add(&groups->chains_by_group, &chain->by_group,
+                   key_of(group->number, part->partition, tag));
+    return chain;
+}
+
+static void chain_free(struct groups *groups, struct chain *chain)
+{
+    if (chain->is_suspect)
+        TAILQ_REMOVE(&groups->suspects, chain, suspects);
+    hash_index_remove(&groups->chains_by_tag, &chain->by_tag);
+    hash_index_remove(&groups->chains_by_group, &chain->by_group);
+    free(chain);
+}
+
+static bool stalls(const struct pending *event)
+{
+    return event->is_stalled || event->holding.holder == HOLDER_PARKED ||
+           event->holding.deliveries == 0;
+}
+
+/* The event is new, or has another holding or another event before it. */
+static void review(struct groups *groups, struct group *group, struct part *part,
+                   struct pending *event, const struct pending *earlier)
+{
+    const uint32_t holder = event->holding.holder;
+    if (earlier == NULL && holder == HOLDER_NOBODY)
+        part->quiet.below = min_u64(part->quiet.below, event->number);
+    else if (earlier == NULL && holder >= HOLDER_FIRST && event->number < part->quiet.below)
+        part->quiet.since_ns = min_u64(part->quiet.since_ns, leases_since_ns(groups, group, event));
+    else if (earlier == NULL && holder == HOLDER_PARKED && is_linked(group, event->tag))
+        suspect(groups, chains_find(groups, group, part->partition, event->tag));
+    event->is_stalled = earlier != NULL && stalls(earlier);
+    for (struct pending *later = part_find(part, event->later);
+         later != NULL && later->is_stalled != stalls(event);
+         later = part_find(part, later->later)) {
+        later->is_stalled = stalls(event);
+        event = later;
+    }
+}
+
+static void suspect(struct groups *groups, struct chain *chain)
+{
+    if (!chain->is_suspect)
+        TAILQ_INSERT_TAIL(&groups->suspects, chain, suspects);
+    chain->is_suspect = true;
+}
+
+/* --- leases --- */
+
+static struct lease *find_lease(const struct groups *groups, const struct group *group,
+                                uint32_t token)
+{
+    return (struct lease *)hash_index_first(&groups->leases, key_of(group->number, 0, token));
+}
+
+static void join_lease(struct groups *groups, const struct group *group, struct holding holding)
+{
+    if (holding.holder < HOLDER_FIRST)
+        return;
+    struct lease *lease = find_lease(groups, group, holding.token);
+    if (lease == NULL) {
+        lease = calloc(1, sizeof *lease);
+        ASSERT(lease != NULL);
+        hash_index_add(&groups->leases, &lease->entry, key_of(group->number, 0, holding.token));
+    }
+    lease->count++;
+}
+
+static void leave_lease(struct groups *groups, const struct group *group, struct holding holding)
+{
+    if (holding.holder < HOLDER_FIRST)
+        return;
+    struct lease *lease = find_lease(groups, group, holding.token);
+    if (--lease->count > 0)
+        return;
+    hash_index_remove(&groups->leases, &lease->entry);
+    free(lease);
+}

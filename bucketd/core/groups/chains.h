@@ -1,0 +1,58 @@
+/* The leader's indexes over pending events, so that a request looks only at those that it is about.
+ * They follow from the groups, and are in no log. state.c keeps them up to date. */
+#pragma once
+
+#include "bucketd/core/groups/types.h"
+
+/* The pending events of an ordered group that have one tag, linked by their numbers. The group of a
+ * stream has one chain without events, by which deletions find it. */
+struct chain {
+    struct hash_entry by_tag; /* among those of all groups; it is the first member */
+    struct hash_entry by_group;
+    struct group *group;
+    struct part *part;
+    uint64_t first, last;
+    bool is_suspect; /* its first event was parked, and may be deleted by now */
+    TAILQ_ENTRY(chain) suspects;
+};
+
+/* Before there is a group. */
+void chains_begin(struct groups *groups, uint64_t seed);
+
+/* The chains of all groups in which events with this partition key are pending, and the groups of
+ * its streams. NULL: there is no further one. */
+struct chain *chains_first(const struct groups *groups, uint32_t partition, uint32_t tag);
+struct chain *chains_next(const struct chain *chain);
+/* The pending event behind this one; behind NULL, the first one. NULL: there is no further one. */
+const struct pending *chain_next_event(const struct chain *chain, const struct pending *event);
+/* That of one ordered group. NULL: no event with this tag is pending there. */
+struct chain *chains_find(const struct groups *groups, const struct group *group,
+                          uint32_t partition, uint32_t tag);
+
+/* Events with this partition key were trimmed or erased. */
+void chains_on_deletion(struct groups *groups, uint32_t partition, uint32_t tag);
+/* Takes a chain whose first event is parked, and may be deleted. NULL: there is none. */
+const struct chain *chains_take_suspect(struct groups *groups);
+
+/* When an event's lease began. */
+uint64_t leases_since_ns(const struct groups *groups, const struct group *group,
+                         const struct pending *event);
+/* Some consumer holds events that it got with this token. */
+bool leases_have(const struct groups *groups, const struct group *group, uint32_t token);
+/* The lease of all those events begins anew. */
+void leases_renew(const struct groups *groups, const struct group *group, uint32_t token,
+                  uint64_t now_ns);
+
+/* --- for state.c: they do nothing unless groups->is_indexed --- */
+void chains_on_created(struct groups *groups, struct group *group);
+/* It has no pending event any more. */
+void chains_on_destroyed(struct groups *groups, struct group *group);
+/* The event is in its part, with its number, tag and holding. */
+void chains_add(struct groups *groups, struct group *group, struct part *part,
+                struct pending *event);
+/* The event is still in its part. */
+void chains_remove(struct groups *groups, struct group *group, struct part *part,
+                   const struct pending *event);
+/* The event has another holding. */
+void chains_on_held(struct groups *groups, struct group *group, struct part *part,
+                    struct pending *event, struct holding before);

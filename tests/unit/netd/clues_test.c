@@ -1,0 +1,118 @@
+/* The index over filters never keeps an event from a filter that it passes, and spares the others.
+ */
+#include "netd/subscriptions/clues.h"
+
+#include <stdio.h>
+
+#include "tests/sim/prng.h"
+#include "tests/unit/run.h"
+
+#define FILTERS 40U
+#define EVENTS  70U
+
+struct indexed {
+    struct filter *filter;
+    struct clue_set set;
+};
+
+static void add_word(struct buf *list, bool is_name, const char *text)
+{
+    rec_pack_filter_word(list,
+                         &(struct rec_filter_word){.is_name = is_name, .text = span_str(text)});
+}
+
+static void enter(struct clues *clues, struct indexed *indexed, struct buf *list)
+{
+    ck_assert_int_eq(filter_new(buf_span(list), &indexed->filter), ERR_OK);
+    buf_release(list);
+    clues_add(clues, &indexed->set, indexed->filter);
+}
+
+static void leave_all(struct clues *clues, struct indexed *all)
+{
+    for (uint32_t i = 0; i < FILTERS; i++) {
+        clues_remove(clues, &all[i].set);
+        filter_free(all[i].filter);
+    }
+    ck_assert(clues->sets == 0 && clues->index.count == 0 && clues->index.cells == NULL);
+}
+
+static const char *invent(struct prng *prng, const char *alphabet, uint64_t len_max, char *text)
+{
+    const uint64_t len = prng_range(prng, 1, len_max);
+    for (uint64_t i = 0; i < len; i++)
+        text[i] = alphabet[prng_below(prng, strlen(alphabet))];
+    text[len] = '\0';
+    return text;
+}
+
+START_TEST(what_passes_is_allowed)
+{
+    struct prng prng = {(uint64_t)_i};
+    struct clues clues = {0};
+    struct indexed all[FILTERS];
+    char text[8], streams[EVENTS][8], names[EVENTS][8];
+    for (uint32_t i = 0; i < FILTERS; i++) {
+        struct buf list = {0};
+        for (uint64_t left = prng_below(&prng, 4); left > 0; left--)
+            add_word(&list, false, invent(&prng, "aaabbb***?[]\\", 5, text));
+        if (list.len == 0 || prng_below(&prng, 2) == 0)
+            add_word(&list, true, invent(&prng, "ab", 2, text));
+        enter(&clues, &all[i], &list);
+    }
+    uint32_t passed = 0;
+    for (uint32_t batch = 0; batch < 20; batch++) {
+        const uint64_t count = prng_range(&prng, 1, EVENTS);
+        clues_begin(&clues);
+        for (uint64_t k = 0; k < count; k++)
+            clues_look(&clues, k, span_str(invent(&prng, "aaabbb*[\\", 5, streams[k])),
+                       span_str(invent(&prng, "ab", 2, names[k])));
+        for (uint64_t n = 0; n < count * FILTERS; n++) {
+            const struct indexed *one = &all[n % FILTERS];
+            const uint64_t k = n / FILTERS;
+            if (!filter_passes(one->filter, span_str(streams[k]), span_str(names[k])))
+                continue;
+            passed++;
+            if (!clues_allow(&clues, &one->set, k))
+                ck_abort_msg("%s %s", streams[k], names[k]);
+        }
+    }
+    ck_assert(passed > 0 && clues.is_used);
+    leave_all(&clues, all);
+}
+END_TEST
+
+START_TEST(only_the_filter_that_is_meant_is_tried)
+{
+    static const char *const forms[][2] = {
+        {"cart-", "-*"}, {"*-", "-x"}, {"?a*t-", "-[xy]"}, {"cart\\-", "-x"}};
+    struct clues clues = {0};
+    struct indexed all[FILTERS];
+    for (uint32_t i = 0; i < FILTERS; i++) {
+        struct buf list = {0};
+        for (uint32_t k = 0; k < 100; k++) {
+            char pattern[32];
+            snprintf(pattern, sizeof pattern, "%s%05u%s", forms[_i][0], 100 * i + k, forms[_i][1]);
+            add_word(&list, false, pattern);
+        }
+        enter(&clues, &all[i], &list);
+    }
+    clues_begin(&clues);
+    clues_look(&clues, 0, span_str("cart-00742-x"), span_str("Paid"));
+    clues_look(&clues, 1, span_str("order-1"), span_str("Paid"));
+    for (uint32_t i = 0; i < FILTERS; i++)
+        ck_assert(clues_allow(&clues, &all[i].set, 0) == (i == 7) &&
+                  !clues_allow(&clues, &all[i].set, 1));
+    clues_begin(&clues);
+    ck_assert(!clues_allow(&clues, &all[7].set, 0));
+    leave_all(&clues, all);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("clues");
+    tcase_add_loop_test(tcase, what_passes_is_allowed, 0, 20);
+    tcase_add_loop_test(tcase, only_the_filter_that_is_meant_is_tried, 0, 4);
+    return run_case(tcase);
+}
