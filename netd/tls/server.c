@@ -185,7 +185,10 @@ ssize_t tls_write(SSL *tls, const void *from, size_t len)
     }
     ERR_clear_error();
     int result = SSL_write_ex(tls, from, len, &sent);
-    if (begin_backlog(tls, result) && (result = SSL_write_ex(tls, from, len, &sent)) == 1) {
+    bool is_full = begin_backlog(tls, result);
+    if (is_full)
+        result = SSL_write_ex(tls, from, len, &sent);
+    if (is_full && result == 1) {
         set_owed(tls, sent);
         errno = EAGAIN;
         return -1;
