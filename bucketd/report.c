@@ -11,6 +11,7 @@ static void report_groups(struct bucket *bucket, struct buf *out)
 {
     struct buf records = {0};
     struct rec_group_info info;
+    uint64_t full = 0;
     bucket_get_groups(bucket, GROUP_FIGURES_MAX, &records);
     for (struct span list = buf_span(&records); rec_next_group_info(&list, &info) == ERR_OK;) {
         buf_printf(out, "group ");
@@ -19,7 +20,9 @@ static void report_groups(struct bucket *bucket, struct buf *out)
         group_print_word(out, info.group);
         buf_printf(out, " %lu %lu %lu %lu %lu\n", info.lag, info.pending, info.parked,
                    info.oldest_ms * 1000, info.acknowledged);
+        full += info.full;
     }
+    buf_printf(out, "groups_full %lu\n", full);
     buf_release(&records);
 }
 

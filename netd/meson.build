@@ -18,7 +18,7 @@ netd_core_lib = static_library('netd_core',
   'resp/entry.c', 'resp/events.c',
   'routing/gather.c', 'routing/replicas.c', 'routing/route.c', 'routing/router.c', 'routing/shelves.c',
   'routing/slots.c',
-  'subscriptions/hub.c', 'subscriptions/subscription.c', 'subscriptions/wait.c',
+  'subscriptions/clues.c', 'subscriptions/hub.c', 'subscriptions/subscription.c', 'subscriptions/wait.c',
   'users/acts.c', 'users/redis_names.c', 'users/refusals.c', 'users/twins.c', 'users/user.c', 'users/users.c',
   include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],
   link_with: [resp_lib, proto_lib, common_lib])

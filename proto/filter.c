@@ -8,10 +8,12 @@
 #include "common/assert.h"
 #include "common/glob.h"
 #include "common/limits.h"
+#include "proto/deletion.h"
 
 static enum err count_words(struct span list, struct filter *counts);
 static struct filter_prefix prefix_of(struct span pattern);
 static void sort_prefixes(struct filter *filter);
+static bool hides_deletion(const struct filter *filter, struct span stream, struct span name);
 static bool matches(const struct filter *filter, struct span stream);
 
 static bool begins_with(struct span text, struct span prefix)
@@ -24,6 +26,12 @@ static bool is_star(struct span pattern)
     return pattern.len == 1 && pattern.ptr[0] == '*';
 }
 
+static size_t size_of(const struct filter *counts, struct span list)
+{
+    return sizeof *counts + counts->name_count * sizeof(struct span) +
+           counts->pattern_count * sizeof(struct filter_prefix) + list.len;
+}
+
 enum err filter_new(struct span list, struct filter **ret_filter)
 {
     struct filter counts = {0};
@@ -33,9 +41,7 @@ enum err filter_new(struct span list, struct filter **ret_filter)
     *ret_filter = NULL;
     if (list.len == 0)
         return ERR_OK;
-    const size_t names_size = counts.name_count * sizeof(struct span);
-    const size_t prefixes_size = counts.pattern_count * sizeof(struct filter_prefix);
-    struct filter *filter = malloc(sizeof *filter + names_size + prefixes_size + list.len);
+    struct filter *filter = malloc(size_of(&counts, list));
     ASSERT(filter != NULL);
     *filter = counts;
     filter->prefixes = (struct filter_prefix *)(filter->names + counts.name_count);
@@ -107,13 +113,40 @@ void filter_free(struct filter *filter)
     free(filter);
 }
 
+size_t filter_bytes(const struct filter *filter)
+{
+    return filter != NULL ? size_of(filter, filter->packed) : 0;
+}
+
 bool filter_passes(const struct filter *filter, struct span stream, struct span name)
+{
+    return filter_fits(filter, stream, name) && !hides_deletion(filter, stream, name);
+}
+
+bool filter_fits(const struct filter *filter, struct span stream, struct span name)
 {
     const struct span *names = filter_names(filter);
     bool named = filter->name_count == 0;
     for (uint32_t i = 0; i < filter->name_count && !named; i++)
         named = span_equal(names[i], name);
     return named && (filter->pattern_count == 0 || matches(filter, stream));
+}
+
+/* A pattern names the deletion log only if it begins with its `$`. */
+static bool hides_deletion(const struct filter *filter, struct span stream, struct span name)
+{
+    if (filter->name_count == 0 || !span_equal(stream, span_str(DELETIONS_STREAM)))
+        return false;
+    for (uint32_t i = 0; i < filter->pattern_count; i++) {
+        const struct filter_prefix *pattern = &filter->prefixes[i];
+        const size_t len = pattern->text.len;
+        if (len > 0 && begins_with(stream, pattern->text) &&
+            glob_match(pattern->rest, span_of(stream.ptr + len, stream.len - len)))
+            return false;
+    }
+    return span_equal(name, span_str(DELETION_NAME_ERASED)) ||
+           span_equal(name, span_str(DELETION_NAME_DELETED)) ||
+           span_equal(name, span_str(DELETION_NAME_TRIMMED));
 }
 
 /* Each prefix of the name sorts before it, and the last text that does so begins with them all. */

@@ -1,6 +1,7 @@
 /* Which events somebody wants: those of streams whose name matches one of the patterns
  * (common/glob.h), and that have one of the names. Without patterns it is any stream, without names
- * any event. Pure.
+ * any event. Clients use the names of the events of `$deletions` for their own, too: so a filter
+ * with names wants those only if one of its patterns names that stream. Pure.
  *
  * It travels as a list of filter_word records; an empty list wants all events, and is no filter. */
 #pragma once
@@ -27,8 +28,12 @@ struct filter {
 enum err filter_new(struct span list, struct filter **ret_filter) MUST_CHECK;
 /* NULL: nothing. */
 void filter_free(struct filter *filter);
+/* The memory that it takes; NULL: 0. */
+size_t filter_bytes(const struct filter *filter);
 
 bool filter_passes(const struct filter *filter, struct span stream, struct span name);
+/* The same without the rule about `$deletions`, as replicas of older versions judge. */
+bool filter_fits(const struct filter *filter, struct span stream, struct span name);
 /* What filter_passes takes for this stream, in about nanoseconds. Patterns that are made to take
  * long may take eight times as much, others take less. */
 uint64_t filter_cost(const struct filter *filter, struct span stream);

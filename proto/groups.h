@@ -39,7 +39,8 @@ enum group_outcome {
     GROUP_NO_GROUP,
     GROUP_TOO_MANY,    /* groups in the bucket, or else consumers */
     GROUP_FULL,        /* READ: each part has `count` pending events, and gives no new ones */
-    GROUP_BUCKET_FULL, /* READ: the same, because all groups together have too many */
+    GROUP_BUCKET_FULL, /* READ: the same, because all groups together have too many. count 0: it has
+                        * events to give, and others have used up the reserve, too */
 };
 
 #define GROUP_AT_END UINT64_MAX

@@ -167,6 +167,7 @@ static void init_groups(struct bucket *bucket)
     const struct bucket_config *config = &bucket->config;
     struct group_requests *groups = &bucket->events.groups;
     ledger_init(&bucket->ledger, bucket->env, bucket->wal, config->may_have_groups);
+    bucket->ledger.hash_seed = bucket->hash_seed;
     groups->ledger = &bucket->ledger;
     groups->settings = (struct group_settings){.lease_ns = config->lease_ns,
                                                .deliveries_max = config->deliveries_max,
@@ -420,6 +421,8 @@ uint64_t bucket_turn(struct bucket *bucket)
         naming_turn(&bucket->segments);
     if (bucket->events.searches != NULL && !bucket->stopping)
         next = min_u64(next, search_turn(&bucket->events));
+    if (bucket->ledger.has_newest && !bucket->stopping)
+        next = min_u64(next, groups_turn(&bucket->events));
     if (wal_pending(bucket->wal)) {
         uint64_t now = env->ops->now_ns(env);
         stats_on_pending(bucket, now);

@@ -93,7 +93,7 @@ bool args_epsub(struct args *args, uint32_t partition_count, struct subscribe_ar
             struct args entry = {.at = &tail.map[m], .left = 1, .error = args->error};
             ok = args_unexpected(&entry, "partition id=sequence");
         } else if (partition < partition_count) {
-            starts[partition] = (struct start_args){.position = position};
+            starts[partition] = (struct start_args){.position = position, .is_checkpoint = true};
         }
     }
     if (ok) {

@@ -6,13 +6,33 @@
 #include "common/assert.h"
 #include "netd/subscriptions/wait.h"
 
+/* A read that takes no more than this may always block: a connection costs as much. */
+#define SMALL_BYTES (16u << 10)
+
+static bool may_block(const struct request *request);
 static void begin(struct request *request, void (*expired)(struct request *request));
 static struct wait_source source_of(const struct lookup *lookup);
 static void woken(void *ctx);
 
+static uint64_t bytes_of(const struct request *request)
+{
+    return request->lookup_count * sizeof(struct lookup) + filter_bytes(request->filter);
+}
+
 void block_wait(struct request *request, void (*again)(struct request *request),
                 void (*expired)(struct request *request))
 {
+    if (request->wait == NULL && !may_block(request)) {
+        struct buf text = {0};
+        buf_printf(&text,
+                   "the subscriptions and blocked reads of a node may use %u MiB in all: block on "
+                   "fewer keys, use a smaller filter, or connect to another node",
+                   HUBS_MIB_MAX);
+        request->cancel(request);
+        request_fail(request, "MAXSIZE", buf_span(&text));
+        buf_release(&text);
+        return;
+    }
     request->again = again;
     if (request->wait == NULL)
         begin(request, expired);
@@ -23,6 +43,12 @@ void block_wait(struct request *request, void (*again)(struct request *request),
         woken(request);
 }
 
+static bool may_block(const struct request *request)
+{
+    const uint64_t bytes = bytes_of(request) + wait_bytes(request->lookup_count);
+    return bytes <= SMALL_BYTES || hubs_have_room(request->services->hubs, bytes);
+}
+
 static void begin(struct request *request, void (*expired)(struct request *request))
 {
     struct wait_source *sources = calloc(request->lookup_count, sizeof *sources);
@@ -31,6 +57,7 @@ static void begin(struct request *request, void (*expired)(struct request *reque
         sources[i] = source_of(&request->lookups[i]);
     request->wait =
         wait_new(request->services->hubs, sources, request->lookup_count, woken, request);
+    wait_charge(request->wait, bytes_of(request));
     free(sources);
     block_enter(request, expired);
 }

@@ -41,6 +41,7 @@ struct group_reading {
     /* The buckets of the source at hand. */
     struct buf drained; /* bool for each: it has nothing more, or has failed */
     uint32_t turn, asked, left, full;
+    bool is_starved; /* one has events, and no room for them because of other groups */
 
     uint32_t source_count;
     struct source sources[];
@@ -183,6 +184,7 @@ static void read_source(struct group_work *work)
     buf_append_zeros(&reading->drained, count * sizeof(bool));
     reading->left = count;
     reading->asked = reading->full = 0;
+    reading->is_starved = false;
     uint32_t random = load_u32(services_random(work->request->services, sizeof random));
     reading->turn = waiter_first_bucket(&source->waiter, random) % count;
     ask_next_bucket(work);
@@ -196,7 +198,10 @@ static void ask_next_bucket(struct group_work *work)
     struct services *services = request->services;
     uint32_t first, count = group_buckets(work, &first);
     if (reading->left == 0 || (reading->asked >= count && is_over(request))) {
-        end_source(work, false);
+        if (reading->is_starved)
+            refuse(work, &(struct msg_group_reply){.outcome = GROUP_BUCKET_FULL});
+        else
+            end_source(work, false);
         return;
     }
     while (BUF_ITEMS(bool, &reading->drained)[reading->turn])
@@ -240,6 +245,7 @@ static void on_answer(struct call *call, const struct msg *reply)
     bool full = said != NULL && said->outcome >= GROUP_FULL;
     uint32_t count = (uint32_t)BUF_COUNT(bool, &reading->drained);
     reading->full += full;
+    reading->is_starved |= full && said->count == 0;
     if (said == NULL) {
         on_failure(work, reply);
     } else if (said->outcome != GROUP_DONE && (!full || reading->full == count)) {
@@ -330,6 +336,7 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     } else if (reply->outcome == GROUP_BUCKET_FULL) {
         buf_printf(text, "the groups of a bucket have %u unacknowledged events: XACK them",
                    GROUP_PENDING_MAX);
+        buf_printf(text, "; INFO groups shows which groups have them");
     } else if (work->reading->slept && reply->outcome != GROUP_TOO_MANY) {
         buf_printf(text, "the consumer group this client was blocked on no longer exists");
     }

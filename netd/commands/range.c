@@ -158,7 +158,7 @@ static bool refuse_unfiltered(struct request *request, struct span events)
     struct rec_stored_event event;
     bool filtered = true;
     while (filtered && rec_next_stored_event(&events, &event) == ERR_OK)
-        filtered = filter_passes(request->filter, event.stream, event.name);
+        filtered = filter_fits(request->filter, event.stream, event.name);
     if (filtered)
         return false;
     lookups_cancel(request);

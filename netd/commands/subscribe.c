@@ -10,6 +10,9 @@
 static enum handled subscribe(struct client *client, struct request *request, struct args *args,
                               const struct subscribe_args *parsed);
 static bool has_room(const struct client *client, uint32_t sources, struct buf *error);
+static bool node_has_room(const struct hubs *hubs, const struct subscribe_args *parsed,
+                          struct buf *error);
+static void print_ahead(const struct subscription *subscription, struct buf *out);
 static void answer(struct request *request, struct subscription *subscription);
 static void on_sent(struct request *request);
 static void on_cancel(struct request *request);
@@ -76,15 +79,34 @@ void subscribe_created(void *ctx, struct subscription *subscription, enum err er
     }
     request->subscription = NULL;
     subscription->request = NULL;
+    struct buf text = {0};
+    if (err == ERR_INVALID)
+        print_ahead(subscription, &text);
+    else
+        buf_printf(&text, "%s", err_text(err));
     client_end_subscription(subscription->owner, subscription);
-    request_fail(request, err_code(err), span_str(err_text(err)));
+    request_fail(request, err_code(err), buf_span(&text));
+    buf_release(&text);
+}
+
+static void print_ahead(const struct subscription *subscription, struct buf *out)
+{
+    const uint32_t partition = subscription->ahead.partition;
+    buf_printf(out, "FROM MAP %u=%lu is beyond the end of partition %u, ", partition,
+               subscription->ahead.position, partition);
+    if (subscription->ahead.end > 0)
+        buf_printf(out, "whose last sequence is %lu", subscription->ahead.end - 1);
+    else
+        buf_printf(out, "which has no events");
+    buf_printf(out, ": after a restore, rebuild the subscriber's state or reset its checkpoint");
 }
 
 static enum handled subscribe(struct client *client, struct request *request, struct args *args,
                               const struct subscribe_args *parsed)
 {
     struct services *services = request->services;
-    if (!has_room(client, parsed->count, args->error))
+    if (!has_room(client, parsed->count, args->error) ||
+        !node_has_room(services->hubs, parsed, args->error))
         return HANDLED_TOO_BIG;
     if (parsed->filter.len > 0 &&
         !formats_are_known(&services->formats, DATA_FORMAT_FILTERS, &services->error)) {
@@ -121,6 +143,18 @@ static bool has_room(const struct client *client, uint32_t sources, struct buf *
         "a connection may have %u subscriptions to %u streams and partitions in all: end one "
         "with EUNSUB, or open another connection",
         SUBSCRIPTIONS_MAX, SOURCES_MAX);
+    return false;
+}
+
+static bool node_has_room(const struct hubs *hubs, const struct subscribe_args *parsed,
+                          struct buf *error)
+{
+    if (hubs_have_room(hubs, subscription_bytes(parsed)))
+        return true;
+    buf_printf(error,
+               "the subscriptions and blocked reads of a node may use %u MiB in all: end some "
+               "with EUNSUB, use smaller filters, or connect to another node",
+               HUBS_MIB_MAX);
     return false;
 }
 

@@ -49,6 +49,9 @@ void hubs_on_tail(struct hubs *hubs, const struct msg_tail *tail)
     /* hub.next must be set first: a source that can't take an event compares its position with it.
      * After a gap the sources read the missing events from history. */
     hub->next = hubs->events[count - 1].record.sequence + 1;
+    clues_begin(&hubs->clues);
+    for (uint64_t i = 0; i < count; i++)
+        clues_look(&hubs->clues, i, hubs->events[i].record.stream, hubs->events[i].record.name);
     for (struct follower *follower = hub->first, *next; follower != NULL; follower = next) {
         next = follower->next;
         follower->on_live(follower, hubs->events, count);
@@ -92,6 +95,11 @@ uint64_t hubs_pushed(const struct hubs *hubs)
 uint64_t hubs_subscriptions(const struct hubs *hubs)
 {
     return hubs->subscriptions;
+}
+
+bool hubs_have_room(const struct hubs *hubs, uint64_t bytes)
+{
+    return hubs->bytes + bytes <= (uint64_t)HUBS_MIB_MAX << 20;
 }
 
 void hub_attach(struct hub *hub, struct follower *follower)

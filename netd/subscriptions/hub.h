@@ -11,6 +11,9 @@
 
 #include "netd/routing/call.h"
 
+/* The memory of all subscriptions and blocked reads of a node, with their filters. */
+#define HUBS_MIB_MAX 256u
+
 struct hub;
 struct hubs;
 struct subscription;
@@ -22,8 +25,9 @@ struct tail_ops {
     void (*cancel)(void *ctx, struct call *call);
     void (*unfollow)(void *ctx, uint32_t partition);
     bool (*partition_is_down)(void *ctx, uint32_t partition);
-    /* All positions are known (ERR_OK), or won't be (ERR_DOWN): the command can be answered. The
-     * subscription stays silent until subscription_activate. */
+    /* All positions are known (ERR_OK), or won't be (ERR_DOWN), or a checkpoint is beyond its
+     * partition's end (ERR_INVALID): the command can be answered. The subscription stays silent
+     * until subscription_activate. */
     void (*created)(void *ctx, struct subscription *subscription, enum err err);
     /* Where the owner's pushes go; NULL: its buffer is full, subscription_resume is called when it
      * has room. */
@@ -45,3 +49,5 @@ void hubs_tick(struct hubs *hubs, uint64_t now_ms);
 /* Pushes sent since the start. */
 uint64_t hubs_pushed(const struct hubs *hubs);
 uint64_t hubs_subscriptions(const struct hubs *hubs);
+/* Subscriptions and waits may take so many bytes more. */
+bool hubs_have_room(const struct hubs *hubs, uint64_t bytes);

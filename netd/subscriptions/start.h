@@ -8,6 +8,7 @@
 /* Where a subscription's source starts. */
 struct start_args {
     bool latest;
+    bool is_checkpoint; /* named in EPSUB's MAP: it can't lie beyond the partition's end */
     uint64_t position;
 };
 

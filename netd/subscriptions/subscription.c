@@ -27,22 +27,27 @@ struct source {
     bool busy;    /* `call` is on its way */
     bool failed;  /* its last read failed; hubs_tick tries again */
     bool moved;   /* by events that the filter doesn't let through: `next` is to be told */
+    bool is_unchecked; /* it begins at a checkpoint that may be beyond the partition's end */
     bool is_stream;
     uint8_t stream_len;
     uint64_t next;           /* position of its next event: a version or a sequence */
     uint64_t complete_below; /* streams: events of lower sequences are delivered or unwanted */
     struct uuid key;
-    uint8_t stream[STREAM_ID_LEN_MAX];
+    const uint8_t *stream; /* behind the subscription's sources */
     struct call call;
 };
 
 static void on_followed(struct follower *follower);
 static void on_live(struct follower *follower, struct live_event *events, uint64_t count);
 static void on_retry(struct follower *follower);
+static size_t sources_bytes(const struct subscribe_args *args);
 static bool is_hopeless(const struct subscription *subscription, uint64_t now_ms);
+static bool give_up_checks(struct subscription *subscription);
+static void ask_end(struct source *source);
+static void on_end(struct call *call, const struct msg *reply);
 static uint64_t seen(const struct hub *hub);
 static void init_source(struct subscription *subscription, const struct subscribe_args *args,
-                        uint32_t i, uint32_t partition_count);
+                        uint32_t i, uint32_t partition_count, uint8_t **names);
 static void source_known(struct source *source);
 static void set_state(struct source *source, enum source_state state);
 static void ask_version(struct source *source);
@@ -60,6 +65,17 @@ static void fail_read(struct source *source, const struct msg *reply);
 static void leave_creating(struct subscription *subscription);
 static void submit(struct source *source);
 
+uint64_t subscription_bytes(const struct subscribe_args *args)
+{
+    struct filter *filter;
+    enum err err = filter_new(buf_span(&args->filter), &filter);
+    ASSERT(err == ERR_OK);
+    uint64_t bytes = sizeof(struct subscription) + sources_bytes(args) + filter_bytes(filter) +
+                     clues_bytes(filter);
+    filter_free(filter);
+    return bytes;
+}
+
 struct subscription *subscription_new(struct hubs *hubs, void *owner, const struct uuid *id,
                                       int proto, const struct subscribe_args *args,
                                       uint64_t window_default, uint32_t partition_count,
@@ -76,12 +92,16 @@ struct subscription *subscription_new(struct hubs *hubs, void *owner, const stru
     s->window = args->window != 0 ? args->window : window_default;
     s->deadline_ms = deadline_ms;
     s->source_count = s->waiting = args->count;
-    s->sources = calloc(args->count, sizeof *s->sources);
+    s->sources = calloc(1, sources_bytes(args));
     ASSERT(s->sources != NULL && args->count > 0);
     subscription_set_proto(s, proto);
     hubs->subscriptions++;
+    s->bytes = subscription_bytes(args);
+    hubs->bytes += s->bytes;
+    clues_add(&hubs->clues, &s->clues, s->filter);
+    uint8_t *names = (uint8_t *)(s->sources + args->count);
     for (uint32_t i = 0; i < args->count; i++)
-        init_source(s, args, i, partition_count);
+        init_source(s, args, i, partition_count, &names);
     if (s->waiting > 0) {
         s->creating = true;
         s->creating_next = hubs->creating;
@@ -101,6 +121,8 @@ void subscription_free(struct subscription *s)
         hub_detach(s->sources[i].hub, &s->sources[i].follower);
     }
     s->hubs->subscriptions--;
+    s->hubs->bytes -= s->bytes;
+    clues_remove(&s->hubs->clues, &s->clues);
     filter_free(s->filter);
     free(s->sources);
     free(s);
@@ -151,8 +173,16 @@ void subscriptions_tick(struct hubs *hubs, uint64_t now_ms)
         if (!is_hopeless(s, now_ms))
             continue;
         leave_creating(s);
-        hubs->ops.created(hubs->ops.ctx, s, ERR_DOWN);
+        hubs->ops.created(hubs->ops.ctx, s, give_up_checks(s) ? ERR_OK : ERR_DOWN);
     }
+}
+
+static size_t sources_bytes(const struct subscribe_args *args)
+{
+    size_t bytes = args->count * sizeof(struct source);
+    for (uint32_t i = 0; args->streams != NULL && i < args->count; i++)
+        bytes += args->streams[i].stream.len;
+    return bytes;
 }
 
 /* A subscription is given up after the time that any request may take, or when a bucket that it
@@ -168,6 +198,48 @@ static bool is_hopeless(const struct subscription *subscription, uint64_t now_ms
             return true;
     }
     return false;
+}
+
+/* Only a leader can tell that a checkpoint is beyond the end. Without one it is taken as it is.
+ * False: the subscription waits for more than that. */
+static bool give_up_checks(struct subscription *s)
+{
+    for (uint32_t i = 0; i < s->source_count; i++) {
+        struct source *source = &s->sources[i];
+        if (!source->is_unchecked || !source->busy)
+            continue;
+        s->hubs->ops.cancel(s->hubs->ops.ctx, &source->call);
+        source->busy = source->is_unchecked = source->waiting = false;
+        s->waiting--;
+    }
+    return s->waiting == 0;
+}
+
+/* The replica that is followed may lag behind the one from which the subscriber has its checkpoint.
+ */
+static void ask_end(struct source *source)
+{
+    source->call = (struct call){.done = on_end, .msg.tag = TAG_sequence_req};
+    source->call.msg.u.sequence_req =
+        (struct msg_sequence_req){.partition = source->hub->partition, .mode = READ_STRONG};
+    submit(source);
+}
+
+static void on_end(struct call *call, const struct msg *reply)
+{
+    struct source *source = (struct source *)((char *)call - offsetof(struct source, call));
+    struct subscription *s = source->subscription;
+    source->busy = source->is_unchecked = false;
+    if (reply->tag != TAG_number_reply || source->next <= reply->u.number_reply.watermark) {
+        source_known(source);
+        pump(s);
+        return;
+    }
+    s->ahead.partition = source->hub->partition;
+    s->ahead.position = source->next;
+    s->ahead.end = reply->u.number_reply.watermark;
+    leave_creating(s);
+    s->hubs->ops.created(s->hubs->ops.ctx, s, ERR_INVALID);
 }
 
 /* `follower` is a source's first member. */
@@ -196,6 +268,13 @@ static void on_followed(struct follower *follower)
             set_state(source, SOURCE_HISTORY);
         break;
     }
+    if (source->is_unchecked && source->busy)
+        return;
+    if (source->is_unchecked && source->next > hub->next) {
+        ask_end(source);
+        return;
+    }
+    source->is_unchecked = false;
     source_known(source);
     pump(source->subscription);
 }
@@ -203,6 +282,7 @@ static void on_followed(struct follower *follower)
 static void on_live(struct follower *follower, struct live_event *events, uint64_t count)
 {
     struct source *source = (struct source *)follower;
+    const struct subscription *s = source->subscription;
     if (source->state != SOURCE_LIVE)
         return;
     for (uint64_t i = 0; i < count; i++) {
@@ -210,7 +290,9 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
         if (!wants(source, event))
             continue;
         uint64_t position = source->is_stream ? event->version : event->sequence;
-        if (position != source->next || !take(source, &events[i])) {
+        if (position == source->next && !clues_allow(&s->hubs->clues, &s->clues, i)) {
+            source->moved = true;
+        } else if (position != source->next || !take(source, &events[i])) {
             set_state(source, SOURCE_HISTORY);
             pump(source->subscription);
             return;
@@ -255,7 +337,7 @@ static void tell_position(struct source *source)
 }
 
 static void init_source(struct subscription *s, const struct subscribe_args *args, uint32_t i,
-                        uint32_t partition_count)
+                        uint32_t partition_count, uint8_t **names)
 {
     struct source *source = &s->sources[i];
     source->subscription = s;
@@ -268,7 +350,8 @@ static void init_source(struct subscription *s, const struct subscribe_args *arg
         source->is_stream = true;
         source->key = from->key;
         source->stream_len = (uint8_t)from->stream.len;
-        memcpy(source->stream, from->stream.ptr, from->stream.len);
+        source->stream = memcpy(*names, from->stream.ptr, from->stream.len);
+        *names += from->stream.len;
         partition = uuid_hash(&from->key) % partition_count;
         start = from->start;
     } else {
@@ -277,6 +360,7 @@ static void init_source(struct subscription *s, const struct subscribe_args *arg
     }
     if (!start.latest) {
         source->next = start.position;
+        source->is_unchecked = start.is_checkpoint;
         set_state(source, SOURCE_HISTORY);
     }
     struct hub *hub = &s->hubs->hubs[partition];

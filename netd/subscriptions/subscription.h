@@ -2,13 +2,12 @@
  * client. Pure. */
 #pragma once
 
+#include "netd/subscriptions/clues.h"
 #include "netd/subscriptions/hub.h"
 #include "netd/subscriptions/start.h"
 
 /* History chunks one subscription asks for at once. */
 #define SUBSCRIPTION_READS_MAX 4u
-
-struct filter;
 
 struct subscription {
     struct subscription *next; /* of the same owner; the owner's list */
@@ -16,6 +15,10 @@ struct subscription {
     struct uuid id;
     int proto;     /* of its pushes, 2 or 3 */
     void *request; /* the command that waits for the creation */
+    struct {
+        uint32_t partition;
+        uint64_t position, end;
+    } ahead; /* why it was refused with ERR_INVALID */
     /* The rest is the state machine's own. */
     struct hubs *hubs;
     struct subscription *creating_prev, *creating_next;
@@ -23,6 +26,8 @@ struct subscription {
     bool creating, active;
     struct event_form form;
     struct filter *filter; /* NULL: all events */
+    struct clue_set clues; /* of the filter */
+    uint64_t bytes;        /* its memory */
     uint64_t window;
     uint64_t cursor;       /* of the next message */
     uint64_t acknowledged; /* messages below this cursor are */
@@ -36,6 +41,8 @@ struct subscription {
     struct source *sources;
 };
 
+/* The memory that one with these arguments takes. */
+uint64_t subscription_bytes(const struct subscribe_args *args);
 /* Starts it. Where its positions are known at once `waiting` is 0 and ops->created is not called;
  * else that comes later, never from within. Positions are taken from `args`, which may be released.
  */

@@ -3,6 +3,7 @@
 
 #include "common/limits.h"
 #include "common/stream_name.h"
+#include "netd/subscriptions/clues.h"
 #include "netd/subscriptions/hub.h"
 
 /* What hubs->rendered keeps between messages. */
@@ -56,8 +57,10 @@ struct hubs {
     struct tail_ops ops;
     uint32_t partition_count;
     uint64_t retry_at_ms;
+    uint64_t bytes; /* of subscriptions and waits */
     /* subscription.c's: */
     uint64_t pushed, subscriptions;
+    struct clues clues; /* of their filters */
     struct subscription *creating;
     struct buf rendered;
     struct live_event *events;

@@ -21,6 +21,8 @@ struct source {
 struct wait {
     void (*woken)(void *ctx);
     void *ctx;
+    struct hubs *hubs;
+    uint64_t bytes;
     bool asleep; /* `woken` is called for something new */
     uint32_t count;
     struct source sources[];
@@ -35,9 +37,10 @@ static void notice(struct source *source, uint64_t unseen);
 struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint32_t count,
                       void (*woken)(void *ctx), void *ctx)
 {
-    struct wait *wait = calloc(1, sizeof *wait + count * sizeof wait->sources[0]);
+    struct wait *wait = calloc(1, wait_bytes(count));
     ASSERT(wait != NULL);
-    *wait = (struct wait){.woken = woken, .ctx = ctx, .count = count};
+    *wait = (struct wait){.woken = woken, .ctx = ctx, .hubs = hubs, .count = count};
+    wait_charge(wait, wait_bytes(count));
     for (uint32_t i = 0; i < count; i++) {
         struct source *source = &wait->sources[i];
         const struct wait_source *from = &sources[i];
@@ -58,6 +61,17 @@ struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint
             on_followed(&source->follower);
     }
     return wait;
+}
+
+uint64_t wait_bytes(uint32_t count)
+{
+    return sizeof(struct wait) + count * sizeof(struct source);
+}
+
+void wait_charge(struct wait *wait, uint64_t bytes)
+{
+    wait->bytes += bytes;
+    wait->hubs->bytes += bytes;
 }
 
 bool wait_begin(struct wait *wait)
@@ -87,6 +101,7 @@ void wait_free(struct wait *wait)
 {
     for (uint32_t i = 0; i < wait->count; i++)
         hub_detach(wait->sources[i].hub, &wait->sources[i].follower);
+    wait->hubs->bytes -= wait->bytes;
     free(wait);
 }
 

@@ -23,6 +23,10 @@ struct wait_source {
  * within these functions. It must not free the wait. */
 struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint32_t count,
                       void (*woken)(void *ctx), void *ctx);
+/* The memory that one with so many sources takes. */
+uint64_t wait_bytes(uint32_t count);
+/* Its reader's memory counts among that of the hubs, too, until the wait is freed. */
+void wait_charge(struct wait *wait, uint64_t bytes);
 /* Waits, if there is nothing new. False: there may be, look at once. */
 bool wait_begin(struct wait *wait);
 /* The reader has looked again, at events of lower sequences than this. */

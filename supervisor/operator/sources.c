@@ -61,6 +61,7 @@ enum err sources_begin(struct sources *sources, struct resp_client *client, stru
         err = watch_ends(sources, client, why);
     }
     sources->unfinished = 0;
+    sources->common_start = sources->selection->by_partition && !start.from_end ? start.count : 0;
     for (uint32_t i = 0; err == ERR_OK && i < sources->count; i++) {
         struct source *source = &sources->list[i];
         source->next =
@@ -172,18 +173,31 @@ bool sources_move(struct sources *sources, struct source *source, uint64_t next)
     return true;
 }
 
+/* The server refuses a partition that is named with a position beyond its end. */
 uint32_t sources_add_map(const struct sources *sources, struct buf *command)
 {
     struct buf start = {0};
+    uint32_t named = 0;
     resp_command_add(command, span_str("FROM"));
     resp_command_add(command, span_str("MAP"));
     for (uint32_t i = 0; i < sources->count; i++) {
+        const struct source *source = &sources->list[i];
+        if (source->next == sources->common_start && source->next > source->end)
+            continue;
         start.len = 0;
-        buf_printf(&start, "%s=%lu", sources->list[i].text, start_of(sources, &sources->list[i]));
+        buf_printf(&start, "%s=%lu", source->text, start_of(sources, source));
         resp_command_add(command, buf_span(&start));
+        named++;
+    }
+    if (named < sources->count) {
+        start.len = 0;
+        buf_printf(&start, "%lu", sources->common_start);
+        resp_command_add(command, span_str("DEFAULT"));
+        resp_command_add(command, buf_span(&start));
+        named += 2;
     }
     buf_release(&start);
-    return 2 + sources->count;
+    return 2 + named;
 }
 
 /* The server knows a start for each name of a stream. Where two streams have one name, and only

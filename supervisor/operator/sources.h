@@ -25,6 +25,7 @@ struct sources {
     struct source *list;
     uint32_t count, unfinished; /* unfinished: those with `next` before `end` */
     char (*numbers)[12];        /* of partitions, as texts */
+    uint64_t common_start;      /* of all partitions; it may lie beyond the end of some */
     bool share_names;           /* only the partition keys of some streams differ */
 };
 

@@ -40,6 +40,7 @@ static const uint8_t spare[] = {TERM, LINK, RESTARTS, PID, LEADER, UPTIME, FSYNC
 static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *process, unsigned columns, struct buf *out);
+static void print_groups(const json_t *process, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -80,6 +81,8 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
         print_set_aside(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
         print_erasures(json_array_get(processes, i), columns, out);
+    for (size_t i = 0; i < json_array_size(processes); i++)
+        print_groups(json_array_get(processes, i), columns, out);
 }
 
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out)
@@ -114,6 +117,18 @@ static void print_erasures(const json_t *process, unsigned columns, struct buf *
         text_print(out, columns,
                    "! %s can't remove what was deleted: free enough disk space for one segment",
                    text_of(process, "name"));
+}
+
+static void print_groups(const json_t *process, unsigned columns, struct buf *out)
+{
+    const json_t *stats = json_object_get(process, "stats");
+    json_int_t count = json_integer_value(json_object_get(stats, "groups_full"));
+    if (count > 0)
+        text_print(out, columns,
+                   "note: %s: %lld consumer %s no new events, because too many are pending; see "
+                   "INFO groups",
+                   text_of(process, "name"), (long long)count,
+                   count == 1 ? "group delivers" : "groups deliver");
 }
 
 static void fill_ms(const json_t *us, char cell[TABLE_CELL_LEN])

@@ -32,6 +32,7 @@ static enum err check_group(struct events *events, const struct msg_append_req *
     struct group *group = groups_find(groups, acks->key, acks->group);
     if (group == NULL)
         return ERR_NOGROUP;
+    decision->groups = groups;
     decision->group = group;
     enum err err = rules_commit(decision, acks->places, &req->partition_key);
     if (err == ERR_OK)

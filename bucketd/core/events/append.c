@@ -448,8 +448,10 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
         ledger_on_decided(events->groups.ledger, acks, events->groups.decision.now_ns);
         ledger_on_written(events->groups.ledger, acks);
     }
-    if (scratch->deletes_or_trims)
+    if (scratch->deletes_or_trims) {
         read_back(events);
+        parked_on_stored(events, partition, &req->partition_key, scratch->events, count);
+    }
     struct index *index = segments_open_index(events->segments);
     for (uint32_t i = 0; i < count && !scratch->deletes_or_trims; i++) {
         index_add(index, &(struct index_event){
@@ -497,6 +499,7 @@ enum err append_own(struct events *events, uint32_t partition, const struct uuid
     event->version = found.first_version + found.count;
     (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
     read_back(events);
+    parked_on_stored(events, partition, key, event, 1);
     events->counts.stored++;
     return ERR_OK;
 }

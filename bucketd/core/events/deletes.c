@@ -157,17 +157,15 @@ static struct span acknowledge(struct events *events, uint32_t partition,
     decision->now_ns = events->env->ops->now_ns(events->env);
     const struct groups *groups = ledger_newest(events->groups.ledger, decision->now_ns);
     uint32_t looked = 0;
-    for (size_t i = 0; groups != NULL && i < groups_count(groups); i++) {
-        const struct group *group = decision->group = groups_at(groups, i);
-        const struct part *part = group_find_part(group, partition);
-        if (part == NULL || (!group_is_ordered(group) &&
-                             (!span_equal(group->key.name, deletion->stream) ||
-                              !uuid_equal(&group->key.partition_key, &deletion->partition_key))))
+    for (const struct chain *chain = groups != NULL ? chains_first(groups, partition, tag) : NULL;
+         chain != NULL; chain = chains_next(chain)) {
+        const struct group *group = decision->group = chain->group;
+        if (!group_is_ordered(group) &&
+            (!span_equal(group->key.name, deletion->stream) ||
+             !uuid_equal(&group->key.partition_key, &deletion->partition_key)))
             continue;
-        for (uint32_t k = 0; k < part->count && looked < PENDING_MAX; k++) {
-            const struct pending *pending = &part->events[k];
-            if (group_is_ordered(group) && pending->tag != tag)
-                continue;
+        for (const struct pending *pending = chain_next_event(chain, NULL);
+             pending != NULL && looked < PENDING_MAX; pending = chain_next_event(chain, pending)) {
             looked++;
             if (takes_pending(events, partition, group, pending, deletion))
                 decision_change(decision, (struct change){.kind = CHANGE_DONE,

@@ -14,6 +14,8 @@
  *   groups.c    requests about consumer groups
  *   joint.c     the entry that their decisions share
  *   figures.c   how far groups are
+ *   lag.c       counts the events that lie before groups of a category or an event type
+ *   parked.c    parked events that are deleted count as acknowledged
  *   search.c    searches through all events, with window.c and sieve.c
  *   requests.c  answers that say why a request failed */
 #pragma once
@@ -107,6 +109,21 @@ struct stream_lists {
     size_t asked;            /* those before this place came before the walk began */
 };
 
+/* One request's counting. Zeroed, it hasn't begun. */
+struct lag_count {
+    struct buf ends; /* uint64_t by slot: the watermarks when it began */
+    uint64_t until_ns;
+    size_t first, done; /* it began with this one of its groups, and so many are counted */
+};
+
+/* A scan that nobody has asked for. */
+struct own_scan {
+    bool runs, failed;
+    uint32_t group, token; /* its number, and what tells it from a later group with that number */
+    struct group_place from;
+    uint64_t end;
+};
+
 struct group_requests {
     struct ledger *ledger;
     struct group_settings settings;
@@ -117,6 +134,9 @@ struct group_requests {
     uint64_t joint_room;  /* the log can take so many bytes of them */
     struct decision decision; /* the last one */
     struct buf seen;          /* of its answer */
+    struct own_scan counting, checking; /* of lag.c, and of parked.c */
+    uint64_t check_at_ns; /* not before */
+    size_t counted_next;                /* the group whose turn it is where all are counted */
 };
 
 struct events_counts {
@@ -183,6 +203,23 @@ static inline enum err events_find_room(struct events *events, uint64_t bound)
     return err == ERR_OK && !begun ? ERR_AGAIN : err;
 }
 
+/* NULL: the group is gone, or this replica doesn't lead any more. */
+static inline struct group *own_scan_group(const struct events *events, const struct own_scan *scan)
+{
+    struct group *group = groups_by_number(&events->groups.ledger->newest, scan->group);
+    return group != NULL && group->token == scan->token ? group : NULL;
+}
+
+/* A new leader waits until it has committed an entry: then it can read all that was committed. */
+static inline bool groups_may_decide(struct events *events)
+{
+    uint64_t term, chain;
+    return raft_leads(events->raft) && !events->groups.ledger->lost &&
+           (raft_is_alone(events->raft) ||
+            (wal_point(events->wal, wal_commit_idx(events->wal), &term, &chain) &&
+             term == wal_term(events->wal)));
+}
+
 /* --- append.c --- */
 void append_init(struct events *events);
 void append_release(struct events *events);
@@ -242,6 +279,8 @@ void groups_on_request(struct events *events, uint32_t link, const struct msg_gr
 void groups_answer_count(struct events *events, uint32_t link, const struct msg_group_req *req);
 /* Requests have arrived, there may be room in the log, or this replica doesn't lead any more. */
 void groups_retry_waiting(struct events *events);
+/* Goes on with what nobody waits for. Returns the next wanted time. */
+uint64_t groups_turn(struct events *events);
 void groups_link_lost(struct events *events, uint32_t link);
 void groups_release(struct events *events);
 
@@ -250,10 +289,34 @@ void groups_release(struct events *events);
 enum err joint_add(struct events *events, struct span changes) MUST_CHECK;
 void joint_write(struct events *events);
 
-/* --- figures.c: both add group_info records --- */
-void figures_describe(struct events *events, const struct group *group, struct buf *out);
-/* Leading: of so many groups at most, those with the oldest pending events. */
+/* --- figures.c --- */
+/* Both add group_info records. count: the lag is that of when it began, if it has. */
+void figures_describe(struct events *events, const struct group *group,
+                      const struct lag_count *count, struct buf *out);
+/* Leading: of so many groups at most, full ones and those with the oldest pending events. */
 void figures_of_oldest(struct events *events, size_t count, struct buf *out);
+/* Tells the log, now and then, that a group has too many pending events to get new ones. */
+void figures_warn(struct events *events, const struct groups *groups, struct group *group);
+
+/* --- lag.c --- */
+/* Counts for the groups of a key; for all, where it is empty. False: it must be called again, when
+ * groups.arrived is set. True: they are counted, or the time for it is over. */
+bool lag_count(struct events *events, const struct groups *groups, struct span key,
+               struct lag_count *count);
+/* Counts a little, for metrics. */
+void lag_count_some(struct events *events, const struct groups *groups);
+/* Events of the key that the group hasn't looked at, below `end`. Others are among them as far as
+ * nobody has counted. */
+uint64_t lag_of(const struct part *part, uint64_t end);
+/* The group begins elsewhere. */
+void lag_forget(struct group *group);
+
+/* --- parked.c --- */
+/* The leader has stored these events, some of which trim or erase. */
+void parked_on_stored(struct events *events, uint32_t partition, const struct uuid *key,
+                      const struct wal_event *stored, uint32_t count);
+/* Returns the next wanted time. */
+uint64_t parked_turn(struct events *events);
 
 /* --- streams.c --- */
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req);

@@ -5,18 +5,26 @@
 
 #include "common/assert.h"
 
+#define WARN_EVERY_NS (600ULL * 1000 * NS_PER_MS)
+
 struct aged {
-    uint64_t oldest_ns;
-    size_t i; /* for groups_at */
+    uint64_t oldest_ns; /* 0: it is full */
+    size_t i;           /* for groups_at */
 };
 
-static void describe(struct events *events, const struct group *group, bool with_consumers,
-                     struct buf *out);
+static void describe(struct events *events, const struct group *group,
+                     const struct lag_count *count, bool with_consumers, struct buf *out);
 static int compare_aged(const void *a, const void *b);
 
-void figures_describe(struct events *events, const struct group *group, struct buf *out)
+static bool is_full(const struct events *events, const struct group *group)
 {
-    describe(events, group, true, out);
+    return rules_is_full(&events->groups.settings, &events->groups.ledger->newest, group);
+}
+
+void figures_describe(struct events *events, const struct group *group,
+                      const struct lag_count *count, struct buf *out)
+{
+    describe(events, group, count, true, out);
 }
 
 /* The supervisor asks every second, and needs no consumers: there may be 100,000. */
@@ -29,19 +37,39 @@ void figures_of_oldest(struct events *events, size_t count, struct buf *out)
     size_t all = groups != NULL ? groups_count(groups) : 0;
     if (all == 0)
         return;
+    lag_count_some(events, groups);
     struct aged *aged = calloc(all, sizeof *aged);
     ASSERT(aged != NULL);
     for (size_t i = 0; i < all; i++)
-        aged[i] = (struct aged){rules_oldest_ns(groups_at(groups, i)), i};
+        aged[i] = (struct aged){
+            is_full(events, groups_at(groups, i)) ? 0 : rules_oldest_ns(groups_at(groups, i)), i};
     qsort(aged, all, sizeof *aged, compare_aged);
     for (size_t i = 0; i < min_u64(all, count); i++)
-        describe(events, groups_at(groups, aged[i].i), false, out);
+        describe(events, groups_at(groups, aged[i].i), &(struct lag_count){0}, false, out);
     free(aged);
 }
 
+void figures_warn(struct events *events, const struct groups *groups, struct group *group)
+{
+    const uint64_t now_ns = events->env->ops->now_ns(events->env);
+    if (now_ns < group->warn_at_ns)
+        return;
+    group->warn_at_ns = now_ns + WARN_EVERY_NS;
+    struct buf label = {0};
+    group_print_word(&label, group->label.key);
+    buf_printf(&label, ",");
+    group_print_word(&label, group->label.name);
+    log_warn(events->env->log, "groups.full",
+             "group=%.*s pending=%lu bucket_pending=%lu limit=%s effect=\"no new events\" "
+             "help=\"INFO groups shows which groups don't acknowledge\"",
+             (int)label.len, (const char *)label.ptr, group->pending, groups->pending,
+             rules_shared_room(groups, group) == 0 ? "bucket" : "groups.max_pending");
+    buf_release(&label);
+}
+
 /* Where a stream's length can't be read, its group shows no lag: reading it tells why. */
-static void describe(struct events *events, const struct group *group, bool with_consumers,
-                     struct buf *out)
+static void describe(struct events *events, const struct group *group,
+                     const struct lag_count *count, bool with_consumers, struct buf *out)
 {
     const struct key *key = &group->key;
     uint64_t unread = 0;
@@ -52,9 +80,14 @@ static void describe(struct events *events, const struct group *group, bool with
         if (key->kind == KEY_STREAM &&
             versions_ends(events, key->partition, &key->partition_key, key->name, &ends) != ERR_OK)
             ends.next = 0;
-        unread += ends.next - min_u64(ends.next, max_u64(ends.first, part->next));
+        if (key->kind == KEY_OF_GROUPS && count->ends.len > 0)
+            ends.next = BUF_ITEMS(uint64_t, &count->ends)[i];
+        unread += key->kind == KEY_OF_GROUPS
+                      ? lag_of(part, ends.next)
+                      : ends.next - min_u64(ends.next, max_u64(ends.first, part->next));
     }
-    rules_describe(group, unread, with_consumers, events->env->ops->now_ns(events->env), out);
+    rules_describe(group, unread, is_full(events, group), with_consumers,
+                   events->env->ops->now_ns(events->env), out);
 }
 
 static int compare_aged(const void *a, const void *b)

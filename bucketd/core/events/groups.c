@@ -24,10 +24,11 @@ struct group_task {
     struct known known;
     uint64_t watermark; /* of a stream's partition, when `known` was begun */
 
-    struct buf wishes; /* struct wish, of the last decision */
-    size_t wished;     /* so many of them were read */
-    uint32_t rounds;   /* decisions that had wishes */
-    bool spent;        /* a filter has taken its time */
+    struct buf wishes;    /* struct wish, of the last decision */
+    size_t wished;        /* so many of them were read */
+    uint32_t rounds;      /* decisions that had wishes */
+    bool spent;           /* a filter has taken its time */
+    struct lag_count lag; /* GROUP_INFO */
 
     bool waits;    /* for the log, or for its first step */
     bool reads;    /* a query runs */
@@ -109,6 +110,12 @@ void groups_retry_waiting(struct events *events)
     joint_write(events);
 }
 
+uint64_t groups_turn(struct events *events)
+{
+    const uint64_t next_ns = parked_turn(events);
+    return events->groups.arrived ? now_of(events) : next_ns;
+}
+
 /* Its request is sent again. If both gave events, those of one would reach nobody. */
 void groups_link_lost(struct events *events, uint32_t link)
 {
@@ -176,6 +183,7 @@ static void task_free(struct group_task *task)
     buf_release(&task->packed);
     buf_release(&task->wishes);
     known_release(&task->known);
+    buf_release(&task->lag.ends);
     free(task);
 }
 
@@ -261,6 +269,11 @@ static enum err decide(struct group_task *task)
     if (err != ERR_OK)
         return err;
     struct groups *groups = ledger_newest(events->groups.ledger, now_of(events));
+    if (task->req.op == GROUP_INFO && (task->req.flags & GROUP_ALL) != 0 &&
+        !lag_count(events, groups, task->req.key, &task->lag)) {
+        task->waits = true;
+        return ERR_AGAIN;
+    }
     struct group *group = groups_find(groups, task->req.key, task->req.group);
     decision_begin(decision);
     decision->groups = groups;
@@ -281,12 +294,10 @@ static enum err decide(struct group_task *task)
     return ERR_AGAIN;
 }
 
-/* A new leader waits until it has committed an entry: then it can read all that was committed. */
 static enum err check_leader(struct group_task *task)
 {
     struct events *events = task->events;
     bool alone = raft_is_alone(events->raft);
-    uint64_t term, chain;
     if (!raft_leads(events->raft)) {
         gate_fail_not_leader(&events->gate, task->link, task->req.req_id);
         return ERR_NOT_LEADER;
@@ -300,8 +311,7 @@ static enum err check_leader(struct group_task *task)
             raft_transfer(events->raft, UINT32_MAX);
         return ERR_READ;
     }
-    task->waits = !alone && (!wal_point(events->wal, wal_commit_idx(events->wal), &term, &chain) ||
-                             term != wal_term(events->wal));
+    task->waits = !groups_may_decide(events);
     return task->waits ? ERR_AGAIN : ERR_OK;
 }
 
@@ -383,7 +393,7 @@ static enum err describe(struct group_task *task, const struct groups *groups)
     for (size_t i = first; i < first + count; i++) {
         const struct group *group = groups_at(groups, i);
         if ((req->flags & GROUP_ALL) != 0 || group == decision->group)
-            figures_describe(task->events, group, &decision->found);
+            figures_describe(task->events, group, &task->lag, &decision->found);
     }
     return decision->found.len > 0 || req->key.len == 0 ? ERR_OK : find_no_group(task, groups);
 }
@@ -429,7 +439,12 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
         return err;
     if (group != NULL) {
         decision_renew_leases(decision, group);
+        decision_note_read(decision, group);
         group->turn += task->req.op == GROUP_READ;
+        if (task->req.op == GROUP_MOVE)
+            lag_forget(group);
+        if (decision->is_limited)
+            figures_warn(events, groups, group);
     }
     if (decision->needs_entry) {
         ledger_on_decided(events->groups.ledger, changes, decision->now_ns);

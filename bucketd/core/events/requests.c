@@ -6,10 +6,13 @@
 
 #include "common/assert.h"
 
+/* Of the bucket's own scans; the pager has the same number for it. */
+#define NO_LINK UINT32_MAX
+
 void request_fail(struct env *env, uint32_t link, uint64_t req_id, enum err err, const char *format,
                   ...)
 {
-    struct buf *out = env->ops->outbox(env, link);
+    struct buf *out = link != NO_LINK ? env->ops->outbox(env, link) : NULL;
     if (out == NULL)
         return;
     char text[512];

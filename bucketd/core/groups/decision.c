@@ -10,7 +10,9 @@ void decision_begin(struct decision *decision)
     buf_clear(&decision->touched, KEEP_BYTES);
     buf_clear(&decision->wishes, KEEP_BYTES);
     buf_clear(&decision->found, KEEP_BYTES);
-    decision->needs_entry = false;
+    buf_clear(&decision->quiet, KEEP_BYTES);
+    buf_clear(&decision->unheld, KEEP_BYTES);
+    decision->needs_entry = decision->is_limited = false;
     decision->reply = (struct msg_group_reply){0};
 }
 
@@ -21,6 +23,8 @@ void decision_release(struct decision *decision)
     buf_release(&decision->touched);
     buf_release(&decision->wishes);
     buf_release(&decision->found);
+    buf_release(&decision->quiet);
+    buf_release(&decision->unheld);
 }
 
 void decision_change(struct decision *decision, struct change change)
@@ -32,23 +36,24 @@ void decision_change(struct decision *decision, struct change change)
 
 void decision_renew_leases(struct decision *decision, struct group *group)
 {
-    struct tags *tokens = &decision->tags;
-    tags_clear(tokens);
     for (size_t i = 0; i < BUF_COUNT(struct group_place, &decision->touched); i++) {
         struct pending *event =
             group_find_pending(group, BUF_ITEMS(struct group_place, &decision->touched)[i]);
         event->since_ns = decision->now_ns;
         if (group_is_ordered(group) && event->holding.holder >= HOLDER_FIRST)
-            tags_add(tokens, event->holding.token);
-    }
-    for (uint32_t i = 0; tokens->count > 0 && i < group->part_count; i++) {
-        const struct part *part = &group->parts[i];
-        for (uint32_t k = 0; k < part->count; k++) {
-            struct pending *event = &part->events[k];
-            if (event->holding.holder >= HOLDER_FIRST && tags_have(tokens, event->holding.token))
-                event->since_ns = decision->now_ns;
-        }
+            leases_renew(decision->groups, group, event->holding.token, decision->now_ns);
     }
     decision->touched.len = 0;
-    tags_clear(tokens);
+}
+
+void decision_note_read(const struct decision *decision, struct group *group)
+{
+    for (size_t i = 0; i < BUF_COUNT(struct quiet_part, &decision->quiet); i++) {
+        const struct quiet_part *found = BUF_ITEMS(struct quiet_part, &decision->quiet) + i;
+        group_find_part(group, found->partition)->quiet = found->quiet;
+    }
+    for (size_t i = 0; i < BUF_COUNT(struct group_place, &decision->unheld); i++) {
+        const struct group_place place = BUF_ITEMS(struct group_place, &decision->unheld)[i];
+        part_uncount(group_find_part(group, place.partition), place.number);
+    }
 }

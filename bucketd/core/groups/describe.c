@@ -1,10 +1,18 @@
-/* What clients and operators are told of groups. Events that were never given count as lag. */
+/* What clients and operators are told of groups. Events that were never given count as lag. So do
+ * stalled ones, which no claim can get, although their consumer may still acknowledge them. */
 #include "bucketd/core/groups/rules.h"
 
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+static uint64_t idle_ms_of(const struct decision *decision, const struct part *part,
+                           const struct pending *event);
 static bool is_listed(const struct decision *decision, const struct pending *event);
 static struct span holder_name(const struct group *group, uint32_t holder);
 static void pack_consumers(const struct group *group, uint64_t parked, uint64_t now_ns,
                            struct buf *out);
+static uint32_t *count_stalled(const struct group *group);
 
 void rules_list(struct decision *decision)
 {
@@ -14,27 +22,50 @@ void rules_list(struct decision *decision)
     uint64_t left = place_next(&ends, &from) && place_next(&ends, &to) ? decision->req->count : 0;
     for (uint32_t i = 0; left > 0 && i < group->part_count; i++) {
         const struct part *part = &group->parts[i];
-        tags_clear(&decision->tags);
-        for (uint32_t k = 0; left > 0 && k < part->count; k++) {
+        if (part->partition < from.partition)
+            continue;
+        uint32_t k = part->partition == from.partition ? part_seek(part, from.number) : 0;
+        for (; left > 0 && k < part->count; k++) {
             const struct pending *event = &part->events[k];
             struct group_place place = {part->partition, event->number};
             if (place_compare(&place, &to) >= 0)
                 return;
-            if (place_compare(&place, &from) >= 0 && is_listed(decision, event)) {
-                struct rec_group_pending record = {
-                    .partition = place.partition,
-                    .number = place.number,
-                    .held = event->holding.holder != HOLDER_NOBODY,
-                    .consumer = holder_name(group, event->holding.holder),
-                    .idle_ms = (decision->now_ns - event->since_ns) / NS_IN_MS,
-                    .deliveries = event->holding.deliveries,
-                    .waits = tags_have(&decision->tags, event->tag)};
-                rec_pack_group_pending(&decision->found, &record);
-                left--;
-            }
-            tags_add(&decision->tags, event->tag);
+            if (!is_listed(decision, event))
+                continue;
+            uint64_t idle_ms = idle_ms_of(decision, part, event);
+            if (idle_ms < decision->req->idle_ms)
+                continue;
+            struct rec_group_pending record = {.partition = place.partition,
+                                               .number = place.number,
+                                               .held = event->holding.holder != HOLDER_NOBODY,
+                                               .consumer =
+                                                   holder_name(group, event->holding.holder),
+                                               .idle_ms = idle_ms != UINT64_MAX ? idle_ms : 0,
+                                               .deliveries = event->holding.deliveries,
+                                               .waits = event->earlier != NO_PENDING};
+            rec_pack_group_pending(&decision->found, &record);
+            left--;
         }
     }
+}
+
+/* UINT64_MAX: it was given back. Only the first event of a stream can be claimed, so no later one
+ * looks more idle than that: a loop that claims until nothing is idle must come to an end. */
+static uint64_t idle_ms_of(const struct decision *decision, const struct part *part,
+                           const struct pending *event)
+{
+    const struct pending *both[] = {event, event};
+    if (event->earlier != NO_PENDING && event->holding.holder != HOLDER_PARKED)
+        both[1] = part_find(
+            part,
+            chains_find(decision->groups, decision->group, part->partition, event->tag)->first);
+    uint64_t idle_ms = UINT64_MAX;
+    for (unsigned i = 0; i < 2; i++) {
+        uint64_t since_ns = leases_since_ns(decision->groups, decision->group, both[i]);
+        if (both[i]->holding.holder != HOLDER_NOBODY)
+            idle_ms = min_u64(idle_ms, (decision->now_ns - since_ns) / NS_IN_MS);
+    }
+    return idle_ms;
 }
 
 /* Parked events only for who asks for them: no framework's clean-up may take them. */
@@ -43,10 +74,10 @@ static bool is_listed(const struct decision *decision, const struct pending *eve
     const struct msg_group_req *req = decision->req;
     uint32_t holder = event->holding.holder;
     bool own = (req->flags & GROUP_OWN) != 0;
+    if (event->is_stalled && holder != HOLDER_PARKED)
+        return false;
     if (holder == HOLDER_NOBODY)
         return !own && event->holding.deliveries > 0;
-    if ((decision->now_ns - event->since_ns) / NS_IN_MS < req->idle_ms)
-        return false;
     return own ? span_equal(holder_name(decision->group, holder), req->consumer)
                : holder != HOLDER_PARKED;
 }
@@ -56,6 +87,15 @@ static struct span holder_name(const struct group *group, uint32_t holder)
     if (holder >= HOLDER_FIRST)
         return group_holder(group, holder)->label.name;
     return span_str(holder == HOLDER_PARKED ? GROUP_PARKED : "");
+}
+
+bool rules_is_full(const struct group_settings *settings, const struct groups *groups,
+                   const struct group *group)
+{
+    bool is_full = rules_shared_room(groups, group) == 0;
+    for (uint32_t i = 0; i < group->part_count && group->pending >= settings->pending_max; i++)
+        is_full |= group->parts[i].count >= settings->pending_max;
+    return is_full;
 }
 
 uint64_t rules_oldest_ns(const struct group *group)
@@ -71,13 +111,14 @@ uint64_t rules_oldest_ns(const struct group *group)
     return oldest_ns;
 }
 
-void rules_describe(const struct group *group, uint64_t unread, bool with_consumers,
+void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
                     uint64_t now_ns, struct buf *out)
 {
     uint64_t oldest_ns = min_u64(rules_oldest_ns(group), now_ns);
     struct rec_group_info info = {.key = group->label.key,
                                   .group = group->label.name,
                                   .lag = unread,
+                                  .full = is_full && unread > 0,
                                   .oldest_ms = (now_ns - oldest_ns) / NS_IN_MS,
                                   .acknowledged = group->acknowledged};
     struct group_place first = {0}, last = {0};
@@ -86,12 +127,12 @@ void rules_describe(const struct group *group, uint64_t unread, bool with_consum
         info.next += part->next;
         for (uint32_t k = 0; k < part->count; k++) {
             const struct pending *event = &part->events[k];
-            if (event->holding.deliveries == 0) {
-                info.lag++;
-                continue;
-            }
             if (event->holding.holder == HOLDER_PARKED) {
                 info.parked++;
+                continue;
+            }
+            if (event->holding.deliveries == 0 || event->is_stalled) {
+                info.lag++;
                 continue;
             }
             last = (struct group_place){part->partition, event->number};
@@ -115,16 +156,33 @@ void rules_describe(const struct group *group, uint64_t unread, bool with_consum
 static void pack_consumers(const struct group *group, uint64_t parked, uint64_t now_ns,
                            struct buf *out)
 {
+    uint32_t *stalled = count_stalled(group);
     if (parked > 0)
         rec_pack_group_consumer(
             out, &(struct rec_group_consumer){.name = span_str(GROUP_PARKED), .pending = parked});
     for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
         const struct consumer *consumer = BUF_ITEMS(struct consumer *, &group->consumers)[i];
         struct rec_group_consumer record = {.name = consumer->label.name,
-                                            .pending = consumer->held,
+                                            .pending = consumer->held - stalled[consumer->holder],
                                             .idle_ms = (now_ns - consumer->asked_ns) / NS_IN_MS};
         if (consumer->given_ns > 0)
             record.inactive = 1 + (now_ns - consumer->given_ns) / NS_IN_MS;
         rec_pack_group_consumer(out, &record);
     }
+    free(stalled);
+}
+
+/* By holder. The caller frees it. */
+static uint32_t *count_stalled(const struct group *group)
+{
+    uint32_t *stalled = calloc(BUF_COUNT(void *, &group->holders) + 1, sizeof *stalled);
+    ASSERT(stalled != NULL);
+    for (uint32_t i = 0; i < group->part_count; i++) {
+        const struct part *part = &group->parts[i];
+        for (uint32_t k = 0; k < part->count; k++) {
+            if (part->events[k].is_stalled && part->events[k].holding.holder >= HOLDER_FIRST)
+                stalled[part->events[k].holding.holder]++;
+        }
+    }
+    return stalled;
 }

@@ -1,7 +1,8 @@
 /* Which events a consumer gets: by reading, and by claims.
  *
- * Both walk the pending events in their order. The tag of each one that they pass over goes into a
- * set: in an ordered group, all later events with that tag wait.
+ * A read walks the pending events in their order, behind those that are known to be quiet. Each one
+ * that it gives or drops is released: in an ordered group, an event waits unless the one before it
+ * with its tag is.
  *
  * An event can only be given when it was read. From the first one that wasn't, nothing more is
  * decided. The walk goes on as if it had been, and gathers wishes for all that it would need. */
@@ -30,7 +31,10 @@ struct giving {
 static struct giving begin(struct decision *decision);
 static void repeat(struct giving *giving, const struct part *part);
 static void give_pending(struct giving *giving, const struct part *part);
+static struct quiet find_quiet(const struct decision *decision, const struct part *part);
 static bool is_free(const struct decision *decision, const struct pending *event);
+static bool waits_for(const struct decision *decision, uint32_t partition, uint64_t earlier);
+static void release(struct decision *decision, struct group_place place);
 static void give_new(struct giving *giving, const struct part *part, uint64_t end);
 static void add(struct giving *giving, const struct known_event *event);
 static void judge_fullness(struct decision *decision);
@@ -57,7 +61,8 @@ void rules_read(struct decision *decision)
     const struct group *group = decision->group;
     const uint64_t *ends = BUF_ITEMS(uint64_t, &decision->known->ends);
     struct giving giving = begin(decision);
-    for (uint32_t i = 0; decision->consumer->held > 0 && i < group->part_count; i++)
+    bool repeats = leases_have(decision->groups, group, (uint32_t)decision->req->token);
+    for (uint32_t i = 0; repeats && i < group->part_count; i++)
         repeat(&giving, &group->parts[i]);
     decision->reply.more = giving.ended;
     tags_clear(&decision->tags);
@@ -68,32 +73,33 @@ void rules_read(struct decision *decision)
         give_new(&giving, &group->parts[turn], ends[turn]);
     }
     decision->reply.more |= is_guessing(&giving);
-    decision->reply.pending = giving.added > 0;
-    for (uint32_t i = 0; i < group->part_count; i++)
-        decision->reply.pending |= group->parts[i].count > 0;
+    decision->reply.pending = giving.added > 0 || group->pending > 0;
     if (giving.given == 0 && !decision->reply.more)
         judge_fullness(decision);
 }
 
 void rules_claim(struct decision *decision)
 {
-    const struct group *group = decision->group;
     struct giving giving = begin(decision);
-    struct span places = decision->req->places;
-    struct group_place wanted;
-    bool more = place_next(&places, &wanted);
-    for (uint32_t i = 0; more && i < group->part_count; i++) {
-        const struct part *part = &group->parts[i];
-        tags_clear(&decision->tags);
-        for (uint32_t k = 0; more && k < part->count; k++) {
-            struct group_place place = {part->partition, part->events[k].number};
-            while (more && place_compare(&wanted, &place) < 0)
-                more = place_next(&places, &wanted);
-            if (more && place_compare(&wanted, &place) == 0)
-                claim(&giving, place, &part->events[k]);
-            tags_add(&decision->tags, part->events[k].tag);
-        }
+    struct group_place place, before = {0};
+    bool is_first = true;
+    for (struct span places = decision->req->places; place_next(&places, &place);) {
+        const struct pending *event = group_find_pending(decision->group, place);
+        if (event == NULL || (!is_first && place_compare(&place, &before) <= 0))
+            continue;
+        claim(&giving, place, event);
+        before = place;
+        is_first = false;
     }
+}
+
+/* Beyond the shared limit, groups that have little pending go on with a reserve. */
+uint64_t rules_shared_room(const struct groups *groups, const struct group *group)
+{
+    const uint64_t all_max = GROUP_PENDING_MAX + GROUP_RESERVE_MAX;
+    const uint64_t own = GROUP_RESERVE_EACH - min_u64(GROUP_RESERVE_EACH, group->pending);
+    return max_u64(GROUP_PENDING_MAX - min_u64(GROUP_PENDING_MAX, groups->pending),
+                   min_u64(own, all_max - min_u64(all_max, groups->pending)));
 }
 
 static struct giving begin(struct decision *decision)
@@ -135,42 +141,88 @@ static void give_pending(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;
     bool ordered = group_is_ordered(decision->group);
-    for (uint32_t i = 0; i < part->count && !giving->ended; i++) {
+    if (part->count == 0)
+        return;
+    const struct quiet_part found = {part->partition, find_quiet(decision, part)};
+    BUF_PUSH(struct quiet_part, &decision->quiet, found);
+    for (uint32_t i = part_seek(part, found.quiet.below); i < part->count && !giving->ended; i++) {
         const struct pending *event = &part->events[i];
         struct change change = {.kind = CHANGE_HOLD, .place = {part->partition, event->number}};
         uint64_t deliveries = event->holding.deliveries;
         /* So one that kills its consumer doesn't take others with it. */
         bool comes_alone = ordered && deliveries > 0;
-        if (!is_free(decision, event) || tags_have(&decision->tags, event->tag) ||
-            !has_room(giving)) {
-            tags_add(&decision->tags, event->tag);
-        } else if (is_deleted(giving, change.place)) {
+        if (waits_for(decision, part->partition, event->earlier) || !is_free(decision, event) ||
+            !has_room(giving))
+            continue;
+        if (is_deleted(giving, change.place)) {
             drop(giving, change.place);
+            release(decision, change.place);
         } else if (ordered && deliveries >= decision->settings->deliveries_max) {
             change.holding = (struct holding){.holder = HOLDER_PARKED, .deliveries = deliveries};
             if (!is_guessing(giving))
                 decision_change(decision, change);
-            tags_add(&decision->tags, event->tag);
         } else if (comes_alone && giving->given > 0) {
             decision->reply.more = true;
-            tags_add(&decision->tags, event->tag);
         } else {
             if ((decision->req->flags & GROUP_NO_ACK) != 0)
                 change.kind = CHANGE_DONE;
             if (answer_with(giving, change.place))
                 hand_over(giving, change, one_more(deliveries));
+            release(decision, change.place);
             giving->ended = comes_alone;
             decision->reply.more |= comes_alone;
         }
     }
 }
 
+static bool has_ended(const struct decision *decision, uint64_t since_ns)
+{
+    return group_is_ordered(decision->group) && since_ns <= decision->now_ns &&
+           decision->now_ns - since_ns >= decision->settings->lease_ns;
+}
+
+/* Goes on from what is known to the first event that can be given. When a lease among the quiet
+ * ones may have ended, all are looked at again. */
+static struct quiet find_quiet(const struct decision *decision, const struct part *part)
+{
+    struct quiet quiet = part->quiet;
+    if (quiet.below == 0 || has_ended(decision, quiet.since_ns))
+        quiet = (struct quiet){.since_ns = UINT64_MAX};
+    for (uint32_t i = part_seek(part, quiet.below); i < part->count; i++) {
+        const struct pending *event = &part->events[i];
+        if (event->earlier == NO_PENDING && is_free(decision, event))
+            break;
+        if (event->earlier == NO_PENDING && event->holding.holder >= HOLDER_FIRST)
+            quiet.since_ns =
+                min_u64(quiet.since_ns, leases_since_ns(decision->groups, decision->group, event));
+        quiet.below = event->number + 1;
+    }
+    return quiet;
+}
+
 static bool is_free(const struct decision *decision, const struct pending *event)
 {
     if (event->holding.holder == HOLDER_NOBODY)
         return event->holding.deliveries < DELIVERIES_FATAL;
-    return group_is_ordered(decision->group) && event->holding.holder != HOLDER_PARKED &&
-           decision->now_ns - event->since_ns >= decision->settings->lease_ns;
+    return event->holding.holder != HOLDER_PARKED && has_ended(decision, event->since_ns) &&
+           has_ended(decision, leases_since_ns(decision->groups, decision->group, event));
+}
+
+/* No partition has 2^48 events. */
+static uint64_t mark_of(uint32_t partition, uint64_t number)
+{
+    return ((uint64_t)partition << 48) + number + 1;
+}
+
+static bool waits_for(const struct decision *decision, uint32_t partition, uint64_t earlier)
+{
+    return earlier != NO_PENDING && !tags_have(&decision->tags, mark_of(partition, earlier));
+}
+
+static void release(struct decision *decision, struct group_place place)
+{
+    if (group_is_ordered(decision->group))
+        tags_add(&decision->tags, mark_of(place.partition, place.number));
 }
 
 /* Those that the group hasn't looked at. */
@@ -180,9 +232,12 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
     struct group_place place = {part->partition, part->next};
     uint64_t stands_at = part->next, added_before = giving->added;
     bool decides = !is_guessing(giving);
-    while (place.number < end &&
-           part->count + giving->added - added_before < decision->settings->pending_max &&
-           decision->groups->pending + giving->added < GROUP_PENDING_MAX && has_room(giving)) {
+    const uint64_t pending_max = decision->settings->pending_max;
+    const uint64_t added_max =
+        min_u64(rules_shared_room(decision->groups, decision->group),
+                added_before + pending_max - min_u64(pending_max, part->count));
+    decision->is_limited |= place.number < end && giving->added >= added_max;
+    while (place.number < end && giving->added < added_max && has_room(giving)) {
         const struct known_event *event = known_find(decision->known, place);
         if (event == NULL) {
             uint64_t count = decision->req->count - giving->given;
@@ -210,14 +265,20 @@ static void add(struct giving *giving, const struct known_event *event)
 {
     struct decision *decision = giving->decision;
     struct change change = {.kind = CHANGE_ADD, .place = event->place, .tag = event->tag};
-    if (tags_have(&decision->tags, event->tag)) {
+    const uint32_t partition = event->place.partition;
+    const struct chain *chain =
+        chains_find(decision->groups, decision->group, partition, event->tag);
+    if (chain != NULL && waits_for(decision, partition, chain->last)) {
         change.kind = CHANGE_WAIT;
         giving->added++;
         giving->waited++;
         if (!is_guessing(giving))
             decision_change(decision, change);
     } else if ((decision->req->flags & GROUP_NO_ACK) != 0) {
-        decision->needs_entry |= answer_with(giving, event->place);
+        if (answer_with(giving, event->place)) {
+            decision->needs_entry = true;
+            BUF_PUSH(struct group_place, &decision->unheld, event->place);
+        }
     } else {
         giving->added++;
         if (answer_with(giving, event->place))
@@ -231,10 +292,12 @@ static void judge_fullness(struct decision *decision)
     uint32_t full = 0;
     while (full < group->part_count && group->parts[full].count >= decision->settings->pending_max)
         full++;
-    if (full < group->part_count && decision->groups->pending < GROUP_PENDING_MAX)
+    if (full < group->part_count && rules_shared_room(decision->groups, group) > 0)
         return;
+    bool is_starved =
+        full < group->part_count && decision->is_limited && group->pending < GROUP_RESERVE_EACH;
     decision->reply.outcome = full == group->part_count ? GROUP_FULL : GROUP_BUCKET_FULL;
-    decision->reply.count = decision->settings->pending_max;
+    decision->reply.count = is_starved ? 0 : decision->settings->pending_max;
 }
 
 /* --- claims --- */
@@ -245,13 +308,13 @@ static void claim(struct giving *giving, struct group_place place, const struct 
     const struct holding *holding = &event->holding;
     bool just_id = (decision->req->flags & GROUP_JUST_IDS) != 0;
     bool own = holding->holder == giving->holder;
+    uint64_t since_ns = leases_since_ns(decision->groups, decision->group, event);
     bool idle = holding->holder == HOLDER_NOBODY ||
-                (decision->now_ns - event->since_ns) / NS_IN_MS >= decision->req->idle_ms;
+                (decision->now_ns - since_ns) / NS_IN_MS >= decision->req->idle_ms;
     bool may = (decision->req->flags & GROUP_OWN) != 0
-                   ? own
+                   ? own && !event->is_stalled
                    : holding->deliveries > 0 && holding->holder != HOLDER_PARKED &&
-                         !tags_have(&decision->tags, event->tag) &&
-                         (idle || is_repeated(giving, event));
+                         event->earlier == NO_PENDING && (idle || is_repeated(giving, event));
     if (!may || !has_room(giving))
         return;
     if (is_deleted(giving, place)) {

@@ -251,6 +251,7 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
     if (!ledger->has_newest && !ledger->lost) {
         struct changes saved = {0};
         struct uncommitted_item item;
+        chains_begin(&ledger->newest, ledger->hash_seed);
         groups_save(&ledger->committed, &saved);
         bool fits = groups_apply(&ledger->newest, buf_span(&saved.bytes), now_ns);
         for (size_t at = 0; uncommitted_next(&ledger->queue, &at, &item);)

@@ -22,6 +22,7 @@ struct ledger {
     const struct wal *wal;
     bool may_have_groups; /* false: the data's format says that the log has none so far */
 
+    uint64_t hash_seed; /* set by the bucket */
     struct groups committed, newest;
     bool has_newest;
     struct uncommitted queue;

@@ -138,7 +138,7 @@ enum err rules_commit(struct decision *decision, struct span places,
     const struct group *group = decision->group;
     uint32_t tag = group_is_ordered(group) ? tag_of(partition_key) : 0;
     bool foreign = tag == 0 && !uuid_equal(&group->key.partition_key, partition_key);
-    const struct pending *before = NULL;
+    uint64_t before = NO_PENDING;
     struct group_place place;
     while (place_next(&places, &place)) {
         const struct pending *event = group_find_pending(group, place);
@@ -146,12 +146,9 @@ enum err rules_commit(struct decision *decision, struct span places,
             return ERR_CHANGED;
         foreign |= event->tag != tag;
         /* All that have the tag, from the first one on, must be among the places. */
-        const struct pending *earlier = group_find_part(group, place.partition)->events;
-        for (earlier = before != NULL ? before + 1 : earlier; earlier < event; earlier++) {
-            if (tag != 0 && !foreign && earlier->tag == tag)
-                return ERR_CHANGED;
-        }
-        before = foreign ? NULL : event;
+        if (!foreign && event->earlier != before && tag != 0)
+            return ERR_CHANGED;
+        before = event->number;
         finish(decision, place);
     }
     return foreign ? ERR_CROSSSLOT : ERR_OK;
@@ -199,7 +196,9 @@ void rules_return(struct decision *decision)
 {
     const struct group *group = decision->group;
     const struct consumer *consumer = decision->consumer;
-    for (uint32_t i = 0; consumer != NULL && consumer->held > 0 && i < group->part_count; i++) {
+    if (consumer == NULL || !leases_have(decision->groups, group, (uint32_t)decision->req->token))
+        return;
+    for (uint32_t i = 0; i < group->part_count; i++) {
         const struct part *part = &group->parts[i];
         for (uint32_t k = 0; k < part->count; k++) {
             const struct holding *holding = &part->events[k].holding;

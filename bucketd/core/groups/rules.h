@@ -17,11 +17,20 @@
 #define NS_IN_MS 1000000u
 /* XNACK FATAL in the group of a stream: only a claim gets the event. */
 #define DELIVERIES_FATAL ((uint64_t)INT64_MAX)
+/* Beyond GROUP_PENDING_MAX a group may have so many events pending, and all such groups together so
+ * many: a few groups whose workers hang must not stop the others. */
+#define GROUP_RESERVE_EACH 100u
+#define GROUP_RESERVE_MAX  20000u
 
 struct group_settings {
     uint64_t lease_ns, deliveries_max;
     uint64_t pending_max; /* in one part */
     int planted;          /* enum planted */
+};
+
+struct quiet_part {
+    uint32_t partition;
+    struct quiet quiet;
 };
 
 /* Zeroed is valid; its memory serves one decision after the other. */
@@ -39,6 +48,9 @@ struct decision {
     bool needs_entry;   /* false: the changes only pass over events, and needn't be in the log */
     struct buf touched; /* struct group_place: events whose leases begin anew */
     struct buf wishes;  /* struct wish: with these events more can be decided */
+    struct buf quiet;   /* struct quiet_part: what a read has found out */
+    struct buf unheld;  /* struct group_place: new events that are given without being pending */
+    bool is_limited;    /* a read leaves new events out, since too many are pending */
     struct msg_group_reply reply; /* without its lists */
     struct buf found;             /* the reply's */
 
@@ -52,10 +64,14 @@ void decision_change(struct decision *decision, struct change change);
 /* The leases of the touched events begin anew, before the changes are made. In an ordered group
  * all events of an answer have one lease. */
 void decision_renew_leases(struct decision *decision, struct group *group);
+/* The group remembers what a read has found out, before the changes are made. */
+void decision_note_read(const struct decision *decision, struct group *group);
 
 /* --- give.c --- */
 void rules_read(struct decision *decision);
 void rules_claim(struct decision *decision);
+/* How many further events may become pending in a group, by the limit that all of them share. */
+uint64_t rules_shared_room(const struct groups *groups, const struct group *group);
 
 /* --- rules.c --- */
 /* `ends`, in decision->known, must be those of all events, committed or not. */
@@ -77,8 +93,11 @@ void rules_sweep(struct decision *decision, struct groups *groups, struct group 
 
 /* --- describe.c --- */
 void rules_list(struct decision *decision);
+/* Some part of it can take no further event. */
+bool rules_is_full(const struct group_settings *settings, const struct groups *groups,
+                   const struct group *group);
 /* Since when its oldest event is pending or parked; UINT64_MAX: none is. */
 uint64_t rules_oldest_ns(const struct group *group);
 /* Adds a group_info to `out`. unread: events that the group hasn't looked at. */
-void rules_describe(const struct group *group, uint64_t unread, bool with_consumers,
+void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
                     uint64_t now_ns, struct buf *out);

@@ -15,9 +15,16 @@ static void forget(struct groups *groups, struct group *group, uint32_t holder);
 static struct consumer *consumer_new(struct groups *groups, struct group *group, struct span name);
 static void apply_in_part(struct groups *groups, struct group *group, struct part *part,
                           const struct change *change, uint64_t now_ns);
-static void hold(const struct group *group, struct pending *event, struct holding holding);
+static void add_event(struct groups *groups, struct group *group, struct part *part,
+                      const struct change *change, uint64_t now_ns);
+static void remove_event(struct groups *groups, struct group *group, struct part *part,
+                         struct pending *event);
+static void clear_part(struct groups *groups, struct group *group, struct part *part);
+static void hold(struct groups *groups, struct group *group, struct part *part,
+                 struct pending *event, struct holding holding);
+static void count_taken(const struct group *group, const struct pending *event);
+static void count_left(const struct group *group, uint32_t holder);
 static void save_group(const struct group *group, struct changes *out);
-static uint32_t part_seek(const struct part *part, uint64_t number);
 static struct pending *part_insert(struct part *part, uint32_t i);
 static void part_remove(struct part *part, uint32_t i);
 static size_t labels_seek(const struct buf *list, const struct label *label);
@@ -69,6 +76,11 @@ struct group *groups_find(const struct groups *groups, struct span key, struct s
     return labels_find(&groups->sorted, &(struct label){.key = key, .name = name});
 }
 
+struct group *groups_by_number(const struct groups *groups, uint32_t number)
+{
+    return slot_get(&groups->by_number, number);
+}
+
 size_t groups_of_key(const struct groups *groups, struct span key, size_t *ret_first)
 {
     size_t end = *ret_first = labels_seek(&groups->sorted, &(struct label){.key = key});
@@ -112,10 +124,7 @@ struct part *group_find_part(const struct group *group, uint32_t partition)
 struct pending *group_find_pending(const struct group *group, struct group_place place)
 {
     const struct part *part = group_find_part(group, place.partition);
-    if (part == NULL)
-        return NULL;
-    uint32_t i = part_seek(part, place.number);
-    return i < part->count && part->events[i].number == place.number ? &part->events[i] : NULL;
+    return part != NULL ? part_find(part, place.number) : NULL;
 }
 
 uint32_t group_free_holder(const struct group *group)
@@ -186,15 +195,15 @@ static bool create(struct groups *groups, const struct change *change, uint64_t 
     groups->parts += count;
     labels_add(&groups->sorted, &group->label);
     slot_set(&groups->by_number, group->number, group);
+    chains_on_created(groups, group);
     return true;
 }
 
 static void destroy(struct groups *groups, struct group *group)
 {
-    for (uint32_t i = 0; i < group->part_count; i++) {
-        groups->pending -= group->parts[i].count;
-        buf_release(&group->parts[i].memory);
-    }
+    for (uint32_t i = 0; i < group->part_count; i++)
+        clear_part(groups, group, &group->parts[i]);
+    chains_on_destroyed(groups, group);
     groups->parts -= group->part_count;
     for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
         free(BUF_ITEMS(struct consumer *, &group->consumers)[i]);
@@ -229,12 +238,12 @@ static void forget(struct groups *groups, struct group *group, uint32_t holder)
     struct consumer *consumer = group_holder(group, holder);
     bool holds = consumer != NULL ? consumer->held > 0 : holder == HOLDER_PARKED;
     for (uint32_t i = 0; holds && i < group->part_count; i++) {
-        const struct part *part = &group->parts[i];
+        struct part *part = &group->parts[i];
         for (uint32_t k = 0; k < part->count; k++) {
             struct pending *event = &part->events[k];
             uint64_t deliveries = consumer != NULL ? event->holding.deliveries : 0;
             if (event->holding.holder == holder)
-                hold(group, event, (struct holding){.deliveries = deliveries});
+                hold(groups, group, part, event, (struct holding){.deliveries = deliveries});
         }
     }
     if (consumer != NULL) {
@@ -256,52 +265,89 @@ static struct consumer *consumer_new(struct groups *groups, struct group *group,
 static void apply_in_part(struct groups *groups, struct group *group, struct part *part,
                           const struct change *change, uint64_t now_ns)
 {
-    uint64_t number = change->place.number;
-    uint32_t i = part_seek(part, number);
-    struct pending *event =
-        i < part->count && part->events[i].number == number ? &part->events[i] : NULL;
-    groups->pending -= part->count;
+    struct pending *event = part_find(part, change->place.number);
     if (change->kind == CHANGE_NEXT) {
-        part->next = part->logged = number;
+        part->next = part->logged = change->place.number;
     } else if (change->kind == CHANGE_CLEAR) {
-        for (i = 0; i < part->count; i++)
-            hold(group, &part->events[i], (struct holding){0});
-        part->count = 0;
+        clear_part(groups, group, part);
     } else if (change->kind == CHANGE_ADD || change->kind == CHANGE_WAIT) {
-        if (event == NULL)
-            event = part_insert(part, i);
-        event->number = number;
-        event->tag = change->tag;
-        event->added_ns = event->since_ns = now_ns;
-        hold(group, event, change->holding);
-        part->next = part->logged = number + 1;
+        if (event != NULL)
+            remove_event(groups, group, part, event);
+        add_event(groups, group, part, change, now_ns);
     } else if (event != NULL && change->kind == CHANGE_HOLD) {
         event->added_ns = event->holding.deliveries == 0 ? now_ns : event->added_ns;
         event->since_ns = now_ns;
-        hold(group, event, change->holding);
+        hold(groups, group, part, event, change->holding);
     } else if (event != NULL) {
-        hold(group, event, (struct holding){0});
-        part_remove(part, i);
+        remove_event(groups, group, part, event);
         group->acknowledged++;
     }
-    groups->pending += part->count;
+}
+
+static void add_event(struct groups *groups, struct group *group, struct part *part,
+                      const struct change *change, uint64_t now_ns)
+{
+    const uint64_t number = change->place.number;
+    struct pending *event = part_insert(part, part_seek(part, number));
+    *event = (struct pending){.number = number,
+                              .holding = change->holding,
+                              .tag = change->tag,
+                              .since_ns = now_ns,
+                              .added_ns = now_ns,
+                              .earlier = NO_PENDING,
+                              .later = NO_PENDING};
+    count_taken(group, event);
+    chains_add(groups, group, part, event);
+    part_uncount(part, number);
+    part->next = part->logged = number + 1;
+    group->pending++;
+    groups->pending++;
+}
+
+static void remove_event(struct groups *groups, struct group *group, struct part *part,
+                         struct pending *event)
+{
+    count_left(group, event->holding.holder);
+    chains_remove(groups, group, part, event);
+    part_remove(part, (uint32_t)(event - part->events));
+    group->pending--;
+    groups->pending--;
     if (part->count == 0) {
         buf_release(&part->memory);
         part->events = NULL;
     }
 }
 
-static void hold(const struct group *group, struct pending *event, struct holding holding)
+static void clear_part(struct groups *groups, struct group *group, struct part *part)
 {
-    struct consumer *before = group_holder(group, event->holding.holder);
-    struct consumer *now = group_holder(group, holding.holder);
-    if (before != NULL)
-        before->held--;
-    if (now != NULL)
-        now->held++;
-    if (now != NULL)
-        now->given_ns = event->since_ns;
+    while (part->count > 0)
+        remove_event(groups, group, part, &part->events[part->count - 1]);
+}
+
+static void hold(struct groups *groups, struct group *group, struct part *part,
+                 struct pending *event, struct holding holding)
+{
+    const struct holding before = event->holding;
     event->holding = holding;
+    count_left(group, before.holder);
+    count_taken(group, event);
+    chains_on_held(groups, group, part, event, before);
+}
+
+static void count_taken(const struct group *group, const struct pending *event)
+{
+    struct consumer *consumer = group_holder(group, event->holding.holder);
+    if (consumer == NULL)
+        return;
+    consumer->held++;
+    consumer->given_ns = event->since_ns;
+}
+
+static void count_left(const struct group *group, uint32_t holder)
+{
+    struct consumer *consumer = group_holder(group, holder);
+    if (consumer != NULL)
+        consumer->held--;
 }
 
 static void save_group(const struct group *group, struct changes *out)
@@ -339,20 +385,6 @@ static void save_group(const struct group *group, struct changes *out)
 
 /* --- pending events --- */
 
-/* The first one whose number isn't below this one. */
-static uint32_t part_seek(const struct part *part, uint64_t number)
-{
-    uint32_t low = 0, high = part->count;
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        if (part->events[middle].number < number)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
 /* Events come at the end and mostly go at the beginning, so they wander through their memory. They
  * are moved back when half of it lies before them. */
 static struct pending *part_insert(struct part *part, uint32_t i)
@@ -366,7 +398,6 @@ static struct pending *part_insert(struct part *part, uint32_t i)
     (void)buf_extend(&part->memory, size);
     part->events = BUF_ITEMS(struct pending, &part->memory) + before;
     memmove(part->events + i + 1, part->events + i, (part->count++ - i) * size);
-    part->events[i] = (struct pending){0};
     return &part->events[i];
 }
 

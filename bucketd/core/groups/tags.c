@@ -4,21 +4,21 @@
 #define CELLS_MIN  64u
 #define KEEP_BYTES (64u << 10)
 
-static uint32_t *cell_of(const struct tags *tags, uint32_t tag);
+static uint64_t *cell_of(const struct tags *tags, uint64_t tag);
 static void grow(struct tags *tags);
 
-bool tags_have(const struct tags *tags, uint32_t tag)
+bool tags_have(const struct tags *tags, uint64_t tag)
 {
     return tags->count > 0 && *cell_of(tags, tag) != 0;
 }
 
-void tags_add(struct tags *tags, uint32_t tag)
+void tags_add(struct tags *tags, uint64_t tag)
 {
     if (tag == 0)
         return;
-    if (tags->count >= BUF_COUNT(uint32_t, &tags->cells) / 2)
+    if (tags->count >= BUF_COUNT(uint64_t, &tags->cells) / 2)
         grow(tags);
-    uint32_t *cell = cell_of(tags, tag);
+    uint64_t *cell = cell_of(tags, tag);
     tags->count += *cell == 0;
     *cell = tag;
 }
@@ -30,10 +30,10 @@ void tags_clear(struct tags *tags)
 }
 
 /* Its own, or the empty one where it would be. */
-static uint32_t *cell_of(const struct tags *tags, uint32_t tag)
+static uint64_t *cell_of(const struct tags *tags, uint64_t tag)
 {
-    uint32_t *cells = BUF_ITEMS(uint32_t, &tags->cells);
-    size_t mask = BUF_COUNT(uint32_t, &tags->cells) - 1;
+    uint64_t *cells = BUF_ITEMS(uint64_t, &tags->cells);
+    size_t mask = BUF_COUNT(uint64_t, &tags->cells) - 1;
     size_t i = (tag ^ tags->seed) * 0x9e3779b97f4a7c15u >> 32 & mask;
     while (cells[i] != 0 && cells[i] != tag)
         i = (i + 1) & mask;
@@ -43,14 +43,14 @@ static uint32_t *cell_of(const struct tags *tags, uint32_t tag)
 static void grow(struct tags *tags)
 {
     if (tags->count == 0) {
-        buf_append_zeros(&tags->cells, CELLS_MIN * sizeof(uint32_t));
+        buf_append_zeros(&tags->cells, CELLS_MIN * sizeof(uint64_t));
         return;
     }
     struct buf old = tags->cells;
     tags->cells = (struct buf){0};
     buf_append_zeros(&tags->cells, 4 * old.len);
-    for (size_t i = 0; i < BUF_COUNT(uint32_t, &old); i++) {
-        uint32_t tag = BUF_ITEMS(uint32_t, &old)[i];
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, &old); i++) {
+        uint64_t tag = BUF_ITEMS(uint64_t, &old)[i];
         *cell_of(tags, tag) = tag;
     }
     buf_release(&old);

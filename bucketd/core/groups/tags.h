@@ -15,11 +15,11 @@ static inline uint32_t tag_of(const struct uuid *partition_key)
 
 /* A set of tags, or of other numbers that aren't 0. Zeroed is empty. */
 struct tags {
-    struct buf cells; /* uint32_t, open addressing; 0: empty */
+    struct buf cells; /* uint64_t, open addressing; 0: empty */
     uint32_t count;
     uint64_t seed; /* random: clients choose the keys */
 };
 
-bool tags_have(const struct tags *tags, uint32_t tag);
-void tags_add(struct tags *tags, uint32_t tag);
+bool tags_have(const struct tags *tags, uint64_t tag);
+void tags_add(struct tags *tags, uint64_t tag);
 void tags_clear(struct tags *tags);

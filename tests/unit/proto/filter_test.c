@@ -148,12 +148,39 @@ START_TEST(the_cost_grows_with_patterns_and_names)
 }
 END_TEST
 
+START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
+{
+    static const struct {
+        const char *pattern, *name;
+        bool passes;
+    } rows[] = {{NULL, "Deleted", false},   {NULL, "Erased", false},
+                {NULL, "Trimmed", false},   {"*", "Deleted", false},
+                {"*s", "Deleted", false},   {"$deletions", "Deleted", true},
+                {"$del*", "Trimmed", true}, {"*", NULL, true},
+                {"$deletions", NULL, true}, {NULL, "OfAnOldClient", true}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct buf list = {0};
+        const char *name = rows[i].name != NULL ? rows[i].name : "Deleted";
+        if (rows[i].pattern != NULL)
+            add(&list, false, rows[i].pattern);
+        if (rows[i].name != NULL)
+            add(&list, true, name);
+        struct filter *filter = make(&list);
+        ck_assert_msg(lets(filter, "$deletions", name) == rows[i].passes, "row %zu", i);
+        ck_assert(filter_fits(filter, span_str("$deletions"), span_str(name)));
+        ck_assert(rows[i].pattern != NULL || lets(filter, "document-1", name));
+        filter_free(filter);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("filter");
     tcase_add_test(tcase, any_pattern_and_any_name);
     tcase_add_test(tcase, one_kind_of_words);
     tcase_add_test(tcase, what_is_refused);
+    tcase_add_test(tcase, event_types_want_deletions_only_by_the_name_of_their_stream);
     tcase_add_test(tcase, all_patterns_at_once_are_as_each_in_turn);
     tcase_add_test(tcase, the_cost_grows_with_patterns_and_names);
     return run_case(tcase);
