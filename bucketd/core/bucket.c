@@ -399,6 +399,8 @@ uint64_t bucket_turn(struct bucket *bucket)
     uint64_t next = UINT64_MAX;
     if (pager_busy(&bucket->pager))
         pager_turn(&bucket->pager);
+    if (segments_are_full(&bucket->segments))
+        segments_trim(&bucket->segments, NULL);
     if (bucket->events.groups.arrived)
         groups_retry_waiting(&bucket->events);
     if (!TAILQ_EMPTY(&bucket->events.scans.pace.resting))

@@ -8,6 +8,9 @@
 
 /* Of a segment that can't be read. */
 #define SCAN_TRIES 3u
+/* While reads wait for the disk, indexes may hold so much beyond their bound. Otherwise a small
+ * cache would lose the first pages of a lookup before its last one arrives. */
+#define WAITING_BYTES_MAX (1u << 20)
 
 /* Writes one sealed segment's index files. */
 struct seal_job {
@@ -206,11 +209,19 @@ enum err segments_index(struct segments *segments, uint32_t i, struct index **re
         else
             return ERR_CORRUPT;
     }
-    while (segments->index_bytes > segments->config.index_bytes_max &&
-           close_least_used(segments, segment))
-        continue;
+    if (segments_are_full(segments))
+        segments_trim(segments, segment);
     *ret_index = segment->index;
     return ERR_OK;
+}
+
+void segments_trim(struct segments *segments, const struct segment *keep)
+{
+    const struct pager *pager = segments->config.pager;
+    const uint64_t more = pager->attempt != NULL || pager_busy(pager) ? WAITING_BYTES_MAX : 0;
+    while (segments->index_bytes > segments->config.index_bytes_max + more &&
+           close_least_used(segments, keep))
+        continue;
 }
 
 enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i)

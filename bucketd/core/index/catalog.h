@@ -126,6 +126,13 @@ void segments_seal(struct segments *segments, uint64_t number);
 /* The i-th part's index; opens its files where need be, and gives up the memory of others beyond
  * the configured bound. ERR_CORRUPT: its files are missing or damaged. */
 enum err segments_index(struct segments *segments, uint32_t i, struct index **ret_index) MUST_CHECK;
+/* Indexes hold more memory than is configured. */
+static inline bool segments_are_full(const struct segments *segments)
+{
+    return segments->index_bytes > segments->config.index_bytes_max;
+}
+/* Gives up that memory, least recently used first. keep: in use, or NULL. */
+void segments_trim(struct segments *segments, const struct segment *keep);
 /* A lookup met a bad page: closes the index and builds the index from the data. A damaged
  * segment may come out as several parts: *ret_i is then the last of them. */
 enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i) MUST_CHECK;

@@ -2,6 +2,7 @@
  * bucket's thread never waits for the disk. */
 #include <stdio.h>
 
+#include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/run.h"
 
@@ -142,6 +143,9 @@ START_TEST(a_read_ends_although_nothing_can_be_cached)
     restart();
     run->mem->cold = true;
     load("s-7", _i == 1, VERSIONS);
+    ck_assert_uint_eq(run->mem->reads.blocking, 0);
+    bucket_turn(run->bucket);
+    ck_assert_uint_lt(run->bucket->segments.index_bytes, 4096); /* no page stays */
 }
 END_TEST
 
