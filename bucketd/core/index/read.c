@@ -8,11 +8,17 @@
 #include "bucketd/core/index/file.h"
 #include "common/assert.h"
 
+/* Once a quarter of a large file is in memory, the rest is likely to follow. Then a page comes from
+ * the disk with its neighbours: one read of 64 KiB costs little more than one of 4. */
+#define POPULAR_SHARE 4ull
+#define AROUND_BYTES  (64ull << 10)
+
 static enum err take_header(struct index_file *file, const uint8_t *page, uint64_t size,
                             const struct format_salt *salt);
 static enum err check_crcs(const struct index_file *file);
 static const uint8_t *load_range(struct index_file *file, uint64_t offset, uint64_t len);
 static bool load_pages(struct index_file *file, uint64_t from, uint64_t to);
+static bool is_popular(const struct index_file *file);
 static void hold(struct index_file *file, uint64_t more);
 
 enum err index_open(struct disk *disk, const char *dir, const struct format_salt *salt,
@@ -374,6 +380,9 @@ static bool load_pages(struct index_file *file, uint64_t from, uint64_t to)
             return false;
         enum err err = file->disk->ops->pread(file->disk, handle, from * INDEX_PAGE,
                                               file->memory + from * INDEX_PAGE, want, &len);
+        if (err == ERR_AGAIN && is_popular(file))
+            file->disk->ops->prefetch(file->disk, handle,
+                                      from * INDEX_PAGE / AROUND_BYTES * AROUND_BYTES, AROUND_BYTES);
         file->disk->ops->close(file->disk, handle);
         file->waits = err == ERR_AGAIN;
         if (err != ERR_OK || len < want)
@@ -386,6 +395,12 @@ static bool load_pages(struct index_file *file, uint64_t from, uint64_t to)
         hold(file, file->disk != NULL ? INDEX_PAGE : 0);
     }
     return true;
+}
+
+static bool is_popular(const struct index_file *file)
+{
+    return file->held >= file->layout.file_bytes / POPULAR_SHARE &&
+           file->layout.file_bytes >= POPULAR_SHARE * AROUND_BYTES;
 }
 
 static void hold(struct index_file *file, uint64_t more)

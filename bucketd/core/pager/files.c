@@ -14,7 +14,7 @@
 
 static void close_file(struct pager *pager, struct paged_file *file);
 
-struct paged_file *files_find(struct pager *pager, const char *path)
+struct paged_file *files_find(struct pager *pager, const char *path, bool sequential)
 {
     if (pager->files == NULL) {
         pager->files = calloc(FILES_MAX, sizeof *pager->files);
@@ -24,25 +24,40 @@ struct paged_file *files_find(struct pager *pager, const char *path)
     const uint64_t hash = XXH3_64bits(path, len);
     struct paged_file *set = &pager->files[hash % SETS * WAYS], *least = set;
     for (struct paged_file *file = set; file < set + WAYS; file++) {
-        if (file->hash == hash && strcmp(file->path, path) == 0) {
+        if (file->hash == hash && file->sequential == sequential && strcmp(file->path, path) == 0) {
             file->used = ++pager->clock;
             return file;
         }
-        least = file->used < least->used ? file : least;
+        least = file->lent == 0 && file->used <= least->used ? file : least;
     }
     ASSERT(len < PAGED_PATH_MAX);
     close_file(pager, least);
     least->hash = hash;
+    least->sequential = sequential;
     least->used = ++pager->clock;
     memcpy(least->path, path, len + 1);
     return least;
 }
 
-enum err files_open(struct disk *disk, const char *path, enum open_mode mode,
-                    struct file **ret_handle, uint64_t *ret_size)
+/* The first entry of each set is never lent, so that there is always one to replace. */
+bool files_lend(const struct pager *pager, struct paged_file *file)
+{
+    const bool may = file->handle != NULL && (size_t)(file - pager->files) % WAYS != 0;
+    file->lent += may;
+    return may;
+}
+
+void files_take_back(struct pager *pager, struct paged_file *file)
+{
+    if (--file->lent == 0 && file->path[0] == '\0')
+        close_file(pager, file);
+}
+
+enum err files_open(struct disk *disk, const char *path, bool sequential, struct file **ret_handle,
+                    uint64_t *ret_size)
 {
     struct file *handle;
-    enum err err = disk->ops->open(disk, path, mode, &handle);
+    enum err err = disk->ops->open(disk, path, sequential ? OPEN_READ : OPEN_RANDOM, &handle);
     if (err != ERR_OK)
         return err;
     err = disk->ops->size(disk, handle, ret_size);
@@ -64,6 +79,10 @@ void files_close(struct pager *pager, const char *prefix)
 
 static void close_file(struct pager *pager, struct paged_file *file)
 {
+    if (file->lent > 0) {
+        file->path[0] = '\0';
+        return;
+    }
     if (file->handle != NULL)
         pager->env->disk->ops->close(pager->env->disk, file->handle);
     *file = (struct paged_file){0};

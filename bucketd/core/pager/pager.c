@@ -17,6 +17,9 @@
  * it would never end. */
 #define ROUNDS_MAX 16u
 #define KEPT_MAX   (2 * MISSES_MAX)
+/* An attempt copies so much from the page cache for a scan. Then a job takes over, and others get
+ * their turn. */
+#define COPIED_BYTES_MAX (4u << 20)
 /* What is read of a file whose size is asked for: its header. */
 #define HEADER_BYTES 4096u
 
@@ -26,7 +29,9 @@ struct extent {
     uint64_t hash; /* of the path */
     uint64_t from, to;
     bool sequential;
+    bool hint; /* it is only brought into the page cache */
     bool used; /* by the attempt at hand, so the next one may need it again */
+    struct paged_file *lender; /* of the handle that the job uses; NULL: the job opens the file */
 
     /* The job's results. */
     struct buf bytes;
@@ -47,6 +52,7 @@ static bool is_missed(const struct pager_wait *wait, const struct extent *extent
 static void add_miss(struct pager *pager, const struct paged_file *file,
                      const struct page_request *request);
 static void drop_extents(struct pager_wait *wait, bool keep_used);
+static void drop_handle(struct pager *pager, struct extent *extent);
 static void start_jobs(struct pager *pager);
 static void start_job(struct pager *pager, struct pager_wait *wait);
 static bool may_reply(const struct pager *pager, const struct pager_wait *wait);
@@ -84,6 +90,7 @@ void pager_enter(struct pager *pager, struct pager_wait *wait)
 {
     ASSERT(pager->attempt == NULL && !wait->pending);
     pager->attempt = wait;
+    pager->copied_bytes = 0;
     if (wait->extents.len > 0 && wait->epoch != pager->epoch)
         drop_extents(wait, false);
 }
@@ -116,7 +123,7 @@ bool pager_is_full(const struct pager *pager)
 enum err pager_read(struct pager *pager, const struct page_request *request, struct buf *scratch,
                     struct page_view *ret_view)
 {
-    struct paged_file *file = files_find(pager, request->path);
+    struct paged_file *file = files_find(pager, request->path, request->sequential);
     struct extent *extent = find_extent(pager, file, request->offset, request->len);
     if (extent != NULL) {
         if (is_missed(pager->attempt, extent))
@@ -135,7 +142,7 @@ enum err pager_read(struct pager *pager, const struct page_request *request, str
 
 void pager_prefetch(struct pager *pager, const struct page_request *request)
 {
-    const struct paged_file *file = files_find(pager, request->path);
+    const struct paged_file *file = files_find(pager, request->path, request->sequential);
     if (find_extent(pager, file, request->offset, request->len) == NULL)
         add_miss(pager, file, request);
 }
@@ -157,7 +164,7 @@ static enum err open_now(struct pager *pager, struct paged_file *file)
     if (file->handle != NULL)
         return ERR_OK;
     return blocks(pager)
-               ? files_open(pager->env->disk, file->path, OPEN_RANDOM, &file->handle, &file->size)
+               ? files_open(pager->env->disk, file->path, file->sequential, &file->handle, &file->size)
                : ERR_AGAIN;
 }
 
@@ -167,7 +174,8 @@ static enum err read_now(struct pager *pager, struct paged_file *file,
     struct disk *disk = pager->env->disk;
     const size_t len = request->to - request->from;
     scratch->len = 0;
-    if (request->sequential && !blocks(pager))
+    pager->copied_bytes += request->sequential ? len : 0;
+    if (request->sequential && pager->copied_bytes > COPIED_BYTES_MAX && !blocks(pager))
         return ERR_AGAIN;
     const enum err err = open_now(pager, file);
     if (err != ERR_OK)
@@ -189,7 +197,7 @@ static struct extent *find_extent(const struct pager *pager, const struct paged_
         return NULL;
     for (struct extent *at = BUF_ITEMS(struct extent, &wait->extents); at < extents_end(wait);
          at++) {
-        const bool covers = offset >= at->from && offset + len <= at->to;
+        const bool covers = offset >= at->from && offset + len <= at->to && !at->hint;
         if (at->hash == file->hash && (covers || (at->err != ERR_OK && !at->opened)) &&
             strcmp(at->path, file->path) == 0) {
             at->used = true;
@@ -213,7 +221,8 @@ static void add_miss(struct pager *pager, const struct paged_file *file,
     struct extent extent = {.hash = file->hash,
                             .from = request->from,
                             .to = request->to,
-                            .sequential = request->sequential};
+                            .sequential = request->sequential,
+                            .hint = request->hint};
     memcpy(extent.path, file->path, sizeof extent.path);
     BUF_PUSH(struct extent, &wait->extents, extent);
     wait->pager = pager;
@@ -238,12 +247,21 @@ static void drop_extents(struct pager_wait *wait, bool keep_used)
             continue;
         }
         buf_release(&extent->bytes);
-        if (extent->handle != NULL)
-            wait->pager->env->disk->ops->close(wait->pager->env->disk, extent->handle);
+        drop_handle(wait->pager, extent);
     }
     wait->extents.len = kept * sizeof *all;
     if (!keep_used)
         wait->missed_bytes = wait->misses = 0;
+}
+
+static void drop_handle(struct pager *pager, struct extent *extent)
+{
+    if (extent->lender != NULL)
+        files_take_back(pager, extent->lender);
+    else if (extent->handle != NULL)
+        pager->env->disk->ops->close(pager->env->disk, extent->handle);
+    extent->lender = NULL;
+    extent->handle = NULL;
 }
 
 /* --- jobs --- */
@@ -273,6 +291,14 @@ static void start_jobs(struct pager *pager)
 
 static void start_job(struct pager *pager, struct pager_wait *wait)
 {
+    for (struct extent *at = extents_end(wait) - wait->misses; at < extents_end(wait); at++) {
+        struct paged_file *file = files_find(pager, at->path, at->sequential);
+        if (files_lend(pager, file)) {
+            at->lender = file;
+            at->handle = file->handle;
+            at->size = file->size;
+        }
+    }
     pager->reading_bytes += wait->missed_bytes;
     wait->job = (struct job){
         .work = job_work, .done = job_done, .kind = wait->for_appends ? JOB_CHECK : JOB_READ};
@@ -303,9 +329,8 @@ static void job_work(struct job *job, struct disk *disk)
     struct extent *const end = extents_end(wait), *const first = end - wait->misses;
     for (struct extent *at = first; at < end; at++) {
         const struct extent *opener = opener_of(first, at);
-        if (opener == at)
-            at->err = files_open(disk, at->path, at->sequential ? OPEN_READ : OPEN_RANDOM,
-                                 &at->handle, &at->size);
+        if (opener == at && at->lender == NULL)
+            at->err = files_open(disk, at->path, at->sequential, &at->handle, &at->size);
         at->err = opener->err;
         at->size = opener->size;
         at->opened = at->err == ERR_OK;
@@ -314,7 +339,7 @@ static void job_work(struct job *job, struct disk *disk)
     }
     for (struct extent *at = first; at < end; at++) {
         const size_t len = at->to - at->from;
-        if (at->opened)
+        if (at->opened && !at->hint)
             at->err = disk->ops->pread(disk, opener_of(first, at)->handle, at->from,
                                        buf_reserve(&at->bytes, len), len, &at->bytes.len);
     }
@@ -325,16 +350,14 @@ static void job_done(struct job *job)
     struct pager_wait *wait = (struct pager_wait *)job;
     struct pager *pager = wait->pager;
     for (struct extent *at = extents_end(wait) - wait->misses; at < extents_end(wait); at++) {
-        if (at->handle == NULL)
-            continue;
-        struct paged_file *file = files_find(pager, at->path);
-        if (file->handle == NULL && !at->sequential && wait->epoch == pager->epoch) {
+        const bool is_new = at->handle != NULL && at->lender == NULL && wait->epoch == pager->epoch;
+        struct paged_file *file = is_new ? files_find(pager, at->path, at->sequential) : NULL;
+        if (file != NULL && file->handle == NULL) {
             file->handle = at->handle;
             file->size = at->size;
-        } else {
-            pager->env->disk->ops->close(pager->env->disk, at->handle);
+            at->handle = NULL;
         }
-        at->handle = NULL;
+        drop_handle(pager, at);
     }
     pager->reading_bytes -= wait->missed_bytes;
     wait->missed_bytes = wait->misses = 0;
@@ -352,7 +375,7 @@ static enum err paged_open(struct disk *disk, const char *path, enum open_mode m
 {
     struct pager *pager = (struct pager *)disk;
     ASSERT(mode == OPEN_READ);
-    struct paged_file *file = files_find(pager, path);
+    struct paged_file *file = files_find(pager, path, false);
     enum err err = open_now(pager, file);
     if (err == ERR_AGAIN) { /* its first read opens it, and the next attempt learns of a failure */
         const struct extent *failure = find_extent(pager, file, UINT64_MAX, 0);
@@ -390,6 +413,15 @@ static enum err paged_pread(struct disk *disk, struct file *file, uint64_t offse
     return ERR_OK;
 }
 
+/* Only beside a miss: it adds to that round trip, and causes none. */
+static void paged_prefetch(struct disk *disk, struct file *file, uint64_t offset, uint64_t len)
+{
+    struct pager *pager = (struct pager *)disk;
+    if (pager->attempt != NULL && pager->attempt->misses > 0)
+        add_miss(pager, (struct paged_file *)file,
+                 &(struct page_request){.from = offset, .to = offset + len, .hint = true});
+}
+
 static enum err paged_size(struct disk *disk, struct file *file, uint64_t *ret_size)
 {
     struct pager *pager = (struct pager *)disk;
@@ -423,6 +455,7 @@ static const struct disk_ops paged_ops = {
     .open = paged_open,
     .close = paged_close,
     .pread = paged_pread,
+    .prefetch = paged_prefetch,
     .size = paged_size,
     .reserve = paged_reserve,
     .unreserve = paged_unreserve,

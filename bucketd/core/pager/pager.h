@@ -41,6 +41,7 @@ struct pager {
     uint64_t clock;             /* counts uses of files */
     uint32_t epoch;             /* counts calls of pager_forget */
     struct pager_wait *attempt; /* NULL: reads block */
+    uint64_t copied_bytes;      /* by that attempt, for a scan */
     struct buf scratch;
     uint32_t pending;
     uint64_t reading_bytes;
@@ -51,7 +52,8 @@ struct page_request {
     const char *path;
     uint64_t offset, len; /* what is needed */
     uint64_t from, to;    /* what is read with it, if anything must be read */
-    bool sequential;      /* a large part of a scan: for the pool, with the kernel's read-ahead */
+    bool sequential;      /* a large part of a scan: with the kernel's read-ahead */
+    bool hint;            /* nothing is needed: it is only brought into the page cache */
 };
 
 /* Bytes of a file, from `offset` on. */
