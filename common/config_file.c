@@ -347,14 +347,17 @@ static enum err read_value(struct reader *reader, const struct config_key *key)
     if (*seen) {
         got = "it a second time";
     } else if (reader->event.type == YAML_SEQUENCE_START_EVENT &&
-               (key->type == CONFIG_ids || key->type == CONFIG_peers)) {
+               (key->type == CONFIG_ids || key->type == CONFIG_peers || config_takes_words(key))) {
         err = read_list(reader, key, &value);
     } else if (reader->event.type != YAML_SCALAR_EVENT) {
         got = event_kind(&reader->event);
     } else {
         got = misread(reader, key);
         keeps_default = is_null(&reader->event);
-        buf_append_span(&value, span_str((char *)reader->event.data.scalar.value));
+        if (config_takes_words(key))
+            config_add_words(&value, (char *)reader->event.data.scalar.value);
+        else
+            buf_append_span(&value, span_str((char *)reader->event.data.scalar.value));
     }
     *seen = true;
     buf_append_zeros(&value, 1);
@@ -384,23 +387,26 @@ static enum err read_value(struct reader *reader, const struct config_key *key)
 /* [0, 2, 5] as "0,2,5"; an empty list is no list of ids, but one of no peers. */
 static enum err read_list(struct reader *reader, const struct config_key *key, struct buf *text)
 {
+    const char *between = config_takes_words(key) ? " " : ",";
+    const char *wanted = key->type == CONFIG_ids     ? "numbers"
+                         : key->type == CONFIG_peers ? "HOST:PORT entries"
+                                                     : "one pattern, without spaces, in each entry";
     enum err err;
     while ((err = next_event(reader)) == ERR_OK && reader->event.type != YAML_SEQUENCE_END_EVENT) {
-        const char *wanted = key->type == CONFIG_peers ? "HOST:PORT entries" : "numbers";
         if (reader->event.type != YAML_SCALAR_EVENT)
             return fail(reader, "%s.%s: expected %s, got %s", key->section, key->name, wanted,
                         event_kind(&reader->event));
         const char *item = (const char *)reader->event.data.scalar.value;
         uint64_t id;
         bool valid = strlen(item) == reader->event.data.scalar.length;
-        if (key->type == CONFIG_peers)
-            valid = valid && *item != '\0' && strchr(item, ',') == NULL;
+        if (key->type != CONFIG_ids)
+            valid = valid && *item != '\0' && strchr(item, *between) == NULL;
         else
             valid = valid && config_parse_u64(item, &id);
         if (!valid)
             return fail(reader, "%s.%s: expected %s, got '%s'", key->section, key->name, wanted,
                         item);
-        buf_printf(text, "%s%s", text->len > 0 ? "," : "", item);
+        buf_printf(text, "%s%s", text->len > 0 ? between : "", item);
     }
     return err;
 }

@@ -69,6 +69,10 @@ bool config_parse_ids(uint64_t max, const char *text, uint32_t **ret_ids, unsign
  * Where false, *why says what is wrong ("entry 1, 'a': no port"). */
 bool config_parse_peers(const char *text, struct config_peers *ret_peers, struct buf *why);
 void config_release_peers(struct config_peers *peers);
+/* Its text is space-separated words. A file may have them as a list, or on several lines. */
+bool config_takes_words(const struct config_key *key);
+/* Adds text of such a key from a file, with spaces for its line ends and tabs. */
+void config_add_words(struct buf *words, const char *text);
 /* UTF-8 without control characters: what YAML can carry to the children as it is. */
 bool config_text_valid(const char *text);
 /* JSON may write a character beyond U+FFFF as two escapes, \ud83d\udd11. libyaml knows only the one

@@ -205,6 +205,19 @@ void config_release_peers(struct config_peers *peers)
     *peers = (struct config_peers){0};
 }
 
+bool config_takes_words(const struct config_key *key)
+{
+    return key->type == CONFIG_text && strcmp(key->section, "deletion") == 0;
+}
+
+void config_add_words(struct buf *words, const char *text)
+{
+    for (; *text != '\0'; text++) {
+        if (*text != '\n' || text[1] != '\0')
+            buf_append(words, *text == '\n' || *text == '\t' ? " " : text, 1);
+    }
+}
+
 bool config_text_valid(const char *text)
 {
     const unsigned char *p = (const unsigned char *)text;

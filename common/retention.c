@@ -16,9 +16,12 @@ const char *retention_parse(struct span text, struct retention_rules *ret_rules,
     while (next_word(&text, ret_word)) {
         if (ret_rules->count == RETENTION_RULES_MAX)
             return "64 rules at most";
-        if (!parse_rule(*ret_word, &ret_rules->list[ret_rules->count++]))
-            return "PATTERN=DAYSd or PATTERN=EVENTS with a number from 1 on, such as "
-                   "session-*=30d or sensor-*=1000";
+        if (parse_rule(*ret_word, &ret_rules->list[ret_rules->count++]))
+            continue;
+        if (retention_find_joined(*ret_word).len > 0)
+            return "rules that are separated by spaces, such as session-*=30d sensor-*=1000";
+        return "PATTERN=DAYSd or PATTERN=EVENTS with a number from 1 on, such as "
+               "session-*=30d or sensor-*=1000";
     }
     return NULL;
 }
@@ -30,6 +33,16 @@ const struct retention_rule *retention_find(const struct retention_rules *rules,
             return &rules->list[i];
     }
     return NULL;
+}
+
+struct span retention_find_joined(struct span text)
+{
+    struct span word;
+    while (next_word(&text, &word)) {
+        if (memchr(word.ptr, ',', word.len) != NULL || memchr(word.ptr, ';', word.len) != NULL)
+            return word;
+    }
+    return (struct span){0};
 }
 
 bool retention_allows(struct span patterns, struct span stream)

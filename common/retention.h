@@ -26,5 +26,7 @@ const char *retention_parse(struct span text, struct retention_rules *ret_rules,
 /* The first rule whose pattern matches a stream's name; NULL: none does. */
 const struct retention_rule *retention_find(const struct retention_rules *rules,
                                             struct span stream);
+/* The first pattern or rule with a comma or a semicolon, which separate nothing; empty: none. */
+struct span retention_find_joined(struct span text);
 /* Whether one of the patterns of deletion.streams matches. */
 bool retention_allows(struct span patterns, struct span stream);
