@@ -32,6 +32,7 @@ struct services {
     struct buf error;                /* of the command being started */
     struct command_stats stats;
     struct blocked blocked;
+    bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */
     uint8_t random[4096];
     size_t random_left;
 };

@@ -25,6 +25,15 @@
 /* Of one XDEL. */
 #define DELETION_VERSIONS_MAX 10000U
 
+/* From here on, a MINID beyond its stream's next version is a time in seconds or a finer unit. */
+#define DELETION_TIME_MIN 1000000000ULL
+/* From here on it is one whatever the stream is: none has so many events. */
+#define DELETION_TIME_SURE 1000000000000ULL
+/* Behind the number in the refusal of such a MINID. */
+#define DELETION_TIME_TEXT                                                                         \
+    " is a time: MINID takes a version here (0-1 is the first event, 1-1 the next). To trim by "   \
+    "age, use deletion.rules"
+
 enum deletion_kind {
     DELETION_KEEP,   /* all but the newest `number` events are trimmed */
     DELETION_BELOW,  /* the versions below `number` are trimmed */

@@ -40,6 +40,7 @@ struct append_args {
     uint64_t expect_version;
     uint64_t timestamp_ms;
     unsigned given; /* enum append_option bits */
+    bool must_exist; /* NOMKSTREAM beside a version */
 };
 
 /* A range as written: `-`, `+` or a number on either side. */
@@ -69,6 +70,7 @@ struct entry_range {
 struct trim_args {
     bool given;
     bool approximate;        /* ~: more events may stay */
+    bool is_time;            /* XADD's MINID ~ was one, and isn't `given` */
     bool limited;            /* LIMIT was given */
     enum deletion_kind kind; /* DELETION_KEEP or DELETION_BELOW */
     uint64_t number;
@@ -151,6 +153,9 @@ bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key);
 bool args_readable_key(struct args *args, uint32_t partition_count, struct key *ret_key);
 /* Writes which keys with $ there are; false. */
 bool args_no_virtual_key(struct args *args, uint32_t partition_count);
+/* For commands whose arguments are keys. `name PARTITION_KEY uuid`, as ESCAN takes it, would be
+ * three other streams: then it is false, with the form that works as the error. */
+bool args_lack_partition_key(const struct args *args, const char *command);
 /* Writes the text; false. */
 bool args_fail(struct args *args, const char *text);
 /* N or N-M. */

@@ -18,6 +18,7 @@ static void build_entry(const struct args *args, struct buf *entry);
 static bool is_trim_option(const struct args *args);
 static bool trim_option(struct args *args, struct trim_args *trim);
 static bool trim_is_whole(struct args *args, const struct trim_args *trim);
+static bool trim_is_no_time(struct args *args, const struct trim_args *trim);
 static int compare_versions(const void *a, const void *b);
 
 static const char bad_id[] = "Invalid stream ID specified as stream command argument";
@@ -50,6 +51,23 @@ bool args_readable_key(struct args *args, uint32_t partition_count, struct key *
     else if (ret_key->kind == KEY_NONE)
         return args_no_virtual_key(args, partition_count);
     return ret_key->kind != KEY_OF_GROUPS;
+}
+
+bool args_lack_partition_key(const struct args *args, const char *command)
+{
+    for (uint32_t i = 1; i + 1 < args->left; i++) {
+        struct uuid key;
+        char text[UUID_TEXT_LEN];
+        if (!text_is(args->at[i].value, "PARTITION_KEY") ||
+            !uuid_parse(args->at[i + 1].value, &key))
+            continue;
+        uuid_format(&key, text);
+        buf_printf(args->error,
+                   "%s takes the partition key as part of the stream's name: {%.*s}name", command,
+                   UUID_TEXT_LEN, text);
+        return false;
+    }
+    return true;
 }
 
 bool args_no_virtual_key(struct args *args, uint32_t partition_count)
@@ -323,15 +341,11 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd)
         return args_fail(args, "IDMPAUTO isn't supported: use IDMP with a key of your own, such "
                                "as a hash of the content");
     struct trim_args *trim = &xadd->trim;
-    if (!trim_is_whole(args, trim))
-        return false;
-    if (trim->kind != DELETION_BELOW || args_position_is_sound(args, trim->number))
-        return true;
-    if (!trim->approximate)
-        return false;
     /* Frameworks send MINID ~ with a time. Taken as a version it would remove all events. */
-    args->error->len = 0;
-    trim->given = false;
+    trim->is_time = trim->kind == DELETION_BELOW && trim->number >= DELETION_TIME_SURE;
+    if (!trim_is_whole(args, trim) || (!trim->approximate && !trim_is_no_time(args, trim)))
+        return false;
+    trim->given &= !trim->is_time;
     return true;
 }
 
@@ -359,6 +373,7 @@ static bool xadd_id(struct args *args, struct xadd_args *xadd)
     }
     event->expect = id.number == 0 ? EXPECT_EMPTY : EXPECT_VERSION;
     event->expect_version = id.number - 1;
+    event->must_exist = xadd->must_exist;
     if (id.number == 0 && xadd->must_exist) /* no stream is there and has no event */
         event->expect = EXPECT_VERSION;
     else if (id.number == 0) /* a deleted stream is empty, too, but its versions go on */
@@ -438,7 +453,7 @@ bool args_xtrim(struct args *args, struct trim_args *ret_trim)
     return trim_is_whole(args, ret_trim) &&
            (ret_trim->given ||
             args_fail(args, "syntax error, XTRIM must be called with a trimming strategy")) &&
-           (ret_trim->kind != DELETION_BELOW || args_position_is_sound(args, ret_trim->number));
+           trim_is_no_time(args, ret_trim);
 }
 
 static bool is_trim_option(const struct args *args)
@@ -495,6 +510,15 @@ static bool trim_is_whole(struct args *args, const struct trim_args *trim)
         return true;
     buf_printf(args->error, "syntax error, LIMIT cannot be used without %s",
                trim->given ? "the special ~ option" : "specifying a trimming strategy");
+    return false;
+}
+
+/* Only the bucket can tell a time in seconds from a version. */
+static bool trim_is_no_time(struct args *args, const struct trim_args *trim)
+{
+    if (trim->kind != DELETION_BELOW || trim->number < DELETION_TIME_SURE)
+        return true;
+    buf_printf(args->error, "%lu" DELETION_TIME_TEXT, trim->number);
     return false;
 }
 

@@ -29,6 +29,8 @@ static void write_error(struct request *request, const struct msg *reply);
 
 enum handled cmd_xdel(struct request *request, struct args *args)
 {
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
     struct deletion deletion = {
         .keys = take_keys(args, 1), .event_name = DELETION_NAME_ERASED, .kind = DELETION_EVENTS};
     if (args->left > DELETION_VERSIONS_MAX) {
@@ -47,6 +49,8 @@ enum handled cmd_xdel(struct request *request, struct args *args)
 
 enum handled cmd_del(struct request *request, struct args *args)
 {
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
     if (!lookups_fit(args->left, args->error))
         return HANDLED_TOO_BIG;
     return start(request, &(struct deletion){.keys = take_keys(args, args->left),
@@ -56,6 +60,8 @@ enum handled cmd_del(struct request *request, struct args *args)
 
 enum handled cmd_xtrim(struct request *request, struct args *args)
 {
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
     const struct args keys = take_keys(args, 1);
     struct trim_args trim;
     if (!args_xtrim(args, &trim))

@@ -14,6 +14,8 @@ static uint64_t count_existing(struct request *request);
 
 enum handled cmd_exists(struct request *request, struct args *args)
 {
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
     return ask_keys(request, args, args->left, write_count);
 }
 

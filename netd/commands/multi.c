@@ -98,6 +98,8 @@ enum handled cmd_watch(struct request *request, struct args *args)
     uint32_t count = args->left;
     if (transaction->open)
         return command_refuse(request, "ERR", "WATCH inside MULTI is not allowed");
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
     if (!may_watch(transaction, count, args->error))
         return HANDLED_TOO_BIG;
     struct lookup *lookups = lookups_new(request, count);

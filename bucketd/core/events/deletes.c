@@ -21,6 +21,8 @@ static struct span acknowledge(struct events *events, uint32_t partition,
 static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
                           const struct pending *pending, const struct deletion *deletion);
 static void describe_one(struct buf *text, const struct deletion *deletion);
+static bool is_lost(const struct events *events, enum err err);
+static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next);
 
 const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events)
 {
@@ -72,6 +74,8 @@ bool deletes_check(struct events *events, uint32_t link, const struct msg_append
                      "can't determine what to delete: stored data is corrupt");
         return false;
     }
+    if (!versions_check_ask(events, link, req, &ask, deletion.next))
+        return false;
     if (deletion.first == deletion.first_before && !deletion_erases(&deletion)) {
         struct buf *out = answers_begin(&events->answers, link, req->req_id, true);
         if (out != NULL)
@@ -230,17 +234,24 @@ void deletes_load(struct events *events)
 {
     struct deletions *deletions = events->deletions;
     const struct span name = span_str(DELETIONS_STREAM);
+    bool lacks_some = false;
     deletions->incomplete = false;
     for (uint32_t slot = 0; slot < events->partitions.count; slot++) {
         const uint32_t partition = events->config->bucket + slot * events->config->bucket_count;
         const struct uuid key = deletions_key(partition);
         struct stream_ends ends = {0};
-        deletions->incomplete |= versions_ends(events, partition, &key, name, &ends) != ERR_OK;
+        enum err err = versions_ends(events, partition, &key, name, &ends);
+        lacks_some |= err != ERR_OK;
+        if (is_lost(events, err))
+            err = readable_end(events, partition, &ends.next);
+        deletions->incomplete |= err != ERR_OK;
         uint64_t version = min_u64(erased_version(&deletions->done, slot), ends.next);
         for (; version < ends.next; version++) {
             struct event_view event;
-            if (query_read(events, partition, &key, name, version, &event) != ERR_OK)
-                deletions->incomplete = true;
+            err = query_read(events, partition, &key, name, version, &event);
+            lacks_some |= err != ERR_OK;
+            if (err != ERR_OK)
+                deletions->incomplete |= !is_lost(events, err);
             else if (event.sequence >= events->partitions.list[slot].watermark)
                 break;
             else if (!PLANTED(events->config, PLANT_ERASURES_NOT_LOADED))
@@ -248,9 +259,33 @@ void deletes_load(struct events *events)
         }
         deletions_set_length(deletions, partition, version);
     }
-    if (deletions->incomplete)
+    if (lacks_some)
         log_error(events->env->log, "deletion.unreadable",
                   "effect=\"erased events stay on the disk, and %s\" help=\"%s\"",
                   raft_is_alone(events->raft) ? "may be shown" : "other replicas answer reads",
                   "sierradb verify shows which part of the log is corrupt");
+}
+
+/* No repair will bring it back, so the other erasures don't wait for it. Nobody is told that it was
+ * carried out: it can't be listed either. */
+static bool is_lost(const struct events *events, enum err err)
+{
+    return err == ERR_CORRUPT && raft_is_alone(events->raft);
+}
+
+/* Of a partition's `$deletions`, where damage may hide newer events. */
+static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next)
+{
+    struct index_stream found = {0};
+    uint32_t part = 0;
+    bool holed = false;
+    const enum err err =
+        segments_find_stream(events->segments, partition, span_str(DELETIONS_STREAM),
+                             events->segments->count, &part, &found, &holed);
+    if (err != ERR_OK && err != ERR_CORRUPT)
+        return err;
+    const struct uuid key = deletions_key(partition);
+    const bool is_there = err == ERR_OK && uuid_equal(&found.partition_key, &key);
+    *ret_next = is_there ? found.first_version + found.count : 0;
+    return ERR_OK;
 }

@@ -93,7 +93,7 @@ struct append_scratch {
 
 struct expiry {
     uint64_t shortest_ms; /* of the ages */
-    uint64_t every_ns, next_ns, paused_until_ns;
+    uint64_t started_ns, every_ns, next_ns, paused_until_ns;
     uint64_t looked_ns, looked_ms; /* when the clock was last looked at, and what it said */
     /* The leader's: */
     uint64_t term;
@@ -101,6 +101,10 @@ struct expiry {
     uint32_t rule;                            /* at hand; as many as there are: none */
     bool walks;                               /* the cursor is in a segment */
     struct stream_cursor cursor;
+    uint64_t old_below;               /* these segments are old enough for the rule at hand */
+    uint64_t sealed_below, sealed_ns; /* these were sealed by then */
+    uint64_t doubted_below;           /* the log has said that the age of these is unknown */
+    bool told_unproven;
 };
 
 struct stream_lists {
@@ -167,6 +171,7 @@ struct events {
     struct append_scratch append;
     const struct retention_rules *rules;
     bool rules_apply; /* there are some, and all nodes can read what they store */
+    bool told_of_time; /* the log has said that a MINID was ignored */
     struct expiry expiry;
 
     struct query *queries; /* waiting for the disk */
@@ -250,6 +255,9 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
 /* Those of a stream, committed or not; 0, too, where it has another partition key. */
 enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,
                        struct span name, struct stream_ends *ret_ends) MUST_CHECK;
+/* False: the request is failed, because this MINID is a time. */
+bool versions_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
+                        const struct rec_deletion_ask *ask, uint64_t next);
 /* Where a stream with this next version is to begin, at least. */
 uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next);
 

@@ -2,17 +2,22 @@
  * stands in it was stored before the next one began. Once an hour the leader walks the streams of
  * the segments that have become old enough, and trims those of a rule to behind them. Each replica
  * leaves a segment after a quarter of the shortest age, so events live 1 to 1.25 times their age.
+ *
+ * A trim can't be undone, so a time that is in doubt isn't used, and the events stay longer.
  */
 #include "bucketd/core/events/events.h"
 
 #include <inttypes.h>
 
+#include "bucketd/core/log/event.h"
 #include "bucketd/core/log/segment.h"
 #include "common/json_quote.h"
 
 #define HOUR_NS (3600ULL * 1000 * NS_PER_MS)
 /* A clock that moves so much more or less than time passes may be wrong: rules pause for a day. */
 #define JUMP_MS_MAX (600ULL * 1000)
+/* 2023: no file is older. Machines that have lost their time begin in 1970, or in 2000. */
+#define CLOCK_MS_MIN 1672531200000ULL
 /* Streams that are looked at in one step, and so the most that one deletion trims. */
 #define STEP_STREAMS 256U
 #define REST_NS      (2 * NS_PER_MS)
@@ -20,7 +25,10 @@
 static bool look(struct events *events, uint64_t now);
 static uint64_t begun_ms(struct events *events, uint64_t segment);
 static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms);
-static uint64_t ended_ms(struct events *events, uint64_t segment);
+static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t *ret_ended_ms);
+static uint64_t stamped_ms(struct events *events, uint64_t segment);
+static uint64_t proven_ms(struct events *events);
+static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age_ms);
 static enum err step(struct events *events);
 static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists);
 static enum err store(struct events *events, uint32_t partition, struct span deletes);
@@ -40,7 +48,7 @@ void expiry_init(struct events *events, uint64_t now)
     }
     /* Shorter ages than a day are for tests. */
     expiry->every_ns = min_u64(expiry->shortest_ms, RETENTION_DAY_MS) * NS_PER_MS / 24;
-    expiry->looked_ns = now;
+    expiry->started_ns = expiry->looked_ns = now;
     expiry->looked_ms = events->env->ops->clock_ms(events->env);
     expiry->next_ns = now + expiry->every_ns;
 }
@@ -59,6 +67,7 @@ uint64_t expiry_turn(struct events *events, uint64_t now)
     }
     if (expiry->rule == rules->count && look(events, now) && raft_leads(events->raft)) {
         expiry->rule = 0;
+        expiry->old_below = 0;
         expiry->walks = false;
     }
     const enum err err = expiry->rule < rules->count ? step(events) : ERR_OK;
@@ -90,8 +99,9 @@ static bool look(struct events *events, uint64_t now)
     if (now < expiry->paused_until_ns || !events->rules_apply || raft_is_damaged(events->raft))
         return false;
     const struct lsn end = wal_durable(events->wal);
+    const uint64_t begun = begun_ms(events, end.segment);
     if (end.segment == wal_segment(events->wal) &&
-        begun_ms(events, end.segment) + expiry->shortest_ms / 4 <= clock_ms)
+        (begun + expiry->shortest_ms / 4 <= clock_ms || begun > clock_ms + JUMP_MS_MAX))
         (void)wal_leave(events->wal);
     return true;
 }
@@ -104,41 +114,100 @@ static uint64_t begun_ms(struct events *events, uint64_t segment)
     return wal_header_peek(events->env->disk, &salt, &header) == ERR_OK ? header.begun_ms : 0;
 }
 
-/* A time in the future tells nothing: a client has chosen it, or a clock was wrong. Then a later
- * segment tells. */
 static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
 {
-    const uint64_t now_ms = events->expiry.looked_ms;
-    for (; segment < wal_durable(events->wal).segment; segment++) {
-        const uint64_t ended = ended_ms(events, segment);
-        if (ended <= now_ms)
-            return now_ms - ended >= age_ms;
+    struct expiry *expiry = &events->expiry;
+    uint64_t ended = 0;
+    if (segment < expiry->old_below)
+        return true;
+    if (segment >= wal_durable(events->wal).segment)
+        return false;
+    const uint64_t later = dating_segment(events, segment, &ended);
+    if (later != segment + 1 && segment >= expiry->doubted_below) {
+        expiry->doubted_below = later != 0 ? later : wal_durable(events->wal).segment;
+        log_warn(events->env->log, "deletion.age_unknown",
+                 "segment=%" PRIu64 " reason=\"a wrong clock, or a corrupt header\" "
+                 "effect=\"its events are kept longer than their rule says\"",
+                 segment);
     }
-    return false;
+    if (later == 0)
+        return was_sealed_for(events, segment, age_ms);
+    /* A clock that has gone back a little leaves the headers in order, but not the events. */
+    if (ended + age_ms <= expiry->looked_ms)
+        ended = max_u64(ended, stamped_ms(events, segment));
+    if (ended + age_ms > expiry->looked_ms)
+        return false;
+    if (ended + age_ms > proven_ms(events)) {
+        if (!expiry->told_unproven)
+            log_info(events->env->log, "deletion.clock_unproven",
+                     "effect=\"old events are kept until a day after the start\"");
+        expiry->told_unproven = true;
+        return false;
+    }
+    expiry->old_below = later;
+    return true;
 }
 
-/* When the next one began. That header may be damaged, or have the time of its repair: so the one
- * behind it counts, too. In files of version 0.1.0, only the last event tells. UINT64_MAX: nothing
- * does. */
-static uint64_t ended_ms(struct events *events, uint64_t segment)
+/* The first later segment whose beginning tells by when this one had ended; 0: none does. A time
+ * before this one's own, or in the future, is that of a wrong clock. Headers of version 0.1.0 have
+ * none: there the event before them tells. */
+static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t *ret_ended_ms)
 {
-    const uint64_t newest = wal_durable(events->wal).segment;
-    uint64_t ended = UINT64_MAX;
-    for (uint64_t later = segment + 1, whole = 0; later <= newest && whole < 2; later++) {
+    const uint64_t now_ms = events->expiry.looked_ms, own = begun_ms(events, segment);
+    const uint64_t earliest = max_u64(CLOCK_MS_MIN, own <= now_ms ? own : 0);
+    for (uint64_t later = segment + 1; later <= wal_durable(events->wal).segment; later++) {
         struct segment_header header;
         const struct format_salt salt = wal_salt(events->config, later);
-        if (wal_header_peek(events->env->disk, &salt, &header) == ERR_OK) {
-            ended = min_u64(ended, header.begun_ms);
-            whole++;
+        if (wal_header_peek(events->env->disk, &salt, &header) != ERR_OK)
+            continue;
+        const uint64_t time =
+            header.begun_ms != 0 ? header.begun_ms : stamped_ms(events, later - 1);
+        if (time >= earliest && time <= now_ms) {
+            *ret_ended_ms = time;
+            return later;
         }
     }
+    return 0;
+}
+
+/* When a sealed segment's last event was appended. 0: it can't be read, or has a time that isn't
+ * the one in its id, so that a client has chosen one of them. */
+static uint64_t stamped_ms(struct events *events, uint64_t segment)
+{
     struct event_view event;
-    const enum err err =
-        ended == 0 ? reader_read_last(&events->scans, &events->append.reader, segment, &event)
-                   : ERR_NOTFOUND;
-    if (err == ERR_NOTFOUND)
-        return ended;
-    return err == ERR_OK ? event.timestamp_ms : UINT64_MAX;
+    if (reader_read_last(&events->scans, &events->append.reader, segment, &event) != ERR_OK ||
+        event.timestamp_ms != event_id_time(&event.event_id))
+        return 0;
+    return event.timestamp_ms <= events->expiry.looked_ms ? event.timestamp_ms : 0;
+}
+
+/* A time that has surely come. The clock may have jumped just before this process began, so for a
+ * day it isn't believed. Meanwhile a header stands in that has been on the disk for a day: a node
+ * that restarts often trims all the same. */
+static uint64_t proven_ms(struct events *events)
+{
+    const struct expiry *expiry = &events->expiry;
+    const uint64_t day_ns = 24 * expiry->every_ns, newest = wal_durable(events->wal).segment;
+    const uint64_t running_ns = expiry->looked_ns - expiry->started_ns;
+    if (running_ns >= day_ns)
+        return expiry->looked_ms;
+    for (uint64_t back = 0; back <= newest; back += 1 + back / 4) {
+        const uint64_t begun = begun_ms(events, newest - back);
+        if (begun != 0 && begun + day_ns / NS_PER_MS <= expiry->looked_ms)
+            return begun;
+    }
+    return 0;
+}
+
+/* Needs no clock: this process has seen it sealed for so long. */
+static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age_ms)
+{
+    struct expiry *expiry = &events->expiry;
+    if (segment >= expiry->sealed_below) {
+        expiry->sealed_below = wal_durable(events->wal).segment;
+        expiry->sealed_ns = events->env->ops->now_ns(events->env);
+    }
+    return (events->env->ops->now_ns(events->env) - expiry->sealed_ns) / NS_PER_MS >= age_ms;
 }
 
 /* ERR_AGAIN: the log takes nothing now. */
@@ -151,6 +220,8 @@ static enum err step(struct events *events)
         expiry->walks = age_ms > 0 && is_older(events, *segment, age_ms);
         expiry->cursor = (struct stream_cursor){.segment = *segment};
         expiry->rule += !expiry->walks;
+        if (!expiry->walks)
+            expiry->old_below = 0;
         return ERR_OK;
     }
     if (!events_may_write(events))

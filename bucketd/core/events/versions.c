@@ -5,16 +5,30 @@
 #include <stdio.h>
 #include <xxhash.h>
 
+#include "common/json_quote.h"
+
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req,
                       enum err err);
 static enum err look_up_stream(struct events *events, uint64_t partition, struct tx_stream *stream);
 static struct tx_stream *tx_stream_slot(struct append_scratch *scratch, struct span stream);
 static bool may_own(struct events *events, uint32_t link, const struct msg_append_req *req,
                     const struct tx_stream *stream);
-static void trim(struct events *events, uint32_t i, struct span *asks, struct stream_ends *ends);
+static bool trim(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
+                 struct span *asks, struct stream_ends *ends);
+static void tell_of_time(struct events *events, struct span stream, uint64_t number);
 static bool expectation_holds(const struct rec_new_event *event, const struct tx_stream *stream);
 static void fail_version(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint32_t i, const struct tx_stream *stream);
+
+static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
+{
+    return ask->kind == DELETION_BELOW && ask->number >= DELETION_TIME_MIN && ask->number > next;
+}
+
+static bool is_missing(const struct rec_new_event *event, const struct tx_stream *stream)
+{
+    return event->must_exist != 0 && stream->ends.first == stream->ends.next;
+}
 
 bool versions_check_guards(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
@@ -80,14 +94,15 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
             if (!may_own(events, link, req, stream))
                 return false;
         }
-        if (!expectation_holds(event, stream)) {
+        if (!expectation_holds(event, stream) || is_missing(event, stream)) {
             events->counts.conflicts++;
             fail_version(events, link, req, i, stream);
             return false;
         }
         scratch->events[i].version = stream->ends.next++;
-        if (may_trim || stream->ends.first > 0)
-            trim(events, i, &asks, &stream->ends);
+        if ((may_trim || stream->ends.first > 0) &&
+            !trim(events, link, req, i, &asks, &stream->ends))
+            return false;
     }
     return true;
 }
@@ -100,6 +115,22 @@ enum err versions_ends(struct events *events, uint32_t partition, const struct u
     if (err == ERR_OK)
         *ret_ends = uuid_equal(&stream.owner, key) ? stream.ends : (struct stream_ends){0};
     return err;
+}
+
+bool versions_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
+                        const struct rec_deletion_ask *ask, uint64_t next)
+{
+    char text[24 + sizeof DELETION_TIME_TEXT];
+    if (!asks_for_time(ask, next))
+        return true;
+    const int len = snprintf(text, sizeof text, "%lu" DELETION_TIME_TEXT, ask->number);
+    answers_refuse(&events->answers, link,
+                   &(struct msg_fail_reply){.req_id = req->req_id,
+                                            .error = ERR_INVALID,
+                                            .text = span_of(text, (size_t)len),
+                                            .event = ask->event},
+                   true);
+    return false;
 }
 
 uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next)
@@ -142,8 +173,9 @@ static bool may_own(struct events *events, uint32_t link, const struct msg_appen
 }
 
 /* The i-th event tells where its stream begins: by what was trimmed before, by the asks about it,
- * which are taken off the list, and by a rule. */
-static void trim(struct events *events, uint32_t i, struct span *asks, struct stream_ends *ends)
+ * which are taken off the list, and by a rule. False: the request is failed. */
+static bool trim(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
+                 struct span *asks, struct stream_ends *ends)
 {
     struct wal_event *event = &events->append.events[i];
     const struct retention_rule *rule =
@@ -153,11 +185,32 @@ static void trim(struct events *events, uint32_t i, struct span *asks, struct st
     if (rule != NULL && rule->count > 0)
         ends->first = max_u64(ends->first, ends->next - min_u64(ends->next, rule->count));
     for (struct span rest = *asks; rec_next_deletion_ask(&rest, &ask) == ERR_OK && ask.event == i;
-         *asks = rest)
-        ends->first = max_u64(ends->first, versions_first_asked(&ask, ends->next));
+         *asks = rest) {
+        if (ask.approximate != 0 && asks_for_time(&ask, ends->next))
+            tell_of_time(events, event->stream, ask.number);
+        else if (versions_check_ask(events, link, req, &ask, ends->next))
+            ends->first = max_u64(ends->first, versions_first_asked(&ask, ends->next));
+        else
+            return false;
+    }
     if (!PLANTED(events->config, PLANT_FIRST_NOT_CARRIED) || ends->first > event->first_before)
         event->first = ends->first;
     events->append.deletes_or_trims |= event->first > 0;
+    return true;
+}
+
+/* Once: a client that does this does it with every append. */
+static void tell_of_time(struct events *events, struct span stream, uint64_t number)
+{
+    if (events->told_of_time)
+        return;
+    struct buf name = {0};
+    json_text_quote_any(stream, &name);
+    log_warn(events->env->log, "deletion.trim_ignored",
+             "stream=%.*s reason=\"MINID %lu is a time\" help=\"deletion.rules trims by age\"",
+             (int)name.len, (const char *)name.ptr, number);
+    buf_release(&name);
+    events->told_of_time = true;
 }
 
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -217,7 +270,8 @@ static void fail_version(struct events *events, uint32_t link, const struct msg_
     const struct rec_new_event *event = &events->append.records[i];
     char current[24] = "empty", expected[24], key[UUID_TEXT_LEN + 1] = {0};
     char text[192 + STREAM_ID_LEN_MAX];
-    if (stream->ends.next > 0 && event->expect != EXPECT_EXISTS)
+    const uint64_t length = is_missing(event, stream) ? 0 : stream->ends.next;
+    if (length > 0 && event->expect != EXPECT_EXISTS)
         snprintf(current, sizeof current, "%lu", stream->ends.next - 1);
     if (event->expect == EXPECT_VERSION)
         snprintf(expected, sizeof expected, "%lu", event->expect_version);
@@ -234,6 +288,6 @@ static void fail_version(struct events *events, uint32_t link, const struct msg_
                                             .error = ERR_WRONGVER,
                                             .text = span_of(text, (size_t)len),
                                             .event = i,
-                                            .length = stream->ends.next},
+                                            .length = length},
                    true);
 }

@@ -7,7 +7,7 @@
 #include "common/assert.h"
 #include "common/varint.h"
 
-static uint64_t time_of(const struct uuid *event_id)
+uint64_t event_id_time(const struct uuid *event_id)
 {
     uint64_t word;
     memcpy(&word, event_id->bytes, sizeof word);
@@ -65,7 +65,7 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
     bool alone = place->count == 1 && uuid_equal(&place->transaction_id, &event->event_id);
     unsigned more = more_of(place, event);
     unsigned flags = (place->term != 0 ? EVENT_TERM : 0) | (alone ? 0 : EVENT_SEVERAL) |
-                     (event->timestamp_ms == time_of(&event->event_id) ? 0 : EVENT_TIME) |
+                     (event->timestamp_ms == event_id_time(&event->event_id) ? 0 : EVENT_TIME) |
                      (uuid_is_nil(&place->partition_key) ? 0 : EVENT_KEY) |
                      (event->metadata.len > 0 ? EVENT_METADATA : 0) |
                      (packed != NULL ? EVENT_LZ4 : 0) | (more != 0 ? EVENT_MORE : 0);
@@ -191,7 +191,7 @@ bool event_read(struct span bytes, struct event_read *ret)
         ret->index = (uint32_t)varint_take(&at);
         view->count = (uint32_t)varint_take(&at);
     }
-    view->timestamp_ms = flags & EVENT_TIME ? varint_take(&at) : time_of(&view->event_id);
+    view->timestamp_ms = flags & EVENT_TIME ? varint_take(&at) : event_id_time(&view->event_id);
     const uint8_t *key = flags & EVENT_KEY ? varint_take_bytes(&at, id_len) : NULL;
     uint64_t metadata_len = flags & EVENT_METADATA ? varint_take(&at) : 0;
     uint64_t raw_len = flags & EVENT_LZ4 ? varint_take(&at) : 0;

@@ -36,6 +36,9 @@ enum more_flag {
 /* More than its fields ever take. */
 #define EVENT_BYTES_BOUND 160u
 
+/* The milliseconds in an id that netd has made. */
+uint64_t event_id_time(const struct uuid *event_id);
+
 /* Where it belongs, beside what it says itself. */
 struct event_place {
     uint64_t term; /* 0: that of the entry before */
