@@ -8,6 +8,7 @@
 #define RELOAD_NS_MIN       (100 * NS_PER_MS)
 #define RELOAD_NS_MAX       (600000ULL * NS_PER_MS)
 
+static void on_erased(void *ctx, uint64_t idx);
 static bool is_whole(void *ctx);
 static uint64_t reload(struct bucket *bucket, uint64_t now);
 
@@ -36,6 +37,7 @@ void deleting_init(struct bucket *bucket)
         .may_replace = repair_may_replace,
         .on_replaced = repair_on_replaced,
         .on_damage = repair_on_damage,
+        .on_erased = on_erased,
         .is_whole = is_whole};
     reclaim_init(&bucket->reclaim, &reclaim);
     if (config->may_have_deletions)
@@ -79,6 +81,16 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
     if (bucket->segments.sealing <= SEALING_MAX)
         wal_go_on_leaving(bucket->wal);
     return min_u64(next, reload_ns);
+}
+
+/* What feeds other replicas must not have more than the files. The caches need nothing here: they
+ * serve only readers, and were dropped with each file. */
+static void on_erased(void *ctx, uint64_t idx)
+{
+    const struct bucket *bucket = ctx;
+    raft_reread_below(bucket->raft, idx);
+    if (bucket->lender != NULL)
+        lender_drop_reads(bucket->lender);
 }
 
 static bool is_whole(void *ctx)

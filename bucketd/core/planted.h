@@ -52,6 +52,7 @@ enum planted {
     PLANT_END_NOT_COMPARED,         /* a new file takes the old one's place with a wrong chain */
     PLANT_ERASURES_NOT_LOADED,      /* a start forgets the erasures that wait */
     PLANT_RETRY_UNERASES,           /* a repeated append stores an erased event again */
+    PLANT_ERASED_SENT_AGAIN,        /* erased content is sent to other replicas from memory */
     PLANT_IDLE_SEGMENT_STAYS,       /* a round doesn't leave the newest segment */
     /* Of netd, as what it sends and is told shows them. */
     PLANT_RETRY_UNMARKED,     /* an append that is sent again isn't marked as such */

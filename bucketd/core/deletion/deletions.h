@@ -29,7 +29,7 @@ struct deletions {
     uint64_t since_ms; /* time of the oldest erasure that waits; 0: none does */
     uint64_t newer_ms; /* the same of those since the last round began */
     uint64_t newer;    /* events of `$deletions` since then */
-    bool incomplete;   /* some of them couldn't be read */
+    bool incomplete;   /* some of them couldn't be read, and may be later */
     struct erased done;
 };
 

@@ -52,6 +52,17 @@ void erasures_add_below(struct erasures *erasures, uint32_t partition, struct sp
     record->below = max_u64(record->below, below);
 }
 
+void erasures_add_all(struct erasures *erasures, const struct erasures *other)
+{
+    for (size_t at = 0; at < other->records.len;) {
+        const struct record *record = (const void *)(other->records.ptr + at);
+        const struct span stream = span_of(record->name, record->name_len);
+        struct record *own = take(erasures, record->partition, stream, record->version);
+        own->below = max_u64(own->below, record->below);
+        at += record_len(stream.len);
+    }
+}
+
 void erasures_drop_older(struct erasures *erasures)
 {
     struct erasures kept = {.seed = erasures->seed, .round = erasures->round};

@@ -18,6 +18,8 @@ void erasures_add(struct erasures *erasures, uint32_t partition, struct span str
                   uint64_t version);
 void erasures_add_below(struct erasures *erasures, uint32_t partition, struct span stream,
                         uint64_t below);
+/* Adds all of another set. */
+void erasures_add_all(struct erasures *erasures, const struct erasures *other);
 /* Forgets what was added before the present round. */
 void erasures_drop_older(struct erasures *erasures);
 

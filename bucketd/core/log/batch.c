@@ -120,6 +120,12 @@ enum err batch_write_sync(struct batch *batch, uint32_t base, struct disk *disk,
 
 /* --- reading --- */
 
+void batch_move(uint32_t base, uint64_t offset, struct buf *bytes)
+{
+    store_u32(bytes->ptr + offsetof(struct stored_mark, bytes), (uint32_t)bytes->len);
+    set_mark_crc(&(struct batch){.bytes = *bytes, .at.offset = offset}, base);
+}
+
 bool batch_read_mark(uint32_t base, uint64_t offset, const uint8_t *bytes,
                      struct batch_mark *ret_mark)
 {

@@ -47,6 +47,10 @@ enum err batch_write(struct batch *batch, uint32_t base, struct disk *disk,
 enum err batch_write_sync(struct batch *batch, uint32_t base, struct disk *disk, struct file *file,
                           uint64_t zeros_end) MUST_CHECK;
 
+/* A batch as it was written, with its mark, has got other records and stands at this offset now:
+ * sets the mark's length and CRC. */
+void batch_move(uint32_t base, uint64_t offset, struct buf *bytes);
+
 /* Whether a batch begins at this offset, where these bytes stand (as many as a mark has). What
  * follows them isn't looked at: ret_mark->bytes may go beyond the file. */
 bool batch_read_mark(uint32_t base, uint64_t offset, const uint8_t *bytes,

@@ -8,6 +8,9 @@
 #define PIECE_BYTES (4U << 20)
 #define BATCH_BYTES (24U << 10)
 
+static enum err whole_piece(struct emptying *emptying, struct disk *disk);
+static enum err begin_purge(struct emptying *emptying, struct disk *disk);
+static enum err damaged_piece(struct emptying *emptying);
 static enum err open_old(struct emptying *emptying, struct disk *disk);
 static enum err begin_new(struct emptying *emptying, struct disk *disk);
 static enum err take_entries(struct emptying *emptying, struct disk *disk);
@@ -17,6 +20,18 @@ static enum err finish(struct emptying *emptying);
 enum err emptying_piece(struct emptying *emptying, struct disk *disk)
 {
     emptying->piece_bytes = 0;
+    if (emptying->purge != NULL)
+        return damaged_piece(emptying);
+    const enum err err = whole_piece(emptying, disk);
+    /* A read that has failed may succeed the next time. Without its front there is no new file. */
+    if (err != ERR_CORRUPT || !emptying->is_only_copy || emptying->read.err == ERR_IO ||
+        emptying->start.state.next_seq == NULL)
+        return err;
+    return begin_purge(emptying, disk);
+}
+
+static enum err whole_piece(struct emptying *emptying, struct disk *disk)
+{
     if (emptying->state == EMPTYING_NEW)
         return open_old(emptying, disk);
     if (emptying->next_idx <= emptying->footer.last_idx)
@@ -29,6 +44,7 @@ enum err emptying_piece(struct emptying *emptying, struct disk *disk)
 
 void emptying_release(struct emptying *emptying)
 {
+    purge_free(emptying->purge);
     erasures_clear(&emptying->plan);
     free(emptying->start.state.next_seq);
     wal_reader_close(&emptying->old);
@@ -36,6 +52,29 @@ void emptying_release(struct emptying *emptying)
     buf_release(&emptying->entry);
     rewrite_release(&emptying->rewrite);
     *emptying = (struct emptying){0};
+}
+
+/* Trimmed events alone are no reason to touch a damaged file. */
+static enum err begin_purge(struct emptying *emptying, struct disk *disk)
+{
+    const struct purge_task task = {.config = &emptying->config,
+                                    .start = &emptying->start,
+                                    .plan = &emptying->plan,
+                                    .rewrite = &emptying->rewrite,
+                                    .hash_seed = emptying->hash_seed,
+                                    .indexed = !emptying->is_unindexed};
+    emptying->state =
+        emptying->has_erased || emptying->minds_cuts ? EMPTYING_LOOKS : EMPTYING_NEEDLESS;
+    return emptying->state == EMPTYING_LOOKS ? purge_open(&task, disk, &emptying->purge) : ERR_OK;
+}
+
+static enum err damaged_piece(struct emptying *emptying)
+{
+    enum purge_pass pass = PURGE_SURVEYS;
+    const enum err err = purge_piece(emptying->purge, &pass, &emptying->piece_bytes);
+    if (pass == PURGE_WRITTEN || pass == PURGE_NEEDLESS)
+        emptying->state = pass == PURGE_WRITTEN ? EMPTYING_WRITTEN : EMPTYING_NEEDLESS;
+    return err;
 }
 
 /* Its footer tells whether it must be written anew, or read to find that out. */
@@ -50,9 +89,8 @@ static enum err open_old(struct emptying *emptying, struct disk *disk)
     if (err != ERR_OK)
         return err;
     rewrite_start_take(&emptying->start, &emptying->config, &pass, &front);
+    front.footer.data_end = pass.data_limit; /* also where the footer is damaged */
     wal_pass_close(&pass);
-    if (!front.sealed)
-        return ERR_CORRUPT;
     /* A process may have ended before its name was durable: the old file could come back. */
     if (front.header.edition != 0) {
         char dir[32];
@@ -66,6 +104,8 @@ static enum err open_old(struct emptying *emptying, struct disk *disk)
     emptying->footer = front.footer;
     emptying->next_idx = front.checkpoint.last_idx + 1;
     emptying->piece_bytes = front.header.data_start;
+    if (!front.sealed || emptying->is_unindexed)
+        return ERR_CORRUPT;
 
     const struct segment_footer *footer = &front.footer;
     const uint64_t gain = emptying->planned - min_u64(emptying->planned, footer->emptied);

@@ -1,10 +1,11 @@
 /* Writes a sealed segment anew, in pieces: deleted events lose their content, and entries that were
- * cut are left out. A file in which nothing would change is only read, or not even that. */
+ * cut are left out. A file in which nothing would change is only read, or not even that.
+ * A damaged file waits for its repair, or is purged where there can be none (purge.h). */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/log/history.h"
-#include "bucketd/core/repair/rewrite.h"
+#include "bucketd/core/repair/purge.h"
 
 enum emptying_state {
     EMPTYING_NEW,
@@ -22,6 +23,8 @@ struct emptying {
     uint64_t planned;     /* how many they are */
     bool has_erased;      /* some of them must go, however few they are */
     bool minds_cuts;      /* and so must entries that were cut */
+    bool is_only_copy;    /* no other replica can repair it */
+    bool is_unindexed;    /* it is damaged, and has no index files */
 
     enum emptying_state state;
     uint64_t piece_bytes; /* read and written by the last piece */
@@ -32,6 +35,7 @@ struct emptying {
     uint64_t next_idx;
     struct buf entry;
     struct rewrite rewrite;
+    struct purge *purge; /* NULL: it is whole so far */
 };
 
 /* In a job: the next piece. ERR_CORRUPT, ERR_NOTFOUND: the old file isn't whole. */

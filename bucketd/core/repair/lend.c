@@ -17,7 +17,7 @@ struct loan {
     struct history_read read;
     struct lender *lender;
     uint32_t node;
-    bool used, running;
+    bool used, running, dropped;
     bool unsure;              /* the entries may have been cut: damage hides it */
     bool chain_only;          /* only the chain value is sent: there are no such entries yet */
     uint64_t damaged_segment; /* the one that makes it unsure */
@@ -67,6 +67,12 @@ void lender_free(struct lender *lender)
     free(lender);
 }
 
+void lender_drop_reads(struct lender *lender)
+{
+    for (uint32_t i = 0; i < ENV_PEERS_MAX; i++)
+        lender->loans[i].dropped = true;
+}
+
 bool lender_busy(const struct lender *lender)
 {
     for (uint32_t i = 0; i < ENV_PEERS_MAX; i++) {
@@ -93,6 +99,7 @@ void lender_on_fetch(struct lender *lender, uint32_t node, const struct msg_fetc
     struct history_read *read = &loan->read;
     loan->node = node;
     loan->running = true;
+    loan->dropped = false;
     loan->id = fetch->id;
     loan->from_idx = fetch->from_idx;
     loan->chain_only = to_idx < fetch->from_idx;
@@ -216,7 +223,8 @@ static void loan_done(struct job *job)
             chunk.entries = buf_span(loan->raw_bytes > 0 ? &loan->packed : &read->entries);
         }
     }
-    answer(loan->lender, loan->node, &chunk);
+    if (!loan->dropped)
+        answer(loan->lender, loan->node, &chunk);
     struct lender_callbacks *callbacks = &loan->lender->callbacks;
     if (loan->unsure && callbacks->on_damage != NULL)
         callbacks->on_damage(callbacks->ctx, loan->damaged_segment);

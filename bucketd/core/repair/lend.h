@@ -22,5 +22,8 @@ void lender_free(struct lender *lender);
 /* first_segment: the oldest that exists. */
 void lender_on_fetch(struct lender *lender, uint32_t node, const struct msg_fetch *fetch,
                      const struct recent *recent, uint64_t first_segment);
+/* The reads that run may have files of before a compaction: they answer nothing. Who has asked will
+ * ask again. */
+void lender_drop_reads(struct lender *lender);
 /* A job runs. */
 bool lender_busy(const struct lender *lender);

@@ -21,6 +21,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
 static void plan(struct reclaim *reclaim, uint64_t now);
+static enum err plan_damaged(struct reclaim *reclaim);
 static void plan_stream(struct reclaim *reclaim);
 static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
@@ -130,6 +131,8 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
         return;
     }
     reclaim->rises = reclaim->goal_rises;
+    if (reclaim->erases && !PLANTED(&reclaim->wal, PLANT_ERASED_SENT_AGAIN))
+        reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
     deletions_end_round(reclaim->config.deletions, &reclaim->goal);
 }
@@ -170,6 +173,7 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
         .disk_id = reclaim->disk_id,
         .hash_seed = seed,
         .plan.seed = seed,
+        .is_only_copy = !wal_config_replicated(&reclaim->wal),
         .minds_cuts = reclaim->erases && segment >= reclaim->config.deletions->done.uncut &&
                       !PLANTED(&reclaim->wal, PLANT_CUTS_KEPT),
     };
@@ -193,7 +197,9 @@ static void plan(struct reclaim *reclaim, uint64_t now)
             continue;
         }
         cost += STREAM_COST;
-        const enum err err = segments_next_stream(reclaim->config.segments, cursor);
+        enum err err = segments_next_stream(reclaim->config.segments, cursor);
+        if (err == ERR_CORRUPT && emptying->is_only_copy)
+            err = plan_damaged(reclaim);
         if (err == ERR_OK) {
             plan_stream(reclaim);
         } else if (err == ERR_NOTFOUND && (emptying->planned > 0 || emptying->minds_cuts)) {
@@ -216,6 +222,21 @@ static void plan(struct reclaim *reclaim, uint64_t now)
         reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
         start(reclaim, RECLAIM_NOTE);
     }
+}
+
+/* No index tells which events it has, so all erasures count. Ends the plan, with ERR_NOTFOUND. */
+static enum err plan_damaged(struct reclaim *reclaim)
+{
+    const struct segments *segments = reclaim->config.segments;
+    struct emptying *emptying = &reclaim->emptying;
+    uint32_t i = 0;
+    if (!segments_find_part(segments, emptying->segment, &i) || !segments->list[i].damaged)
+        return ERR_CORRUPT;
+    erasures_add_all(&emptying->plan, &reclaim->config.deletions->waiting);
+    emptying->is_unindexed = true;
+    emptying->has_erased = reclaim->erases;
+    emptying->planned = reclaim->erases;
+    return ERR_NOTFOUND;
 }
 
 /* The versions of the cursor's stream that go together. Where the newest part of a stream can't be
@@ -263,6 +284,10 @@ static void place(struct reclaim *reclaim, uint64_t now)
     }
     log_info(env->log, "segment.emptied", "segment=%" PRIu64 " bytes=%" PRIu64 " before=%" PRIu64,
              emptying->segment, after, before);
+    if (emptying->purge != NULL)
+        log_warn(env->log, "segment.purged",
+                 "segment=%" PRIu64 " effect=\"erased content is gone, the corruption stays\"",
+                 emptying->segment);
     reclaim->segments++;
     reclaim->freed_bytes += before - min_u64(before, after);
     wal_on_resized(reclaim->config.wal, before, after);

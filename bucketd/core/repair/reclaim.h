@@ -7,7 +7,8 @@
  *      trimmed. With erasures also if it has entries that were cut: their appends were usually
  *      repeated, so they hold the same content.
  *   3. With erasures, the logs that were set aside are removed.
- *   4. segments/erased says so (deletion/erased.h).
+ *   4. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
+ *      the files from now on.
  * A crash, a repair or a full disk only makes the round come again. */
 #pragma once
 
@@ -25,6 +26,8 @@ struct reclaim_config {
     bool (*may_replace)(void *ctx, uint64_t segment);
     void (*on_replaced)(void *ctx, uint64_t segment, struct index *index);
     void (*on_damage)(void *ctx, uint64_t segment);
+    /* The files have none of the content that the entries up to idx erase. Memory may. */
+    void (*on_erased)(void *ctx, uint64_t idx);
     /* This replica has all that logs which were set aside may be needed for. */
     bool (*is_whole)(void *ctx);
 };

@@ -51,6 +51,8 @@ bool cl_net_is_cut(const struct cluster *cluster, uint32_t from, uint32_t to);
 /* cut[from][to] from now on; hold: what is sent meanwhile arrives when it heals. */
 void cl_net_cut(struct cluster *cluster, bool cut[CL_NODES_MAX][CL_NODES_MAX], bool hold);
 void cl_net_heal(struct cluster *cluster);
+/* A message that was sent by that time may still arrive. */
+bool cl_net_carries_from(const struct cluster *cluster, uint64_t ns);
 /* What is under way between two nodes is lost. */
 void cl_net_reset(struct cluster *cluster, uint32_t a, uint32_t b);
 /* A process of this node has ended: its peers may hear of it. */

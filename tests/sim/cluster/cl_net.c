@@ -12,7 +12,7 @@ struct flight {
     struct cl_net *net;
     struct flight *next, *previous;
     uint32_t from, to;
-    uint64_t session, from_boot, to_boot;
+    uint64_t session, from_boot, to_boot, sent_ns;
     bool notice;
     struct buf bytes;
 };
@@ -163,12 +163,30 @@ static struct flight *new_flight(struct cl_net *net, uint32_t from, uint32_t to)
                               .from = from,
                               .to = to,
                               .session = net->directions[from][to].session,
+                              .sent_ns = net->cluster->sched.now_ns,
                               .from_boot = net->cluster->nodes[from].boots,
                               .to_boot = net->cluster->nodes[to].boots};
     if (net->flights != NULL)
         net->flights->previous = flight;
     net->flights = flight;
     return flight;
+}
+
+static bool has_sent_by(const struct flight *flight, uint64_t ns)
+{
+    while (flight != NULL && flight->sent_ns > ns)
+        flight = flight->next;
+    return flight != NULL;
+}
+
+bool cl_net_carries_from(const struct cluster *cluster, uint64_t ns)
+{
+    bool any = has_sent_by(cluster->net->flights, ns);
+    for (uint32_t a = 0; a < CL_NODES_MAX; a++) {
+        for (uint32_t b = 0; b < CL_NODES_MAX; b++)
+            any = any || has_sent_by(cluster->net->directions[a][b].held, ns);
+    }
+    return any;
 }
 
 /* --- arriving --- */

@@ -144,6 +144,7 @@ struct oracle_node {
     bool was_damaged, was_wiped; /* at any time */
     /* When its disk was last searched for marks: up to which erasure, and in which boot. */
     uint64_t searched_idx, searched_boots;
+    uint64_t filled_disk_id; /* was searched when it had all entries up to gone_idx */
     bool repairs; /* after its last turn */
 };
 
@@ -185,6 +186,8 @@ struct oracle {
     struct buf givings;
     struct buf erasures;          /* uint64_t: for each that is known, its idx at the latest */
     uint64_t erasure_earliest;    /* the idx of the newest one, at the earliest */
+    uint64_t gone_idx;            /* no disk has what the entries up to here erase, nor ever will */
+    uint64_t going_idx, going_ns; /* the same since then, but for messages on their way */
     uint64_t resting_ns;          /* since when only erasures are waited for; 0: not yet */
     uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
     struct prng prng;

@@ -1,10 +1,12 @@
 /* Deletions. A replica that has committed an erasure never shows the content, and none shows an
  * event without its content that nobody has deleted. A replica that says that it has carried out an
- * erasure has the event's mark nowhere on its disk. At the end all replicas say so, in time.
+ * erasure has the event's mark nowhere on its disk. Once all say so, it gets onto no disk again, be
+ * that new or repaired. At the end all replicas say so, in time.
  * Where streams begin is judged with the reads (cl_oracle_read.c). */
 #include <stdlib.h>
 
 #include "bucketd/core/bucket_internal.h"
+#include "tests/sim/cluster/cl_internal.h"
 #include "tests/sim/cluster/cl_oracle.h"
 
 /* Beyond erase_within_ns: what a replica may need for each file that it writes anew. */
@@ -26,6 +28,7 @@ struct idx_range {
 static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i);
 static void judge_count(struct oracle *oracle, const struct tx *tx);
 static void learn_deletions(struct oracle *oracle);
+static void learn_gone(struct oracle *oracle);
 static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence);
 static uint64_t reported_idx(const struct tx *tx);
 static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max);
@@ -94,7 +97,7 @@ bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint
 }
 
 /* A search reads the whole disk. So there is one only when the replica claims something new, and
- * when old content may have come back: by a start, or by a repair. */
+ * when old content may have come back: by a start, by a repair, or by filling a new disk. */
 void oracle_delete_step(struct oracle *oracle, uint32_t node)
 {
     struct oracle_node *self = &oracle->nodes[node];
@@ -104,11 +107,17 @@ void oracle_delete_step(struct oracle *oracle, uint32_t node)
     if (self->restored || oracle->cluster->crippled)
         return;
     learn_deletions(oracle);
-    uint64_t idx = newest_erasure(oracle, self->state.erased_idx);
-    if (idx > 0 && (idx != self->searched_idx || self->boots != self->searched_boots || repaired))
-        search_disk(oracle, node, self->state.erased_idx);
+    learn_gone(oracle);
+    uint64_t claimed = max_u64(self->state.erased_idx, oracle->gone_idx);
+    uint64_t idx = newest_erasure(oracle, claimed);
+    bool filled = self->filled_disk_id != self->disk_id && self->state.durable_idx >= claimed;
+    if (filled)
+        self->filled_disk_id = self->disk_id;
+    if (idx > 0 &&
+        (idx != self->searched_idx || self->boots != self->searched_boots || repaired || filled))
+        search_disk(oracle, node, claimed);
     else if (idx > 0 && repairs)
-        search_bytes(&(struct search){oracle, node, self->state.erased_idx}, REPAIR_FILE,
+        search_bytes(&(struct search){oracle, node, claimed}, REPAIR_FILE,
                      sim_disk_peek(oracle->cluster->nodes[node].node.disk, REPAIR_FILE));
     self->searched_idx = idx;
     self->searched_boots = self->boots;
@@ -292,6 +301,30 @@ static void learn_deletions(struct oracle *oracle)
     }
 }
 
+/* What `sierradb deletions` calls gone: all that have a log have said so. Old copies of disks bring
+ * content back, as backups do. */
+static void learn_gone(struct oracle *oracle)
+{
+    const struct cluster *cluster = oracle->cluster;
+    uint64_t idx = UINT64_MAX;
+    if (cl_has(cluster, CL_RESTORE) || cl_has(cluster, CL_RETURN))
+        return;
+    for (uint32_t i = 0; i < cluster->swarm.nodes; i++) {
+        const struct oracle_node *node = &oracle->nodes[i];
+        if (cluster->nodes[i].replica && !node->runs)
+            idx = 0;
+        else if (node->runs && (node->state.last_idx > 0 || cluster->nodes[i].waiting_count > 0))
+            idx = min_u64(idx, node->state.erased_idx);
+    }
+    idx = idx == UINT64_MAX ? 0 : newest_erasure(oracle, idx);
+    if (idx < oracle->going_idx || oracle->going_idx <= oracle->gone_idx) {
+        oracle->going_idx = idx;
+        oracle->going_ns = cluster->sched.now_ns;
+    } else if (!cl_net_carries_from(cluster, oracle->going_ns)) {
+        oracle->gone_idx = oracle->going_idx;
+    }
+}
+
 /* Of the entry with this deletion, if somebody has read it; else the commit that had it tells. */
 static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence)
 {
@@ -356,9 +389,9 @@ static void search_bytes(void *ctx, const char *path, struct span bytes)
         if (idx <= search->erased_idx)
             oracle_fail(
                 oracle, "off the disk",
-                "node %u has erased up to idx %lu, and %s has at %zu the content of p%u seq "
-                "%lu (tx %u), which idx %lu erases",
-                search->node, oracle->nodes[search->node].state.erased_idx, path,
+                "node %u has erased up to idx %lu, all had up to %lu, and %s has at %zu the "
+                "content of p%u seq %lu (tx %u), which idx %lu erases",
+                search->node, oracle->nodes[search->node].state.erased_idx, oracle->gone_idx, path,
                 (size_t)(bytes.ptr - begin), tx->partition, tx->first_seq + i, tx->index, idx);
     }
 }

@@ -72,6 +72,7 @@ const char *const cl_plant_names[] = {
     [PLANT_END_NOT_COMPARED] = "end-not-compared",
     [PLANT_ERASURES_NOT_LOADED] = "erasures-not-loaded",
     [PLANT_RETRY_UNERASES] = "retry-unerases",
+    [PLANT_ERASED_SENT_AGAIN] = "erased-sent-again",
     [PLANT_IDLE_SEGMENT_STAYS] = "idle-segment-stays",
     [PLANT_RETRY_UNMARKED] = "retry-unmarked",
     [PLANT_ORDER_LOST] = "order-lost",

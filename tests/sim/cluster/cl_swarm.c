@@ -295,6 +295,10 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
 {
     swarm->faults[CL_GROW] = plant >= PLANT_CHANGE_UNSETTLED && plant <= PLANT_NEWCOMER_FOUNDS;
     swarm->faults[CL_DELETE] = plant >= PLANT_RISE_EARLY && plant <= PLANT_IDLE_SEGMENT_STAYS;
+    if (plant == PLANT_ERASED_SENT_AGAIN) {
+        swarm->faults[CL_GROW] = true; /* it brings new disks */
+        swarm->faults[CL_GONE] = false;
+    }
     swarm->faults[CL_GONE] |= plant == PLANT_LET_GO_UNSETTLED;
     if (plant == PLANT_TRUST_COMMITTED) {
         swarm->faults[CL_RESTORE] = true;

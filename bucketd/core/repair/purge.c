@@ -1,0 +1,315 @@
+/* Three passes over a damaged segment, which all build each new batch. Only the last one writes. */
+#include "bucketd/core/repair/purge.h"
+
+#include <stdlib.h>
+
+#include "bucketd/core/log/event.h"
+#include "bucketd/core/repair/unreadable.h"
+
+#define PIECE_BYTES (4U << 20)
+
+struct purge {
+    struct purge_task task;
+    enum purge_pass pass;
+    struct wal_reader old;
+    struct wal_front front;
+    struct index *index; /* the old one; NULL: there is none */
+    struct unreadable unreadable;
+    uint32_t base;
+    uint64_t limit;        /* where the old batches end */
+    uint64_t at, new_at;   /* of the batch at hand, in both files */
+    struct buf out;        /* what becomes of it */
+    struct wal_point point; /* behind its last record; of no use behind damage */
+    uint64_t indexed;      /* whole events that the old index has */
+    uint32_t emptied;
+    bool changed;
+};
+
+static void begin_pass(struct purge *purge, enum purge_pass pass);
+static enum err end_pass(struct purge *purge);
+static enum err finish(struct purge *purge);
+static enum err take_batch(struct purge *purge);
+static enum err find_mark(struct purge *purge, uint64_t from, uint64_t *ret_offset);
+static size_t whole_len(const struct purge *purge, struct span batch, size_t at, bool only_events);
+static enum err take_record(struct purge *purge, struct span record, uint64_t offset);
+static enum err is_indexed(struct purge *purge, const struct event_view *event, uint64_t offset,
+                           bool *ret_is);
+static void take_damage(struct purge *purge, struct span bytes, uint64_t offset);
+
+enum err purge_open(const struct purge_task *task, struct disk *disk, struct purge **ret_purge)
+{
+    const struct wal_config *config = task->config;
+    const struct format_salt salt = wal_salt(config, task->start->segment);
+    struct purge *purge = calloc(1, sizeof *purge);
+    char path[48];
+    ASSERT(purge != NULL);
+    purge->task = *task;
+    purge->base = wal_salt_base(&salt);
+    purge->front.header.data_start = wal_data_start(
+        wal_slot_count(config->bucket, config->bucket_count, config->partition_count));
+    wal_data_path(salt.segment, false, path);
+    enum err err = wal_reader_open(&purge->old, disk, path);
+    if (err == ERR_OK)
+        err = wal_footer_read(&purge->old, purge->base, &purge->front);
+    if (err == ERR_OK && task->indexed)
+        err = index_open(disk, wal_segment_dir(salt.segment, path), &salt, &purge->index);
+    if (err != ERR_OK) {
+        purge_free(purge);
+        return err;
+    }
+    purge->limit = purge->front.sealed ? purge->front.footer.data_end : purge->old.size;
+    begin_pass(purge, PURGE_SURVEYS);
+    *ret_purge = purge;
+    return ERR_OK;
+}
+
+enum err purge_piece(struct purge *purge, enum purge_pass *ret_pass, uint64_t *ret_bytes)
+{
+    struct rewrite *rewrite = purge->task.rewrite;
+    const uint64_t from = purge->at;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && purge->at < purge->limit && purge->at - from < PIECE_BYTES)
+        err = take_batch(purge);
+    const uint64_t bytes = (purge->at - from) * (purge->pass == PURGE_WRITES ? 2 : 1);
+    if (err == ERR_OK && purge->pass == PURGE_WRITES)
+        err = rewrite->disk->ops->sync(rewrite->disk, rewrite->file);
+    if (err == ERR_OK &&
+        (purge->at >= purge->limit || (purge->pass == PURGE_LOOKS && purge->changed)))
+        err = end_pass(purge);
+    if (err == ERR_OK) {
+        *ret_pass = purge->pass;
+        *ret_bytes = bytes;
+    }
+    return err;
+}
+
+void purge_free(struct purge *purge)
+{
+    if (purge == NULL)
+        return;
+    wal_reader_close(&purge->old);
+    if (purge->index != NULL)
+        index_free(purge->index);
+    unreadable_release(&purge->unreadable);
+    buf_release(&purge->out);
+    free(purge);
+}
+
+/* --- passes --- */
+
+static void begin_pass(struct purge *purge, enum purge_pass pass)
+{
+    purge->pass = pass;
+    purge->at = purge->new_at = purge->front.header.data_start;
+    purge->emptied = 0;
+    purge->changed = false;
+}
+
+static enum err end_pass(struct purge *purge)
+{
+    const struct purge_task *task = &purge->task;
+    const struct format_salt salt = wal_salt(task->config, 0);
+    if (purge->pass == PURGE_WRITES)
+        return finish(purge);
+    if (purge->pass == PURGE_SURVEYS) {
+        begin_pass(purge, PURGE_LOOKS);
+        unreadable_add(&purge->unreadable, purge->limit, UINT64_MAX); /* the file may be cut off */
+        return purge->index == NULL ? ERR_OK
+                                    : unreadable_name(&purge->unreadable, purge->index,
+                                                      task->config, purge->indexed);
+    }
+    begin_pass(purge, purge->changed ? PURGE_WRITES : PURGE_NEEDLESS);
+    if (purge->pass == PURGE_NEEDLESS)
+        return ERR_OK;
+    return rewrite_begin(task->rewrite, purge->old.disk, task->config, task->start, 0,
+                         purge->index != NULL ? index_new(task->hash_seed, &salt) : NULL);
+}
+
+/* The new index takes its trims from the old one: a damaged event may have made some. */
+static enum err finish(struct purge *purge)
+{
+    struct rewrite *rewrite = purge->task.rewrite;
+    struct segment_footer footer = purge->front.footer;
+    struct stream_cursor cursor = {0};
+    enum err err = ERR_NOTFOUND;
+    if (purge->index != NULL) {
+        unreadable_index(&purge->unreadable, purge->index, (struct span){0},
+                         (struct moved){purge->limit, UINT64_MAX, purge->new_at}, rewrite->index);
+        while ((err = index_next_stream(purge->index, &cursor)) == ERR_OK) {
+            const struct index_stream *stream = &cursor.stream;
+            if (stream->first > 0)
+                index_trim(rewrite->index, cursor.partition,
+                           &(struct deletion){.stream = stream_cursor_name(&cursor),
+                                              .partition_key = stream->partition_key,
+                                              .next = stream->first_version + stream->count,
+                                              .first = stream->first});
+        }
+    }
+    if (err != ERR_NOTFOUND)
+        return err;
+    footer.data_end = rewrite->batch.at.offset = purge->new_at;
+    footer.emptied = purge->emptied & MARK_ENTRIES_MAX;
+    purge->pass = PURGE_WRITTEN;
+    return purge->front.sealed
+               ? wal_footer_write(rewrite->disk, rewrite->file, purge->base, &footer)
+               : ERR_OK;
+}
+
+/* --- a batch --- */
+
+/* Where its mark is damaged, it reaches to the next whole one. */
+static enum err take_batch(struct purge *purge)
+{
+    struct rewrite *rewrite = purge->task.rewrite;
+    struct batch_mark mark = {0};
+    const uint8_t *bytes = NULL;
+    uint64_t end = 0;
+    const size_t mark_len = min_u64(BATCH_MARK_BYTES, purge->limit - purge->at);
+    enum err err = wal_reader_get(&purge->old, purge->at, mark_len, &bytes);
+    const bool marked = err == ERR_OK && mark_len == BATCH_MARK_BYTES &&
+                        batch_read_mark(purge->base, purge->at, bytes, &mark) &&
+                        mark.bytes <= purge->limit - purge->at;
+    if (marked)
+        end = purge->at + mark.bytes;
+    else if (err == ERR_OK)
+        err = find_mark(purge, purge->at + 1, &end);
+    if (err == ERR_OK)
+        err = wal_reader_get(&purge->old, purge->at, end - purge->at, &bytes);
+    if (err != ERR_OK)
+        return err;
+    const struct span batch = span_of(bytes, end - purge->at);
+    buf_clear(&purge->out, 2 * (size_t)PIECE_BYTES);
+    buf_append(&purge->out, bytes, marked ? BATCH_MARK_BYTES : 0);
+    purge->point = mark.before;
+    for (size_t at = purge->out.len, len = 0; at < batch.len && err == ERR_OK; at += len) {
+        len = whole_len(purge, batch, at, false);
+        if (len > 0) {
+            err = take_record(purge, span_of(bytes + at, len), purge->at + at);
+            continue;
+        }
+        while (at + ++len < batch.len && whole_len(purge, batch, at + len, true) == 0)
+            continue;
+        take_damage(purge, span_of(bytes + at, len), purge->at + at);
+    }
+    if (marked)
+        batch_move(purge->base, purge->new_at, &purge->out);
+    if (err == ERR_OK && purge->pass == PURGE_WRITES)
+        err = rewrite->disk->ops->pwrite(rewrite->disk, rewrite->file, purge->new_at,
+                                         purge->out.ptr, purge->out.len);
+    purge->at = end;
+    purge->new_at += purge->out.len;
+    return err;
+}
+
+/* The limit: there is none. */
+static enum err find_mark(struct purge *purge, uint64_t from, uint64_t *ret_offset)
+{
+    for (; from + BATCH_MARK_BYTES <= purge->limit; from++) {
+        struct batch_mark mark;
+        const uint8_t *bytes = NULL;
+        const enum err err = wal_reader_get(&purge->old, from, BATCH_MARK_BYTES, &bytes);
+        if (err != ERR_OK)
+            return err;
+        if (batch_read_mark(purge->base, from, bytes, &mark)) {
+            *ret_offset = from;
+            return ERR_OK;
+        }
+    }
+    *ret_offset = purge->limit;
+    return ERR_OK;
+}
+
+/* Of the record that begins there; 0: no whole one does. Among damaged bytes only events are looked
+ * for, whose form spares most of the checksums. */
+static size_t whole_len(const struct purge *purge, struct span batch, size_t at, bool only_events)
+{
+    const struct span rest = span_of(batch.ptr + at, batch.len - at);
+    const uint64_t len = wal_record_len(rest);
+    struct event_read event;
+    if (len == 0 || len > rest.len || (only_events && !event_read(rest, &event)))
+        return 0;
+    return load_u32(rest.ptr) == wal_record_crc(purge->base, purge->at + at, rest.ptr, len) ? len
+                                                                                            : 0;
+}
+
+/* An event that the index doesn't have was cut. It goes too: its append was usually repeated. */
+static enum err take_record(struct purge *purge, struct span record, uint64_t offset)
+{
+    struct buf *out = &purge->out;
+    struct wal_point *point = &purge->point;
+    const size_t start = out->len;
+    const uint64_t position = purge->new_at + start;
+    struct event_read event;
+    const struct event_view *view = &event.view;
+    bool goes = false, lives = true;
+    if (event_read(record, &event)) {
+        const enum err err =
+            purge->index != NULL ? is_indexed(purge, view, offset, &lives) : ERR_OK;
+        if (err != ERR_OK)
+            return err;
+        const bool was_empty = (view->more & MORE_EMPTIED) != 0;
+        goes = !was_empty && (!lives || erasures_have(purge->task.plan, view->partition,
+                                                      view->stream, view->version));
+        point->term = event.term != 0 ? event.term : point->term;
+        point->chain =
+            was_empty ? event.chain : wal_chain(point->chain, point->term, record.ptr, record.len);
+        purge->emptied += lives && (goes || was_empty);
+        purge->indexed += lives;
+        if (purge->pass == PURGE_WRITES && purge->index != NULL && lives)
+            index_add(purge->task.rewrite->index,
+                      &(struct index_event){.event_id = view->event_id,
+                                            .partition = view->partition,
+                                            .sequence = view->sequence,
+                                            .version = view->version,
+                                            .partition_key = view->partition_key,
+                                            .stream = view->stream,
+                                            .position = (uint32_t)position});
+    } else {
+        struct wal_record other;
+        if (wal_record_read(record, point, &other) != NULL)
+            return ERR_CORRUPT; /* whole, but of a later version: it may hold anything */
+    }
+    if (goes)
+        out->len += event_write_emptied(buf_reserve(out, record.len + EVENT_BYTES_BOUND), &event,
+                                        point->chain);
+    else
+        buf_append_span(out, record);
+    store_u32(out->ptr + start,
+              wal_record_crc(purge->base, position, out->ptr + start, out->len - start));
+    purge->changed |= goes;
+    return ERR_OK;
+}
+
+static enum err is_indexed(struct purge *purge, const struct event_view *event, uint64_t offset,
+                           bool *ret_is)
+{
+    struct index_partition found;
+    uint32_t position = 0;
+    enum err err = index_find_partition(purge->index, event->partition, &found);
+    if (err == ERR_OK && event->sequence - found.first_seq < found.count)
+        err = index_partition_position(purge->index, &found,
+                                       (uint32_t)(event->sequence - found.first_seq), &position);
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        return err;
+    *ret_is = position == offset;
+    return ERR_OK;
+}
+
+static void take_damage(struct purge *purge, struct span bytes, uint64_t offset)
+{
+    const struct moved place = {offset, offset + bytes.len, purge->new_at + purge->out.len};
+    uint8_t *copy = buf_extend(&purge->out, bytes.len);
+    memcpy(copy, bytes.ptr, bytes.len);
+    if (purge->pass == PURGE_SURVEYS) {
+        unreadable_add(&purge->unreadable, place.from, place.to);
+        return;
+    }
+    if (purge->index != NULL)
+        unreadable_erase(&purge->unreadable, purge->task.plan, place, copy);
+    else
+        unreadable_erase_unnamed(purge->task.plan, copy, bytes.len);
+    purge->changed |= memcmp(copy, bytes.ptr, bytes.len) != 0;
+    if (purge->pass == PURGE_WRITES && purge->index != NULL)
+        unreadable_index(&purge->unreadable, purge->index, bytes, place,
+                         purge->task.rewrite->index);
+}

@@ -1,0 +1,210 @@
+/* An index leads from events to positions. Here all of it is walked once, for the way back. */
+#include "bucketd/core/repair/unreadable.h"
+
+#include <stdlib.h>
+
+#include "bucketd/core/log/event.h"
+
+/* Where an event's id begins (log/event.h): the length before it takes one to five bytes. */
+#define ID_AT_MIN (RECORD_CRC_BYTES + 1U + 3U)
+#define ID_AT_MAX (ID_AT_MIN + 4U)
+/* So much of any event is its head, and has its id. */
+#define HEAD_BYTES (ID_AT_MAX + sizeof(struct uuid))
+
+struct stretch {
+    uint64_t from, to;
+};
+
+struct lost_event {
+    uint32_t position, partition;
+    uint64_t sequence, version;
+    struct uuid partition_key;
+    size_t name_at, name_len;
+};
+
+static enum err add_partition(struct unreadable *unreadable, struct index *index,
+                              uint32_t partition, uint64_t *count);
+static enum err name_stream(struct unreadable *unreadable, struct index *index,
+                            const struct stream_cursor *cursor, size_t *named);
+static size_t first_from(const struct unreadable *unreadable, uint64_t position);
+static struct uuid id_of(struct index *old, struct span bytes, uint32_t position);
+
+static size_t event_count(const struct unreadable *unreadable)
+{
+    return BUF_COUNT(struct lost_event, &unreadable->events);
+}
+
+static struct lost_event *event_at(const struct unreadable *unreadable, size_t i)
+{
+    return &BUF_ITEMS(struct lost_event, &unreadable->events)[i];
+}
+
+static struct span name_of(const struct unreadable *unreadable, const struct lost_event *event)
+{
+    return span_of(unreadable->names.ptr + event->name_at, event->name_len);
+}
+
+static void blank(uint8_t *event, size_t len)
+{
+    if (len > HEAD_BYTES)
+        memset(event + HEAD_BYTES, 0, len - HEAD_BYTES);
+}
+
+static int by_position(const void *a, const void *b)
+{
+    const struct lost_event *left = a, *right = b;
+    return (left->position > right->position) - (left->position < right->position);
+}
+
+static int against_stretch(const void *key, const void *item)
+{
+    const uint32_t position = *(const uint32_t *)key;
+    const struct stretch *stretch = item;
+    return (position >= stretch->to) - (position < stretch->from);
+}
+
+void unreadable_release(struct unreadable *unreadable)
+{
+    buf_release(&unreadable->stretches);
+    buf_release(&unreadable->events);
+    buf_release(&unreadable->names);
+}
+
+void unreadable_add(struct unreadable *unreadable, uint64_t from, uint64_t to)
+{
+    BUF_PUSH(struct stretch, &unreadable->stretches, ((struct stretch){from, to}));
+}
+
+enum err unreadable_name(struct unreadable *unreadable, struct index *index,
+                         const struct wal_config *config, uint64_t whole)
+{
+    struct stream_cursor cursor = {0};
+    uint64_t count = 0;
+    size_t named = 0;
+    enum err err = ERR_OK;
+    for (uint32_t partition = config->bucket; err == ERR_OK && partition < config->partition_count;
+         partition += config->bucket_count)
+        err = add_partition(unreadable, index, partition, &count);
+    if (event_count(unreadable) > 1)
+        qsort(unreadable->events.ptr, event_count(unreadable), sizeof(struct lost_event),
+              by_position);
+    while (err == ERR_OK && (err = index_next_stream(index, &cursor)) == ERR_OK)
+        err = name_stream(unreadable, index, &cursor, &named);
+    if (err != ERR_NOTFOUND)
+        return err;
+    return named == event_count(unreadable) && whole + named == count ? ERR_OK : ERR_CORRUPT;
+}
+
+void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
+                      struct moved place, uint8_t *bytes)
+{
+    const size_t end = first_from(unreadable, place.to);
+    for (size_t i = first_from(unreadable, place.from); i < end; i++) {
+        const struct lost_event *event = event_at(unreadable, i);
+        const uint64_t behind = i + 1 < end ? event[1].position : place.to;
+        if (erasures_have(plan, event->partition, name_of(unreadable, event), event->version))
+            blank(bytes + (event->position - place.from), behind - event->position);
+    }
+}
+
+void unreadable_erase_unnamed(const struct erasures *plan, uint8_t *bytes, size_t len)
+{
+    struct event_read event;
+    const struct event_view *view = &event.view;
+    for (; event_read(span_of(bytes, len), &event); bytes += event.len, len -= event.len) {
+        if (erasures_have(plan, view->partition, view->stream, view->version))
+            blank(bytes, event.len);
+    }
+    blank(bytes, len);
+}
+
+void unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
+                      struct moved place, struct index *index)
+{
+    const size_t end = first_from(unreadable, place.to);
+    for (size_t i = first_from(unreadable, place.from); i < end; i++) {
+        const struct lost_event *event = event_at(unreadable, i);
+        const uint64_t at = event->position - place.from;
+        const struct span own =
+            at < bytes.len ? span_of(bytes.ptr + at, bytes.len - at) : (struct span){0};
+        index_add(index, &(struct index_event){.event_id = id_of(old, own, event->position),
+                                               .partition = event->partition,
+                                               .sequence = event->sequence,
+                                               .version = event->version,
+                                               .partition_key = event->partition_key,
+                                               .stream = name_of(unreadable, event),
+                                               .position = (uint32_t)(place.new_from + at)});
+    }
+}
+
+static enum err add_partition(struct unreadable *unreadable, struct index *index,
+                              uint32_t partition, uint64_t *count)
+{
+    struct index_partition found;
+    enum err err = index_find_partition(index, partition, &found);
+    if (err != ERR_OK)
+        return err == ERR_NOTFOUND ? ERR_OK : err;
+    *count += found.count;
+    for (uint32_t i = 0; err == ERR_OK && i < found.count; i++) {
+        struct lost_event event = {.partition = partition, .sequence = found.first_seq + i};
+        err = index_partition_position(index, &found, i, &event.position);
+        if (err == ERR_OK && bsearch(&event.position, unreadable->stretches.ptr,
+                                     BUF_COUNT(struct stretch, &unreadable->stretches),
+                                     sizeof(struct stretch), against_stretch) != NULL)
+            BUF_PUSH(struct lost_event, &unreadable->events, event);
+    }
+    return err;
+}
+
+static enum err name_stream(struct unreadable *unreadable, struct index *index,
+                            const struct stream_cursor *cursor, size_t *named)
+{
+    for (uint32_t i = 0; i < cursor->stream.count; i++) {
+        uint32_t position = 0;
+        const enum err err = index_stream_position(index, &cursor->stream, i, &position);
+        if (err != ERR_OK)
+            return err;
+        const size_t at = first_from(unreadable, position);
+        if (at == event_count(unreadable) || event_at(unreadable, at)->position != position)
+            continue;
+        struct lost_event *event = event_at(unreadable, at);
+        event->version = cursor->stream.first_version + i;
+        event->partition_key = cursor->stream.partition_key;
+        event->name_at = unreadable->names.len;
+        event->name_len = cursor->name_len;
+        buf_append_span(&unreadable->names, stream_cursor_name(cursor));
+        ++*named;
+    }
+    return ERR_OK;
+}
+
+/* The first event that begins there or later. */
+static size_t first_from(const struct unreadable *unreadable, uint64_t position)
+{
+    size_t low = 0, high = event_count(unreadable);
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (event_at(unreadable, middle)->position < position)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Index files have only hashes of ids. For a damaged id, one that nobody has stands in. */
+static struct uuid id_of(struct index *old, struct span bytes, uint32_t position)
+{
+    struct uuid id;
+    for (size_t at = ID_AT_MIN; at <= ID_AT_MAX && at + sizeof id <= bytes.len; at++) {
+        uint32_t found = 0;
+        memcpy(id.bytes, bytes.ptr + at, sizeof id);
+        for (uint32_t skip = 0; index_find_event(old, &id, skip, &found) == ERR_OK; skip++) {
+            if (found == position)
+                return id;
+        }
+    }
+    id = (struct uuid){{0}};
+    store_u32(id.bytes, position);
+    return id;
+}
