@@ -1,29 +1,33 @@
-/* Reads `$deletions` of all partitions, then asks how far the copies are, and prints the oldest
- * deletion first. */
+/* Asks how far the copies are, and prints the deletions, the oldest first, some at a time. */
 #include "supervisor/operator/deletions.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/stream_name.h"
-#include "proto/deletion.h"
 #include "supervisor/operator/control_client.h"
-#include "supervisor/operator/deletion_row.h"
+#include "supervisor/operator/deletion_log.h"
 #include "supervisor/operator/encoding.h"
-#include "supervisor/operator/scan_reply.h"
-#include "supervisor/operator/search.h"
 
-/* What is asked of each event, in this order. */
-enum { VERSION, TIMESTAMP, PAYLOAD, METADATA, FIELDS };
+/* Rows that are printed together, and the bytes of the events that they are made of. Later ones may
+ * widen the columns. */
+#define HELD_ROWS_MAX  1000U
+#define HELD_BYTES_MAX (1U << 20)
+
 /* The columns between the time and the command. */
 enum { USER, ADDRESS, ON_DISK, CELLS };
 
-static bool read_partition(struct search *search, uint32_t partition, json_t *rows);
-static void ask_page(uint32_t partition, uint64_t from, struct buf *command);
-static bool judge(const struct config *config, json_t *rows);
-static void print_all(struct search *search, const json_t *rows);
-static int by_time(const void *a, const void *b);
+struct table {
+    struct search *search;
+    struct buf nodes, replicas; /* of the node's cluster_reply */
+    uint64_t bucket_count;
+    json_t *rows; /* not printed yet */
+    int widths[CELLS];
+};
+
+static bool ask_replicas(struct table *table);
+static bool list(struct table *table, const char *pattern);
+static void print_held(struct table *table);
 static void print_json(const json_t *row, struct buf *out);
 static void print_text(const json_t *row, const int widths[CELLS], struct buf *out);
 static void print_cell(const json_t *row, unsigned cell, struct buf *out);
@@ -34,145 +38,97 @@ int deletions_run(const struct options *options)
     int status = search_open(&search, options);
     if (status != EXIT_SUCCESS)
         return status;
-    json_t *rows = json_array();
-    bool done = true;
-    for (uint32_t i = 0; done && i < search.connection.partition_count; i++)
-        done = read_partition(&search, i, rows);
-    done = done && judge(&search.connection.config, rows);
-    if (done && json_array_size(rows) > 0)
-        print_all(&search, rows);
-    else if (done && !search.json)
-        fprintf(stderr, options_get(options, "stream") != NULL
-                            ? "Nothing was deleted in such a stream.\n"
-                            : "Nothing was deleted.\n");
-    json_decref(rows);
+    const char *pattern = options_get(options, "stream");
+    struct table table = {.search = &search, .rows = json_array()};
+    const bool done = ask_replicas(&table) && list(&table, pattern);
+    if (done && search.rows == 0 && !search.json)
+        fprintf(stderr, pattern != NULL ? "Nothing was deleted in such a stream.\n"
+                                        : "Nothing was deleted.\n");
+    json_decref(table.rows);
+    buf_release(&table.nodes);
+    buf_release(&table.replicas);
     search_close(&search);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-static bool read_partition(struct search *search, uint32_t partition, json_t *rows)
-{
-    const char *pattern = options_get(search->connection.options, "stream");
-    struct scan_reply scan = {.more = true};
-    struct buf command = {0};
-    struct buf why = {0};
-    bool ok = true;
-    for (uint64_t from = 0; ok && scan.more;) {
-        struct span reply;
-        struct span values[FIELDS];
-        ask_page(partition, from, &command);
-        ok = search_ask(search, buf_span(&command), &reply) &&
-             scan_reply_begin(reply, &scan, &why) == ERR_OK;
-        while (ok && scan.count > 0) {
-            ok = scan_reply_next(&scan, values, FIELDS, &why) == ERR_OK;
-            if (!ok)
-                break;
-            const struct deletion_event event = {.partition = partition,
-                                                 .version = resp_text_number(values[VERSION]),
-                                                 .timestamp_ms =
-                                                     resp_text_number(values[TIMESTAMP]),
-                                                 .payload = values[PAYLOAD],
-                                                 .metadata = values[METADATA]};
-            from = event.version + 1;
-            ok = deletion_rows_add(rows, &event, pattern);
-            if (!ok)
-                buf_printf(&why, "%lu-1 of $deletions-%u can't be read", event.version, partition);
-        }
-    }
-    if (why.len > 0)
-        fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
-    buf_release(&command);
-    buf_release(&why);
-    return ok;
-}
-
-static void ask_page(uint32_t partition, uint64_t from, struct buf *command)
-{
-    static const char *const words[] = {
-        "+", "COUNT", "1000", "FIELDS", "4", "stream_version", "timestamp", "payload", "metadata"};
-    const size_t word_count = sizeof words / sizeof *words;
-    const struct uuid key = deletions_key(partition);
-    struct buf stream = {0};
-    char digits[24];
-    snprintf(digits, sizeof digits, "%lu", from);
-    stream_name_print(&stream, &key, span_str(DELETIONS_STREAM));
-    command->len = 0;
-    resp_command_head(command, 3 + word_count);
-    resp_command_add(command, span_str("ESCAN"));
-    resp_command_add(command, buf_span(&stream));
-    resp_command_add(command, span_str(digits));
-    for (size_t i = 0; i < word_count; i++)
-        resp_command_add(command, span_str(words[i]));
-    buf_release(&stream);
-}
-
 /* The node knows how many buckets there are: its command line may have said so. */
-static bool judge(const struct config *config, json_t *rows)
+static bool ask_replicas(struct table *table)
 {
     struct control_client *control;
     struct msg answer;
-    if (control_client_open(config, &control) != ERR_OK)
+    if (control_client_open(&table->search->connection.config, &control) != ERR_OK)
         return false;
     const bool ok = control_client_ask(control, &(struct msg){.tag = TAG_cluster_req}, &answer);
-    struct span replicas = ok ? answer.u.cluster_reply.replicas : (struct span){0};
-    struct rec_report_replica replica;
-    uint64_t bucket_count = 1;
-    while (rec_next_report_replica(&replicas, &replica) == ERR_OK)
-        bucket_count = max_u64(bucket_count, replica.bucket + 1);
-    for (size_t i = 0; ok && i < json_array_size(rows); i++)
-        deletion_row_judge(json_array_get(rows, i), &answer.u.cluster_reply, bucket_count);
+    if (ok) {
+        buf_append_span(&table->nodes, answer.u.cluster_reply.nodes);
+        buf_append_span(&table->replicas, answer.u.cluster_reply.replicas);
+    }
     control_client_close(control);
+    struct span replicas = buf_span(&table->replicas);
+    struct rec_report_replica replica;
+    table->bucket_count = 1;
+    while (rec_next_report_replica(&replicas, &replica) == ERR_OK)
+        table->bucket_count = max_u64(table->bucket_count, replica.bucket + 1);
     return ok;
 }
 
-/* Where a row stands among those that were read. */
-struct place {
-    json_int_t timestamp_ms;
-    size_t index;
-};
-
-static void print_all(struct search *search, const json_t *rows)
+/* False: some are missing, as stderr says. */
+static bool list(struct table *table, const char *pattern)
 {
-    static const char *const titles[CELLS] = {"USER", "ADDRESS", "ON DISK"};
-    const size_t count = json_array_size(rows);
-    struct place *places = calloc(count, sizeof *places);
-    ASSERT(places != NULL);
-    struct buf text = {0};
-    int widths[CELLS];
-    for (size_t i = 0; i < count; i++) {
-        const json_t *time = json_object_get(json_array_get(rows, i), "timestamp");
-        places[i] = (struct place){.timestamp_ms = json_integer_value(time), .index = i};
-    }
-    qsort(places, count, sizeof *places, by_time);
-    for (unsigned cell = 0; cell < CELLS; cell++) {
-        widths[cell] = (int)strlen(titles[cell]);
-        for (size_t i = 0; i < count; i++) {
-            text.len = 0;
-            print_cell(json_array_get(rows, i), cell, &text);
-            widths[cell] = (int)max_u64((uint64_t)widths[cell], text.len);
+    struct deletion_log log;
+    struct deletion_event event;
+    size_t held_bytes = 0;
+    deletion_log_init(&log, table->search);
+    while (deletion_log_next(&log, &event)) {
+        const size_t before = json_array_size(table->rows);
+        if (!deletion_rows_add(table->rows, &event, pattern))
+            deletion_log_tell_gap(&log, event.partition, event.version,
+                                  span_str("its metadata describes no deletion"));
+        held_bytes += json_array_size(table->rows) > before ? event.metadata.len : 0;
+        if (json_array_size(table->rows) >= HELD_ROWS_MAX || held_bytes >= HELD_BYTES_MAX) {
+            print_held(table);
+            held_bytes = 0;
         }
     }
-    if (!search->json)
+    print_held(table);
+    const bool is_complete = !log.has_gaps;
+    deletion_log_release(&log);
+    return is_complete;
+}
+
+static void print_held(struct table *table)
+{
+    static const char *const titles[CELLS] = {"USER", "ADDRESS", "ON DISK"};
+    const struct msg_cluster_reply cluster = {.nodes = buf_span(&table->nodes),
+                                              .replicas = buf_span(&table->replicas)};
+    const size_t count = json_array_size(table->rows);
+    struct search *search = table->search;
+    int *widths = table->widths;
+    struct buf text = {0};
+    for (size_t i = 0; i < count; i++) {
+        json_t *row = json_array_get(table->rows, i);
+        deletion_row_judge(row, &cluster, table->bucket_count);
+        for (unsigned cell = 0; cell < CELLS && !search->json; cell++) {
+            text.len = 0;
+            print_cell(row, cell, &text);
+            widths[cell] =
+                (int)max_u64((uint64_t)widths[cell], max_u64(text.len, strlen(titles[cell])));
+        }
+    }
+    if (!search->json && search->rows == 0 && count > 0)
         buf_printf(&search->out, "%-19s  %-*s  %-*s  %-*s  COMMAND\n", "TIME", widths[USER],
                    titles[USER], widths[ADDRESS], titles[ADDRESS], widths[ON_DISK],
                    titles[ON_DISK]);
     for (size_t i = 0; i < count; i++) {
         if (search->json)
-            print_json(json_array_get(rows, places[i].index), &search->out);
+            print_json(json_array_get(table->rows, i), &search->out);
         else
-            print_text(json_array_get(rows, places[i].index), widths, &search->out);
+            print_text(json_array_get(table->rows, i), widths, &search->out);
     }
+    search->rows += count;
+    search_flush(search);
+    json_array_clear(table->rows);
     buf_release(&text);
-    free(places);
-}
-
-static int by_time(const void *a, const void *b)
-{
-    const struct place *left = a;
-    const struct place *right = b;
-    if (left->timestamp_ms != right->timestamp_ms)
-        return left->timestamp_ms < right->timestamp_ms ? -1 : 1;
-    return (left->index > right->index) - (left->index < right->index);
 }
 
 /* In ASCII, so that no terminal takes a name for an order. */
