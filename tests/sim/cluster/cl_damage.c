@@ -143,8 +143,7 @@ void cl_damage_near_end(struct cl_node *node)
     if (files.count == 0)
         return;
     struct harm harm = {.len = 1};
-    snprintf(harm.path, sizeof harm.path, "%.*s", (int)sizeof harm.path - 1,
-             files.paths[files.count - 1]);
+    snprintf(harm.path, sizeof harm.path, "%s", files.paths[files.count - 1]);
     struct span log = sim_disk_peek_durable(disk, harm.path);
     uint64_t next = last_batch(log), at = last_batch(span_of(log.ptr, next));
     while (at > 0 && at + BATCH_MARK_BYTES == next) { /* it has no records */
