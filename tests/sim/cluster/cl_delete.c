@@ -77,7 +77,7 @@ static void draw_trim(struct cl_client *client, struct tx_ask *ask)
     if (ask->kind == DELETION_KEEP && prng_chance(prng, 300000))
         ask->number = prng_below(prng, 3);
     else if (prng_chance(prng, 30000))
-        ask->number = UINT64_MAX;
+        ask->number = ask->kind == DELETION_BELOW ? DELETION_TIME_MIN - 1 : UINT64_MAX;
 }
 
 /* Often the newest ones: they may not be committed yet, and they are in the open segment. */
