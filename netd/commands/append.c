@@ -8,6 +8,7 @@
 #include "common/assert.h"
 #include "common/clock.h"
 #include "common/data_format.h"
+#include "common/json_quote.h"
 #include "common/limits.h"
 #include "netd/resp/entry.h"
 #include "netd/resp/events.h"
@@ -15,6 +16,7 @@
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error);
 static void add_trim(struct request *request, const struct trim_args *trim);
+static void tell_untrimmed(struct request *request, struct span stream, bool is_time);
 static enum handled check_event(struct services *services, const struct append_args *event,
                                 struct buf *error);
 static bool check_expectation(const struct services *services, const struct append_args *event,
@@ -82,16 +84,38 @@ enum handled cmd_xadd(struct request *request, struct args *args)
         add_trim(request, &xadd.trim);
     else if (xadd.trim.given && !xadd.trim.approximate)
         return rights_refuse_deletion(request, xadd.event.stream);
+    else if (xadd.trim.given || xadd.trim.is_time)
+        tell_untrimmed(request, xadd.event.stream, xadd.trim.is_time);
     return add_event(request, &xadd.event, 0, args->error);
 }
 
 /* For the event that is added next. */
 static void add_trim(struct request *request, const struct trim_args *trim)
 {
-    rec_pack_deletion_ask(&request->trims, &(struct rec_deletion_ask){.kind = trim->kind,
-                                                                      .event = request->event_count,
-                                                                      .number = trim->number});
+    rec_pack_deletion_ask(&request->trims,
+                          &(struct rec_deletion_ask){.kind = trim->kind,
+                                                     .event = request->event_count,
+                                                     .number = trim->number,
+                                                     .approximate = trim->approximate});
     request->format = DATA_FORMAT_DELETION;
+}
+
+/* Once for each reason: a client that does this does it with every append. */
+static void tell_untrimmed(struct request *request, struct span stream, bool is_time)
+{
+    struct services *services = request->services;
+    bool *told = is_time ? &services->told_of_time : &services->told_of_trim;
+    if (*told)
+        return;
+    struct buf name = {0};
+    json_text_quote_any(stream, &name);
+    log_warn(services->clients->log, "deletion.trim_ignored", "stream=%.*s %s", (int)name.len,
+             (const char *)name.ptr,
+             is_time ? "reason=\"MINID is a time\" help=\"deletion.rules trims by age\""
+                     : "reason=\"this client may not trim it\" help=\"see deletion.streams and the "
+                       "permission for XTRIM, or use deletion.rules\"");
+    buf_release(&name);
+    *told = true;
 }
 
 /* HANDLED_LATER: nothing is wrong with it. index: of the event in its command. */
@@ -114,6 +138,7 @@ static enum handled add_event(struct request *request, const struct append_args 
             .name = event->name,
             .metadata = event->metadata,
             .payload = event->payload,
+            .must_exist = event->must_exist,
         });
     request->event_count++;
     if (event->stream.len > STREAM_SHORT_LEN_MAX && request->format == 0)
@@ -384,7 +409,7 @@ static bool is_of_other_key(struct span text)
 static void print_wrong_version(struct buf *error, const struct rec_new_event *event,
                                 uint64_t length)
 {
-    if (event->expect == EXPECT_EXISTS) {
+    if (event->expect == EXPECT_EXISTS || (event->must_exist != 0 && length == 0)) {
         buf_printf(error, "the stream doesn't exist (NOMKSTREAM)");
         return;
     }
