@@ -26,6 +26,7 @@ sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_di
   'operator/connection.c', 'operator/help.c', 'operator/manual.c', 'operator/newest.c', 'operator/operate.c',
   'operator/options.c', 'operator/push.c', 'operator/remote.c', 'operator/run.c', 'operator/scan_reply.c',
   'operator/selection.c', 'operator/sources.c', 'operator/tail.c', 'operator/top.c', 'operator/verify.c',
+  'operator/deletion_log.c',
   'operator/deletions.c', 'operator/events.c', 'operator/find.c', 'operator/metrics_json.c',
   'operator/search.c', 'operator/streams.c',
   c_args: '-DSIERRADB_LIBEXEC_DIR="' + get_option('prefix') / get_option('libexecdir') / 'sierradb' + '"',
