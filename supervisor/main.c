@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/retention.h"
 #include "netd/tls/certificate.h"
 #include "supervisor/backup/backup.h"
 #include "supervisor/backup/restore.h"
@@ -30,6 +31,7 @@ static int run_command(const struct options *options, bool help);
 static int refuse_unknown(const char *word);
 static int dump_run(const struct options *options);
 static void warn_of_readers(const struct options *options, const struct config *config);
+static void warn_of_commas(const char *key, const char *patterns);
 static enum err load_for_node(const struct options *options, struct config *ret_config);
 static int check_config(const struct options *options);
 static int run_node(const struct options *options);
@@ -134,7 +136,21 @@ static enum err load_for_node(const struct options *options, struct config *ret_
     if (err == ERR_OK && (err = certificate_check(ret_config, &error)) != ERR_OK)
         fprintf(stderr, "sierradb: configuration: %.*s\n", (int)error.len, (char *)error.ptr);
     buf_release(&error);
+    if (err == ERR_OK) {
+        warn_of_commas("deletion.streams", ret_config->deletion.streams);
+        warn_of_commas("deletion.rules", ret_config->deletion.rules);
+    }
     return err;
+}
+
+static void warn_of_commas(const char *key, const char *patterns)
+{
+    const struct span word = retention_find_joined(span_str(patterns));
+    if (word.len > 0)
+        fprintf(stderr,
+                "sierradb: warning: %s: the comma or semicolon in '%.*s' is part of the pattern. "
+                "If you mean several, separate them by spaces\n",
+                key, (int)word.len, (const char *)word.ptr);
 }
 
 static int check_config(const struct options *options)
