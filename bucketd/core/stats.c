@@ -78,10 +78,24 @@ void stats_on_commit(struct bucket *bucket, uint64_t now, uint64_t idx)
     }
 }
 
+/* Waiting is in vain: nobody can repair the log, or tell this replica what is committed. */
+static bool expects_no_point(const struct raft *raft, uint64_t now)
+{
+    if (raft_is_alone(raft))
+        return raft_is_damaged(raft);
+    enum freshness freshness = raft_freshness(raft, now);
+    return (freshness == FRESH_STALE || freshness == FRESH_NOTHING) &&
+           (raft_is_damaged(raft) || !raft_is_orphan(raft, now));
+}
+
 bool bucket_get_backup_point(const struct bucket *bucket, struct backup_point *ret_point)
 {
     uint64_t now = bucket->env->ops->now_ns(bucket->env), term;
     ret_point->by_ns = now;
+    if (expects_no_point(bucket->raft, now)) {
+        *ret_point = (struct backup_point){0};
+        return true;
+    }
     /* A replica that is level had everything less than an election timeout ago. */
     if (raft_is_orphan(bucket->raft, now)) {
         ret_point->by_ns = 0;

@@ -172,7 +172,8 @@ static void take_in(struct raft *raft, const struct peer *const *peers, uint32_t
     struct wal_voters voters = *wal_voters(wal);
     if (wal_fits(wal, WAL_CONFIG_BOUND, ROOM_MUST) != ERR_OK)
         return;
-    /* Any number that was never used for these nodes. */
+    pair_put_writer_first(raft, &voters);
+    /* The CONFIG's idx: it was never used for these nodes. */
     uint32_t generation = (uint32_t)(wal_last_idx(wal) + 1);
     for (uint32_t i = 0; i < count; i++) {
         voters.list[voters.count++] = (struct wal_voter){

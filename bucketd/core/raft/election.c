@@ -158,7 +158,7 @@ static void count_grants(struct raft *raft)
     uint32_t count = members_self_is_voter(raft);
     for (uint32_t i = 0; i < raft->peer_count; i++)
         count += raft->peers[i].granted;
-    if (count < members_quorum(raft))
+    if (count < members_quorum(raft) && pair_lost_partner(raft) == NULL)
         return;
     if (raft->standing.phase == ELECTION_PREVOTE)
         stand(raft, false);

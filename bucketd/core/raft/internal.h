@@ -10,6 +10,7 @@
  *   roles.c     terms and roles
  *   lead.c      the leader: what is sent to whom, what is committed
  *   catchup.c   the leader: older entries, from the files
+ *   pair.c      two voters, of which one has lost its log
  *   members.c   voters and their disks; who is heard; a copy that goes
  *   state.c     what all of them ask
  *
@@ -340,6 +341,14 @@ void follow_turn(struct raft *raft);
 void follow_commit(struct raft *raft, uint64_t commit_idx);
 /* A settled leader of this term had committed so far at that time or later. */
 void follow_note_statement(struct raft *raft, uint64_t commit_idx, uint64_t at_ns);
+
+/* --- pair.c --- */
+/* The other one of two voters, if it has surely lost its log; else NULL. */
+const struct peer *pair_lost_partner(const struct raft *raft);
+/* Before a third voter is added to these two: a later leader can tell who wrote the CONFIG. */
+void pair_put_writer_first(const struct raft *raft, struct wal_voters *voters);
+/* Leading: members_sendable_idx, or less where the rules for two voters hold entries back. */
+uint64_t pair_sendable_idx(const struct raft *raft, const struct peer *peer);
 
 /* --- members.c --- */
 uint32_t members_quorum(const struct raft *raft);

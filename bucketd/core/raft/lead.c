@@ -109,7 +109,7 @@ static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
     /* A peer that isn't heard gets only ticks until it answers. */
     if (!alive)
         return UINT64_MAX;
-    uint64_t last = members_sendable_idx(raft, peer), until = held_back_until(raft, peer, now);
+    uint64_t last = pair_sendable_idx(raft, peer), until = held_back_until(raft, peer, now);
     if (peer->progress == PROGRESS_STREAM) {
         bool sent = false;
         while (until == 0 && peer->next <= last && peer->progress == PROGRESS_STREAM &&
@@ -168,7 +168,7 @@ static uint64_t held_back_until(const struct raft *raft, const struct peer *peer
  * memory, so a job has been started to read them, or will be when it is due. */
 static bool send_from_memory(struct raft *raft, struct peer *peer, size_t bytes_max, bool probe)
 {
-    uint64_t last = members_sendable_idx(raft, peer);
+    uint64_t last = pair_sendable_idx(raft, peer);
     struct msg_entries m = {.prev_idx = peer->next - 1};
     ASSERT(peer->next >= 1 && peer->next <= wal_last_idx(raft->log) + 1);
     bool wants = bytes_max > 0 && peer->next <= last;

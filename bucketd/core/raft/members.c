@@ -94,15 +94,6 @@ uint64_t members_sendable_idx(const struct raft *raft, const struct peer *peer)
     return unsynced ? wal_durable_idx(wal) : wal_last_idx(wal);
 }
 
-uint64_t raft_sendable_idx(const struct raft *raft, uint32_t node)
-{
-    for (uint32_t i = 0; i < raft->peer_count && raft_leads(raft); i++) {
-        if (raft->peers[i].node == node)
-            return members_sendable_idx(raft, &raft->peers[i]);
-    }
-    return wal_commit_idx(raft->log);
-}
-
 const struct wal_voter *members_find(const struct raft *raft, uint32_t node)
 {
     const struct wal_voters *voters = wal_voters(raft->log);

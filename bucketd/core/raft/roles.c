@@ -90,6 +90,13 @@ void raft_begin_term(struct raft *raft)
         return;
     struct wal_voters voters;
     bool config = members_first_config(raft, &voters);
+    const struct peer *lost = pair_lost_partner(raft);
+    if (lost != NULL) {
+        voters =
+            (struct wal_voters){.count = 1, .list = {*members_find(raft, raft->config.wal.node)}};
+        config = true;
+        log_info(raft->env->log, "members.change", "node=%u voters=1 voter=0", lost->node);
+    }
     raft->leading.begun_idx =
         config ? wal_append_config(raft->log, &voters) : wal_append_noop(raft->log);
     raft->callbacks.resumed(raft->callbacks.ctx);
