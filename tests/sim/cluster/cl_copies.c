@@ -1,10 +1,12 @@
 /* Copies of the replicas' disks, taken in turn while the cluster works, and put back later: all of
  * them, when everything else is gone; or one, while the others live and remember what that replica
  * had acknowledged. That takes a calm: nobody could stand the others' crashes as well. */
+#include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/raft/internal.h"
 #include "tests/sim/cluster/cl_durable.h"
 #include "tests/sim/cluster/cl_internal.h"
 
-/* In this time each replica has heard from all others how far they are. */
+/* In this time each replica has heard from all others how far they are, unless a link stalls. */
 #define HEARD_NS     SECOND
 #define RETURN_BOUND (60 * SECOND)
 
@@ -129,6 +131,24 @@ static bool is_behind(struct cl_node *node)
     return behind;
 }
 
+/* Another replica has heard from this one that it had more than the copy. Otherwise the copy breaks
+ * no promise that has arrived, and nobody can tell it from the disk. */
+static bool is_known_behind(struct cl_node *node)
+{
+    struct cluster *cluster = node->cluster;
+    struct durable_log log = {0};
+    bool known = false;
+    bool there = durable_log_read(&log, cluster->copies[node->index].disk, &node->node.config);
+    for (uint32_t i = 0; i < cluster->swarm.nodes && there; i++) {
+        const struct cl_node *other = &cluster->nodes[i];
+        const struct peer *peer =
+            other->replica ? raft_peer(other->node.bucket->raft, node->index) : NULL;
+        known |= peer != NULL && max_u64(peer->told.idx, peer->told.commit_idx) > log.last_idx;
+    }
+    durable_log_release(&log);
+    return known;
+}
+
 static void on_pick(void *ctx, uint64_t unused)
 {
     struct cluster *cluster = ctx;
@@ -153,7 +173,7 @@ static void on_return(void *ctx, uint64_t index)
     struct cluster *cluster = ctx;
     struct cl_node *node = &cluster->nodes[index];
     uint64_t now = cluster->sched.now_ns;
-    cluster->returning = are_well(cluster) && has_copy(node);
+    cluster->returning = are_well(cluster) && has_copy(node) && is_known_behind(node);
     for (uint32_t i = 0; i < cluster->swarm.nodes; i++) {
         const struct cl_node *other = &cluster->nodes[i];
         cluster->returning &= !other->replica || now - other->started_ns > HEARD_NS;
