@@ -432,7 +432,8 @@ static const char *advice(const struct cluster_view *view, const struct view_buc
         starting += here && !r->alive;
     }
     if (away + starting < lacking)
-        return "; restore the data of a node that lost it, or a backup of all nodes";
+        return "; put back the data of a node that lost it, or run `sierradb backup` on each node "
+               "that has data and `sierradb restore` the backups";
     return away > 0 ? "; start the unreachable nodes" : "";
 }
 

@@ -18,27 +18,39 @@ static enum err begin_segment(struct disk *disk, const struct wal_config *config
 static enum err write_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
                               uint64_t disk_id, struct buf *checkpoint);
 
-bool adopt_log(const char *dir, const struct wal_config *config, const struct log *log,
-               struct buf *sequences)
+bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,
+               bool *ret_read_only)
 {
-    struct disk *disk = disk_posix_open(dir, log);
+    const struct wal_config *config = adoption->config;
+    struct disk *disk = disk_posix_open(adoption->dir, log);
     uint64_t disk_id = 0, segment = 0;
     if (disk == NULL)
         return false;
     while (disk_id == 0)
         ASSERT(getrandom(&disk_id, sizeof disk_id, 0) == sizeof disk_id);
     enum err err = ERR_OK;
-    while ((err = adopt_segment(disk, config, segment, disk_id)) == ERR_OK)
-        segment++;
-    if (err == ERR_NOTFOUND)
+    while (err == ERR_OK && segment < adoption->segments) {
+        err = adopt_segment(disk, config, segment, disk_id);
+        if (adoption->corrupt && (err == ERR_CORRUPT || err == ERR_NOTFOUND))
+            err = ERR_OK;
+        segment += err == ERR_OK;
+    }
+    if (err == ERR_OK)
         err = begin_segment(disk, config, segment, disk_id, sequences);
+    *ret_read_only = adoption->corrupt && err == ERR_CORRUPT;
+    if (*ret_read_only) {
+        struct format_salt salt = wal_salt(config, 0);
+        err = wal_newest_write(disk, &salt, segment - 1, disk_id);
+    }
     disk_posix_close(disk);
     if (err != ERR_OK)
-        fprintf(stderr, "sierradb: %s: segment %" PRIu64 ": %s\n", dir, segment, err_text(err));
+        fprintf(stderr, "sierradb: %s: segment %" PRIu64 ": %s\n", adoption->dir, segment,
+                err_text(err));
     return err == ERR_OK;
 }
 
-/* Its front says whose it is. */
+/* Its front says whose it is. ERR_CORRUPT: it isn't sealed, or its checkpoint is lost; what there
+ * is of its front was changed all the same. */
 static enum err adopt_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
                               uint64_t disk_id)
 {
@@ -54,16 +66,22 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     if (err != ERR_OK)
         return err;
     err = wal_front_read(&reader, &salt, NULL, &front, &next_seq, &what);
+    if (err == ERR_CORRUPT && !wal_front_unknown(&front)) { /* its header is made anew */
+        struct segment_header header = wal_header_make(config, segment, disk_id);
+        header.begun_ms = (uint64_t)time(NULL) * 1000; /* too late is harmless */
+        err = wal_front_read(&reader, &salt, &header, &front, &next_seq, &what);
+    }
     wal_reader_close(&reader);
-    if (err == ERR_OK && !front.sealed)
-        err = ERR_CORRUPT;
-    if (err == ERR_OK)
+    const bool begins = err == ERR_OK;
+    if (begins || (err == ERR_CORRUPT && wal_front_unknown(&front)))
         err = disk->ops->open(disk, path, OPEN_WRITE, &file);
-    if (err == ERR_OK) {
-        front.header.node = config->node;
-        front.header.disk_id = front.checkpoint.disk_id = disk_id;
+    front.header.node = config->node;
+    front.header.disk_id = front.checkpoint.disk_id = disk_id;
+    if (err == ERR_OK && begins) {
         wal_checkpoint_pack(config, &front.checkpoint, next_seq, &checkpoint);
         err = wal_front_write(disk, file, wal_salt_base(&salt), &front.header, &checkpoint);
+    } else if (err == ERR_OK) {
+        err = wal_header_write(disk, file, wal_salt_base(&salt), &front.header);
     }
     if (err == ERR_OK)
         err = disk->ops->sync(disk, file);
@@ -72,7 +90,7 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     free(next_seq);
     buf_release(&what);
     buf_release(&checkpoint);
-    return err;
+    return err == ERR_OK && !(begins && front.sealed) ? ERR_CORRUPT : err;
 }
 
 /* Behind the last one. What the old cluster had voted and who belonged to it ends here. */

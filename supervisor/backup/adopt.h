@@ -5,7 +5,14 @@
 #include "bucketd/core/log/log.h"
 #include "common/buf.h"
 
-/* dir: the bucket's directory, with the segments of a backup. config: the bucket on its new node.
- * Says the last sequence of each partition in `sequences`. False: a message went to stderr. */
-bool adopt_log(const char *dir, const struct wal_config *config, const struct log *log,
-               struct buf *sequences);
+struct adoption {
+    const char *dir;                 /* the bucket's directory, with the segments of a backup */
+    const struct wal_config *config; /* the bucket on its new node */
+    uint64_t segments;
+    bool corrupt; /* some of them are known to be, or to be missing */
+};
+
+/* Says the last sequence of each partition in `sequences`. *ret_read_only: the last segment is
+ * corrupt, so that no new one can begin. False: a message went to stderr. */
+bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,
+               bool *ret_read_only);

@@ -1,5 +1,6 @@
-/* `sierradb backup`: copies the logs of a running node. The copy gets a backup's name when all of
- * it is on the disk; until then it is called .part-... and isn't one. */
+/* `sierradb backup`: copies the logs of a node. The copy gets a backup's name when all of it is on
+ * the disk; until then it is called .part-... and isn't one. One that may lack acknowledged events
+ * is incomplete: its name says so, and backup.json says why. */
 #include "supervisor/backup/backup.h"
 
 #include <errno.h>
@@ -15,6 +16,7 @@
 #include "common/config_keys.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/names.h"
+#include "supervisor/backup/offline.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
@@ -35,13 +37,20 @@ struct backup {
     struct progress progress;
     struct copy copy;
     uint64_t events;
+    size_t logs; /* buckets that it has */
+    bool offline;
+    bool incomplete;
+    bool fails; /* incomplete, and not only because it is of the second of two nodes */
 };
 
 static bool parse(struct backup *backup, const struct options *options);
 static bool make(struct backup *backup);
+static bool find_points(struct backup *backup);
+static bool ask_node(struct backup *backup);
 static bool make_part(struct backup *backup, const char *part);
 static void find_last(struct backup *backup, char last[static 4096]);
 static bool copy_buckets(struct backup *backup, json_t *buckets);
+static json_t *find_warnings(const struct point *point, const struct copied *copied);
 static bool write_facts(struct backup *backup, const char *part, json_t *buckets);
 static bool publish(const struct backup *backup, const char *part);
 static void print_result(const struct backup *backup, bool json);
@@ -55,8 +64,13 @@ int backup_run(const struct options *options)
     umask(077);
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
     bool made = options_load_config(options, &backup.config) == ERR_OK && make(&backup);
-    if (made) {
+    if (made)
         print_result(&backup, options_get(options, "json") != NULL);
+    if (made && backup.incomplete) {
+        fflush(stdout);
+        fprintf(stderr, "The backup is incomplete, and no older one was removed.\n");
+        made = !backup.fails;
+    } else if (made) {
         note_time(backup.config.dir);
         if (backup.keep > 0)
             made = names_prune(backup.target, backup.meta->node_index, backup.name, backup.keep);
@@ -74,6 +88,7 @@ static bool parse(struct backup *backup, const struct options *options)
 {
     const char *keep = options_get(options, "keep"), *rate = options_get(options, "rate");
     const char *wrong = NULL;
+    backup->offline = options_get(options, "offline") != NULL;
     if (options->words_count != 2 || options->words[1][0] == '\0')
         wrong = "a directory for backups";
     else if (keep != NULL && (!config_parse_u64(keep, &backup->keep) || backup->keep == 0))
@@ -91,23 +106,14 @@ static bool parse(struct backup *backup, const struct options *options)
 
 static bool make(struct backup *backup)
 {
-    struct buf error = {0};
     char part[4096];
-    if (!points_ask(&backup->config, &backup->points) || !tree_make(backup->target) ||
-        !names_lock(backup->target))
+    if (!find_points(backup) || !tree_make(backup->target) || !names_lock(backup->target))
         return false;
     if (tree_is_inside(backup->target, backup->config.dir))
         fprintf(stderr,
                 "sierradb: warning: %s lies within the data directory: whoever loses that loses "
                 "the backup, too. Choose another disk.\n",
                 backup->target);
-    enum err err = meta_read(backup->config.dir, &backup->meta, &error);
-    if (err != ERR_OK) {
-        fprintf(stderr, "sierradb: %s/meta.json: %s\n%.*s", backup->config.dir, err_text(err),
-                (int)error.len, (char *)error.ptr);
-        buf_release(&error);
-        return false;
-    }
     names_make(backup->meta->node_index, backup->name);
     snprintf(part, sizeof part, "%s/" NAMES_PART "%s", backup->target, backup->name);
     if (make_part(backup, part) && tree_sync(part) && publish(backup, part))
@@ -115,10 +121,40 @@ static bool make(struct backup *backup)
     (void)tree_remove(part); /* its room may be needed */
     fprintf(stderr, "No backup was made.\n");
     const struct copy *copy = &backup->copy;
-    if (copy->damaged && (backup->meta->node_count > 1 || backup->meta->roster.count > 1) &&
+    if (copy->damaged &&
         points_tell_damage(&backup->config, copy->damaged_bucket, copy->damaged_segment))
-        fprintf(stderr, "The node repairs it from the others now: try again in a minute.\n");
+        fprintf(stderr, "The node repairs it from the others now: try again in a minute.\n"
+                        "If no replica has it intact, stop the node and use --offline.\n");
     return false;
+}
+
+static bool find_points(struct backup *backup)
+{
+    bool guessed = false;
+    if (backup->offline
+            ? !offline_open(backup->config.dir, &backup->meta, &guessed, &backup->points)
+            : !ask_node(backup))
+        return false;
+    const struct meta *meta = backup->meta;
+    bool alone = min_u64(meta->node_count, meta->replication_factor) == 1 && !meta->listed;
+    for (size_t i = 0; i < backup->points.count && alone && !guessed; i++) {
+        if (backup->points.list[i].kind == POINT_UNSURE)
+            backup->points.list[i].kind = POINT_FILES;
+    }
+    return true;
+}
+
+static bool ask_node(struct backup *backup)
+{
+    struct buf error = {0};
+    if (!points_ask(&backup->config, &backup->points))
+        return false;
+    enum err err = meta_read(backup->config.dir, &backup->meta, &error);
+    if (err != ERR_OK)
+        fprintf(stderr, "sierradb: %s/meta.json: %s\n%.*sStop the node and use --offline.\n",
+                backup->config.dir, err_text(err), (int)error.len, (char *)error.ptr);
+    buf_release(&error);
+    return err == ERR_OK;
 }
 
 static bool make_part(struct backup *backup, const char *part)
@@ -135,6 +171,8 @@ static bool make_part(struct backup *backup, const char *part)
                 .segment_bytes = backup->config.segment.size_bytes,
                 .replica_count = (uint32_t)min_u64(meta->node_count, meta->replication_factor),
                 .listed = meta->listed},
+        .repairable =
+            min_u64(meta->node_count, meta->replication_factor) > 1 || meta->roster.count > 1,
         .pace = {.bytes_per_s = backup->bytes_per_s,
                  .on_copied = progress_told,
                  .ctx = &backup->progress},
@@ -172,16 +210,71 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
     progress_begin(&backup->progress, "backup", due);
     for (size_t i = 0; i < backup->points.count; i++) {
         const struct point *point = &backup->points.list[i];
-        uint64_t events = 0;
-        if (!copy_bucket(&backup->copy, point, &events))
+        struct copied copied;
+        if (!copy_bucket(&backup->copy, point, &copied))
             return false;
-        backup->events += events;
-        json_array_append_new(
-            buckets, json_pack("{s:I, s:I, s:I}", "bucket", (json_int_t)point->bucket, "idx",
-                               (json_int_t)point->idx, "events", (json_int_t)events));
+        backup->events += copied.end.events;
+        backup->logs += copied.end.last.idx > 0;
+        json_t *bucket = json_pack(
+            "{s:I, s:I, s:I, s:I, s:I}", "bucket", (json_int_t)point->bucket, "idx",
+            (json_int_t)copied.end.last.idx, "term", (json_int_t)copied.end.last.term, "commit_idx",
+            (json_int_t)copied.commit_idx, "events", (json_int_t)copied.end.events);
+        json_t *warnings = find_warnings(point, &copied);
+        if (json_array_size(warnings) > 0) {
+            backup->incomplete = true;
+            backup->fails |= point->kind != POINT_ORPHAN || json_array_size(warnings) > 1;
+            json_object_set(bucket, "warnings", warnings);
+        }
+        json_decref(warnings);
+        json_array_append_new(buckets, bucket);
     }
     progress_end(&backup->progress);
-    return true;
+    for (size_t i = 0; i < json_array_size(buckets); i++) {
+        const json_t *warnings = json_object_get(json_array_get(buckets, i), "warnings");
+        for (size_t k = 0; k < json_array_size(warnings); k++)
+            fprintf(stderr, "sierradb: warning: %s\n",
+                    json_string_value(json_array_get(warnings, k)));
+    }
+    if (backup->incomplete)
+        names_mark_incomplete(backup->name);
+    if (backup->logs == 0)
+        fprintf(stderr, "sierradb: %s holds no bucket's log\n", backup->config.dir);
+    return backup->logs > 0;
+}
+
+/* What may be missing, in words that `restore` repeats. */
+static json_t *find_warnings(const struct point *point, const struct copied *copied)
+{
+    json_t *warnings = json_array();
+    const uint32_t bucket = point->bucket;
+    if (copied->end.last.idx == 0)
+        json_array_append_new(warnings,
+                              json_sprintf("bucket %u: this node has no log of it", bucket));
+    else if (point->kind == POINT_ORPHAN)
+        json_array_append_new(
+            warnings,
+            json_sprintf("bucket %u: the only node that votes for it is unreachable. This "
+                         "replica may lack its last events, or many if it was still being made",
+                         bucket));
+    else if (point->kind == POINT_UNSURE)
+        json_array_append_new(
+            warnings,
+            json_sprintf("bucket %u: no quorum has confirmed that this replica is in sync. It "
+                         "may lack its last events, or many if it was lagging or new",
+                         bucket));
+    if (copied->corrupt > 0)
+        json_array_append_new(warnings,
+                              json_sprintf("bucket %u: segment %" PRIu64
+                                           "%s corrupt or missing. What is intact "
+                                           "was copied; the other events there are lost",
+                                           bucket, copied->first_corrupt,
+                                           copied->corrupt > 1 ? " and later ones are" : " is"));
+    if (copied->end_lost)
+        json_array_append_new(warnings,
+                              json_sprintf("bucket %u: the end of its log is lost, with all events "
+                                           "after its first %" PRIu64,
+                                           bucket, copied->end.events));
+    return warnings;
 }
 
 /* SHA256SUMS comes last: only with it a copy is whole. */
@@ -192,6 +285,8 @@ static bool write_facts(struct backup *backup, const char *part, json_t *buckets
     json_t *facts =
         json_pack("{s:i, s:s, s:s, s:i, s:O}", "format", 1, "version", SIERRADB_VERSION, "name",
                   backup->name, "node", (int)backup->meta->node_index, "buckets", buckets);
+    if (backup->incomplete)
+        json_object_set_new(facts, "incomplete", json_true());
     char *json = json_dumps(facts, JSON_INDENT(2));
     ASSERT(facts != NULL && json != NULL);
     buf_printf(&text, "%s\n", json);
@@ -229,8 +324,8 @@ static void print_result(const struct backup *backup, bool json)
     if (!json) {
         printf("%s/%s: %zu buckets, %" PRIu64 " events; copied %" PRIu64 " files (%.1f MB), linked "
                "%" PRIu64 " (%.1f MB)\n",
-               backup->target, backup->name, backup->points.count, backup->events,
-               copy->copied_files, (double)copy->copied_bytes / 1e6, copy->linked_files,
+               backup->target, backup->name, backup->logs, backup->events, copy->copied_files,
+               (double)copy->copied_bytes / 1e6, copy->linked_files,
                (double)copy->linked_bytes / 1e6);
         return;
     }
@@ -239,9 +334,10 @@ static void print_result(const struct backup *backup, bool json)
     json_text_quote_any(buf_span(&path), &quoted);
     printf("{\"path\":%.*s,\"buckets\":%zu,\"events\":%" PRIu64 ",\"copied_files\":%" PRIu64
            ",\"copied_bytes\":%" PRIu64 ",\"linked_files\":%" PRIu64 ",\"linked_bytes\":%" PRIu64
-           "}\n",
-           (int)quoted.len, (char *)quoted.ptr, backup->points.count, backup->events,
-           copy->copied_files, copy->copied_bytes, copy->linked_files, copy->linked_bytes);
+           "%s}\n",
+           (int)quoted.len, (char *)quoted.ptr, backup->logs, backup->events, copy->copied_files,
+           copy->copied_bytes, copy->linked_files, copy->linked_bytes,
+           backup->incomplete ? ",\"incomplete\":true" : "");
     buf_release(&path);
     buf_release(&quoted);
 }

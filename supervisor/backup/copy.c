@@ -1,6 +1,7 @@
 /* Copies a bucket's segments. */
 #include "supervisor/backup/copy.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,9 +9,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "bucketd/core/log/history.h"
+#include "bucketd/core/groups/file.h"
+#include "bucketd/core/index/index.h"
 #include "bucketd/core/log/segment.h"
-#include "bucketd/core/repair/rewrite.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
 #include "supervisor/files/disk_read.h"
@@ -22,23 +23,33 @@ struct bucket_copy {
     const struct point *point;
     struct disk *from, *to;
     struct wal_config wal;
-    uint64_t last_idx, events; /* so far */
+    bool refuses_damage; /* the node can repair it: a backup is made afterwards */
+    bool behind_damage;  /* the segment before is corrupt or missing */
+    struct copied done;  /* so far */
 };
 
-static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret_more);
-static bool remove_begun(struct disk *disk);
+/* The files of one segment. */
+struct paths {
+    char name[COPY_NAME_SIZE], from[4096], to[4096];
+};
+
+static bool copy_log(struct bucket_copy *bucket);
+static void on_segment_name(void *ctx, const char *name);
+static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file);
+static bool make_dir_of(const char *path);
+static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment);
+static bool is_needed(const struct bucket_copy *bucket, const struct wal_front *front);
 static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
                              struct wal_front *ret_front);
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment);
-static bool find_last(const struct copy *copy, const char *name, char last[static 4096],
-                      char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes);
-static bool link_last(struct copy *copy, const char *name);
+static bool find_last(const struct copy *copy, uint32_t bucket, uint64_t segment,
+                      char last[static 4096], char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes);
+static bool link_last(struct bucket_copy *bucket, uint64_t segment);
 static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
-static enum err copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
-                            const struct segment_header *header);
-static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,
-                             struct rewrite *rewrite);
+static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment);
+static bool find_end(struct bucket_copy *bucket, uint64_t segment, const char *path);
+static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment);
 static bool note_copied(struct copy *copy, const char *name);
 
 uint64_t copy_bytes_due(const struct copy *copy, const struct point *point)
@@ -50,13 +61,13 @@ uint64_t copy_bytes_due(const struct copy *copy, const struct point *point)
         copy_segment_name(point->bucket, segment, name);
         snprintf(from, sizeof from, "%s/%s", copy->from, name);
         end = tree_data_end(from);
-        if (!find_last(copy, name, last, sum, &linked))
+        if (!find_last(copy, point->bucket, segment, last, sum, &linked))
             due += end;
     }
     return due;
 }
 
-bool copy_bucket(struct copy *copy, const struct point *point, uint64_t *ret_events)
+bool copy_bucket(struct copy *copy, const struct point *point, struct copied *ret_copied)
 {
     char from[4096], to[4096];
     snprintf(from, sizeof from, "%s/buckets/%05" PRIu32, copy->from, point->bucket);
@@ -67,65 +78,150 @@ bool copy_bucket(struct copy *copy, const struct point *point, uint64_t *ret_eve
         .from = disk_read_open(from),
         .to = disk_posix_open(to, &copy->log),
         .wal = copy->wal,
+        .refuses_damage = copy->repairable && point->kind == POINT_COMMITTED,
     };
     bucket.wal.bucket = point->bucket;
-    bool copied = bucket.to != NULL, more = true;
-    for (uint64_t segment = 0; copied && more; segment++)
-        copied = copy_segment(&bucket, segment, &more);
-    if (copied && bucket.last_idx < point->idx) {
+    const size_t sums_len = copy->sums.len;
+    bool copied = bucket.to != NULL && copy_log(&bucket);
+    struct copied *done = &bucket.done;
+    if (point->kind == POINT_COMMITTED) {
+        done->end_lost |= done->end.last.idx < point->idx;
+        done->commit_idx = done->end.last.idx;
+    }
+    if (copied && done->end_lost && bucket.refuses_damage) {
         fprintf(stderr,
                 "sierradb: %s: entries from %" PRIu64 " on are missing: see `sierradb status`\n",
-                from, bucket.last_idx + 1);
+                from, done->end.last.idx + 1);
         copied = false;
     }
-    *ret_events = bucket.events;
     disk_read_close(bucket.from);
     if (bucket.to != NULL)
         disk_posix_close(bucket.to);
+    /* An emptied replica has the first entry, too: it must not pass for an empty bucket. */
+    if (copied && done->end.last.idx < LOG_BEGUN_IDX &&
+        (point->kind != POINT_COMMITTED || done->end_lost)) {
+        *done = (struct copied){0};
+        copy->sums.len = sums_len;
+        copied = tree_remove(to);
+    }
+    *ret_copied = *done;
     return copied;
 }
 
 void copy_segment_name(uint32_t bucket, uint64_t segment, char name[static COPY_NAME_SIZE])
 {
-    snprintf(name, COPY_NAME_SIZE, "buckets/%05" PRIu32 "/segments/%010" PRIu64 "/data.evts",
-             bucket, segment);
+    copy_file_name(bucket, segment, "data.evts", name);
 }
 
-/* *ret_more: another one may follow. */
-static bool copy_segment(struct bucket_copy *bucket, uint64_t segment, bool *ret_more)
+void copy_file_name(uint32_t bucket, uint64_t segment, const char *file,
+                    char name[static COPY_NAME_SIZE])
 {
+    snprintf(name, COPY_NAME_SIZE, "buckets/%05" PRIu32 "/segments/%010" PRIu64 "/%s", bucket,
+             segment, file);
+}
+
+const char *copy_derived_file(unsigned i)
+{
+    _Static_assert(COPY_DERIVED_FILES == INDEX_FILES + 1, "the indexes, and the groups");
+    return i < INDEX_FILES ? index_file_names[i] : GROUPS_FILE;
+}
+
+bool copy_is_corrupt(struct span sums, uint32_t bucket, uint64_t segment)
+{
+    char name[COPY_NAME_SIZE], sum[SUM_TEXT_SIZE];
+    copy_file_name(bucket, segment, COPY_CORRUPT_FILE, name);
+    return sums_find(sums, name, sum);
+}
+
+/* The segments up to the last one that has its file. */
+struct listing {
+    const struct bucket_copy *bucket;
+    uint64_t count;
+};
+
+/* segments/newest is read first: a segment has its file before it is named there. */
+static bool copy_log(struct bucket_copy *bucket)
+{
+    const struct format_salt salt = wal_salt(&bucket->wal, 0);
+    struct newest_record record;
+    struct listing listing = {.bucket = bucket};
+    bool recorded = wal_newest_read(bucket->from, &salt, &record) == ERR_OK;
+    enum err err = bucket->from->ops->list(bucket->from, "segments", on_segment_name, &listing);
+    if (err != ERR_OK && err != ERR_NOTFOUND) {
+        fprintf(stderr, "sierradb: %s/buckets/%05" PRIu32 "/segments: %s\n", bucket->copy->from,
+                bucket->point->bucket, err_text(err));
+        return false;
+    }
+    bucket->done.end_lost = recorded && record.segment >= listing.count;
+    if (listing.count == 0)
+        return true;
+    for (uint64_t segment = 0; segment + 1 < listing.count; segment++) {
+        if (!copy_sealed(bucket, segment))
+            return false;
+    }
+    return bucket->point->kind == POINT_COMMITTED ? copy_to_point(bucket, listing.count - 1)
+                                                  : salvage_newest(bucket, listing.count - 1);
+}
+
+static void on_segment_name(void *ctx, const char *name)
+{
+    struct listing *listing = ctx;
+    char *end;
+    uint64_t segment = strtoull(name, &end, 10);
+    if (end == name + 10 && *end == '\0' && segment >= listing->count &&
+        access(paths_of(listing->bucket, segment, "data.evts").from, F_OK) == 0)
+        listing->count = segment + 1;
+}
+
+static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file)
+{
+    struct paths paths;
+    copy_file_name(bucket->point->bucket, segment, file, paths.name);
+    snprintf(paths.from, sizeof paths.from, "%s/%s", bucket->copy->from, paths.name);
+    snprintf(paths.to, sizeof paths.to, "%s/%s", bucket->copy->to, paths.name);
+    return paths;
+}
+
+static bool make_dir_of(const char *path)
+{
+    char dir[4096];
+    snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
+    return tree_make(dir);
+}
+
+/* --- the newest segment --- */
+
+/* It is being written. What stands before the point is final. */
+static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment)
+{
+    const struct paths paths = paths_of(bucket, segment, "data.evts");
     struct wal_front front;
-    char name[COPY_NAME_SIZE];
-    copy_segment_name(bucket->point->bucket, segment, name);
     enum err err = copy_if_open(bucket, segment, &front);
     /* The bucket may have sealed it meanwhile, which makes the file shorter. That happens once. */
-    if (err != ERR_OK && err != ERR_NOTFOUND && err != ERR_FULL && remove_begun(bucket->to))
+    if (err != ERR_OK && err != ERR_FULL)
         err = copy_if_open(bucket, segment, &front);
-    *ret_more = err == ERR_OK && front.sealed;
-    if (err == ERR_NOTFOUND)
-        return true;
+    if (err != ERR_OK && err != ERR_FULL && !bucket->refuses_damage)
+        return salvage_newest(bucket, segment);
     if (err != ERR_OK) {
-        const char *where = err == ERR_FULL ? bucket->copy->to : bucket->copy->from;
-        fprintf(stderr, "sierradb: %s/%s: %s\n", where, name, err_text(err));
+        fprintf(stderr, "sierradb: %s: %s\n", err == ERR_FULL ? paths.to : paths.from,
+                err_text(err));
         return false;
     }
     if (!front.sealed)
-        return front.checkpoint.last_idx >= bucket->point->idx || note_copied(bucket->copy, name);
-    bucket->last_idx = front.footer.last_idx;
-    bucket->events = front.checkpoint.events + front.footer.events;
+        return !is_needed(bucket, &front) || note_copied(bucket->copy, paths.name);
+    const struct segment_footer *footer = &front.footer;
+    bucket->done.end = (struct log_end){{footer->last_idx, footer->last_term, footer->last_chain},
+                                        front.checkpoint.events + footer->events};
     return copy_sealed(bucket, segment);
 }
 
-static bool remove_begun(struct disk *disk)
+/* It has entries up to the point, or `restore` can't tell the log's end from the one before. */
+static bool is_needed(const struct bucket_copy *bucket, const struct wal_front *front)
 {
-    enum err err = rewrite_remove(disk);
-    if (err == ERR_OK)
-        err = disk->ops->unlink(disk, REWRITE_DIR);
-    return err == ERR_OK || err == ERR_NOTFOUND;
+    return front->checkpoint.last_idx < bucket->point->idx || bucket->behind_damage;
 }
 
-/* Copies it only if it isn't sealed, and has entries up to the point. ERR_NOTFOUND: there is no
- * such segment. */
+/* Copies it only if it isn't sealed, and is needed. */
 static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
                              struct wal_front *ret_front)
 {
@@ -136,54 +232,143 @@ static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
         wal_pass_open(&pass, &reader, bucket->from, &bucket->wal, segment, &scan, ret_front);
     if (err != ERR_OK)
         return err;
-    if (!ret_front->sealed && ret_front->checkpoint.last_idx < bucket->point->idx)
-        err = copy_newest(bucket, &pass, &ret_front->header);
+    bucket->done.end = (struct log_end){wal_state_point(&pass.state), pass.state.events};
     wal_pass_close(&pass);
-    return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
+    if (ret_front->sealed || !is_needed(bucket, ret_front))
+        return ERR_OK;
+    const struct wal_point begin = bucket->done.end.last;
+    const bool empty = begin.idx >= bucket->point->idx;
+    const struct prefix prefix = {
+        .from = bucket->from,
+        .to = bucket->to,
+        .wal = &bucket->wal,
+        .segment = segment,
+        .idx = empty ? begin.idx : bucket->point->idx,
+        .chain = empty ? begin.chain : bucket->point->chain,
+        .pace = &bucket->copy->pace,
+        .progress = bucket->copy->progress,
+        .bytes = tree_data_end(paths_of(bucket, segment, "data.evts").from),
+    };
+    return prefix_write(&prefix, &bucket->done.end);
+}
+
+/* All that it has. It is sealed unless entries are missing in it. */
+static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment)
+{
+    const struct paths paths = paths_of(bucket, segment, "data.evts");
+    bool unreadable = false;
+    if (!make_dir_of(paths.to) ||
+        !tree_salvage_file(paths.from, paths.to, &bucket->copy->pace, &unreadable))
+        return false;
+    enum err err = ERR_CORRUPT;
+    if (find_end(bucket, segment, paths.from) && !unreadable) {
+        const struct prefix prefix = {.from = bucket->to,
+                                      .to = bucket->to,
+                                      .wal = &bucket->wal,
+                                      .segment = segment,
+                                      .idx = bucket->done.end.last.idx,
+                                      .chain = bucket->done.end.last.chain};
+        err = prefix_write(&prefix, &bucket->done.end);
+    }
+    if (err == ERR_OK)
+        return note_copied(bucket->copy, paths.name);
+    if (err == ERR_CORRUPT)
+        return keep_corrupt(bucket, segment);
+    fprintf(stderr, "sierradb: %s: %s\n", paths.to, err_text(err));
+    return false;
+}
+
+/* Of the copy, in this segment or the last one before that tells. False: entries of this segment
+ * are missing. */
+static bool find_end(struct bucket_copy *bucket, uint64_t segment, const char *path)
+{
+    struct wal_scan scan = {.ctx = (void *)(uintptr_t)path, .on_problem = on_problem};
+    struct wal_reader reader;
+    struct wal_front front;
+    struct wal_pass pass;
+    uint64_t at = segment;
+    while (wal_pass_open(&pass, &reader, bucket->to, &bucket->wal, at, &scan, &front) != ERR_OK) {
+        scan.on_problem = NULL; /* those of older segments were told */
+        if (at-- == 0)
+            return false;
+    }
+    pass.complete = front.sealed;
+    bool whole = wal_pass_run(&pass) == ERR_OK && pass.hole_first == 0 && at == segment;
+    bucket->done.end = (struct log_end){wal_state_point(&pass.state), pass.state.events};
+    bucket->done.commit_idx = pass.undo.commit_idx;
+    wal_pass_close(&pass);
+    return whole;
 }
 
 /* --- sealed segments --- */
 
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment)
 {
-    struct copy *copy = bucket->copy;
-    char name[COPY_NAME_SIZE], from[4096], to[4096];
-    copy_segment_name(bucket->point->bucket, segment, name);
-    snprintf(from, sizeof from, "%s/%s", copy->from, name);
-    snprintf(to, sizeof to, "%s/%s", copy->to, name);
-    *strrchr(to, '/') = '\0';
-    if (!tree_make(to))
+    struct paths paths = paths_of(bucket, segment, "data.evts");
+    bool unreadable = false;
+    bucket->behind_damage = false;
+    if (!make_dir_of(paths.to))
         return false;
-    to[strlen(to)] = '/';
-    if (link_last(copy, name))
+    if (link_last(bucket, segment))
         return true;
-    if (!tree_copy_file(from, to, &copy->pace))
+    if (access(paths.from, F_OK) != 0 && errno == ENOENT)
+        return keep_corrupt(bucket, segment);
+    if (!tree_salvage_file(paths.from, paths.to, &bucket->copy->pace, &unreadable))
         return false;
     struct format_salt salt = wal_salt(&bucket->wal, segment);
-    struct wal_scan scan = {.ctx = from, .on_problem = on_problem};
+    struct wal_scan scan = {.ctx = paths.from, .on_problem = on_problem};
     struct wal_scan_result result;
     enum err err = wal_scan_segment(bucket->to, segment, &salt, &scan, &result);
-    if (err == ERR_OK && result.problems == 0)
-        return note_copied(copy, name);
-    fprintf(stderr, "sierradb: %s is corrupt\n", from);
-    copy->damaged = true;
-    copy->damaged_bucket = bucket->point->bucket;
-    copy->damaged_segment = segment;
-    return false;
+    if (err == ERR_OK && result.problems == 0 && result.sealed && !unreadable)
+        return note_copied(bucket->copy, paths.name);
+    return keep_corrupt(bucket, segment);
+}
+
+/* With its indexes a restored node knows which streams the lost events were of, and takes appends
+ * to all others. */
+static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
+{
+    struct copy *copy = bucket->copy;
+    struct paths paths = paths_of(bucket, segment, "data.evts");
+    bool there = access(paths.to, F_OK) == 0;
+    fprintf(stderr, "sierradb: %s is %s\n", paths.from, there ? "corrupt" : "missing");
+    if (bucket->refuses_damage) {
+        copy->damaged = true;
+        copy->damaged_bucket = bucket->point->bucket;
+        copy->damaged_segment = segment;
+        return false;
+    }
+    if (bucket->done.corrupt++ == 0)
+        bucket->done.first_corrupt = segment;
+    bucket->behind_damage = true;
+    bool kept = !there || note_copied(copy, paths.name), unreadable = false;
+    for (unsigned i = 0; kept && i < COPY_DERIVED_FILES; i++) {
+        paths = paths_of(bucket, segment, copy_derived_file(i));
+        kept = access(paths.from, F_OK) != 0 ||
+               (tree_salvage_file(paths.from, paths.to, &copy->pace, &unreadable) &&
+                note_copied(copy, paths.name));
+    }
+    paths = paths_of(bucket, segment, COPY_CORRUPT_FILE);
+    int fd = kept ? open(paths.to, O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
+    if (kept && fd < 0)
+        fprintf(stderr, "sierradb: %s: %s\n", paths.to, strerror(errno));
+    return fd >= 0 && close(fd) == 0 && sums_add(&copy->sums, copy->to, paths.name);
 }
 
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what)
 {
-    (void)kind;
-    fprintf(stderr, "sierradb: %s, offset %" PRIu64 ": %s\n", (const char *)ctx, offset, what);
+    if (kind == WAL_ROT) /* a torn write was never acknowledged */
+        fprintf(stderr, "sierradb: %s, offset %" PRIu64 ": %s\n", (const char *)ctx, offset, what);
 }
 
-/* The last backup has this segment as it is now: there, with this sum. */
-static bool find_last(const struct copy *copy, const char *name, char last[static 4096],
-                      char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes)
+/* The last backup has this segment as it was written: there, with this sum. */
+static bool find_last(const struct copy *copy, uint32_t bucket, uint64_t segment,
+                      char last[static 4096], char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes)
 {
-    char from[4096];
-    if (copy->last == NULL || !sums_find(buf_span(&copy->last_sums), name, sum))
+    const struct span sums = buf_span(&copy->last_sums);
+    char name[COPY_NAME_SIZE], from[4096];
+    copy_segment_name(bucket, segment, name);
+    if (copy->last == NULL || !sums_find(sums, name, sum) || copy_is_corrupt(sums, bucket, segment))
         return false;
     snprintf(from, sizeof from, "%s/%s", copy->from, name);
     snprintf(last, 4096, "%s/%s", copy->last, name);
@@ -191,15 +376,17 @@ static bool find_last(const struct copy *copy, const char *name, char last[stati
 }
 
 /* Its sum is the one of then: nothing of it is read again. */
-static bool link_last(struct copy *copy, const char *name)
+static bool link_last(struct bucket_copy *bucket, uint64_t segment)
 {
-    char last[4096], to[4096], sum[SUM_TEXT_SIZE];
+    struct copy *copy = bucket->copy;
+    const struct paths paths = paths_of(bucket, segment, "data.evts");
+    char last[4096], sum[SUM_TEXT_SIZE];
     uint64_t bytes;
-    snprintf(to, sizeof to, "%s/%s", copy->to, name);
-    if (!find_last(copy, name, last, sum, &bytes) || link(last, to) != 0)
+    if (!find_last(copy, bucket->point->bucket, segment, last, sum, &bytes) ||
+        link(last, paths.to) != 0)
         return false; /* not every file system has links */
-    buf_printf(&copy->sums, "%s  %s\n", sum, name);
-    pace_keep(&copy->pace, WAL_READ_BYTES); /* so much was read to look at its front */
+    buf_printf(&copy->sums, "%s  %s\n", sum, paths.name);
+    pace_keep(&copy->pace, 2 * FORMAT_BLOCK); /* so much was read to compare them */
     copy->linked_files++;
     copy->linked_bytes += bytes;
     return true;
@@ -226,81 +413,6 @@ static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes
     }
     *ret_bytes = sizes[0];
     return read && sizes[0] == sizes[1] && memcmp(ends[0], ends[1], sizeof ends[0]) == 0;
-}
-
-/* --- the newest segment --- */
-
-/* It is being written. What stands before the point is final: the chain proves that it is what the
- * bucket has committed. `begin`: the state at the segment's beginning. */
-static enum err copy_newest(struct bucket_copy *bucket, const struct wal_pass *begin,
-                            const struct segment_header *header)
-{
-    const struct point *point = bucket->point;
-    const struct rewrite_start start = {.segment = begin->salt.segment,
-                                        .disk_id = header->disk_id,
-                                        .begun_ms = header->begun_ms,
-                                        .state = begin->state,
-                                        .config = *wal_undo_in_force(&begin->undo)};
-    struct rewrite rewrite = {0};
-    struct history_read read;
-    history_init(&read, &begin->salt);
-    read.config = &bucket->wal;
-    read.first_segment = start.segment;
-    read.durable = (struct lsn){.segment = start.segment, .offset = begin->reader->size};
-    read.to_idx = point->idx;
-    read.bytes = WAL_READ_BYTES;
-    read.unsure = true;
-    enum err err = bucket->to->ops->mkdir(bucket->to, "segments");
-    if (err == ERR_OK)
-        err = rewrite_begin(&rewrite, bucket->to, &bucket->wal, &start, point->idx, NULL);
-    if (err == ERR_OK)
-        err = copy_entries(bucket, &read, &rewrite);
-    if (err == ERR_OK && rewrite.state.last_chain != point->chain)
-        err = ERR_CORRUPT;
-    if (err == ERR_OK)
-        err = rewrite_seal(&rewrite);
-    if (err == ERR_OK)
-        err = rewrite_publish(&rewrite);
-    if (err == ERR_OK)
-        err = bucket->to->ops->unlink(bucket->to, REWRITE_DIR);
-    bucket->last_idx = rewrite.state.last_idx;
-    bucket->events = rewrite.state.events;
-    rewrite_release(&rewrite);
-    history_release(&read);
-    return err;
-}
-
-static enum err copy_entries(struct bucket_copy *bucket, struct history_read *read,
-                             struct rewrite *rewrite)
-{
-    char name[COPY_NAME_SIZE], from[4096];
-    copy_segment_name(bucket->point->bucket, read->first_segment, name);
-    snprintf(from, sizeof from, "%s/%s", bucket->copy->from, name);
-    const uint64_t bytes = tree_data_end(from), first = rewrite->state.last_idx;
-    uint64_t told = 0;
-    enum err err = ERR_OK;
-    while (err == ERR_OK && rewrite->state.last_idx < read->to_idx) {
-        read->from_idx = rewrite->state.last_idx + 1;
-        history_work(&read->job, bucket->from);
-        err = read->err;
-        struct entry_head head;
-        struct span left = err == ERR_OK ? buf_span(&read->entries) : (struct span){0};
-        while (err == ERR_OK && left.len > 0) {
-            err = wal_peek_entry(left, &head);
-            if (err == ERR_OK)
-                err = rewrite_add(rewrite, span_of(left.ptr, head.len));
-            if (err != ERR_OK)
-                break;
-            left = span_of(left.ptr + head.len, left.len - head.len);
-            pace_keep(&bucket->copy->pace, head.len);
-        }
-        /* Entries are larger than what the file has of them, which is compressed. */
-        double share = (double)(rewrite->state.last_idx - first) / (double)(read->to_idx - first);
-        uint64_t done = (uint64_t)(share * (double)bytes);
-        progress_add(bucket->copy->progress, done - told);
-        told = done;
-    }
-    return err;
 }
 
 static bool note_copied(struct copy *copy, const char *name)

@@ -1,18 +1,27 @@
 /* Copies the log of one bucket while the bucket works. Sealed segments never change: they are
  * copied as they are, or linked where the last backup has them. The newest segment is written anew
- * up to the point that the bucket has told, and sealed. So the copy ends with a committed entry. */
+ * up to the point that the bucket has told, and sealed. So the copy ends with a committed entry.
+ *
+ * Without such a point, the copy ends with the last entry in the files: a replica isn't told at
+ * once that an entry was acknowledged. A corrupt segment that nobody can repair is copied as it is.
+ */
 #pragma once
 
 #include "bucketd/core/log/log.h"
 #include "supervisor/backup/points.h"
-#include "supervisor/files/tree.h"
-#include "supervisor/operator/progress.h"
+#include "supervisor/backup/prefix.h"
+
+/* An empty file in the directory of each segment of a backup that is corrupt or missing. */
+#define COPY_CORRUPT_FILE "corrupt"
+/* Beside it, as far as the node had them: what a start can't make anew of such a segment. */
+#define COPY_DERIVED_FILES 4u
 
 struct copy {
     const char *from, *to; /* the node's directory, the backup's */
     const char *last;      /* the last backup's directory; NULL: there is none */
     struct buf last_sums;  /* its SHA256SUMS */
     struct wal_config wal; /* but for `bucket` */
+    bool repairable;       /* a bucket that is in sync has other replicas to repair it */
     struct pace pace;
     struct progress *progress;
     struct log log;
@@ -25,8 +34,21 @@ struct copy {
 
 /* How many bytes copy_bucket will copy, as far as it can be known before. */
 uint64_t copy_bytes_due(const struct copy *copy, const struct point *point);
-/* *ret_events: so many are in it. False: a message went to stderr. */
-bool copy_bucket(struct copy *copy, const struct point *point, uint64_t *ret_events);
+/* What the copy of a bucket has. */
+struct copied {
+    struct log_end end; /* idx 0: there is no log, and nothing was copied */
+    uint64_t commit_idx;
+    uint64_t corrupt, first_corrupt; /* how many segments are, or are missing; the first one */
+    bool end_lost;                   /* the log went on behind `end` */
+};
+/* False: a message went to stderr. */
+bool copy_bucket(struct copy *copy, const struct point *point, struct copied *ret_copied);
 /* "buckets/00003/segments/0000000007/data.evts" */
 #define COPY_NAME_SIZE 64u
 void copy_segment_name(uint32_t bucket, uint64_t segment, char name[static COPY_NAME_SIZE]);
+/* The same for another file in that directory. */
+void copy_file_name(uint32_t bucket, uint64_t segment, const char *file,
+                    char name[static COPY_NAME_SIZE]);
+const char *copy_derived_file(unsigned i);
+/* These sums, of a backup, say that the segment is corrupt or missing there. */
+bool copy_is_corrupt(struct span sums, uint32_t bucket, uint64_t segment);

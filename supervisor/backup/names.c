@@ -14,6 +14,8 @@
 #include "common/assert.h"
 #include "supervisor/files/tree.h"
 
+#define INCOMPLETE "-incomplete"
+
 static char **future_first(char **names, size_t past, size_t count);
 static bool remove_parts(const char *target);
 
@@ -26,6 +28,15 @@ void names_make(uint32_t node, char name[static NAMES_NAME_MAX])
     gmtime_r(&now.tv_sec, &utc);
     strftime(time, sizeof time, "%Y%m%d-%H%M%S", &utc);
     snprintf(name, NAMES_NAME_MAX, "%s.%03ld-node%" PRIu32, time, now.tv_nsec / 1000000, node);
+}
+
+void names_mark_incomplete(char name[static NAMES_NAME_MAX])
+{
+    char *node = strrchr(name, '-');
+    const size_t len = strlen(INCOMPLETE);
+    ASSERT(node != NULL && strlen(name) + len < NAMES_NAME_MAX);
+    memmove(node + len, node, strlen(node) + 1);
+    memcpy(node, INCOMPLETE, len);
 }
 
 size_t names_list(const char *target, uint32_t node, const char *now, char ***ret_names)
@@ -95,13 +106,16 @@ static bool remove_parts(const char *target)
 bool names_prune(const char *target, uint32_t node, const char *made, uint64_t keep)
 {
     char **names;
-    size_t count = names_list(target, node, made, &names);
+    size_t count = names_list(target, node, made, &names), complete = 0;
     bool removed = true;
+    for (size_t i = 0; i < count; i++)
+        complete += strstr(names[i], INCOMPLETE) == NULL;
     for (size_t i = 0; i < count; i++) {
         char path[4096], part[4096];
         snprintf(path, sizeof path, "%s/%s", target, names[i]);
         snprintf(part, sizeof part, "%s/" NAMES_PART "%s", target, names[i]);
-        if (removed && i + keep < count) {
+        if (removed && complete > keep && strstr(names[i], INCOMPLETE) == NULL) {
+            complete--;
             removed = rename(path, part) == 0;
             if (!removed)
                 fprintf(stderr, "sierradb: %s: remove: %s\n", path, strerror(errno));

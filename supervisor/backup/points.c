@@ -37,10 +37,10 @@ bool points_ask(const struct config *config, struct points *ret_points)
     uint64_t since_ns = now_ns();
     if (control_client_open(config, &client) != ERR_OK)
         return false;
-    bool answered, all = false, told = false;
+    bool answered, told = false;
     while ((answered = control_client_ask(client, &(struct msg){.tag = TAG_status_req}, &answer))) {
         points.count = 0;
-        all = take(&points, answer.u.status_reply.processes, since_ns, missing);
+        bool all = take(&points, answer.u.status_reply.processes, since_ns, missing);
         uint64_t waited_ms = (now_ns() - since_ns) / NS_PER_MS;
         if (all || waited_ms > WAIT_MS_MAX)
             break;
@@ -51,22 +51,14 @@ bool points_ask(const struct config *config, struct points *ret_points)
         nanosleep(&(struct timespec){.tv_nsec = POLL_MS * NS_PER_MS}, NULL);
     }
     control_client_close(client);
-    if (answered && !all)
-        fprintf(stderr,
-                "sierradb: %s isn't in sync, or its log is corrupt: see `sierradb status`\n",
-                missing);
-    for (size_t i = 0; all && i < points.count; i++) {
-        if (points.list[i].orphaned)
-            fprintf(stderr,
-                    "sierradb: warning: the only node that votes for bucket %u is unreachable. "
-                    "This replica may lack its last events, or many if it was still being made.\n",
-                    points.list[i].bucket);
-    }
-    if (all)
-        *ret_points = points;
-    else
+    if (answered && points.count == 0)
+        fprintf(stderr, "sierradb: this node holds no bucket: see `sierradb cluster status`\n");
+    if (!answered || points.count == 0) {
         points_release(&points);
-    return all;
+        return false;
+    }
+    *ret_points = points;
+    return true;
 }
 
 bool points_tell_damage(const struct config *config, uint32_t bucket, uint64_t segment)
@@ -82,6 +74,13 @@ bool points_tell_damage(const struct config *config, uint32_t bucket, uint64_t s
     return told;
 }
 
+void points_add(struct points *points, const struct point *point)
+{
+    points->list = realloc(points->list, (points->count + 1) * sizeof *points->list);
+    ASSERT(points->list != NULL);
+    points->list[points->count++] = *point;
+}
+
 void points_release(struct points *points)
 {
     free(points->list);
@@ -93,19 +92,19 @@ static bool take(struct points *points, struct span processes, uint64_t since_ns
                  char missing[static 24])
 {
     struct rec_status_process process;
+    bool all = true;
     while (rec_next_status_process(&processes, &process) == ERR_OK) {
         if (!span_equal(process.kind, span_str("bucket")))
             continue;
-        struct point point = {.bucket = (uint32_t)process.index};
-        if (!take_point(process.stats, since_ns, &point)) {
+        struct point point = {.bucket = (uint32_t)process.index, .kind = POINT_UNSURE};
+        bool down = span_equal(process.state, span_str("down")); /* it fails at every start */
+        if (!take_point(process.stats, since_ns, &point) && !down && all) {
             snprintf(missing, 24, "%.*s", (int)process.name.len, (const char *)process.name.ptr);
-            return false;
+            all = false;
         }
-        points->list = realloc(points->list, (points->count + 1) * sizeof *points->list);
-        ASSERT(points->list != NULL);
-        points->list[points->count++] = point;
+        points_add(points, &point);
     }
-    return points->count > 0;
+    return all && points->count > 0;
 }
 
 static bool take_point(struct span stats, uint64_t since_ns, struct point *ret_point)
@@ -118,7 +117,9 @@ static bool take_point(struct span stats, uint64_t since_ns, struct point *ret_p
         !stats_find_text(stats, "backup_chain", &chain) || chain.len != sizeof digits)
         return false;
     memcpy(digits, chain.ptr + 1, chain.len - 1); /* behind its x */
-    ret_point->orphaned = by_ns == 0;
+    ret_point->kind = by_ns != 0            ? POINT_COMMITTED
+                      : ret_point->idx != 0 ? POINT_ORPHAN
+                                            : POINT_UNSURE;
     ret_point->chain = strtoull(digits, NULL, 16);
     return true;
 }

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -13,8 +14,10 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/config_keys.h"
 #include "supervisor/backup/adopt.h"
 #include "supervisor/backup/copy.h"
+#include "supervisor/backup/cut.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
@@ -31,7 +34,10 @@ struct source {
 /* Where a bucket is taken from. */
 struct choice {
     const struct source *source; /* NULL: no backup has it */
-    uint64_t idx, events;
+    uint64_t idx, term, commit_idx, events;
+    uint64_t segments;
+    const json_t *warnings; /* of an incomplete backup; may be NULL */
+    bool corrupt;           /* some of the segments are */
 };
 
 struct restore {
@@ -43,19 +49,31 @@ struct restore {
     struct progress progress;
     char part[4096]; /* DIR/restoring */
     struct buf sequences;
+    bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
+    struct buf warnings;              /* lines */
 };
 
+static bool parse_truncate(struct restore *restore, const char *list);
 static bool check_config(const struct restore *restore);
 static bool open_source(struct source *source);
 static void refuse(const struct buf *error);
 static bool check_sources(struct restore *restore);
 static bool choose(struct restore *restore);
+static struct choice read_choice(const struct source *source, const json_t *facts, uint32_t bucket);
+static bool is_behind(const struct choice *one, const struct choice *other);
+static bool check_buckets(struct restore *restore);
+static bool is_expected(const struct restore *restore, uint32_t bucket);
 static bool take_dir(struct restore *restore);
 static bool is_free(const char *dir, bool interrupted);
 static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
+static bool restore_files(struct restore *restore, uint32_t bucket);
+static bool restore_file(struct restore *restore, const struct source *source, const char *name);
+static bool truncate_bucket(struct restore *restore, const char *dir, struct wal_config wal);
+static void warn(struct restore *restore, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 static bool write_meta(struct restore *restore);
 static bool publish(const struct restore *restore);
 static void print_result(const struct restore *restore, bool json);
@@ -69,6 +87,8 @@ int restore_run(const struct options *options)
         fprintf(stderr, "sierradb: expected a backup; see `sierradb restore --help`\n");
         return 2;
     }
+    if (!parse_truncate(&restore, options_get(options, "truncate")))
+        return 2;
     restore.count = options->words_count - 1;
     restore.sources = calloc(restore.count, sizeof *restore.sources);
     ASSERT(restore.sources != NULL);
@@ -78,10 +98,15 @@ int restore_run(const struct options *options)
     bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
     for (size_t i = 0; i < restore.count && good; i++)
         good = open_source(&restore.sources[i]);
-    good = good && choose(&restore) && check_sources(&restore) && take_dir(&restore) &&
-           fill_dir(&restore) && publish(&restore);
+    good = good && choose(&restore) && check_buckets(&restore) && check_sources(&restore) &&
+           take_dir(&restore) && fill_dir(&restore) && publish(&restore);
     if (good)
         print_result(&restore, options_get(options, "json") != NULL);
+    if (good && restore.warnings.len > 0) {
+        fflush(stdout);
+        fprintf(stderr, "%.*sThe restored data is incomplete.\n", (int)restore.warnings.len,
+                (char *)restore.warnings.ptr);
+    }
     release(&restore);
     return good ? EXIT_SUCCESS : EXIT_FAILURE;
 }
@@ -97,7 +122,27 @@ static void release(struct restore *restore)
     free(restore->sources);
     free(restore->buckets);
     buf_release(&restore->sequences);
+    buf_release(&restore->warnings);
     config_release(&restore->config);
+}
+
+static bool parse_truncate(struct restore *restore, const char *list)
+{
+    for (const char *at = list; at != NULL;) {
+        const char *comma = strchrnul(at, ',');
+        char word[24];
+        uint64_t bucket;
+        int len = snprintf(word, sizeof word, "%.*s", (int)(comma - at), at);
+        if (len >= (int)sizeof word || !config_parse_u64(word, &bucket) ||
+            bucket >= BUCKET_COUNT_MAX) {
+            fprintf(stderr, "sierradb: expected buckets after --truncate, as 0,3; got '%s'\n",
+                    list);
+            return false;
+        }
+        restore->truncates[bucket] = true;
+        at = *comma == ',' ? comma + 1 : NULL;
+    }
+    return true;
 }
 
 /* A replica with an old log can depose the leader of those that live, and newer events are lost. */
@@ -197,28 +242,94 @@ static bool choose(struct restore *restore)
         for (size_t k = 0; k < json_array_size(buckets); k++) {
             const json_t *bucket = json_array_get(buckets, k);
             json_int_t number = json_integer_value(json_object_get(bucket, "bucket"));
-            uint64_t idx = (uint64_t)json_integer_value(json_object_get(bucket, "idx"));
-            if (number < 0 || number >= first->bucket_count || idx == 0 ||
-                idx < restore->buckets[number].idx)
+            if (number < 0 || number >= first->bucket_count)
                 continue;
-            restore->buckets[number] = (struct choice){
-                .source = source,
-                .idx = idx,
-                .events = (uint64_t)json_integer_value(json_object_get(bucket, "events")),
-            };
+            struct choice choice = read_choice(source, bucket, (uint32_t)number);
+            if (choice.idx > 0 && !is_behind(&choice, &restore->buckets[number]))
+                restore->buckets[number] = choice;
         }
     }
-    /* A node that was alone may have been told to run some buckets only. */
-    for (uint32_t i = 0; i < first->bucket_count && (first->node_count > 1 || first->listed); i++) {
-        if (restore->buckets[i].source != NULL)
+    return true;
+}
+
+/* Backups of older versions tell no term, and have only committed entries. */
+static struct choice read_choice(const struct source *source, const json_t *facts, uint32_t bucket)
+{
+    const struct span sums = buf_span(&source->sums);
+    const json_t *idx = json_object_get(facts, "idx");
+    const json_t *commit_idx = json_object_get(facts, "commit_idx");
+    struct choice choice = {
+        .source = source,
+        .idx = (uint64_t)json_integer_value(idx),
+        .term = (uint64_t)json_integer_value(json_object_get(facts, "term")),
+        .commit_idx = (uint64_t)json_integer_value(commit_idx != NULL ? commit_idx : idx),
+        .events = (uint64_t)json_integer_value(json_object_get(facts, "events")),
+        .warnings = json_object_get(facts, "warnings"),
+    };
+    for (;; choice.segments++) {
+        char name[COPY_NAME_SIZE], path[4096];
+        copy_file_name(bucket, choice.segments, "", name);
+        snprintf(path, sizeof path, "%s/%s", source->dir, name);
+        if (access(path, F_OK) != 0)
+            return choice;
+        choice.corrupt |= choice.warnings != NULL && copy_is_corrupt(sums, bucket, choice.segments);
+    }
+}
+
+/* A log that lacks committed entries of the other is. Otherwise Raft's election rule decides: a
+ * longer log may end with entries that a later leader has replaced. */
+static bool is_behind(const struct choice *one, const struct choice *other)
+{
+    if (one->idx < other->commit_idx || other->idx < one->commit_idx)
+        return one->idx < other->commit_idx;
+    if (one->term != other->term && one->term != 0 && other->term != 0)
+        return one->term < other->term;
+    return one->idx != other->idx ? one->idx < other->idx : one->corrupt && !other->corrupt;
+}
+
+/* No bucket is given up unless the operator names it. */
+static bool check_buckets(struct restore *restore)
+{
+    const uint32_t count = restore->sources[0].meta->bucket_count;
+    for (uint32_t i = count; i < BUCKET_COUNT_MAX; i++) {
+        if (!restore->truncates[i])
             continue;
-        fprintf(stderr,
-                "sierradb: bucket %" PRIu32
-                " is in none of these backups: name those of other nodes, too\n",
-                i);
+        fprintf(stderr, "sierradb: --truncate: there is no bucket %u; bucket.count is %u\n", i,
+                count);
         return false;
     }
-    return true;
+    bool all = true;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct choice *choice = &restore->buckets[i];
+        for (size_t k = 0; k < json_array_size(choice->warnings); k++) {
+            const char *text = json_string_value(json_array_get(choice->warnings, k));
+            warn(restore, "%s", text != NULL ? text : "");
+        }
+        if (choice->source != NULL || !is_expected(restore, i))
+            continue;
+        if (restore->truncates[i])
+            warn(restore, "bucket %u is in none of the backups, and starts empty", i);
+        else
+            fprintf(stderr,
+                    "sierradb: bucket %u is in none of these backups: name those of other nodes, "
+                    "too. If there is none, --truncate %u starts it empty\n",
+                    i, i);
+        all = all && restore->truncates[i];
+    }
+    return all;
+}
+
+/* A node that was alone may have been told to run some buckets only. */
+static bool is_expected(const struct restore *restore, uint32_t bucket)
+{
+    for (size_t i = 0; i < restore->count; i++) {
+        const struct source *source = &restore->sources[i];
+        bool incomplete = json_is_true(json_object_get(source->facts, "incomplete"));
+        if (source->meta->node_count > 1 || source->meta->listed ||
+            (incomplete && meta_had_log(source->meta, bucket)))
+            return true;
+    }
+    return false;
 }
 
 /* --- the directory --- */
@@ -291,20 +402,20 @@ static bool restore_buckets(struct restore *restore)
 
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
 {
-    uint64_t bytes = 0, more = 1;
-    for (uint64_t segment = 0; more > 0; segment++) {
+    uint64_t bytes = 0;
+    for (uint64_t segment = 0; segment < restore->buckets[bucket].segments; segment++) {
         char name[COPY_NAME_SIZE], from[4096];
         copy_segment_name(bucket, segment, name);
         snprintf(from, sizeof from, "%s/%s", restore->buckets[bucket].source->dir, name);
-        more = tree_data_end(from);
-        bytes += more;
+        bytes += tree_data_end(from);
     }
     return bytes;
 }
 
 static bool restore_bucket(struct restore *restore, uint32_t bucket)
 {
-    const struct source *source = restore->buckets[bucket].source;
+    struct choice *choice = &restore->buckets[bucket];
+    const struct source *source = choice->source;
     const struct wal_config wal = {
         .cluster_id = source->meta->cluster_id,
         .bucket = bucket,
@@ -313,20 +424,88 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
         .segment_bytes = restore->config.segment.size_bytes,
         .replica_count = 1,
     };
-    struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
-    char name[COPY_NAME_SIZE], from[4096], to[8192], dir[8192];
-    for (uint64_t segment = 0;; segment++) {
+    char dir[8192];
+    snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, restore->part, bucket);
+    if (!restore_files(restore, bucket) ||
+        (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, dir, wal)))
+        return false;
+    if (choice->source == NULL)
+        return tree_remove(dir);
+    const struct adoption adoption = {
+        .dir = dir, .config = &wal, .segments = choice->segments, .corrupt = choice->corrupt};
+    bool read_only = false;
+    if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
+        return false;
+    if (read_only)
+        warn(restore,
+             "bucket %u takes no appends, because its newest segment is corrupt. To give up all "
+             "its events after the first corruption instead, restore with --truncate %u",
+             bucket, bucket);
+    return true;
+}
+
+static bool restore_files(struct restore *restore, uint32_t bucket)
+{
+    const struct choice *choice = &restore->buckets[bucket];
+    const struct span sums = buf_span(&choice->source->sums);
+    bool copied = true;
+    for (uint64_t segment = 0; copied && segment < choice->segments; segment++) {
+        char name[COPY_NAME_SIZE], dir[8192];
+        copy_file_name(bucket, segment, "", name);
+        snprintf(dir, sizeof dir, "%s/%s", restore->part, name);
         copy_segment_name(bucket, segment, name);
-        snprintf(from, sizeof from, "%s/%s", source->dir, name);
-        snprintf(to, sizeof to, "%s/%s", restore->part, name);
-        if (access(from, F_OK) != 0)
-            break;
-        snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(to, '/') - to), to);
-        if (!tree_make(dir) || !tree_copy_file(from, to, &pace))
+        copied = tree_make(dir) && restore_file(restore, choice->source, name);
+        if (!choice->corrupt || restore->truncates[bucket] ||
+            !copy_is_corrupt(sums, bucket, segment))
+            continue;
+        for (unsigned i = 0; copied && i < COPY_DERIVED_FILES; i++) {
+            copy_file_name(bucket, segment, copy_derived_file(i), name);
+            copied = restore_file(restore, choice->source, name);
+        }
+    }
+    return copied;
+}
+
+/* If the backup has it. */
+static bool restore_file(struct restore *restore, const struct source *source, const char *name)
+{
+    struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
+    char from[4096], to[8192];
+    snprintf(from, sizeof from, "%s/%s", source->dir, name);
+    snprintf(to, sizeof to, "%s/%s", restore->part, name);
+    return access(from, F_OK) != 0 || tree_copy_file(from, to, &pace);
+}
+
+/* Where nothing is left, the bucket has no source any more. */
+static bool truncate_bucket(struct restore *restore, const char *dir, struct wal_config wal)
+{
+    struct choice *choice = &restore->buckets[wal.bucket];
+    struct log_end end = {.last.idx = choice->idx, .events = choice->events};
+    wal.node = choice->source->meta->node_index; /* as the files still say */
+    for (uint64_t segment = 0; segment < choice->segments; segment++) {
+        if (copy_is_corrupt(buf_span(&choice->source->sums), wal.bucket, segment) &&
+            !cut_log(dir, &wal, &restore->log, segment, &choice->segments, &end))
             return false;
     }
-    snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, restore->part, bucket);
-    return adopt_log(dir, &wal, &restore->log, &restore->sequences);
+    warn(restore,
+         "bucket %u is truncated: it keeps its first %" PRIu64 " events, of at least %" PRIu64,
+         wal.bucket, end.events, max_u64(end.events, choice->events));
+    choice->events = end.events;
+    choice->corrupt = false;
+    if (end.last.idx < LOG_BEGUN_IDX)
+        choice->source = NULL;
+    return true;
+}
+
+/* It is told at the end, where nobody overlooks it. */
+static void warn(struct restore *restore, const char *format, ...)
+{
+    char text[400];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    buf_printf(&restore->warnings, "sierradb: warning: %s\n", text);
 }
 
 /* --- its end --- */
@@ -414,6 +593,7 @@ static void print_json(const struct restore *restore, uint64_t events)
         else
             buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
     }
-    printf("%.*s}}\n", (int)out.len, (char *)out.ptr);
+    printf("%.*s}%s}\n", (int)out.len, (char *)out.ptr,
+           restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
     buf_release(&out);
 }

@@ -17,10 +17,12 @@
 /* Appends wait for the disk behind what is written at a time: beside pieces of 1 MiB, one in 100
  * took 3 ms; beside 128 KiB, 0.9 ms. */
 #define COPY_BYTES  (64u << 10)
+#define BLOCK_BYTES 4096u
 #define NS_PER_S    1000000000ull
 #define WAIT_NS_MIN 1000000u /* entries of a log are small: not a wait for each */
 
-static bool copy_bytes(int in, int out, struct pace *pace);
+static bool copy_bytes(int in, int out, struct pace *pace, bool *unreadable);
+static ssize_t read_block(int fd, off_t at, uint8_t *bytes, bool *unreadable);
 static bool write_all(int fd, const uint8_t *bytes, size_t len);
 
 static bool failed(const char *path, const char *what)
@@ -77,11 +79,16 @@ bool tree_make(const char *path)
 
 bool tree_copy_file(const char *from, const char *to, struct pace *pace)
 {
+    return tree_salvage_file(from, to, pace, NULL);
+}
+
+bool tree_salvage_file(const char *from, const char *to, struct pace *pace, bool *unreadable)
+{
     int in = open(from, O_RDONLY | O_CLOEXEC);
     if (in < 0)
         return failed(from, "open");
     int out = open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    bool copied = out >= 0 && copy_bytes(in, out, pace);
+    bool copied = out >= 0 && copy_bytes(in, out, pace, unreadable);
     if (!copied)
         failed(to, "copy");
     close(in);
@@ -90,14 +97,16 @@ bool tree_copy_file(const char *from, const char *to, struct pace *pace)
     return copied;
 }
 
-static bool copy_bytes(int in, int out, struct pace *pace)
+static bool copy_bytes(int in, int out, struct pace *pace, bool *unreadable)
 {
     uint8_t *bytes = malloc(COPY_BYTES);
     ASSERT(bytes != NULL);
     off_t at = 0;
     ssize_t len;
     bool copied = true;
-    while (copied && (len = read(in, bytes, COPY_BYTES)) != 0) {
+    while (copied && (len = pread(in, bytes, COPY_BYTES, at)) != 0) {
+        if (len < 0 && errno == EIO && unreadable != NULL)
+            len = read_block(in, at, bytes, unreadable);
         copied = len > 0 && write_all(out, bytes, (size_t)len);
         if (!copied)
             break;
@@ -110,6 +119,17 @@ static bool copy_bytes(int in, int out, struct pace *pace)
     }
     free(bytes);
     return copied && fdatasync(out) == 0;
+}
+
+static ssize_t read_block(int fd, off_t at, uint8_t *bytes, bool *unreadable)
+{
+    struct stat info;
+    ssize_t len = pread(fd, bytes, BLOCK_BYTES, at);
+    if (len >= 0 || errno != EIO || fstat(fd, &info) != 0 || info.st_size <= at)
+        return len;
+    *unreadable = true;
+    memset(bytes, 0, BLOCK_BYTES);
+    return (ssize_t)min_u64(BLOCK_BYTES, (uint64_t)(info.st_size - at));
 }
 
 static bool write_all(int fd, const uint8_t *bytes, size_t len)

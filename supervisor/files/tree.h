@@ -19,6 +19,8 @@ bool tree_make(const char *path);
 /* `to` doesn't exist yet. The disk begins to write at once, so that never much is left for the sync
  * at the end: others wait for the disk, too. */
 bool tree_copy_file(const char *from, const char *to, struct pace *pace);
+/* The same, but blocks that the disk can't read become zeros, and set *unreadable. */
+bool tree_salvage_file(const char *from, const char *to, struct pace *pace, bool *unreadable);
 /* `path`, a directory, is `dir` or lies below it, and isn't another file system that is mounted
  * there. */
 bool tree_is_inside(const char *path, const char *dir);

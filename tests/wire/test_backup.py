@@ -267,7 +267,7 @@ def test_what_is_being_written_is_no_damage(stored):
 
 @pytest.mark.slow
 def test_damage_is_found_in_the_background(stored, tmp_path, next_port):
-    """On a node that is alone: the log and the status tell, and no backup is made of it."""
+    """On a node that is alone: the log and the status tell, and a backup of it is incomplete."""
     node, _ = stored
     path, _ = backup(node, tmp_path / "to")
     node.cli("restore", path, "-d", str(tmp_path / "data"))
@@ -281,5 +281,5 @@ def test_damage_is_found_in_the_background(stored, tmp_path, next_port):
         assert "scrub.damage segment=1 " in damaged.log_text()
         done = damaged.cli("backup", str(tmp_path / "more"), "-d", damaged.dir, check=False)
         assert done.returncode == 1 and f"{segment} is corrupt" in done.stderr, done
-        assert os.listdir(tmp_path / "more") == [".lock"]
+        assert [path.name.partition(".")[2][3:] for path in (tmp_path / "more").glob("2*")] == ["-incomplete-node0"]
         assert json.loads(damaged.cli("status", "--json", "-d", damaged.dir).stdout)["ready"]

@@ -286,8 +286,9 @@ START_TEST(a_quorum_of_lost_logs_is_explained)
     hear(0, 1, VIEW_FOLLOWER, 1, 0, 1);
     ck_assert_str_eq(finish(),
                      "bucket 0 takes no appends: 1 of its 3 replicas can vote, 2 are needed "
-                     "(node 1: lost its log, node 0: lost its log); restore the data of a node "
-                     "that lost it, or a backup of all nodes\n");
+                     "(node 1: lost its log, node 0: lost its log); put back the data of a node "
+                     "that lost it, or run `sierradb backup` on each node that has data and "
+                     "`sierradb restore` the backups\n");
 }
 END_TEST
 

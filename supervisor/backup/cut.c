@@ -1,0 +1,71 @@
+/* Cuts a restored log at its corruption. */
+#include "supervisor/backup/cut.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bucketd/core/log/segment.h"
+#include "bucketd/disk_posix.h"
+
+static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint64_t segment,
+                           struct log_end *ret_end);
+static bool is_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
+                        const struct log_end *end);
+
+bool cut_log(const char *dir, const struct wal_config *wal, const struct log *log, uint64_t segment,
+             uint64_t *segments, struct log_end *ret_end)
+{
+    struct disk *disk = disk_posix_open(dir, log);
+    if (disk == NULL)
+        return false;
+    struct log_end end;
+    uint64_t left = segment + 1;
+    enum err err = prefix_write(
+        &(struct prefix){
+            .from = disk, .to = disk, .wal = wal, .segment = segment, .idx = PREFIX_INTACT},
+        &end);
+    bool nothing_lost = err == ERR_OK && is_followed(disk, wal, segment, &end);
+    if (err == ERR_NOTFOUND || err == ERR_CORRUPT) {
+        left = segment;
+        err = read_begin(disk, wal, segment, &end);
+    }
+    for (; err == ERR_OK && !nothing_lost && *segments > left; --*segments) {
+        char name[32];
+        err = wal_dir_remove(disk, wal_segment_dir(*segments - 1, name), false);
+    }
+    disk_posix_close(disk);
+    if (err != ERR_OK)
+        fprintf(stderr, "sierradb: %s: segment %" PRIu64 ": %s\n", dir, segment, err_text(err));
+    else if (!nothing_lost)
+        *ret_end = end;
+    return err == ERR_OK;
+}
+
+static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint64_t segment,
+                           struct log_end *ret_end)
+{
+    struct wal_state state;
+    struct wal_config_at in_force;
+    enum err err = wal_start_read(disk, wal, segment, &state, &in_force);
+    if (err != ERR_OK)
+        return err;
+    *ret_end = (struct log_end){wal_state_point(&state), state.events};
+    free(state.next_seq);
+    return ERR_OK;
+}
+
+/* The next segment's own checkpoint says that it begins there. */
+static bool is_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
+                        const struct log_end *end)
+{
+    struct wal_scan scan = {0};
+    struct wal_reader reader;
+    struct wal_front front;
+    struct wal_pass pass;
+    if (wal_pass_open(&pass, &reader, disk, wal, segment + 1, &scan, &front) != ERR_OK)
+        return false;
+    wal_pass_close(&pass);
+    return !wal_front_unknown(&front) && front.checkpoint.last_idx == end->last.idx &&
+           front.checkpoint.last_chain == end->last.chain;
+}

@@ -1,0 +1,130 @@
+/* A stopped node, as its files describe it. */
+#include "supervisor/backup/offline.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <fts.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "bucketd/core/log/segment.h"
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "supervisor/files/disk_read.h"
+#include "supervisor/operator/explain.h"
+
+static bool lock_out(const char *dir);
+static bool find_header(const char *dir, struct segment_header *ret_header);
+static bool read_header(const char *path, struct segment_header *ret_header);
+static struct meta *meta_of(const char *dir, const struct segment_header *header);
+
+bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
+                  struct points *ret_points)
+{
+    struct buf error = {0};
+    struct segment_header header;
+    if (!lock_out(dir))
+        return false;
+    enum err err = meta_read(dir, ret_meta, &error);
+    *ret_guessed = (err == ERR_NOTFOUND || err == ERR_CORRUPT) && find_header(dir, &header);
+    if (*ret_guessed) {
+        fprintf(stderr,
+                "sierradb: warning: %s/meta.json is %s: its settings are taken from the logs\n",
+                dir, err == ERR_NOTFOUND ? "missing" : "corrupt");
+        *ret_meta = meta_of(dir, &header);
+    } else if (err != ERR_OK && explain_dir(dir, false)) {
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
+    }
+    buf_release(&error);
+    if (err != ERR_OK && !*ret_guessed)
+        return false;
+    for (uint32_t bucket = 0; bucket < (*ret_meta)->bucket_count; bucket++) {
+        char path[4096];
+        snprintf(path, sizeof path, "%s/buckets/%05" PRIu32, dir, bucket);
+        if (access(path, F_OK) == 0 || (!*ret_guessed && meta_had_log(*ret_meta, bucket)))
+            points_add(ret_points, &(struct point){.bucket = bucket, .kind = POINT_UNSURE});
+    }
+    return true;
+}
+
+/* A shared lock on the file that a node locks: the directory may be mounted read-only. */
+static bool lock_out(const char *dir)
+{
+    char path[4096];
+    snprintf(path, sizeof path, "%s/lock", dir);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
+    if (fd < 0 || fcntl(fd, F_SETLK, &lock) == 0)
+        return true;
+    if (errno == EAGAIN || errno == EACCES)
+        fprintf(stderr, "sierradb: a node runs on %s: stop it, or leave out --offline\n", dir);
+    else
+        fprintf(stderr, "sierradb: %s: lock: %s\n", path, strerror(errno));
+    close(fd);
+    return false;
+}
+
+static bool find_header(const char *dir, struct segment_header *ret_header)
+{
+    char path[4096];
+    snprintf(path, sizeof path, "%s/buckets", dir);
+    FTS *walk = fts_open((char *[]){path, NULL}, FTS_LOGICAL | FTS_NOCHDIR, NULL);
+    bool found = false;
+    for (const FTSENT *entry; walk != NULL && !found && (entry = fts_read(walk)) != NULL;)
+        found =
+            strcmp(entry->fts_name, "data.evts") == 0 && read_header(entry->fts_path, ret_header);
+    if (walk != NULL)
+        fts_close(walk);
+    return found;
+}
+
+/* What the header claims is the salt that its CRC is checked with. */
+static bool read_header(const char *path, struct segment_header *ret_header)
+{
+    struct segment_header claim;
+    char name[48];
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    bool whole = fd >= 0 && pread(fd, &claim, sizeof claim, 0) == sizeof claim;
+    if (fd >= 0)
+        close(fd);
+    if (!whole)
+        return false;
+    const struct format_salt salt = {
+        .cluster_id = claim.cluster_id, .bucket = claim.bucket, .segment = claim.segment};
+    wal_data_path(claim.segment, false, name);
+    struct disk *disk = disk_read_open_one(name, path);
+    whole = wal_header_peek(disk, &salt, ret_header) == ERR_OK &&
+            ret_header->bucket_count <= BUCKET_COUNT_MAX;
+    disk_read_close(disk);
+    return whole;
+}
+
+/* Nothing tells which format the logs have, or which buckets had one: it may be any. */
+static struct meta *meta_of(const char *dir, const struct segment_header *header)
+{
+    char id[UUID_TEXT_LEN];
+    struct meta *meta = malloc(sizeof *meta);
+    ASSERT(meta != NULL);
+    uuid_format(&header->cluster_id, id);
+    *meta = (struct meta){
+        .dir = dir,
+        .json = json_pack("{s:i, s:s%, s:{s:i}, s:{s:i}, s:{s:i, s:i}, s:{s:i}, s:[]}", "format",
+                          DATA_FORMAT_FIRST, "cluster_id", id, sizeof id, "bucket", "count",
+                          (int)header->bucket_count, "partition", "count",
+                          (int)header->partition_count, "node", "count", 1, "index",
+                          (int)header->node, "replication", "factor", 1, "logs"),
+        .cluster_id = header->cluster_id,
+        .bucket_count = header->bucket_count,
+        .partition_count = header->partition_count,
+        .node_count = 1,
+        .node_index = header->node,
+        .replication_factor = 1,
+    };
+    ASSERT(meta->json != NULL);
+    meta_raise_format(meta, DATA_FORMAT);
+    for (uint32_t bucket = 0; bucket < meta->bucket_count; bucket++)
+        meta_add_log(meta, bucket);
+    return meta;
+}

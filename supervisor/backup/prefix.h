@@ -1,0 +1,30 @@
+/* Writes the first entries of a segment as a sealed segment of their own. The chain proves that
+ * they are the log's. */
+#pragma once
+
+#include "bucketd/core/log/log.h"
+#include "supervisor/files/tree.h"
+#include "supervisor/operator/progress.h"
+
+#define PREFIX_INTACT UINT64_MAX
+
+struct prefix {
+    struct disk *from, *to; /* a bucket's directories; may be the same */
+    const struct wal_config *wal;
+    uint64_t segment;
+    /* The last entry. PREFIX_INTACT: the one before the first corruption, whatever its chain. */
+    uint64_t idx, chain;
+    struct pace *pace;         /* may be NULL */
+    struct progress *progress; /* gets `bytes` in all; may be NULL */
+    uint64_t bytes;
+};
+
+/* Where a log ends, and how many events it has up to there. */
+struct log_end {
+    struct wal_point last;
+    uint64_t events;
+};
+
+/* ERR_NOTFOUND: there is no such segment. ERR_CORRUPT: it doesn't have that entry, or nothing tells
+ * how it begins. After an error `to` is as it was. */
+enum err prefix_write(const struct prefix *prefix, struct log_end *ret_end) MUST_CHECK;
