@@ -79,7 +79,8 @@ struct bucket_stats {
 
 /* Up to where the log can be copied while the bucket works. */
 struct backup_point {
-    /* by_ns is 0 where the only voter is gone: nothing tells how much this copy lacks. */
+    /* by_ns is 0 where the only voter is gone: nothing tells how much this copy lacks. All are 0
+     * where no point is to be expected: the quorum is lost, or the only replica is damaged. */
     uint64_t by_ns; /* all that was committed at this time (of env now_ns) is in the files, ... */
     uint64_t idx;   /* ... up to this entry, which is committed, too, ... */
     uint64_t chain; /* ... and has this chain */

@@ -10,12 +10,12 @@
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 
 static const struct resp_limits limits[] = {
-    {8u << 20, 1u << 20, 64u << 10, 64u << 20, 0},
-    {100, 8, 50, 1000, 0},
-    {16, 4, 16, 200, 0},
-    {8u << 20, 1u << 20, 64u << 10, 400, 0},
-    {16, 8, 50, 200, 100},
-    {100, 8, 50, 400, 1u << 20},
+    {8u << 20, 1u << 20, 64u << 10, 64u << 20, 0, NULL, NULL},
+    {100, 8, 50, 1000, 0, NULL, NULL},
+    {16, 4, 16, 200, 0, NULL, NULL},
+    {8u << 20, 1u << 20, 64u << 10, 400, 0, NULL, NULL},
+    {16, 8, 50, 200, 100, NULL, NULL},
+    {100, 8, 50, 400, 1u << 20, NULL, NULL},
 };
 
 /* Appends what every result was; true where the stream can't be trusted any more. */

@@ -74,6 +74,8 @@ unit_tests = [
   ['group_rules', 'bucketd/group_rules_test.c', [bucket_core_lib, proto_lib, common_lib]],
   ['grow', ['bucketd/grow_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['pair', ['bucketd/pair_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['recent', 'bucketd/recent_test.c', [bucket_core_lib, common_lib]],
   ['relay', 'bucketd/relay_test.c', [bucket_relay_lib, proto_lib, common_lib]],
   ['repair_newest', ['bucketd/repair_newest_test.c', 'bucketd/repair_world.c', 'bucketd/wal_support.c',
