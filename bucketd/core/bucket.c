@@ -212,6 +212,7 @@ void bucket_free(struct bucket *bucket)
     query_release(&bucket->events);
     streams_release(&bucket->events);
     search_release(&bucket->events);
+    pager_wait_release(&bucket->events.expiry.wait);
     append_release(&bucket->events);
     groups_release(&bucket->events);
     ledger_release(&bucket->ledger);
@@ -507,8 +508,8 @@ bool bucket_idle(const struct bucket *bucket)
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
     return !wal_busy(bucket->wal) && written && !segments_busy(&bucket->segments) &&
            !ledger_busy(&bucket->ledger) && !bucket->reclaim.running &&
-           !pager_busy(&bucket->pager) &&
-           bucket->events.queries_len == 0 && !bucket->events.lists.walk.running &&
+           !pager_busy(&bucket->pager) && bucket->events.queries_len == 0 &&
+           !bucket->events.lists.walk.running &&
            bucket->events.waiting.len == bucket->events.waiting_at && !raft_busy(bucket->raft) &&
            !repair_busy(bucket) && !bucket->scrub.running && !search_busy(&bucket->events);
 }

@@ -49,11 +49,11 @@ struct query {
     uint64_t req_id;
     struct uuid event_id;
     uint8_t stream[STREAM_ID_LEN_MAX];
-    uint64_t bytes;        /* that the chunk may hold */
-    uint64_t omit;         /* enum event_part */
-    struct filter *filter; /* NULL: all events are wanted */
-    uint64_t changes;      /* of the deletions, when it was asked */
-    bool stale;            /* as was the watermark when it was taken */
+    uint64_t bytes;              /* that the chunk may hold */
+    uint64_t omit;               /* enum event_part */
+    struct filter *filter;       /* NULL: all events are wanted */
+    uint64_t changes;            /* of the deletions, when it was asked */
+    bool stale;                  /* as was the watermark when it was taken */
     uint64_t found, found_bytes; /* with the parts that are omitted */
     struct buf records;          /* packed stored_event */
     uint64_t shown;              /* on the shelf: place of the last event; 0: none */
@@ -101,6 +101,7 @@ struct expiry {
     uint32_t rule;                            /* at hand; as many as there are: none */
     bool walks;                               /* the cursor is in a segment */
     struct stream_cursor cursor;
+    struct pager_wait wait;           /* for the pages of its next step */
     uint64_t old_below;               /* these segments are old enough for the rule at hand */
     uint64_t sealed_below, sealed_ns; /* these were sealed by then */
     uint64_t doubted_below;           /* the log has said that the age of these is unknown */
@@ -111,6 +112,7 @@ struct stream_lists {
     struct stream_walk walk; /* the last one; its list serves the pages behind the first */
     struct buf waiting;      /* struct list_request */
     size_t asked;            /* those before this place came before the walk began */
+    struct pager_wait wait;  /* for the pages that tell which streams are deleted */
 };
 
 /* One request's counting. Zeroed, it hasn't begun. */
@@ -136,10 +138,10 @@ struct group_requests {
     bool arrived;         /* some haven't had their first step: the next turn takes them together */
     struct changes joint; /* decided, and not yet in the log */
     uint64_t joint_room;  /* the log can take so many bytes of them */
-    struct decision decision; /* the last one */
-    struct buf seen;          /* of its answer */
+    struct decision decision;           /* the last one */
+    struct buf seen;                    /* of its answer */
     struct own_scan counting, checking; /* of lag.c, and of parked.c */
-    uint64_t check_at_ns; /* not before */
+    uint64_t check_at_ns;               /* not before */
     size_t counted_next;                /* the group whose turn it is where all are counted */
 };
 
@@ -170,7 +172,7 @@ struct events {
     size_t waiting_at;  /* consumed part of it */
     struct append_scratch append;
     const struct retention_rules *rules;
-    bool rules_apply; /* there are some, and all nodes can read what they store */
+    bool rules_apply;  /* there are some, and all nodes can read what they store */
     bool told_of_time; /* the log has said that a MINID was ignored */
     struct expiry expiry;
 

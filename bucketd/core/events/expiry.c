@@ -37,7 +37,8 @@ void expiry_init(struct events *events, uint64_t now)
 {
     struct expiry *expiry = &events->expiry;
     const struct retention_rules *rules = events->rules;
-    *expiry = (struct expiry){.shortest_ms = UINT64_MAX, .rule = rules->count};
+    *expiry = (struct expiry){
+        .shortest_ms = UINT64_MAX, .rule = rules->count, .wait.link = PAGER_NO_LINK};
     for (uint32_t i = 0; i < rules->count; i++) {
         if (rules->list[i].age_ms > 0)
             expiry->shortest_ms = min_u64(expiry->shortest_ms, rules->list[i].age_ms);
@@ -57,6 +58,8 @@ uint64_t expiry_turn(struct events *events, uint64_t now)
 {
     struct expiry *expiry = &events->expiry;
     const struct retention_rules *rules = events->rules;
+    if (expiry->wait.pending)
+        return UINT64_MAX;
     if (now < expiry->next_ns)
         return expiry->next_ns;
     /* What it has decided under another term may have been cut. */
@@ -210,7 +213,7 @@ static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age
     return (events->env->ops->now_ns(events->env) - expiry->sealed_ns) / NS_PER_MS >= age_ms;
 }
 
-/* ERR_AGAIN: the log takes nothing now. */
+/* ERR_AGAIN: the log takes nothing now, or pages must come from the disk. */
 static enum err step(struct events *events)
 {
     struct expiry *expiry = &events->expiry;
@@ -230,7 +233,9 @@ static enum err step(struct events *events)
     struct buf *lists = calloc(slots, sizeof *lists);
     ASSERT(lists != NULL);
     struct stream_cursor cursor = expiry->cursor;
+    pager_enter(events->scans.pager, &expiry->wait);
     const enum err gathered = gather(events, &cursor, lists);
+    pager_leave(events->scans.pager, gathered == ERR_AGAIN);
     enum err err = gathered == ERR_NOTFOUND ? ERR_OK : gathered;
     for (uint32_t slot = 0; slot < slots; slot++) {
         if (err == ERR_OK && lists[slot].len > 0)
@@ -254,17 +259,23 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
     const struct retention_rule *rule = &events->rules->list[events->expiry.rule];
     /* Its description may take seven times as many, and a segment must hold both. */
     const uint64_t bytes_max = wal_entry_max(events->wal) / 16;
+    struct pager *pager = events->scans.pager;
     uint64_t bytes = 0;
-    for (uint32_t i = 0; i < STEP_STREAMS && bytes < bytes_max; i++) {
+    uint32_t missed = 0; /* streams whose pages are read in one round trip */
+    for (uint32_t i = 0; i < STEP_STREAMS && bytes < bytes_max && !pager_is_full(pager); i++) {
+        pager_found(pager, i - missed);
         enum err err = segments_next_stream(events->segments, cursor);
         if (err != ERR_OK)
-            return err;
+            return missed > 0 ? ERR_AGAIN : err;
         const struct span name = stream_cursor_name(cursor);
         const struct uuid *key = &cursor->stream.partition_key;
         if (retention_find(events->rules, name) != rule || is_deletions(key, name))
             continue;
         struct stream_ends ends;
         err = versions_ends(events, cursor->partition, key, name, &ends);
+        missed += err == ERR_AGAIN;
+        if (missed > 0)
+            continue;
         if (err != ERR_OK)
             return err;
         const uint64_t first = cursor->stream.first_version + cursor->stream.count;
@@ -280,7 +291,7 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
                                                 .count = first - ends.first});
         bytes += list->len;
     }
-    return ERR_OK;
+    return missed > 0 ? ERR_AGAIN : ERR_OK;
 }
 
 static enum err store(struct events *events, uint32_t partition, struct span deletes)

@@ -24,14 +24,15 @@ struct group_task {
     struct known known;
     uint64_t watermark; /* of a stream's partition, when `known` was begun */
 
-    struct buf wishes;    /* struct wish, of the last decision */
-    size_t wished;        /* so many of them were read */
-    uint32_t rounds;      /* decisions that had wishes */
-    bool spent;           /* a filter has taken its time */
-    struct lag_count lag; /* GROUP_INFO */
+    struct buf wishes;      /* struct wish, of the last decision */
+    size_t wished;          /* so many of them were read */
+    uint32_t rounds;        /* decisions that had wishes */
+    bool spent;             /* a filter has taken its time */
+    struct lag_count lag;   /* GROUP_INFO */
+    struct pager_wait wait; /* for the index pages of its stream */
 
     bool waits;    /* for the log, or for its first step */
-    bool reads;    /* a query runs */
+    bool reads;    /* a query runs, or the pager reads for it */
     bool stepping; /* step() is at work, and goes on by itself when the query has ended */
     bool over;     /* it has failed, or its link is gone */
 };
@@ -39,6 +40,8 @@ struct group_task {
 static bool is_valid(const struct events *events, const struct msg_group_req *req);
 static void step(struct group_task *task);
 static void task_free(struct group_task *task);
+static bool has_stream_pages(struct group_task *task);
+static void on_paged(void *ctx);
 static bool may_read(const struct group_task *task);
 static void read_wish(struct group_task *task);
 static void on_read(void *ctx, const struct msg_events_reply *reply);
@@ -80,6 +83,7 @@ void groups_on_request(struct events *events, uint32_t link, const struct msg_gr
     ASSERT(err == ERR_OK);
     task->events = events;
     task->link = link;
+    task->wait = (struct pager_wait){.resume = on_paged, .ctx = task, .link = link};
     task->req = copy.u.group_req;
     task->key = key_parse(task->req.key, events->config->partition_count);
     TAILQ_INSERT_TAIL(&events->groups.tasks, task, all);
@@ -168,7 +172,7 @@ static void step(struct group_task *task)
             err = ERR_OK;
         else if (task->wished < BUF_COUNT(struct wish, &task->wishes) && may_read(task))
             read_wish(task);
-        else
+        else if (has_stream_pages(task))
             err = decide(task);
     }
     task->stepping = false;
@@ -184,10 +188,35 @@ static void task_free(struct group_task *task)
     buf_release(&task->wishes);
     known_release(&task->known);
     buf_release(&task->lag.ends);
+    pager_wait_release(&task->wait);
     free(task);
 }
 
 /* --- events --- */
+
+/* A decision can't wait halfway, so one that needs its stream's length has it looked up before. */
+static bool has_stream_pages(struct group_task *task)
+{
+    const struct key *key = &task->key;
+    const uint64_t op = task->req.op;
+    struct pager *pager = task->events->scans.pager;
+    struct stream_ends ends;
+    if (key->kind != KEY_STREAM || key->name.len == 0 || !raft_leads(task->events->raft) ||
+        (op != GROUP_CREATE && op != GROUP_MOVE && op != GROUP_INFO))
+        return true;
+    pager_enter(pager, &task->wait);
+    task->reads = versions_ends(task->events, key->partition, &key->partition_key, key->name,
+                                &ends) == ERR_AGAIN;
+    pager_leave(pager, task->reads);
+    return !task->reads;
+}
+
+static void on_paged(void *ctx)
+{
+    struct group_task *task = ctx;
+    task->reads = false;
+    task->events->groups.arrived = task->waits = true;
+}
 
 static bool may_read(const struct group_task *task)
 {

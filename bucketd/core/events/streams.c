@@ -21,11 +21,12 @@ static bool is_whole(const struct events *events);
 static void fail_damaged(struct events *events, uint32_t link, uint64_t req_id);
 static void start_walk(struct events *events);
 static void on_walked(void *ctx, enum err err);
+static void on_paged(void *ctx);
 static struct lsn committed_end(const struct events *events);
 static bool answer(struct events *events, const struct list_request *request);
-static void reply(struct events *events, const struct list_request *request,
+static bool reply(struct events *events, const struct list_request *request,
                   const struct begun_list *page);
-static bool is_listed(struct events *events, const struct begun_stream *stream);
+static enum err find_listed(struct events *events, const struct begun_stream *stream);
 
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req)
 {
@@ -56,13 +57,14 @@ void streams_on_request(struct events *events, uint32_t link, const struct msg_s
         return;
     }
     buf_append(&lists->waiting, &request, sizeof request);
-    if (!lists->walk.running)
+    if (!lists->walk.running && !lists->wait.pending)
         start_walk(events);
 }
 
 void streams_release(struct events *events)
 {
     segments_walk_release(&events->lists.walk);
+    pager_wait_release(&events->lists.wait);
     buf_release(&events->lists.waiting);
 }
 
@@ -102,18 +104,27 @@ static void on_walked(void *ctx, enum err err)
     struct stream_lists *lists = &events->lists;
     bool current = lists->walk.sealed == events->segments->sealed;
     struct buf waiting = lists->waiting;
+    const size_t asked = lists->asked;
     lists->waiting = (struct buf){0};
+    lists->asked = 0;
     for (size_t at = 0; at < waiting.len; at += sizeof(struct list_request)) {
         struct list_request request;
         memcpy(&request, waiting.ptr + at, sizeof request);
         if (err != ERR_OK || !is_whole(events))
             fail_damaged(events, request.link, request.req_id);
-        else if (!(current || at < lists->asked) || !answer(events, &request))
+        else if (!(current || at < asked) || !answer(events, &request))
             buf_append(&lists->waiting, &request, sizeof request);
+        if (at < asked)
+            lists->asked = lists->waiting.len;
     }
     buf_release(&waiting);
-    if (lists->waiting.len > 0)
+    if (lists->waiting.len > 0 && !lists->wait.pending)
         start_walk(events);
+}
+
+static void on_paged(void *ctx)
+{
+    on_walked(ctx, ERR_OK);
 }
 
 /* What lies behind it isn't committed, or not surely. */
@@ -128,11 +139,11 @@ static struct lsn committed_end(const struct events *events)
     return next != NULL ? next->at : (struct lsn){.segment = UINT64_MAX};
 }
 
-/* False: the list at hand doesn't have all of the page. */
+/* False: the list at hand doesn't have all of the page, or index pages come from the disk. */
 static bool answer(struct events *events, const struct list_request *request)
 {
     struct begun_list *known = &events->lists.walk.list;
-    if (!begun_wants(known, request->from))
+    if (events->lists.wait.pending || !begun_wants(known, request->from))
         return false;
     struct begun_list page;
     begun_init(&page, request->from, request->count);
@@ -141,47 +152,61 @@ static bool answer(struct events *events, const struct list_request *request)
     for (uint32_t i = 0; i < known->count && known->streams[i].hash < page.until; i++)
         begun_add(&page, &known->streams[i]);
     begun_finish(&page);
-    bool last = page.until == STREAM_HASH_END, whole = last || page.count >= page.wanted;
-    if (whole)
-        reply(events, request, &page);
+    const bool last = page.until == STREAM_HASH_END;
+    const bool answered = (last || page.count >= page.wanted) && reply(events, request, &page);
     begun_release(&page);
-    if (last)
+    if (last && answered)
         begun_release(known);
-    return whole;
+    return answered;
 }
 
-static void reply(struct events *events, const struct list_request *request,
+/* False: it waits for the pager. */
+static bool reply(struct events *events, const struct list_request *request,
                   const struct begun_list *page)
 {
     struct buf *out = events->env->ops->outbox(events->env, request->link);
     if (out == NULL)
-        return;
+        return true;
+    struct pager *pager = events->scans.pager;
+    struct pager_wait *wait = &events->lists.wait;
+    wait->resume = on_paged;
+    wait->ctx = events;
+    wait->link = request->link;
     struct span pattern = span_of(request->pattern, request->pattern_len);
     struct buf names = {0}, printed = {0};
-    for (uint32_t i = 0; i < page->count; i++) {
+    uint32_t missed = 0;
+    pager_enter(pager, wait);
+    for (uint32_t i = 0; i < page->count && (missed == 0 || !pager_is_full(pager)); i++) {
         const struct begun_stream *stream = &page->streams[i];
         struct span name = span_of(stream->name, stream->name_len);
-        if (events->deletions->possible && !is_listed(events, stream))
-            continue;
         if (pattern.len > 0) {
             printed.len = 0;
             stream_name_print(&printed, &stream->partition_key, name);
             if (!glob_match(pattern, buf_span(&printed)))
                 continue;
         }
-        rec_pack_stream_name(&names, &(struct rec_stream_name){
-                                         .partition_key = stream->partition_key, .stream = name});
+        const enum err err = events->deletions->possible ? find_listed(events, stream) : ERR_OK;
+        missed += err == ERR_AGAIN;
+        pager_found(pager, i + 1 - missed);
+        if (err == ERR_OK)
+            rec_pack_stream_name(
+                &names,
+                &(struct rec_stream_name){.partition_key = stream->partition_key, .stream = name});
     }
+    pager_leave(pager, missed > 0);
     uint64_t next = page->until == STREAM_HASH_END ? 0 : page->until;
-    msg_pack_streams_reply(out, &(struct msg_streams_reply){.req_id = request->req_id,
-                                                            .next = next,
-                                                            .streams = buf_span(&names)});
+    if (missed == 0)
+        msg_pack_streams_reply(out, &(struct msg_streams_reply){.req_id = request->req_id,
+                                                                .next = next,
+                                                                .streams = buf_span(&names)});
     buf_release(&names);
     buf_release(&printed);
+    return missed == 0;
 }
 
-/* It is a client's, and something committed is left of it, or may be. */
-static bool is_listed(struct events *events, const struct begun_stream *stream)
+/* ERR_OK: it is a client's, and something committed is left of it, or may be. ERR_NOTFOUND;
+ * ERR_AGAIN. */
+static enum err find_listed(struct events *events, const struct begun_stream *stream)
 {
     struct segments *segments = events->segments;
     struct span name = span_of(stream->name, stream->name_len);
@@ -189,16 +214,20 @@ static bool is_listed(struct events *events, const struct begun_stream *stream)
     uint32_t partition = uuid_hash(&key) % events->config->partition_count, i, position;
     struct index_stream found;
     if (is_deletions(&key, name))
-        return false;
-    if (segments_find_stream(segments, partition, name, segments->count, &i, &found, NULL) !=
-        ERR_OK)
-        return true;
+        return ERR_NOTFOUND;
+    enum err err =
+        segments_find_stream(segments, partition, name, segments->count, &i, &found, NULL);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? err : ERR_OK;
     uint64_t first = deletions_first(events->deletions, partition, name, found.first);
     if (first == found.first_version + found.count)
-        return false;
+        return ERR_NOTFOUND;
     struct lsn end = committed_end(events);
-    return first < found.first_version || segments->list[i].number < end.segment ||
-           index_stream_position(segments->list[i].index, &found,
-                                 (uint32_t)(first - found.first_version), &position) != ERR_OK ||
-           (segments->list[i].number == end.segment && position < end.offset);
+    if (first < found.first_version || segments->list[i].number < end.segment)
+        return ERR_OK;
+    err = index_stream_position(segments->list[i].index, &found,
+                                (uint32_t)(first - found.first_version), &position);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? err : ERR_OK;
+    return segments->list[i].number == end.segment && position < end.offset ? ERR_OK : ERR_NOTFOUND;
 }

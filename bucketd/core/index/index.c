@@ -143,7 +143,8 @@ enum err index_next_stream(struct index *index, struct stream_cursor *cursor)
         cursor->at = 0;
     cursor->in_files = index_in_files(index);
     if (cursor->in_files) {
-        enum err err = index_files_next_stream(index->files, cursor, &name);
+        enum err err =
+            outcome(index, INDEX_STREAMS, index_files_next_stream(index->files, cursor, &name));
         if (err != ERR_OK)
             return err;
     } else {

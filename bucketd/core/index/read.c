@@ -381,8 +381,8 @@ static bool load_pages(struct index_file *file, uint64_t from, uint64_t to)
         enum err err = file->disk->ops->pread(file->disk, handle, from * INDEX_PAGE,
                                               file->memory + from * INDEX_PAGE, want, &len);
         if (err == ERR_AGAIN && is_popular(file))
-            file->disk->ops->prefetch(file->disk, handle,
-                                      from * INDEX_PAGE / AROUND_BYTES * AROUND_BYTES, AROUND_BYTES);
+            file->disk->ops->prefetch(
+                file->disk, handle, from * INDEX_PAGE / AROUND_BYTES * AROUND_BYTES, AROUND_BYTES);
         file->disk->ops->close(file->disk, handle);
         file->waits = err == ERR_AGAIN;
         if (err != ERR_OK || len < want)

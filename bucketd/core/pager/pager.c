@@ -29,8 +29,8 @@ struct extent {
     uint64_t hash; /* of the path */
     uint64_t from, to;
     bool sequential;
-    bool hint; /* it is only brought into the page cache */
-    bool used; /* by the attempt at hand, so the next one may need it again */
+    bool hint;                 /* it is only brought into the page cache */
+    bool used;                 /* by the attempt at hand, so the next one may need it again */
     struct paged_file *lender; /* of the handle that the job uses; NULL: the job opens the file */
 
     /* The job's results. */
@@ -102,6 +102,7 @@ void pager_leave(struct pager *pager, bool waits)
     if (wait->extents.len > 0)
         drop_extents(wait, waits);
     wait->rounds = waits ? wait->rounds + 1 : 0;
+    wait->found = waits ? wait->found : 0;
     if (!waits)
         return;
     ASSERT(wait->misses > 0);
@@ -163,9 +164,9 @@ static enum err open_now(struct pager *pager, struct paged_file *file)
 {
     if (file->handle != NULL)
         return ERR_OK;
-    return blocks(pager)
-               ? files_open(pager->env->disk, file->path, file->sequential, &file->handle, &file->size)
-               : ERR_AGAIN;
+    return blocks(pager) ? files_open(pager->env->disk, file->path, file->sequential, &file->handle,
+                                      &file->size)
+                         : ERR_AGAIN;
 }
 
 static enum err read_now(struct pager *pager, struct paged_file *file,
@@ -273,7 +274,8 @@ void pager_turn(struct pager *pager)
         STAILQ_REMOVE_HEAD(&pager->to_resume, in_queue);
         wait->pending = false;
         pager->pending--;
-        wait->resume(wait->ctx);
+        if (wait->resume != NULL)
+            wait->resume(wait->ctx);
     }
     start_jobs(pager);
 }

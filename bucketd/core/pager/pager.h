@@ -17,7 +17,9 @@
 /* What one piece of work waits for. Zeros are a valid state; the first group is the owner's. */
 struct pager_wait {
     struct job job;
-    void (*resume)(void *ctx); /* the bytes are there, or can't be had: time for the next attempt */
+    /* The bytes are there, or can't be had: time for the next attempt. NULL: the owner looks at
+     * `pending` in each turn. */
+    void (*resume)(void *ctx);
     void *ctx;
     uint32_t link;    /* where its reply goes: while much waits to leave there, nothing is read */
     bool for_appends; /* it never queues behind readers */
@@ -27,6 +29,7 @@ struct pager_wait {
     uint32_t misses;    /* the last so many of them */
     uint64_t missed_bytes;
     uint32_t rounds; /* jobs since its last progress */
+    uint32_t found;  /* see pager_found */
     uint32_t epoch;  /* the pager's, when its extents were read */
     bool pending;    /* from pager_leave until `resume` */
     STAILQ_ENTRY(pager_wait) in_queue;
@@ -77,6 +80,15 @@ static inline void pager_progress(struct pager *pager)
 {
     if (pager->attempt != NULL)
         pager->attempt->rounds = 0;
+}
+/* For work that repeats all its lookups in each attempt: so many of them have ended without a miss.
+ * More than ever before is progress. */
+static inline void pager_found(struct pager *pager, uint32_t count)
+{
+    if (count > pager->attempt->found) {
+        pager->attempt->found = count;
+        pager_progress(pager);
+    }
 }
 /* Further misses of this attempt wouldn't be read: it is time to stop looking for them. */
 bool pager_is_full(const struct pager *pager);

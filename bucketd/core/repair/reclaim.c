@@ -21,8 +21,9 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
 static void plan(struct reclaim *reclaim, uint64_t now);
+static enum err plan_some(struct reclaim *reclaim);
 static enum err plan_damaged(struct reclaim *reclaim);
-static void plan_stream(struct reclaim *reclaim);
+static enum err plan_stream(struct reclaim *reclaim);
 static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
 static void start(struct reclaim *reclaim, enum reclaim_phase phase);
@@ -49,11 +50,13 @@ void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
     *reclaim = (struct reclaim){.job = {.work = work, .done = on_done, .kind = JOB_BUILD},
                                 .config = *config,
                                 .due_ns = UINT64_MAX,
+                                .wait.link = PAGER_NO_LINK,
                                 .wal = *wal_settings(config->wal)};
 }
 
 void reclaim_release(struct reclaim *reclaim)
 {
+    pager_wait_release(&reclaim->wait);
     emptying_release(&reclaim->emptying);
     erased_clear(&reclaim->goal);
 }
@@ -74,7 +77,7 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
     if (deletions->newer > 0 &&
         (deletions_fullness(deletions) >= 50 || deletions->newer >= deletions->erasures_max / 2))
         reclaim->due_ns = 0;
-    if (reclaim->running)
+    if (reclaim->running || reclaim->wait.pending)
         return UINT64_MAX;
     if (gives_way) {
         if (reclaim->phase != RECLAIM_IDLE)
@@ -87,7 +90,7 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
         step(reclaim, now);
     if (reclaim->phase == RECLAIM_IDLE)
         return max_u64(reclaim->due_ns, reclaim->not_before_ns);
-    bool waits = reclaim->running || reclaim->phase == RECLAIM_LEAVE;
+    bool waits = reclaim->running || reclaim->wait.pending || reclaim->phase == RECLAIM_LEAVE;
     return waits ? UINT64_MAX : max_u64(now, reclaim->not_before_ns);
 }
 
@@ -181,6 +184,25 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
 
 static void plan(struct reclaim *reclaim, uint64_t now)
 {
+    struct pager *pager = reclaim->config.segments->config.pager;
+    pager_enter(pager, &reclaim->wait);
+    const enum err err = plan_some(reclaim);
+    pager_leave(pager, err == ERR_AGAIN);
+    if (err == ERR_AGAIN || reclaim->running)
+        return;
+    if (reclaim->cursor.segment < reclaim->end) {
+        reclaim->not_before_ns = now + REST_NS;
+    } else if (reclaim->failed != ERR_OK) {
+        end_round(reclaim, now, reclaim->failed);
+    } else {
+        reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
+        start(reclaim, RECLAIM_NOTE);
+    }
+}
+
+/* ERR_AGAIN of the pager. */
+static enum err plan_some(struct reclaim *reclaim)
+{
     const struct erasures *waiting = &reclaim->config.deletions->waiting;
     struct stream_cursor *cursor = &reclaim->cursor;
     struct emptying *emptying = &reclaim->emptying;
@@ -197,31 +219,30 @@ static void plan(struct reclaim *reclaim, uint64_t now)
             continue;
         }
         cost += STREAM_COST;
+        const struct stream_cursor before = *cursor;
         enum err err = segments_next_stream(reclaim->config.segments, cursor);
         if (err == ERR_CORRUPT && emptying->is_only_copy)
             err = plan_damaged(reclaim);
+        if (err == ERR_OK)
+            err = plan_stream(reclaim);
         if (err == ERR_OK) {
-            plan_stream(reclaim);
+            pager_progress(reclaim->config.segments->config.pager);
+        } else if (err == ERR_AGAIN) {
+            *cursor = before;
+            return err;
         } else if (err == ERR_NOTFOUND && (emptying->planned > 0 || emptying->minds_cuts)) {
             struct env *env = reclaim->config.env;
             emptying->edition = wal_new_disk_id(env);
             emptying->start.begun_ms = env->ops->clock_ms(env); /* if its header is damaged */
             start(reclaim, RECLAIM_EMPTY);
-            return;
+            return ERR_OK;
         } else {
             if (err != ERR_NOTFOUND)
                 fail_segment(reclaim, err);
             begin_segment(reclaim, cursor->segment + 1);
         }
     }
-    if (cursor->segment < reclaim->end) {
-        reclaim->not_before_ns = now + REST_NS;
-    } else if (reclaim->failed != ERR_OK) {
-        end_round(reclaim, now, reclaim->failed);
-    } else {
-        reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
-        start(reclaim, RECLAIM_NOTE);
-    }
+    return ERR_OK;
 }
 
 /* No index tells which events it has, so all erasures count. Ends the plan, with ERR_NOTFOUND. */
@@ -240,8 +261,8 @@ static enum err plan_damaged(struct reclaim *reclaim)
 }
 
 /* The versions of the cursor's stream that go together. Where the newest part of a stream can't be
- * read, nothing counts as trimmed. */
-static void plan_stream(struct reclaim *reclaim)
+ * read, nothing counts as trimmed. ERR_AGAIN. */
+static enum err plan_stream(struct reclaim *reclaim)
 {
     const struct deletions *deletions = reclaim->config.deletions;
     const struct stream_cursor *cursor = &reclaim->cursor;
@@ -253,9 +274,13 @@ static void plan_stream(struct reclaim *reclaim)
     uint64_t below = erased;
     struct index_stream newest;
     uint32_t i = 0;
-    if (reclaim->trims && below < end &&
-        segments_find_stream(segments, cursor->partition, name, segments->count, &i, &newest,
-                             NULL) == ERR_OK)
+    const enum err err = reclaim->trims && below < end
+                             ? segments_find_stream(segments, cursor->partition, name,
+                                                    segments->count, &i, &newest, NULL)
+                             : ERR_NOTFOUND;
+    if (err == ERR_AGAIN)
+        return err;
+    if (err == ERR_OK)
         below = max_u64(below, deletions_first(deletions, cursor->partition, name, newest.first));
     below = min_u64(below, end);
     if (below > from) {
@@ -264,6 +289,7 @@ static void plan_stream(struct reclaim *reclaim)
         emptying->has_erased |= erased > from;
     }
     reclaim->version = reclaim->erases ? max_u64(from, erased) : end;
+    return ERR_OK;
 }
 
 static void place(struct reclaim *reclaim, uint64_t now)

@@ -65,7 +65,8 @@ struct reclaim {
 
     /* The segment at hand. */
     struct stream_cursor cursor;
-    uint64_t version; /* the next one of the cursor's stream to be looked at */
+    uint64_t version;       /* the next one of the cursor's stream to be looked at */
+    struct pager_wait wait; /* for the pages of indexes */
     struct emptying emptying;
 };
 

@@ -188,6 +188,7 @@ static struct bucket_run *open_filled(void)
 START_TEST(erased_content_is_hidden_at_once_and_gone_in_time)
 {
     struct bucket_run *run = open_filled();
+    run->mem->cold = _i == 1;
     ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 1), 1);
     ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 9), 1);
     ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 9), 0);
@@ -370,6 +371,7 @@ START_TEST(events_live_as_long_as_their_rule_says)
     struct bucket_run *run = open_run("session-*=2d");
     run->config.segment_bytes = 1U << 20;
     restart(run);
+    run->mem->cold = _i == 1;
     const uint32_t oldest = append(run, "session-idle"), other = append(run, "other");
     for (uint64_t hour = 1; hour <= 100; hour++) {
         append(run, "session-busy");
@@ -415,7 +417,7 @@ END_TEST
 int main(void)
 {
     TCase *tcase = tcase_create("deletion");
-    tcase_add_test(tcase, erased_content_is_hidden_at_once_and_gone_in_time);
+    tcase_add_loop_test(tcase, erased_content_is_hidden_at_once_and_gone_in_time, 0, 2);
     tcase_add_test(tcase, an_old_erasure_does_not_wait_again);
     tcase_add_test(tcase, a_deletion_that_is_sent_again_gets_its_first_answer);
     tcase_add_test(tcase, what_was_trimmed_can_still_be_erased);
@@ -424,7 +426,7 @@ int main(void)
     tcase_add_test(tcase, erasures_wait_while_the_disk_is_full_and_have_a_bound);
     tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round);
     tcase_add_test(tcase, a_rule_keeps_the_newest_events);
-    tcase_add_test(tcase, events_live_as_long_as_their_rule_says);
+    tcase_add_loop_test(tcase, events_live_as_long_as_their_rule_says, 0, 2);
     tcase_add_test(tcase, rules_pause_when_the_clock_jumps);
     tcase_add_test(tcase, a_refusal_names_a_long_stream_whole);
     return run_case(tcase);

@@ -309,10 +309,9 @@ static size_t mem_pread_cached(struct disk *disk, struct file *file, uint64_t of
 
 static void mem_prefetch(struct disk *disk, struct file *file, uint64_t offset, uint64_t len)
 {
-    (void)disk;
     (void)file;
     (void)offset;
-    (void)len;
+    mem_of(disk)->reads.hinted = max_u64(mem_of(disk)->reads.hinted, len);
 }
 
 static enum err mem_pwrite(struct disk *disk, struct file *file, uint64_t offset, const void *from,

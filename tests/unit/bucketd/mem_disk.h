@@ -16,6 +16,7 @@ struct mem_names;
 struct mem_reads {
     uint64_t bytes;
     uint64_t blocking; /* reads outside of jobs that would have waited for a cold disk */
+    uint64_t hinted;   /* bytes of the largest hint */
     uint64_t jobs;     /* that read */
 };
 

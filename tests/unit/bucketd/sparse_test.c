@@ -149,6 +149,86 @@ START_TEST(a_read_ends_although_nothing_can_be_cached)
 }
 END_TEST
 
+START_TEST(a_scan_of_cached_files_needs_no_job)
+{
+    fill(1, 3000, 4u << 20);
+    load("s-0", false, 3000); /* opens the files */
+    run->mem->reads = (struct mem_reads){0};
+    load("s-0", false, 3000);
+    ck_assert_uint_eq(run->mem->reads.jobs, 0);
+    ck_assert_uint_gt(run->mem->reads.bytes, 3000 * PAYLOAD);
+}
+END_TEST
+
+START_TEST(jobs_use_the_files_that_are_open)
+{
+    fill(STREAMS, VERSIONS, 64u << 10);
+    load("s-7", false, VERSIONS);
+    const int open = run->mem->files_open;
+    run->mem->cold = true;
+    bucket_on_message(run->bucket, 1,
+                      &(struct msg){.tag = TAG_scan_stream_req,
+                                    .u.scan_stream_req = {.partition_key = bucket_run_key(0),
+                                                          .stream = span_str("s-7"),
+                                                          .to = UINT64_MAX,
+                                                          .count = VERSIONS,
+                                                          .bytes = UINT64_MAX,
+                                                          .watermark = UINT64_MAX}});
+    ck_assert(pager_busy(&run->bucket->pager));
+    pager_forget(&run->bucket->pager, "");
+    ck_assert_int_ge(run->mem->files_open, VERSIONS - 1); /* the job still has these */
+    bucket_run_settle(run);
+    ck_assert_int_le(run->mem->files_open, open);
+    struct span frame = buf_span(&run->out);
+    struct msg msg;
+    while (msg_unpack(&frame, &msg) == ERR_OK && frame.len > 0)
+        continue;
+    ck_assert_uint_eq(msg.u.events_reply.count, VERSIONS);
+}
+END_TEST
+
+START_TEST(only_a_popular_index_is_read_in_large_pieces)
+{
+    char text[16];
+    fill(20000, 1, 4u << 20);
+    run->mem->cold = true;
+    load("s-0", false, 1);
+    ck_assert_uint_le(run->mem->reads.hinted, 8u << 10);
+    for (unsigned i = 1; i < 200; i++)
+        load(name_of(i, text), false, 1);
+    ck_assert_uint_eq(run->mem->reads.hinted, 64u << 10);
+    ck_assert_uint_eq(run->mem->reads.blocking, 0);
+}
+END_TEST
+
+/* With deletions, each stream of a page is looked up. */
+START_TEST(a_listing_waits_for_cold_index_pages)
+{
+    fill(STREAMS, VERSIONS, 16u << 10);
+    run->config.may_have_deletions = true;
+    restart();
+    run->mem->cold = true;
+    run->out.len = 0;
+    for (uint64_t id = 0; id < 2; id++)
+        bucket_on_message(
+            run->bucket, 1,
+            &(struct msg){.tag = TAG_streams_req, .u.streams_req = {.req_id = id, .count = 1000}});
+    bucket_run_settle(run);
+    ck_assert_uint_eq(run->mem->reads.blocking, 0);
+    struct span frame = buf_span(&run->out);
+    for (uint64_t id = 0; id < 2; id++) {
+        struct msg msg;
+        struct rec_stream_name name;
+        unsigned count = 0;
+        ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+        ck_assert_uint_eq(msg.u.streams_reply.req_id, id);
+        while (rec_next_stream_name(&msg.u.streams_reply.streams, &name) == ERR_OK)
+            count++;
+        ck_assert_uint_eq(count, STREAMS);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("sparse");
@@ -159,5 +239,9 @@ int main(void)
     tcase_add_test(tcase, any_range_of_a_stream_in_many_segments);
     tcase_add_test(tcase, an_append_waits_for_cold_index_pages_without_blocking);
     tcase_add_loop_test(tcase, a_read_ends_although_nothing_can_be_cached, 0, 2);
+    tcase_add_test(tcase, a_scan_of_cached_files_needs_no_job);
+    tcase_add_test(tcase, jobs_use_the_files_that_are_open);
+    tcase_add_test(tcase, a_listing_waits_for_cold_index_pages);
+    tcase_add_test(tcase, only_a_popular_index_is_read_in_large_pieces);
     return run_case(tcase);
 }
