@@ -31,6 +31,7 @@ bucket_core_sources = [
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/emptying.c', 'core/repair/lend.c',
   'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c', 'core/repair/unreadable.c',
   'core/repair/repair.c', 'core/repair/rewrite.c', 'core/repair/salvage.c', 'core/repair/scrub.c',
+  'core/repair/staged.c',
 ]
 bucket_core_lib = static_library('bucket_core', bucket_core_sources,
   include_directories: root,

@@ -16,11 +16,11 @@ struct purge {
     struct index *index; /* the old one; NULL: there is none */
     struct unreadable unreadable;
     uint32_t base;
-    uint64_t limit;        /* where the old batches end */
-    uint64_t at, new_at;   /* of the batch at hand, in both files */
-    struct buf out;        /* what becomes of it */
+    uint64_t limit;         /* where the old batches end */
+    uint64_t at, new_at;    /* of the batch at hand, in both files */
+    struct buf out;         /* what becomes of it */
     struct wal_point point; /* behind its last record; of no use behind damage */
-    uint64_t indexed;      /* whole events that the old index has */
+    uint64_t indexed;       /* whole events that the old index has */
     uint32_t emptied;
     bool changed;
 };
@@ -147,6 +147,12 @@ static enum err finish(struct purge *purge)
     }
     if (err != ERR_NOTFOUND)
         return err;
+    rewrite->has_index_files = purge->index != NULL;
+    err = rewrite->has_index_files
+              ? index_write(rewrite->index, rewrite->disk, REWRITE_DIR, &rewrite->salt)
+              : ERR_OK;
+    if (err != ERR_OK)
+        return err;
     footer.data_end = rewrite->batch.at.offset = purge->new_at;
     footer.emptied = purge->emptied & MARK_ENTRIES_MAX;
     purge->pass = PURGE_WRITTEN;
@@ -187,8 +193,9 @@ static enum err take_batch(struct purge *purge)
             err = take_record(purge, span_of(bytes + at, len), purge->at + at);
             continue;
         }
-        while (at + ++len < batch.len && whole_len(purge, batch, at + len, true) == 0)
-            continue;
+        len = 1;
+        while (at + len < batch.len && whole_len(purge, batch, at + len, true) == 0)
+            len++;
         take_damage(purge, span_of(bytes + at, len), purge->at + at);
     }
     if (marked)

@@ -186,21 +186,20 @@ enum err rewrite_publish(struct rewrite *rewrite)
 enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index)
 {
     struct disk *disk = rewrite->disk;
-    char dir[32], path[64];
+    char dir[32];
     wal_segment_dir(rewrite->salt.segment, dir);
     enum err err = disk->ops->mkdir(disk, dir); /* it may have been lost with its files */
-    for (unsigned i = 0; i < INDEX_FILES + 2 && err == ERR_OK; i++) {
-        /* Names of events may be erased, too. */
-        const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new"};
-        snprintf(path, sizeof path, "%s/%s", dir,
-                 i < INDEX_FILES ? index_file_names[i] : others[i - INDEX_FILES]);
-        err = disk->ops->unlink(disk, path);
-        err = err == ERR_NOTFOUND ? ERR_OK : err;
+    if (err == ERR_OK)
+        err = staged_drop(disk, rewrite->salt.segment);
+    if (err == ERR_OK && rewrite->has_index_files) {
+        disk->ops->close(disk, rewrite->file);
+        rewrite->file = NULL;
+        err = staged_exchange(disk, rewrite->salt.segment);
+    } else if (err == ERR_OK) {
+        err = staged_remove_index(disk, dir);
+        if (err == ERR_OK)
+            err = rewrite_publish(rewrite);
     }
-    if (err == ERR_OK)
-        err = disk->ops->sync_dir(disk, dir);
-    if (err == ERR_OK)
-        err = rewrite_publish(rewrite);
     if (err == ERR_OK) {
         *ret_index = rewrite->index;
         rewrite->index = NULL;

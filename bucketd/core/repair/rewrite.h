@@ -5,9 +5,7 @@
 
 #include "bucketd/core/index/catalog.h"
 #include "bucketd/core/log/segment.h"
-
-/* One at a time. */
-#define REWRITE_DIR "repair"
+#include "bucketd/core/repair/staged.h"
 
 /* All of it is driven from jobs, by one of them at a time, but for rewrite_end and rewrite_publish.
  * Zeroed is valid to release. */
@@ -22,8 +20,9 @@ struct rewrite {
     struct batch batch;
     size_t batch_bytes; /* at most, but for one large entry; may be changed after rewrite_begin */
     uint64_t batches, entries, events, first_idx;
-    uint32_t emptied;    /* for the footer; counted by who adds such events */
-    struct index *index; /* of what was added; NULL: none is made */
+    uint32_t emptied;     /* for the footer; counted by who adds such events */
+    struct index *index;  /* of what was added; NULL: none is made */
+    bool has_index_files; /* beside the new file: they take their places with it (staged.h) */
 };
 
 /* Where a segment begins: what its checkpoint says. */

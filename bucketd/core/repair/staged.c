@@ -1,0 +1,119 @@
+/* The files come and go in one order: the data first, then the index. The directory is synced
+ * behind each, so a crash leaves a prefix of these steps. */
+#include "bucketd/core/repair/staged.h"
+
+#include <stdio.h>
+
+#include "bucketd/core/index/index.h"
+#include "bucketd/core/log/segment.h"
+
+#define FILES      (1U + INDEX_FILES)
+#define PATH_BYTES 80U
+#define STAGED     ".purged"
+
+static enum err complete(struct disk *disk, const char *dir);
+static enum err move(struct disk *disk, const char *from, const char *to, const char *dir);
+static enum err drop(struct disk *disk, const char *path, const char *dir);
+static bool exists(struct disk *disk, const char *path);
+
+static const char *path_of(const char *dir, unsigned file, const char *ending,
+                           char path[static PATH_BYTES])
+{
+    snprintf(path, PATH_BYTES, "%s/%s%s", dir, file == 0 ? "data.evts" : index_file_names[file - 1],
+             ending);
+    return path;
+}
+
+enum err staged_exchange(struct disk *disk, uint64_t segment)
+{
+    char dir[32], from[PATH_BYTES], to[PATH_BYTES];
+    enum err err = ERR_OK;
+    wal_segment_dir(segment, dir);
+    for (unsigned file = 0; file < FILES && err == ERR_OK; file++)
+        err = move(disk, path_of(REWRITE_DIR, file, "", from), path_of(dir, file, STAGED, to), dir);
+    if (err == ERR_OK)
+        err = disk->ops->sync_dir(disk, REWRITE_DIR);
+    return err == ERR_OK ? complete(disk, dir) : err;
+}
+
+enum err staged_recover(struct disk *disk, uint64_t end)
+{
+    char dir[32], path[PATH_BYTES];
+    enum err err = ERR_OK;
+    for (uint64_t segment = 0; segment < end && err == ERR_OK; segment++) {
+        wal_segment_dir(segment, dir);
+        if (exists(disk, path_of(dir, FILES - 1, STAGED, path)))
+            err = complete(disk, dir);
+        else if (exists(disk, path_of(dir, 0, STAGED, path)))
+            err = staged_drop(disk, segment);
+    }
+    for (unsigned file = 1; file < FILES && err == ERR_OK; file++) {
+        err = drop(disk, path_of(REWRITE_DIR, file, "", path), REWRITE_DIR);
+        if (err == ERR_OK)
+            err = drop(disk, path_of(REWRITE_DIR, file, ".new", path), REWRITE_DIR);
+    }
+    return err;
+}
+
+enum err staged_drop(struct disk *disk, uint64_t segment)
+{
+    char dir[32], path[PATH_BYTES];
+    enum err err = ERR_OK;
+    wal_segment_dir(segment, dir);
+    for (unsigned file = FILES; file-- > 0 && err == ERR_OK;)
+        err = drop(disk, path_of(dir, file, STAGED, path), dir);
+    return err;
+}
+
+enum err staged_remove_index(struct disk *disk, const char *dir)
+{
+    char path[64];
+    enum err err = ERR_OK;
+    for (unsigned i = 0; i < INDEX_FILES + 2 && err == ERR_OK; i++) {
+        /* Names of events may be erased, too. */
+        const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new"};
+        snprintf(path, sizeof path, "%s/%s", dir,
+                 i < INDEX_FILES ? index_file_names[i] : others[i - INDEX_FILES]);
+        err = disk->ops->unlink(disk, path);
+        err = err == ERR_NOTFOUND ? ERR_OK : err;
+    }
+    return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
+}
+
+/* The old index goes first: who reads the files without a start must not use it for the new data.
+ */
+static enum err complete(struct disk *disk, const char *dir)
+{
+    char from[PATH_BYTES], to[PATH_BYTES];
+    enum err err = disk->ops->sync_dir(disk, dir); /* a process may have ended before it did */
+    if (err == ERR_OK && exists(disk, path_of(dir, 0, STAGED, from)))
+        err = staged_remove_index(disk, dir);
+    for (unsigned file = 0; file < FILES && err == ERR_OK; file++) {
+        err = move(disk, path_of(dir, file, STAGED, from), path_of(dir, file, "", to), dir);
+        err = err == ERR_NOTFOUND ? ERR_OK : err; /* it was moved before the crash */
+    }
+    return err;
+}
+
+static enum err move(struct disk *disk, const char *from, const char *to, const char *dir)
+{
+    const enum err err = disk->ops->rename(disk, from, to);
+    return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
+}
+
+static enum err drop(struct disk *disk, const char *path, const char *dir)
+{
+    if (!exists(disk, path))
+        return ERR_OK;
+    const enum err err = disk->ops->unlink(disk, path);
+    return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
+}
+
+static bool exists(struct disk *disk, const char *path)
+{
+    struct file *file;
+    if (disk->ops->open(disk, path, OPEN_READ, &file) != ERR_OK)
+        return false;
+    disk->ops->close(disk, file);
+    return true;
+}
