@@ -1,0 +1,197 @@
+/* For tests of deletion in one bucket: appends with a secret each, deletions, and passing time. */
+#pragma once
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "proto/deletion.h"
+#include "tests/unit/bucketd/bucket_run.h"
+
+#define WITHIN_NS (1000 * NS_PER_MS)
+#define HOUR_NS   (3600ULL * 1000 * NS_PER_MS)
+#define MARK_LEN  40U
+
+/* What a stream shows: a letter for each event, `x` where it is erased. */
+struct shown {
+    uint64_t from;
+    char events[256];
+};
+
+static inline struct bucket_run *open_run(const char *rules)
+{
+    struct bucket_run *run = bucket_run_new();
+    struct span word;
+    run->config.may_have_deletions = true;
+    run->config.erase_within_ns = rules[0] != '\0' ? 24 * HOUR_NS : WITHIN_NS;
+    ck_assert_ptr_null(retention_parse(span_str(rules), &run->config.rules, &word));
+    bucket_run_open(run);
+    return run;
+}
+
+static inline struct msg ask(struct bucket_run *run, const struct msg *request)
+{
+    struct msg reply;
+    run->out.len = 0;
+    bucket_on_message(run->bucket, 1, request);
+    bucket_run_settle(run);
+    struct span frame = buf_span(&run->out);
+    ck_assert_int_eq(msg_unpack(&frame, &reply), ERR_OK);
+    return reply;
+}
+
+static inline struct msg store(struct bucket_run *run, struct uuid key, uint32_t id,
+                               struct rec_new_event event, const struct rec_deletion_ask *deletes)
+{
+    uint8_t random[16] = {0};
+    struct buf events = {0}, asks = {0};
+    store_u32(random + 12, id);
+    event.event_id = uuid_event_id(1700000000000U + id, uuid_hash(&key), random);
+    event.timestamp_ms = run->event_ms;
+    rec_pack_new_event(&events, &event);
+    if (deletes != NULL)
+        rec_pack_deletion_ask(&asks, deletes);
+    const uint64_t flags = APPEND_RETRY | (is_deletions(&key, event.stream) ? APPEND_DELETES : 0);
+    const struct msg reply = ask(run, &(struct msg){.tag = TAG_append_req,
+                                                    .u.append_req = {.flags = flags,
+                                                                     .partition_key = key,
+                                                                     .count = 1,
+                                                                     .events = buf_span(&events),
+                                                                     .deletes = buf_span(&asks)}});
+    buf_release(&events);
+    buf_release(&asks);
+    return reply;
+}
+
+static inline struct span mark_of(uint32_t id, char text[static MARK_LEN])
+{
+    return span_of(text, (size_t)snprintf(text, MARK_LEN, "<the secret of event %u>", id));
+}
+
+/* Returns its id. */
+static inline uint32_t append_as(struct bucket_run *run, const char *stream, uint32_t id)
+{
+    char payload[600] = {0};
+    (void)mark_of(id, payload);
+    const struct rec_new_event event = {.stream = span_str(stream),
+                                        .name = span_str("e"),
+                                        .payload = span_of(payload, sizeof payload)};
+    ck_assert_int_eq(store(run, bucket_run_key(0), id, event, NULL).tag, TAG_append_reply);
+    return id;
+}
+
+static inline uint32_t append(struct bucket_run *run, const char *stream)
+{
+    return append_as(run, stream, run->appended++);
+}
+
+static inline struct msg delete_as(struct bucket_run *run, uint32_t id, const char *stream,
+                                   enum deletion_kind kind, uint64_t number)
+{
+    const struct rec_deletion_ask wanted = {
+        .kind = kind,
+        .partition_key = bucket_run_key(0),
+        .stream = span_str(stream),
+        .number = number,
+        .versions = span_of(&number, kind == DELETION_EVENTS ? sizeof number : 0)};
+    return store(run, deletions_key(0), id,
+                 (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
+}
+
+/* Returns how many events went. */
+static inline uint64_t delete_in(struct bucket_run *run, const char *stream,
+                                 enum deletion_kind kind, uint64_t number)
+{
+    const struct msg reply = delete_as(run, run->appended++, stream, kind, number);
+    ck_assert_int_eq(reply.tag, TAG_append_reply);
+    return reply.u.append_reply.deleted;
+}
+
+static inline struct shown read_stream(struct bucket_run *run, const char *stream)
+{
+    const struct msg reply =
+        ask(run, &(struct msg){.tag = TAG_scan_stream_req,
+                               .u.scan_stream_req = {.partition_key = bucket_run_key(0),
+                                                     .stream = span_str(stream),
+                                                     .to = UINT64_MAX,
+                                                     .count = 255,
+                                                     .bytes = UINT64_MAX,
+                                                     .watermark = UINT64_MAX}});
+    ck_assert_int_eq(reply.tag, TAG_events_reply);
+    struct shown shown = {.from = reply.u.events_reply.first};
+    struct span list = reply.u.events_reply.events;
+    struct rec_stored_event event;
+    for (uint64_t i = 0; rec_next_stored_event(&list, &event) == ERR_OK; i++) {
+        const bool erased = span_equal(event.name, span_str(ERASED_NAME));
+        ck_assert_uint_eq(event.version, shown.from + i);
+        ck_assert(erased == (event.payload.len == 0));
+        shown.events[i] = erased ? 'x' : 'e';
+    }
+    return shown;
+}
+
+static inline void check_stream(struct bucket_run *run, const char *stream, uint64_t from,
+                                const char *events)
+{
+    const struct shown shown = read_stream(run, stream);
+    ck_assert_uint_eq(shown.from, from);
+    ck_assert_str_eq(shown.events, events);
+}
+
+static inline bool is_on_disk(struct bucket_run *run, uint32_t id)
+{
+    char text[MARK_LEN], path[64] = "repair/data.evts";
+    const struct span mark = mark_of(id, text);
+    for (unsigned segment = 0; segment <= bucket_run_segments(run); segment++) {
+        const struct buf *bytes = mem_disk_bytes(run->mem, path);
+        if (bytes != NULL && bytes->len > 0 &&
+            memmem(bytes->ptr, bytes->len, mark.ptr, mark.len) != NULL)
+            return true;
+        snprintf(path, sizeof path, "segments/%010u/data.evts", segment);
+    }
+    return false;
+}
+
+/* Turns as the bucket wants them, until the time is over or the disk has stopped. */
+static inline void let_pass(struct bucket_run *run, uint64_t ns)
+{
+    const uint64_t end = run->now_ns + ns;
+    while (run->now_ns < end && !run->mem->crashed) {
+        const uint64_t next = bucket_turn(run->bucket);
+        if (!mem_disk_run_job(run->mem, 0))
+            run->now_ns = min_u64(end, max_u64(next, run->now_ns + 1));
+    }
+}
+
+static inline struct bucket_stats stats_of(const struct bucket_run *run)
+{
+    struct bucket_stats stats;
+    bucket_get_stats(run->bucket, &stats);
+    return stats;
+}
+
+static inline void restart(struct bucket_run *run)
+{
+    bucket_run_close(run);
+    bucket_run_open(run);
+}
+
+/* 30 events: a has the ids 0, 3, 6 ..., b 1, 4, 7 ..., c the others. In several segments. */
+static inline struct bucket_run *open_filled(void)
+{
+    struct bucket_run *run = open_run("");
+    for (unsigned i = 0; i < 30; i++)
+        append(run, (const char *[]){"a", "b", "c"}[i % 3]);
+    ck_assert_uint_gt(bucket_run_segments(run), 2);
+    return run;
+}
+
+/* Of a run whose disk has stopped, so that its bucket can't be closed. */
+static inline void free_crashed(struct bucket_run *run)
+{
+    bucket_free(run->bucket);
+    buf_release(&run->out);
+    buf_release(&run->index_files);
+    buf_release(&run->data_files);
+    mem_disk_free(run->mem);
+    free(run);
+}

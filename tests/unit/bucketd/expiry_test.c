@@ -1,0 +1,164 @@
+/* Rules by age with clocks that are wrong: no event goes before it is as old as its rule says, and
+ * each goes in the end. */
+#include "tests/unit/bucketd/deletion_run.h"
+#include "tests/unit/run.h"
+
+#define HOUR_MS (RETENTION_DAY_MS / 24)
+#define YEAR_MS (365 * RETENTION_DAY_MS)
+#define RIGHT   1800000000000ULL /* the clock when a run begins */
+#define AGE_H   96U
+
+static struct bucket_run *open_aging(void)
+{
+    struct bucket_run *run = open_run("s=4d");
+    run->config.segment_bytes = 1U << 20;
+    restart(run);
+    return run;
+}
+
+/* With the time of the node's clock in it and in its id, as netd makes it. */
+static void append_now(struct bucket_run *run)
+{
+    const struct uuid key = bucket_run_key(0);
+    const uint64_t now_ms = run->clock_ms + run->now_ns / NS_PER_MS;
+    uint8_t random[16] = {0};
+    struct buf events = {0};
+    store_u32(random + 12, run->appended++);
+    rec_pack_new_event(
+        &events, &(struct rec_new_event){.event_id = uuid_event_id(now_ms, uuid_hash(&key), random),
+                                         .timestamp_ms = now_ms,
+                                         .stream = span_str("s"),
+                                         .name = span_str("e"),
+                                         .payload = span_str("p")});
+    const struct msg request = {
+        .tag = TAG_append_req,
+        .u.append_req = {.partition_key = key, .count = 1, .events = buf_span(&events)}};
+    ck_assert_int_eq(ask(run, &request).tag, TAG_append_reply);
+    buf_release(&events);
+}
+
+/* An event in each hour, so that a version is the hour of its append. slack_h: how much earlier
+ * than its rule says an event may go. */
+static void live(struct bucket_run *run, unsigned hours, unsigned slack_h)
+{
+    for (unsigned hour = 0; hour < hours; hour++) {
+        append_now(run);
+        let_pass(run, HOUR_NS);
+        const uint64_t first = read_stream(run, "s").from;
+        ck_assert_msg(first == 0 || run->appended - (first - 1) + slack_h >= AGE_H,
+                      "the event of hour %lu is gone in hour %u", first - 1, run->appended);
+    }
+}
+
+static void check_trimmed(struct bucket_run *run)
+{
+    ck_assert_uint_le(run->appended - read_stream(run, "s").from, AGE_H + AGE_H / 4 + 2);
+}
+
+static void set_clock(struct bucket_run *run, uint64_t clock_ms, bool restarts)
+{
+    if (restarts)
+        bucket_run_close(run);
+    run->clock_ms = clock_ms;
+    if (restarts)
+        bucket_run_open(run);
+}
+
+START_TEST(a_right_clock_trims_in_time)
+{
+    struct bucket_run *run = open_aging();
+    for (unsigned day = 0; day < 10; day++) {
+        live(run, 24, 0);
+        check_trimmed(run);
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_node_that_restarts_often_trims_too)
+{
+    struct bucket_run *run = open_aging();
+    for (unsigned time = 0; time < 40; time++) {
+        live(run, 6, 0);
+        restart(run);
+    }
+    ck_assert_uint_le(run->appended - read_stream(run, "s").from, AGE_H + AGE_H / 4 + 50);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* While it is wrong, segments begin and end. */
+START_TEST(a_clock_that_was_behind_for_days)
+{
+    const uint64_t wrong[] = {RIGHT - YEAR_MS, RIGHT - 3 * RETENTION_DAY_MS, 946684800000, 1};
+    struct bucket_run *run = open_aging();
+    live(run, 30, 0);
+    set_clock(run, wrong[_i / 2], _i % 2 == 1);
+    live(run, 60, 0);
+    set_clock(run, RIGHT, _i % 2 == 1);
+    live(run, 240, 0);
+    check_trimmed(run);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_node_that_began_without_its_time)
+{
+    struct bucket_run *run = bucket_run_new();
+    struct span word;
+    run->config.may_have_deletions = true;
+    run->config.segment_bytes = 1U << 20;
+    ck_assert_ptr_null(retention_parse(span_str("s=4d"), &run->config.rules, &word));
+    run->clock_ms = _i / 2 == 0 ? 1 : 946684800000;
+    bucket_run_open(run);
+    live(run, 60, 0);
+    set_clock(run, RIGHT, _i % 2 == 1);
+    live(run, 240, 0);
+    check_trimmed(run);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Also where the jump falls between two processes, so that neither sees it. */
+START_TEST(a_clock_that_was_ahead_for_hours)
+{
+    const uint64_t wrong[] = {RIGHT + YEAR_MS, RIGHT + 3 * RETENTION_DAY_MS};
+    struct bucket_run *run = open_aging();
+    live(run, 60, 0);
+    set_clock(run, wrong[_i / 2], _i % 2 == 1);
+    live(run, 20, 0);
+    set_clock(run, RIGHT, _i % 2 == 1);
+    live(run, 240, 0);
+    check_trimmed(run);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Each is too small to be taken for a jump. Events may go early by as much as the clock was wrong
+ * when they were stored. */
+START_TEST(small_steps_back_do_not_pause_the_rules)
+{
+    struct bucket_run *run = open_aging();
+    for (unsigned step = 0; step < 12; step++) {
+        live(run, 11, 0);
+        run->clock_ms -= HOUR_MS / 12;
+    }
+    check_trimmed(run);
+    set_clock(run, RIGHT, false);
+    live(run, 150, 1);
+    check_trimmed(run);
+    bucket_run_free(run);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("expiry");
+    tcase_add_test(tcase, a_right_clock_trims_in_time);
+    tcase_add_test(tcase, a_node_that_restarts_often_trims_too);
+    tcase_add_loop_test(tcase, a_clock_that_was_behind_for_days, 0, 8);
+    tcase_add_loop_test(tcase, a_node_that_began_without_its_time, 0, 4);
+    tcase_add_loop_test(tcase, a_clock_that_was_ahead_for_hours, 0, 4);
+    tcase_add_test(tcase, small_steps_back_do_not_pause_the_rules);
+    return run_case(tcase);
+}

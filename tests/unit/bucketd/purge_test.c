@@ -1,0 +1,308 @@
+/* An erasure in a corrupt segment of a single node, which has no other copy: all that could be read
+ * still can, no version is given twice, and the erased content is gone. */
+#include "bucketd/core/log/segment.h"
+#include "tests/unit/bucketd/deletion_run.h"
+#include "tests/unit/run.h"
+
+#define DIR    "segments/0000000000"
+#define DATA   DIR "/data.evts"
+#define EVENTS 30U
+/* The ids of the events that are erased, all of stream a: in the first segment, and in the last. */
+#define FIRST  0U
+#define SECOND 3U
+#define LAST   27U
+
+static const char *const streams[] = {"a", "b", "c"};
+
+/* A letter for each event, by its id: `e` whole, `x` erased, `?` not to be had. */
+struct view {
+    char by_stream[EVENTS + 1], by_sequence[EVENTS + 1];
+};
+
+static char letter_of(struct msg reply, uint32_t id)
+{
+    struct rec_stored_event event;
+    char text[MARK_LEN];
+    if (reply.tag != TAG_events_reply ||
+        rec_next_stored_event(&reply.u.events_reply.events, &event) != ERR_OK)
+        return '?';
+    ck_assert_uint_eq(event.sequence, id);
+    ck_assert_uint_eq(event.version, id / 3);
+    if (event.payload.len == 0)
+        return 'x';
+    const struct span mark = mark_of(id, text);
+    ck_assert_uint_eq(event.payload.len, 600);
+    ck_assert_mem_eq(event.payload.ptr, mark.ptr, mark.len);
+    return 'e';
+}
+
+static struct view view_of(struct bucket_run *run)
+{
+    struct view view = {0};
+    for (uint32_t id = 0; id < EVENTS; id++) {
+        const struct msg of_stream = {.tag = TAG_scan_stream_req,
+                                      .u.scan_stream_req = {.partition_key = bucket_run_key(0),
+                                                            .stream = span_str(streams[id % 3]),
+                                                            .from = id / 3,
+                                                            .to = id / 3,
+                                                            .count = 1,
+                                                            .bytes = UINT64_MAX,
+                                                            .watermark = UINT64_MAX}};
+        const struct msg of_partition = {
+            .tag = TAG_scan_partition_req,
+            .u.scan_partition_req = {
+                .from = id, .to = id, .count = 1, .bytes = UINT64_MAX, .watermark = UINT64_MAX}};
+        view.by_stream[id] = letter_of(ask(run, &of_stream), id);
+        view.by_sequence[id] = letter_of(ask(run, &of_partition), id);
+    }
+    return view;
+}
+
+/* The first segment is sealed, and three erasures wait. The bucket is closed. */
+static struct bucket_run *closed_with_erasures(void)
+{
+    struct bucket_run *run = open_filled();
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, FIRST / 3), 1);
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, SECOND / 3), 1);
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, LAST / 3), 1);
+    bucket_run_close(run);
+    return run;
+}
+
+static size_t offset_of(struct bucket_run *run, uint32_t id)
+{
+    char text[MARK_LEN];
+    const struct span mark = mark_of(id, text);
+    const struct buf *file = mem_disk_bytes(run->mem, DATA);
+    const uint8_t *found = memmem(file->ptr, file->len, mark.ptr, mark.len);
+    ck_assert_ptr_nonnull(found);
+    return (size_t)(found - file->ptr);
+}
+
+static void damage(struct bucket_run *run, size_t offset, size_t len)
+{
+    struct buf *file = mem_disk_bytes(run->mem, DATA);
+    for (size_t i = offset; i < offset + len && i < file->len; i++)
+        file->ptr[i] ^= 0x55;
+}
+
+static void lose_index(struct bucket_run *run)
+{
+    ck_assert_int_eq(run->mem->disk.ops->unlink(&run->mem->disk, DIR "/stream.sidx"), ERR_OK);
+}
+
+static void check_kept(struct bucket_run *run, const struct view *before)
+{
+    const struct view now = view_of(run);
+    for (uint32_t id = 0; id < EVENTS; id++) {
+        const bool kept =
+            (before->by_stream[id] == '?' || now.by_stream[id] == before->by_stream[id]) &&
+            (before->by_sequence[id] == '?' || now.by_sequence[id] == before->by_sequence[id]);
+        ck_assert_msg(kept, "%s and %s have become %s and %s", before->by_stream,
+                      before->by_sequence, now.by_stream, now.by_sequence);
+    }
+}
+
+static void check_gone(struct bucket_run *run)
+{
+    ck_assert(!is_on_disk(run, FIRST) && !is_on_disk(run, SECOND) && !is_on_disk(run, LAST));
+    ck_assert_uint_eq(stats_of(run).erasures_waiting, 0);
+    ck_assert_ptr_null(mem_disk_bytes(run->mem, DATA ".purged"));
+    ck_assert_ptr_null(mem_disk_bytes(run->mem, "repair/stream.sidx"));
+}
+
+/* Without an index, appends are refused where the corruption may hide a stream's last version. */
+static void check_versions(struct bucket_run *run, bool indexed)
+{
+    for (uint32_t i = 0; i < 4; i++) {
+        const struct rec_new_event event = {.stream = span_str(i < 3 ? streams[i] : "new"),
+                                            .name = span_str("e"),
+                                            .expect = i < 3 ? EXPECT_VERSION : EXPECT_EMPTY,
+                                            .expect_version = i < 3 ? EVENTS / 3 - 1 : 0};
+        const struct msg reply = store(run, bucket_run_key(0), 1000 + i, event, NULL);
+        if (indexed)
+            ck_assert_int_eq(reply.tag, TAG_append_reply);
+        else if (reply.tag != TAG_append_reply)
+            ck_assert_uint_eq(reply.u.fail_reply.error, ERR_READ);
+    }
+}
+
+/* Opens the run, lets it erase, and frees it. */
+static void check_round(struct bucket_run *run, bool indexed)
+{
+    if (!indexed)
+        lose_index(run);
+    bucket_run_open(run);
+    const struct view before = view_of(run);
+    bool was_on_disk[EVENTS];
+    for (uint32_t id = 0; id < EVENTS; id++)
+        was_on_disk[id] = is_on_disk(run, id) && id != FIRST && id != SECOND && id != LAST;
+    let_pass(run, WITHIN_NS);
+    check_gone(run);
+    check_kept(run, &before);
+    restart(run);
+    check_kept(run, &before);
+    for (uint32_t id = 0; id < EVENTS && indexed; id++)
+        ck_assert(is_on_disk(run, id) == was_on_disk[id]);
+    check_versions(run, indexed);
+    bucket_run_free(run);
+}
+
+/* From the end of one event through a batch's mark into the next, which is erased or stays. */
+START_TEST(damage_in_a_batch_header_or_an_event)
+{
+    for (uint32_t id = SECOND; id <= SECOND + 1; id++) {
+        for (size_t back = 0; back < 160; back += 4 * (size_t)test_stride()) {
+            struct bucket_run *run = closed_with_erasures();
+            damage(run, offset_of(run, id) + MARK_LEN - back, 1);
+            check_round(run, _i == 0);
+        }
+    }
+}
+END_TEST
+
+START_TEST(damage_across_several_batches)
+{
+    for (uint32_t id = 0; id < 5; id++) {
+        struct bucket_run *run = closed_with_erasures();
+        damage(run, offset_of(run, id) + MARK_LEN, 2 * (size_t)MEM_SECTOR);
+        check_round(run, _i == 0);
+    }
+}
+END_TEST
+
+START_TEST(damage_in_the_footer)
+{
+    for (size_t back = 1; back <= sizeof(struct segment_footer); back += 16) {
+        struct bucket_run *run = closed_with_erasures();
+        damage(run, mem_disk_bytes(run->mem, DATA)->len - back, 1);
+        check_round(run, _i == 0);
+    }
+}
+END_TEST
+
+START_TEST(damage_in_the_header)
+{
+    struct bucket_run *run = closed_with_erasures();
+    damage(run, 20, 1);
+    check_round(run, _i == 0);
+}
+END_TEST
+
+START_TEST(a_file_that_is_cut_off)
+{
+    for (uint32_t id = SECOND; id <= SECOND + 1; id++) {
+        struct bucket_run *run = closed_with_erasures();
+        mem_disk_resize(run->mem, DATA, offset_of(run, id) + MARK_LEN);
+        check_round(run, _i == 0);
+    }
+}
+END_TEST
+
+/* The index of the first purge is the only one that knows the corrupt event. */
+START_TEST(a_corrupt_event_is_erased_later)
+{
+    struct bucket_run *run = closed_with_erasures();
+    damage(run, offset_of(run, 4) + MARK_LEN, 1);
+    bucket_run_open(run);
+    let_pass(run, WITHIN_NS);
+    ck_assert(is_on_disk(run, 4));
+    ck_assert_uint_eq(delete_in(run, "b", DELETION_STREAM, 0), 10);
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, 1) && !is_on_disk(run, 4));
+    check_stream(run, "c", 0, "eeeeeeeeee");
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(the_version_of_a_corrupt_last_event_is_not_given_again)
+{
+    struct bucket_run *run = open_run("");
+    for (unsigned i = 0; i < EVENTS; i++)
+        append(run, i == 1 || i == 2 ? "rare" : "a");
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 0), 1);
+    bucket_run_close(run);
+    damage(run, offset_of(run, 2) + MARK_LEN, 1);
+    if (_i == 1)
+        lose_index(run);
+    bucket_run_open(run);
+    let_pass(run, WITHIN_NS);
+    ck_assert(!is_on_disk(run, 0));
+    restart(run);
+    for (uint32_t last = 0; last < 2; last++) {
+        const struct rec_new_event event = {.stream = span_str("rare"),
+                                            .name = span_str("e"),
+                                            .expect = EXPECT_VERSION,
+                                            .expect_version = last};
+        ck_assert_int_eq(store(run, bucket_run_key(0), 1000 + last, event, NULL).tag,
+                         last == 1 && _i == 0 ? TAG_append_reply : TAG_fail_reply);
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(the_file_stays_while_there_is_no_room_for_its_index)
+{
+    struct bucket_run *run = closed_with_erasures();
+    damage(run, offset_of(run, 4) + MARK_LEN, 1);
+    bucket_run_open(run);
+    const struct view before = view_of(run);
+    run->no_room_in = "repair/stream";
+    let_pass(run, WITHIN_NS);
+    ck_assert(is_on_disk(run, FIRST) && stats_of(run).erasures_waiting > 0);
+    run->no_room_in = DIR "/";
+    let_pass(run, WITHIN_NS);
+    run->no_room_in = NULL;
+    restart(run);
+    check_gone(run);
+    check_kept(run, &before);
+    check_versions(run, true);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_power_cut_at_each_operation_of_a_purge)
+{
+    bool finished = false;
+    for (uint64_t operation = 1; !finished; operation += _i == 0 ? 1 : test_stride()) {
+        struct bucket_run *run = closed_with_erasures();
+        damage(run, offset_of(run, 4) + MARK_LEN, 1);
+        if (_i == 1)
+            lose_index(run);
+        bucket_run_open(run);
+        const struct view before = view_of(run);
+        run->mem->crash_at = run->mem->ops + operation;
+        let_pass(run, WITHIN_NS);
+        finished = !run->mem->crashed;
+        ck_assert(!finished || operation > 40);
+        for (uint64_t seed = 0; seed < 3; seed++) {
+            struct bucket_run *after = bucket_run_on(mem_disk_crash(run->mem, seed));
+            after->config = run->config;
+            bucket_run_open(after);
+            check_kept(after, &before);
+            let_pass(after, WITHIN_NS);
+            check_gone(after);
+            check_kept(after, &before);
+            check_versions(after, _i == 0);
+            bucket_run_free(after);
+        }
+        free_crashed(run);
+    }
+}
+END_TEST
+
+/* The loops: with the segment's index files, and without them. */
+int main(void)
+{
+    TCase *tcase = tcase_create("purge");
+    tcase_add_loop_test(tcase, damage_in_a_batch_header_or_an_event, 0, 2);
+    tcase_add_loop_test(tcase, damage_across_several_batches, 0, 2);
+    tcase_add_loop_test(tcase, damage_in_the_footer, 0, 2);
+    tcase_add_loop_test(tcase, damage_in_the_header, 0, 2);
+    tcase_add_loop_test(tcase, a_file_that_is_cut_off, 0, 2);
+    tcase_add_test(tcase, a_corrupt_event_is_erased_later);
+    tcase_add_loop_test(tcase, the_version_of_a_corrupt_last_event_is_not_given_again, 0, 2);
+    tcase_add_test(tcase, the_file_stays_while_there_is_no_room_for_its_index);
+    tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_purge, 0, 2);
+    return run_case(tcase);
+}
