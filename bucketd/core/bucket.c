@@ -7,6 +7,7 @@
 
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/repair/aside.h"
+#include "bucketd/core/repair/staged.h"
 #include "bucketd/core/scan/pace.h"
 #include "common/assert.h"
 
@@ -241,7 +242,9 @@ enum err bucket_open(struct bucket *bucket)
     enum err err = wal_open(bucket->wal, &recovery);
     if (err != ERR_OK)
         return err;
-    err = segments_open(&bucket->segments, &recovery);
+    err = staged_recover(bucket->env->disk, recovery.segment);
+    if (err == ERR_OK)
+        err = segments_open(&bucket->segments, &recovery);
     if (err != ERR_OK)
         return err;
     ledger_open(&bucket->ledger, recovery.damaged);
