@@ -58,7 +58,8 @@ enum err meta_open_existing(struct config *config, struct meta **ret_meta, struc
     enum err err = meta_read(config->dir, &meta, error);
     if (err == ERR_NOTFOUND && access(buckets, F_OK) == 0) {
         buf_printf(error,
-                   "%s/meta.json is missing, but %s exists: restore the file from a backup\n",
+                   "%s/meta.json is missing, but %s exists: restore the file from a backup, or "
+                   "save the events with `sierradb backup --offline` and restore that backup\n",
                    config->dir, buckets);
         return ERR_CORRUPT;
     }
