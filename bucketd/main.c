@@ -381,7 +381,7 @@ static void send_packed(struct daemon *d)
 {
     if (d->netd != NULL)
         report_replica(&d->report, d->bucket, uv_hrtime(), link_outbox(d->netd->link));
-    if (d->replicated && d->netd != NULL)
+    if (d->netd != NULL)
         relay_flush(&d->relay);
     for (unsigned i = 0; i < LINKS_MAX; i++) {
         if (d->links[i].number != 0)

@@ -239,6 +239,8 @@ def test_a_stopped_single_node_has_a_complete_backup(stored, single, start, tmp_
 def test_a_lost_meta_json_is_made_from_the_logs(stored, single, start, tmp_path, content):
     meta = Path(single.dir, "meta.json")
     meta.unlink() if content is None else meta.write_text(content)
+    if content is None:
+        assert "sierradb backup --offline" in run(single, "-d", single.dir).stderr
     made, done = backup(single, tmp_path, "--offline")
     assert done.returncode == 1 and "its settings are taken from the logs" in done.stderr
     restored, done = restore(start, SINGLE, made)
@@ -329,6 +331,17 @@ def holders(nodes, bucket):
 
 
 @pytest.mark.slow
+def test_the_only_replica_answers_clients_of_other_nodes(cluster):
+    nodes = cluster(3, 1)
+    assert len(holders(nodes, 0)) == 1
+    for version, node in enumerate(nodes):
+        with node.client() as client:
+            reply = append(client, "s", 0)
+        assert reply["stream_version"] == version
+        assert [readable(other, [reply["event_id"]]) for other in nodes] == [[0]] * 3
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3])
 def test_each_of_two_replicas_may_lose_its_disk(cluster, count):
     nodes = cluster(count, 2)
@@ -376,7 +389,7 @@ def test_the_survivors_of_a_lost_quorum_have_every_acknowledged_event(cluster, s
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("count", "factor"), [(3, 1), (5, 3)])
+@pytest.mark.parametrize(("count", "factor"), [(4, 1), (4, 3)])  # with these, the two buckets differ in a node
 def test_buckets_without_a_survivor_do_not_hold_up_the_others(cluster, start, tmp_path, count, factor):
     nodes = cluster(count, factor)
     store(nodes[0], 0)
