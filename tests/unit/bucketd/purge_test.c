@@ -111,6 +111,22 @@ static void check_gone(struct bucket_run *run)
     ck_assert_ptr_null(mem_disk_bytes(run->mem, "repair/stream.sidx"));
 }
 
+/* As a first try: a retry is refused wherever corruption may hide its id. */
+static struct msg append_once(struct bucket_run *run, struct rec_new_event event)
+{
+    const struct uuid key = bucket_run_key(0);
+    const uint8_t random[16] = {0};
+    struct buf events = {0};
+    event.event_id = uuid_event_id(run->clock_ms + run->appended++, uuid_hash(&key), random);
+    rec_pack_new_event(&events, &event);
+    const struct msg request = {
+        .tag = TAG_append_req,
+        .u.append_req = {.partition_key = key, .count = 1, .events = buf_span(&events)}};
+    const struct msg reply = ask(run, &request);
+    buf_release(&events);
+    return reply;
+}
+
 /* Without an index, appends are refused where the corruption may hide a stream's last version. */
 static void check_versions(struct bucket_run *run, bool indexed)
 {
@@ -119,7 +135,7 @@ static void check_versions(struct bucket_run *run, bool indexed)
                                             .name = span_str("e"),
                                             .expect = i < 3 ? EXPECT_VERSION : EXPECT_EMPTY,
                                             .expect_version = i < 3 ? EVENTS / 3 - 1 : 0};
-        const struct msg reply = store(run, bucket_run_key(0), 1000 + i, event, NULL);
+        const struct msg reply = append_once(run, event);
         if (indexed)
             ck_assert_int_eq(reply.tag, TAG_append_reply);
         else if (reply.tag != TAG_append_reply)
@@ -234,7 +250,7 @@ START_TEST(the_version_of_a_corrupt_last_event_is_not_given_again)
                                             .name = span_str("e"),
                                             .expect = EXPECT_VERSION,
                                             .expect_version = last};
-        ck_assert_int_eq(store(run, bucket_run_key(0), 1000 + last, event, NULL).tag,
+        ck_assert_int_eq(append_once(run, event).tag,
                          last == 1 && _i == 0 ? TAG_append_reply : TAG_fail_reply);
     }
     bucket_run_free(run);
