@@ -34,7 +34,8 @@ static size_t whole_len(const struct purge *purge, struct span batch, size_t at,
 static enum err take_record(struct purge *purge, struct span record, uint64_t offset);
 static enum err is_indexed(struct purge *purge, const struct event_view *event, uint64_t offset,
                            bool *ret_is);
-static void take_damage(struct purge *purge, struct span bytes, uint64_t offset);
+static enum err take_damage(struct purge *purge, struct span bytes, uint64_t offset);
+static bool has_no_content(const struct purge *purge, struct moved place);
 
 enum err purge_open(const struct purge_task *task, struct disk *disk, struct purge **ret_purge)
 {
@@ -196,7 +197,7 @@ static enum err take_batch(struct purge *purge)
         len = 1;
         while (at + len < batch.len && whole_len(purge, batch, at + len, true) == 0)
             len++;
-        take_damage(purge, span_of(bytes + at, len), purge->at + at);
+        err = take_damage(purge, span_of(bytes + at, len), purge->at + at);
     }
     if (marked)
         batch_move(purge->base, purge->new_at, &purge->out);
@@ -302,21 +303,32 @@ static enum err is_indexed(struct purge *purge, const struct event_view *event, 
     return ERR_OK;
 }
 
-static void take_damage(struct purge *purge, struct span bytes, uint64_t offset)
+/* Only an index tells whose damaged bytes are: an event's own stream and version may be what is
+ * damaged. Without one they may neither be overwritten nor be taken for harmless. */
+static enum err take_damage(struct purge *purge, struct span bytes, uint64_t offset)
 {
     const struct moved place = {offset, offset + bytes.len, purge->new_at + purge->out.len};
     uint8_t *copy = buf_extend(&purge->out, bytes.len);
     memcpy(copy, bytes.ptr, bytes.len);
+    if (purge->index == NULL)
+        return has_no_content(purge, place) ? ERR_OK : ERR_CORRUPT;
     if (purge->pass == PURGE_SURVEYS) {
         unreadable_add(&purge->unreadable, place.from, place.to);
-        return;
+        return ERR_OK;
     }
-    if (purge->index != NULL)
-        unreadable_erase(&purge->unreadable, purge->task.plan, place, copy);
-    else
-        unreadable_erase_unnamed(purge->task.plan, copy, bytes.len);
+    unreadable_erase(&purge->unreadable, purge->task.plan, place, copy);
     purge->changed |= memcmp(copy, bytes.ptr, bytes.len) != 0;
-    if (purge->pass == PURGE_WRITES && purge->index != NULL)
+    if (purge->pass == PURGE_WRITES)
         unreadable_index(&purge->unreadable, purge->index, bytes, place,
                          purge->task.rewrite->index);
+    return ERR_OK;
+}
+
+/* It is just a batch's mark, or the footer. */
+static bool has_no_content(const struct purge *purge, struct moved place)
+{
+    const uint64_t len = place.to - place.from;
+    const bool is_footer =
+        !purge->front.sealed && place.to == purge->limit && len == sizeof(struct segment_footer);
+    return place.from == purge->at && (len == BATCH_MARK_BYTES || is_footer);
 }

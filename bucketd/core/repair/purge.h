@@ -3,7 +3,7 @@
  * The file is copied batch by batch. Whole records are copied or emptied, and the bytes between
  * them stay as they are: all that could be read can still be, and the damage is reported as before.
  * Damaged bytes are overwritten only where they belong to a deleted event. The old index tells
- * that; without one, the bytes themselves must show that they belong to another event. */
+ * that; without one, the file stays as it is if its damaged bytes may hold any content. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -32,7 +32,8 @@ struct purge;
 /* These run in jobs. */
 enum err purge_open(const struct purge_task *task, struct disk *disk,
                     struct purge **ret_purge) MUST_CHECK;
-/* The next piece. ERR_CORRUPT: the index is damaged too, or isn't that of this file. */
+/* The next piece. ERR_CORRUPT: the index is needed but missing, or is damaged too, or isn't that of
+ * this file. */
 enum err purge_piece(struct purge *purge, enum purge_pass *ret_pass,
                      uint64_t *ret_bytes) MUST_CHECK;
 /* NULL is fine. */

@@ -107,17 +107,6 @@ void unreadable_erase(const struct unreadable *unreadable, const struct erasures
     }
 }
 
-void unreadable_erase_unnamed(const struct erasures *plan, uint8_t *bytes, size_t len)
-{
-    struct event_read event;
-    const struct event_view *view = &event.view;
-    for (; event_read(span_of(bytes, len), &event); bytes += event.len, len -= event.len) {
-        if (erasures_have(plan, view->partition, view->stream, view->version))
-            blank(bytes, event.len);
-    }
-    blank(bytes, len);
-}
-
 void unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
                       struct moved place, struct index *index)
 {

@@ -26,8 +26,6 @@ enum err unreadable_name(struct unreadable *unreadable, struct index *index,
 /* In the bytes of a stretch, overwrites the events that are planned. Their ids stay. */
 void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
                       struct moved place, uint8_t *bytes);
-/* The same without an index: only what reads as an event that isn't planned stays. */
-void unreadable_erase_unnamed(const struct erasures *plan, uint8_t *bytes, size_t len);
 /* Adds the events of a stretch to the new index, so that reading them fails as it did. */
 void unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
                       struct moved place, struct index *index);

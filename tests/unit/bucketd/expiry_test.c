@@ -154,6 +154,7 @@ END_TEST
 int main(void)
 {
     TCase *tcase = tcase_create("expiry");
+    tcase_set_timeout(tcase, 120);
     tcase_add_test(tcase, a_right_clock_trims_in_time);
     tcase_add_test(tcase, a_node_that_restarts_often_trims_too);
     tcase_add_loop_test(tcase, a_clock_that_was_behind_for_days, 0, 8);

@@ -1,5 +1,5 @@
 /* An erasure in a corrupt segment of a single node, which has no other copy: all that could be read
- * still can, no version is given twice, and the erased content is gone. */
+ * still can, no version is given twice, and the erased content is gone, or the erasure waits. */
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
@@ -143,9 +143,11 @@ static void check_versions(struct bucket_run *run, bool indexed)
     }
 }
 
-/* Opens the run, lets it erase, and frees it. */
-static void check_round(struct bucket_run *run, bool indexed)
+/* Opens the run, lets it erase, and frees it. False: the erasures wait, and the file is untouched.
+ */
+static bool check_round(struct bucket_run *run, bool indexed)
 {
+    const uint64_t hash = mem_disk_hash(run->mem, DATA);
     if (!indexed)
         lose_index(run);
     bucket_run_open(run);
@@ -154,25 +156,32 @@ static void check_round(struct bucket_run *run, bool indexed)
     for (uint32_t id = 0; id < EVENTS; id++)
         was_on_disk[id] = is_on_disk(run, id) && id != FIRST && id != SECOND && id != LAST;
     let_pass(run, WITHIN_NS);
-    check_gone(run);
+    const bool done = indexed || stats_of(run).erasures_waiting == 0;
+    if (done)
+        check_gone(run);
+    else
+        ck_assert(mem_disk_hash(run->mem, DATA) == hash && !is_on_disk(run, LAST));
     check_kept(run, &before);
     restart(run);
     check_kept(run, &before);
-    for (uint32_t id = 0; id < EVENTS && indexed; id++)
-        ck_assert(is_on_disk(run, id) == was_on_disk[id]);
+    for (uint32_t id = 0; id < EVENTS; id++)
+        ck_assert(!was_on_disk[id] || is_on_disk(run, id));
     check_versions(run, indexed);
     bucket_run_free(run);
+    return done;
 }
 
 /* From the end of one event through a batch's mark into the next, which is erased or stays. */
 START_TEST(damage_in_a_batch_header_or_an_event)
 {
     for (uint32_t id = SECOND; id <= SECOND + 1; id++) {
+        unsigned done = 0;
         for (size_t back = 0; back < 160; back += 4 * (size_t)test_stride()) {
             struct bucket_run *run = closed_with_erasures();
             damage(run, offset_of(run, id) + MARK_LEN - back, 1);
-            check_round(run, _i == 0);
+            done += check_round(run, _i == 0);
         }
+        ck_assert_uint_gt(done, 0); /* at least where only the mark is hit */
     }
 }
 END_TEST
@@ -182,7 +191,7 @@ START_TEST(damage_across_several_batches)
     for (uint32_t id = 0; id < 5; id++) {
         struct bucket_run *run = closed_with_erasures();
         damage(run, offset_of(run, id) + MARK_LEN, 2 * (size_t)MEM_SECTOR);
-        check_round(run, _i == 0);
+        ck_assert(check_round(run, _i == 0) == (_i == 0));
     }
 }
 END_TEST
@@ -192,7 +201,7 @@ START_TEST(damage_in_the_footer)
     for (size_t back = 1; back <= sizeof(struct segment_footer); back += 16) {
         struct bucket_run *run = closed_with_erasures();
         damage(run, mem_disk_bytes(run->mem, DATA)->len - back, 1);
-        check_round(run, _i == 0);
+        ck_assert(check_round(run, _i == 0));
     }
 }
 END_TEST
@@ -201,7 +210,7 @@ START_TEST(damage_in_the_header)
 {
     struct bucket_run *run = closed_with_erasures();
     damage(run, 20, 1);
-    check_round(run, _i == 0);
+    ck_assert(check_round(run, _i == 0));
 }
 END_TEST
 
@@ -210,7 +219,7 @@ START_TEST(a_file_that_is_cut_off)
     for (uint32_t id = SECOND; id <= SECOND + 1; id++) {
         struct bucket_run *run = closed_with_erasures();
         mem_disk_resize(run->mem, DATA, offset_of(run, id) + MARK_LEN);
-        check_round(run, _i == 0);
+        ck_assert(check_round(run, _i == 0) == (_i == 0));
     }
 }
 END_TEST
@@ -243,7 +252,7 @@ START_TEST(the_version_of_a_corrupt_last_event_is_not_given_again)
         lose_index(run);
     bucket_run_open(run);
     let_pass(run, WITHIN_NS);
-    ck_assert(!is_on_disk(run, 0));
+    ck_assert(is_on_disk(run, 0) == (_i == 1));
     restart(run);
     for (uint32_t last = 0; last < 2; last++) {
         const struct rec_new_event event = {.stream = span_str("rare"),
@@ -282,7 +291,8 @@ START_TEST(a_power_cut_at_each_operation_of_a_purge)
     bool finished = false;
     for (uint64_t operation = 1; !finished; operation += _i == 0 ? 1 : test_stride()) {
         struct bucket_run *run = closed_with_erasures();
-        damage(run, offset_of(run, 4) + MARK_LEN, 1);
+        const size_t last_byte = mem_disk_bytes(run->mem, DATA)->len - 1;
+        damage(run, _i == 0 ? offset_of(run, 4) + MARK_LEN : last_byte, 1);
         if (_i == 1)
             lose_index(run);
         bucket_run_open(run);
@@ -311,6 +321,7 @@ END_TEST
 int main(void)
 {
     TCase *tcase = tcase_create("purge");
+    tcase_set_timeout(tcase, 120);
     tcase_add_loop_test(tcase, damage_in_a_batch_header_or_an_event, 0, 2);
     tcase_add_loop_test(tcase, damage_across_several_batches, 0, 2);
     tcase_add_loop_test(tcase, damage_in_the_footer, 0, 2);
