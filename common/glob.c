@@ -65,3 +65,16 @@ static size_t match_set(struct span pattern, size_t at, uint8_t c, bool *ret_fit
     *ret_fits = found != except;
     return at < pattern.len ? at + 1 : at;
 }
+
+static bool begins_with(struct span text, const char *prefix)
+{
+    return text.len >= strlen(prefix) && memcmp(text.ptr, prefix, strlen(prefix)) == 0;
+}
+
+bool glob_match_key(struct span pattern, struct span key)
+{
+    if (begins_with(key, "$") && !span_equal(pattern, span_str("*")) &&
+        !begins_with(pattern, "$") && !begins_with(pattern, "\\$") && !begins_with(pattern, "[$]"))
+        return false;
+    return glob_match(pattern, key);
+}

@@ -132,16 +132,16 @@ bool filter_fits(const struct filter *filter, struct span stream, struct span na
     return named && (filter->pattern_count == 0 || matches(filter, stream));
 }
 
-/* A pattern names the deletion log only if it begins with its `$`. */
+/* A user's key patterns serve as filters, so a pattern must open no more here than it does there.
+ * Beside names, not even `*` asks for the deletion log. */
 static bool hides_deletion(const struct filter *filter, struct span stream, struct span name)
 {
-    if (filter->name_count == 0 || !span_equal(stream, span_str(DELETIONS_STREAM)))
+    if (!span_equal(stream, span_str(DELETIONS_STREAM)))
         return false;
     for (uint32_t i = 0; i < filter->pattern_count; i++) {
-        const struct filter_prefix *pattern = &filter->prefixes[i];
-        const size_t len = pattern->text.len;
-        if (len > 0 && begins_with(stream, pattern->text) &&
-            glob_match(pattern->rest, span_of(stream.ptr + len, stream.len - len)))
+        const struct filter_prefix *prefix = &filter->prefixes[i];
+        const struct span pattern = span_of(prefix->text.ptr, prefix->text.len + prefix->rest.len);
+        if (is_star(pattern) ? filter->name_count == 0 : glob_match_key(pattern, stream))
             return false;
     }
     return span_equal(name, span_str(DELETION_NAME_ERASED)) ||

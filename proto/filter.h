@@ -1,7 +1,7 @@
 /* Which events somebody wants: those of streams whose name matches one of the patterns
  * (common/glob.h), and that have one of the names. Without patterns it is any stream, without names
- * any event. Clients use the names of the events of `$deletions` for their own, too: so a filter
- * with names wants those only if one of its patterns names that stream. Pure.
+ * any event. The events of `$deletions` pass only by a pattern that begins with `$`, or by `*`
+ * without names: they tell of all streams, and clients use their names, too. Pure.
  *
  * It travels as a list of filter_word records; an empty list wants all events, and is no filter. */
 #pragma once

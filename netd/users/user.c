@@ -432,23 +432,9 @@ static bool may(const struct user *user, struct span text, unsigned rights,
     return false;
 }
 
-static bool begins_with(struct span text, const char *prefix)
-{
-    return text.len >= strlen(prefix) && memcmp(text.ptr, prefix, strlen(prefix)) == 0;
-}
-
-/* `*-20` is meant for order-20, not for $partition-20. */
-static bool opens(struct span pattern, struct span name)
-{
-    if (begins_with(name, "$") && !span_equal(pattern, span_str("*")) &&
-        !begins_with(pattern, "$") && !begins_with(pattern, "\\$") && !begins_with(pattern, "[$]"))
-        return false;
-    return glob_match(pattern, name);
-}
-
 bool user_may_key(const struct user *user, struct span name, unsigned rights)
 {
-    return may(user, name, rights, opens);
+    return may(user, name, rights, glob_match_key);
 }
 
 bool user_may_pattern(const struct user *user, struct span pattern, unsigned rights)

@@ -5,10 +5,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from support import ids
 from support.certificate import Certificate
 from support.node import Node, wait_for
 from support.redis_server import RedisServer
-from support.resp import Client, Error
+from support.resp import Client, Error, as_dict, scan
 
 OPEN = "user default on nopass ~* +@all\n"
 
@@ -91,6 +92,12 @@ def test_the_log_says_who_is_served_and_what_is_still_allowed(start, tmp_path):
     assert "event=clients.unprotected" in start(config).log_text()
 
 
+def next_stream(subscriber):
+    while (push := subscriber.push())[0] != b"message":
+        pass
+    return as_dict(push[3])["stream_id"]
+
+
 def test_a_pattern_for_streams_opens_no_key_of_the_server(start, tmp_path):
     path = write(tmp_path / "users", OPEN + "user tenant on >pw ~*-20 ~*-order ~*s +@all\n")
     node = start({"bucket.count": 1, "network.users_file": path, "deletion.streams": "*"})
@@ -101,10 +108,35 @@ def test_a_pattern_for_streams_opens_no_key_of_the_server(start, tmp_path):
         assert "hidden" in repr(admin.ok("XRANGE", "$partition-20", "-", "+"))
         tenant.ok("AUTH", "tenant", "pw")
         for line in ("XRANGE $partition-20 - +", "XREAD STREAMS $partition-20 0", "EPSCAN 20 - +", "EPSUB 20",
-                     "EPSEQ 20", "XRANGE $deletions-20 - +", "XGROUP CREATE $ce-order g 0", "ESCAN $deletions-20 - +"):
+                     "EPSEQ 20", "XRANGE $deletions-20 - +", "XGROUP CREATE $ce-order g 0", "ESCAN $deletions-20 - +",
+                     "XREAD STREAMS $deletions-20 0", "XLEN $deletions-20", "ESUB $deletions", "ESCAN $deletions - +",
+                     "EPSCAN 20 - + MATCH $deletions", "EPSCAN 20 - + MATCH *s MATCH $*", "EPSUB 20 MATCH *",
+                     "XGROUP CREATE $et-Erased g 0", "XGROUP CREATE $all g 0"):
             reply = tenant.cmd(*line.split())
             assert isinstance(reply, Error) and reply.text.startswith("NOPERM"), line
         assert tenant.ok("XADD", "order-20", "*", "event_name", "Paid") == b"0-1"
+
+        [record] = scan(admin.ok("EPSCAN", 20, "-", "+", "MATCH", "$deletions"))[1]
+        assert b"order-17" in record["metadata"] and admin.ok("EGET", record["event_id"]) is not None
+        assert tenant.ok("EGET", record["event_id"]) is None
+        key = record["partition_key"]
+        for line in ("ESCAN $deletions - +", "ESUB $deletions"):
+            assert tenant.cmd(*line.split(), "PARTITION_KEY", key).text.startswith("NOPERM"), line
+        own = ids.stream_in_partition("cart", 20)
+        admin.ok("EAPPEND", "carts", "Opened", "PARTITION_KEY", as_dict(admin.ok("EAPPEND", own, "A"))["partition_key"])
+        assert [event["stream_id"] for event in scan(tenant.ok("EPSCAN", 20, "-", "+", "MATCH", "*s"))[1]] == [b"carts"]
+        for line in ("EFIND 0", "EFIND 0 MATCH *", "EFIND 0 MATCH *s", "ESTREAMS 0", "ENAMES 0", "SCAN 0 COUNT 1000"):
+            found = repr(tenant.ok(*line.split()))
+            assert "carts" in found or "Opened" in found, line
+            assert not any(word in found for word in ("$deletions", "order-17", "Erased")), line
+        for words in (("MATCH", "$deletions"), ("TEXT", "order-17"), ("MATCH", "$*", "EVENT", 1, "Erased")):
+            assert len(as_dict(admin.ok("EFIND", 0, *words))["events"]) == 1, words
+            assert as_dict(tenant.ok("EFIND", 0, *words))["events"] == [], words
+        tenant.ok("EPSUB", 20, "FROM", 0, "MATCH", "*s")
+        assert next_stream(tenant) == b"carts"  # from history, behind the deletion
+        admin.ok("XDEL", "order-17", "0-1")
+        admin.ok("EAPPEND", "bills", "Sent", "PARTITION_KEY", as_dict(admin.ok("EAPPEND", own, "B"))["partition_key"])
+        assert next_stream(tenant) == b"bills"
 
 
 @pytest.mark.slow

@@ -153,11 +153,13 @@ START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
     static const struct {
         const char *pattern, *name;
         bool passes;
-    } rows[] = {{NULL, "Deleted", false},   {NULL, "Erased", false},
-                {NULL, "Trimmed", false},   {"*", "Deleted", false},
-                {"*s", "Deleted", false},   {"$deletions", "Deleted", true},
-                {"$del*", "Trimmed", true}, {"*", NULL, true},
-                {"$deletions", NULL, true}, {NULL, "OfAnOldClient", true}};
+    } rows[] = {
+        {NULL, "Deleted", false},      {NULL, "Erased", false},    {NULL, "Trimmed", false},
+        {"*", "Deleted", false},       {"*s", "Deleted", false},   {"$deletions", "Deleted", true},
+        {"$del*", "Trimmed", true},    {"*", NULL, true},          {"$deletions", NULL, true},
+        {NULL, "OfAnOldClient", true}, {"*s", NULL, false},        {"?deletions", NULL, false},
+        {"**", NULL, false},           {"[^a]*", NULL, false},     {"$*", NULL, true},
+        {"\\$del*", NULL, true},       {"[$]del*", "Erased", true}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         struct buf list = {0};
         const char *name = rows[i].name != NULL ? rows[i].name : "Deleted";
