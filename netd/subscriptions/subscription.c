@@ -5,8 +5,8 @@
 
 #include "common/assert.h"
 #include "netd/resp/events.h"
+#include "netd/subscriptions/push.h"
 #include "netd/subscriptions/tail.h"
-#include "netd/resp/resp.h"
 #include "proto/filter.h"
 
 /* A chunk asks for no more events than this, however large the window. */
@@ -23,10 +23,10 @@ struct source {
     struct subscription *subscription;
     struct hub *hub;
     enum source_state state;
-    bool waiting; /* counted in subscription->waiting */
-    bool busy;    /* `call` is on its way */
-    bool failed;  /* its last read failed; hubs_tick tries again */
-    bool moved;   /* by events that the filter doesn't let through: `next` is to be told */
+    bool waiting;      /* counted in subscription->waiting */
+    bool busy;         /* `call` is on its way */
+    bool failed;       /* its last read failed; hubs_tick tries again */
+    bool moved;        /* by events that the filter doesn't let through: `next` is to be told */
     bool is_unchecked; /* it begins at a checkpoint that may be beyond the partition's end */
     bool is_stream;
     uint8_t stream_len;
@@ -59,7 +59,6 @@ static void on_chunk(struct call *call, const struct msg *reply);
 static bool take_chunk(struct source *source, struct span list);
 static void meet_seam(struct source *source, bool more, uint64_t watermark);
 static bool take(struct source *source, struct live_event *event);
-static bool deliver(struct subscription *subscription, struct live_event *event);
 static bool wants(const struct source *source, const struct rec_stored_event *event);
 static void fail_read(struct source *source, const struct msg *reply);
 static void leave_creating(struct subscription *subscription);
@@ -128,28 +127,10 @@ void subscription_free(struct subscription *s)
     free(s);
 }
 
-void subscription_set_proto(struct subscription *s, int proto)
-{
-    char id[UUID_TEXT_LEN];
-    uuid_format(&s->id, id);
-    s->proto = proto;
-    s->form.proto = (uint8_t)proto;
-    s->prefix_len = (uint32_t)snprintf(s->prefix, sizeof s->prefix,
-                                       proto == 3 ? ">4\r\n+message\r\n+%.*s\r\n:"
-                                                  : "*4\r\n$7\r\nmessage\r\n$36\r\n%.*s\r\n:",
-                                       UUID_TEXT_LEN, id);
-    ASSERT(s->prefix_len < sizeof s->prefix);
-}
-
 void subscription_activate(struct subscription *s, struct buf *out, uint64_t count)
 {
     ASSERT(!s->active && s->waiting == 0);
-    char id[UUID_TEXT_LEN];
-    uuid_format(&s->id, id);
-    resp_push(out, s->proto, 3);
-    resp_text(out, s->proto, span_str("subscribe"));
-    resp_text(out, s->proto, span_of(id, sizeof id));
-    resp_number(out, (int64_t)count);
+    push_subscribed(s, out, count);
     s->active = true;
     pump(s);
 }
@@ -319,21 +300,10 @@ static void on_retry(struct follower *follower)
 /* Of events that pass the subscriber gets the position with them. */
 static void tell_position(struct source *source)
 {
-    const struct subscription *s = source->subscription;
-    struct buf *out = s->active ? s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) : NULL;
-    char id[UUID_TEXT_LEN];
-    if (out == NULL)
-        return;
-    uuid_format(&s->id, id);
-    resp_push(out, s->proto, 4);
-    resp_text(out, s->proto, span_str("position"));
-    resp_text(out, s->proto, span_of(id, sizeof id));
-    if (source->is_stream)
-        resp_bulk(out, span_of(source->stream, source->stream_len));
-    else
-        resp_number(out, source->hub->partition);
-    resp_number(out, (int64_t)source->next);
-    source->moved = false;
+    const struct span stream = span_of(source->stream, source->stream_len);
+    if (push_position(source->subscription, source->is_stream ? &stream : NULL,
+                      source->hub->partition, source->next))
+        source->moved = false;
 }
 
 static void init_source(struct subscription *s, const struct subscribe_args *args, uint32_t i,
@@ -559,30 +529,9 @@ static bool take(struct source *source, struct live_event *event)
 {
     const struct filter *filter = source->subscription->filter;
     bool passes = filter == NULL || filter_passes(filter, event->record.stream, event->record.name);
-    if (passes && !deliver(source->subscription, event))
+    if (passes && !push_event(source->subscription, event))
         return false;
     source->moved = !passes;
-    return true;
-}
-
-static bool deliver(struct subscription *s, struct live_event *event)
-{
-    if (!s->active || s->cursor - s->acknowledged >= s->window)
-        return false;
-    struct buf *out = s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner);
-    if (out == NULL)
-        return false;
-    uint8_t *start = buf_reserve(out, s->prefix_len + REPLY_NUMBER_LEN_MAX + 2), *p = start;
-    memcpy(p, s->prefix, s->prefix_len);
-    p += s->prefix_len;
-    p += reply_number(p, s->cursor++);
-    memcpy(p, "\r\n", 2);
-    out->len += (size_t)(p + 2 - start);
-    if (s->form.kind == FORM_MAP)
-        buf_append_span(out, hub_event_map(s->hubs, event, s->proto));
-    else
-        reply_event(out, &s->form, &event->record);
-    s->hubs->pushed++;
     return true;
 }
 

@@ -1,0 +1,71 @@
+/* The pushes `subscribe`, `position` and `message`. All messages of a subscription begin alike. */
+#include "netd/subscriptions/push.h"
+
+#include "common/assert.h"
+#include "netd/resp/events.h"
+#include "netd/resp/resp.h"
+#include "netd/subscriptions/tail.h"
+
+void subscription_set_proto(struct subscription *s, int proto)
+{
+    char id[UUID_TEXT_LEN];
+    uuid_format(&s->id, id);
+    s->proto = proto;
+    s->form.proto = (uint8_t)proto;
+    s->prefix_len = (uint32_t)snprintf(s->prefix, sizeof s->prefix,
+                                       proto == 3 ? ">4\r\n+message\r\n+%.*s\r\n:"
+                                                  : "*4\r\n$7\r\nmessage\r\n$36\r\n%.*s\r\n:",
+                                       UUID_TEXT_LEN, id);
+    ASSERT(s->prefix_len < sizeof s->prefix);
+}
+
+void push_subscribed(const struct subscription *s, struct buf *out, uint64_t count)
+{
+    char id[UUID_TEXT_LEN];
+    uuid_format(&s->id, id);
+    resp_push(out, s->proto, 3);
+    resp_text(out, s->proto, span_str("subscribe"));
+    resp_text(out, s->proto, span_of(id, sizeof id));
+    resp_number(out, (int64_t)count);
+}
+
+bool push_position(const struct subscription *s, const struct span *stream, uint32_t partition,
+                   uint64_t next)
+{
+    struct buf *out = s->active ? s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) : NULL;
+    char id[UUID_TEXT_LEN];
+    if (out == NULL)
+        return false;
+    uuid_format(&s->id, id);
+    resp_push(out, s->proto, 4);
+    resp_text(out, s->proto, span_str("position"));
+    resp_text(out, s->proto, span_of(id, sizeof id));
+    if (stream != NULL)
+        resp_bulk(out, *stream);
+    else
+        resp_number(out, partition);
+    resp_number(out, (int64_t)next);
+    return true;
+}
+
+bool push_event(struct subscription *s, struct live_event *event)
+{
+    if (!s->active || s->cursor - s->acknowledged >= s->window)
+        return false;
+    struct buf *out = s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner);
+    if (out == NULL)
+        return false;
+    uint8_t *start = buf_reserve(out, s->prefix_len + REPLY_NUMBER_LEN_MAX + 2), *p = start;
+    memcpy(p, s->prefix, s->prefix_len);
+    p += s->prefix_len;
+    p += reply_number(p, s->cursor++);
+    *p++ = '\r';
+    *p++ = '\n';
+    out->len += (size_t)(p - start);
+    if (s->form.kind == FORM_MAP)
+        buf_append_span(out, hub_event_map(s->hubs, event, s->proto));
+    else
+        reply_event(out, &s->form, &event->record);
+    s->hubs->pushed++;
+    return true;
+}
