@@ -99,6 +99,14 @@ groups:
         annotations:
           summary: "an event of the group {{ $labels.group }} has been pending for {{ $value | humanizeDuration }}"
 
+      # A busy group may touch its limit for a moment.
+      - alert: GroupFull
+        expr: sum by (job, bucket) (sierradb_groups_full) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a group delivers no new events in bucket {{ $labels.bucket }}, because too many are pending"
+
       # Lag must persist for the whole window, so that an idle group doesn't fire on its first new event.
       - alert: GroupFallsBehind
         expr: |

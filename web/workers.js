@@ -24,8 +24,8 @@ export function textOf(value) {
   return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
 }
 
-// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms, idle_ms}], silent: buckets that aren't
-// counted}. idle_ms: since any consumer has read; known only of groups whose events wait.
+// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms, full, idle_ms}], silent: buckets that
+// aren't counted}. idle_ms: since any consumer has read; known only of groups whose events wait.
 export async function overview() {
   const text = textOf(await command("", "INFO", "groups"));
   const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
@@ -57,6 +57,7 @@ async function addIdle(groups) {
 // What is wrong with a group, in words that follow its name; null: nothing.
 export function trouble(group) {
   if (group.parked) return `has ${some(group.parked, "parked event")}`;
+  if (group.full) return "delivers no new events, because too many are pending";
   if (hasWork(group) && group.consumers === 0) return "has no worker";
   if (group.idle_ms > IDLE_MS) return `has had no active worker for ${seconds(group.idle_ms / 1000)}`;
   return group.oldest_ms > OLD_MS ? `has had an event pending for ${seconds(group.oldest_ms / 1000)}` : null;
@@ -69,8 +70,9 @@ export async function lookAtGroups() {
   if (asking || refused) return;
   asking = true;
   try {
-    node.groupProblems = (await overview()).groups.filter(trouble).map(
-      group => `the group ${visible(group.name)} on ${visible(group.key)} ${trouble(group)}`);
+    node.groupProblems = (await overview())
+                           .groups.filter(trouble)
+                           .map(group => `the group ${visible(group.name)} on ${visible(group.key)} ${trouble(group)}`);
   } catch (error) {
     refused = error.message.startsWith("This user");
   }

@@ -215,9 +215,9 @@ static void on_section(struct group_work *work)
         group_print_word(out, sum->key);
         buf_printf(out, ",name=");
         group_print_word(out, sum->group);
-        buf_printf(out, ",consumers=%lu,lag=%lu,pending=%lu,parked=%lu,oldest_ms=%lu\r\n",
+        buf_printf(out, ",consumers=%lu,lag=%lu,pending=%lu,parked=%lu,oldest_ms=%lu%s\r\n",
                    count_consumers(&summing, 0), sum->lag, sum->pending, sum->parked,
-                   sum->oldest_ms);
+                   sum->oldest_ms, sum->full ? ",full=1" : "");
     }
     for (uint32_t i = 0; i < request->lookup_count; i++)
         silent += request->lookups[i].answer.tag != TAG_group_reply;
@@ -293,6 +293,7 @@ static void add_part(struct summing *summing, const struct rec_group_info *part)
     sum->lag += part->lag;
     sum->pending += part->pending;
     sum->parked += part->parked;
+    sum->full |= part->full;
     sum->oldest_ms = max_u64(sum->oldest_ms, part->oldest_ms);
     while (rec_next_group_consumer(&consumers, &consumer) == ERR_OK)
         BUF_PUSH(struct rec_group_consumer, &summing->consumers, consumer);

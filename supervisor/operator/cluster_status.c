@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "supervisor/operator/status.h"
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/text.h"
 #include "supervisor/operator/time_text.h"
@@ -74,6 +75,9 @@ void cluster_status_print(const json_t *status, unsigned columns, struct buf *ou
     cluster_status_print_moving(status, out);
     print_spare(status, columns, out);
     print_erasures(json_object_get(status, "buckets"), columns, out);
+    const json_t *processes = json_object_get(status, "processes");
+    for (size_t i = 0; i < json_array_size(processes); i++)
+        status_print_groups(json_array_get(processes, i), columns, out);
     print_problems(json_object_get(status, "problems"), columns, out);
 }
 
@@ -188,8 +192,8 @@ void cluster_status_print_moving(const json_t *status, struct buf *out)
     table_bytes(done, number_of(moving, "bytes_done"));
     table_bytes(all, number_of(moving, "bytes"));
     table_duration(left, number_of(moving, "left_ms"));
-    buf_printf(out, "moving: %lld %s, %s of %s done", copies,
-               copies == 1 ? "replica" : "replicas", done, all);
+    buf_printf(out, "moving: %lld %s, %s of %s done", copies, copies == 1 ? "replica" : "replicas",
+               done, all);
     if (number_of(moving, "left_ms") > 0)
         buf_printf(out, ", about %s left", left);
     buf_printf(out, "\n");

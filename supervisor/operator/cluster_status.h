@@ -5,7 +5,8 @@
 
 #include "common/buf.h"
 
-/* columns: of the terminal; 0: no bound. */
+/* status: may have the `processes` of the node's own status, for notes. columns: of the terminal;
+ * 0: no bound. */
 void cluster_status_print(const json_t *status, unsigned columns, struct buf *out);
 /* Only its line "moving: 3 copies, …"; nothing where nothing moves. */
 void cluster_status_print_moving(const json_t *status, struct buf *out);

@@ -18,6 +18,7 @@
 
 static int show(const struct options *options, enum msg_tag question,
                 void (*print)(const json_t *, unsigned columns, struct buf *));
+static void add_processes(struct control_client *client, json_t *cluster);
 static bool parse_target(const struct options *options, struct msg_restart_req *ret_target);
 static bool wait_restarted(struct control_client *client, const struct msg_restart_req *restarted,
                            uint64_t old_boot, bool json);
@@ -46,6 +47,8 @@ static int show(const struct options *options, enum msg_tag question,
                                                         : cluster_json(&answer.u.cluster_reply);
         struct buf table = {0};
         aside_add(status);
+        if (question == TAG_cluster_req && options_get(options, "json") == NULL)
+            add_processes(client, status);
         if (options_get(options, "json") != NULL)
             json_dumpf(status, stdout, JSON_INDENT(2));
         else
@@ -58,6 +61,18 @@ static int show(const struct options *options, enum msg_tag question,
     control_client_close(client);
     config_release(&config);
     return answered ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+/* For notes on the buckets that this node leads: the nodes don't tell each other of groups. */
+static void add_processes(struct control_client *client, json_t *cluster)
+{
+    struct msg answer;
+    struct span refusal;
+    if (!control_client_try(client, &(struct msg){.tag = TAG_status_req}, &answer, &refusal))
+        return;
+    json_t *own = status_json(&answer.u.status_reply);
+    json_object_set(cluster, "processes", json_object_get(own, "processes"));
+    json_decref(own);
 }
 
 int operate_metrics(const struct options *options)

@@ -40,7 +40,6 @@ static const uint8_t spare[] = {TERM, LINK, RESTARTS, PID, LEADER, UPTIME, FSYNC
 static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *process, unsigned columns, struct buf *out);
-static void print_groups(const json_t *process, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -82,7 +81,7 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
     for (size_t i = 0; i < json_array_size(processes); i++)
         print_erasures(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
-        print_groups(json_array_get(processes, i), columns, out);
+        status_print_groups(json_array_get(processes, i), columns, out);
 }
 
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out)
@@ -119,7 +118,7 @@ static void print_erasures(const json_t *process, unsigned columns, struct buf *
                    text_of(process, "name"));
 }
 
-static void print_groups(const json_t *process, unsigned columns, struct buf *out)
+void status_print_groups(const json_t *process, unsigned columns, struct buf *out)
 {
     const json_t *stats = json_object_get(process, "stats");
     json_int_t count = json_integer_value(json_object_get(stats, "groups_full"));

@@ -166,3 +166,16 @@ def test_a_user_who_may_only_look(start: Callable[..., Node], open_page: Callabl
         assert "OrderPaid" not in page.inner_text("main"), "the event itself takes the right to its partition"
         go(page, "groups/mails%20senders")
         page.wait_for_selector("text=%R~mails")
+
+
+def test_a_group_at_its_limit(start: Callable[..., Node], open_page: Callable[..., Any]) -> None:
+    with start({"bucket.count": 1, "groups.max_pending": 2}) as node, node.client() as client:
+        billing = Group(client, "$ce-order", "billing").create()
+        client.pipeline([("EAPPEND", "order-1", "OrderPaid")] * 3)
+        given = [id for id, _ in billing.read_all("hung")]
+        page = open_page(node.url)
+        page.wait_for_selector("li:has-text('the group billing on $ce-order delivers no new events')")
+        go(page, "groups")
+        page.wait_for_selector("text=billing delivers no new events, because too many are pending.")
+        billing.ack(*given)
+        page.wait_for_selector("tbody .sign.good")

@@ -201,6 +201,23 @@ tests:
           - exp_labels: {severity: warning, job: j, group: mails senders}
             exp_annotations: {summary: "an event of the group mails senders has been pending for 11m 0s"}
 
+  - name: a group stays at its limit while the leader changes, another one touches it
+    interval: 1m
+    input_series:
+      - series: 'sierradb_groups_full{job="j", instance="a", bucket="0"}'
+        values: '0 1x2 0x7'
+      - series: 'sierradb_groups_full{job="j", instance="b", bucket="0"}'
+        values: '0x3 1x7'
+      - series: 'sierradb_groups_full{job="j", instance="a", bucket="1"}'
+        values: '1x3 0 1x6'
+    alert_rule_test:
+      - {eval_time: 5m, alertname: GroupFull}
+      - eval_time: 6m
+        alertname: GroupFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, bucket: "0"}
+            exp_annotations: {summary: "a group delivers no new events in bucket 0, because too many are pending"}
+
   - name: one group has no workers, one has slow ones, one passes over what comes, one gets its first events late
     interval: 1m
     input_series:

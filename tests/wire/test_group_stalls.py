@@ -152,10 +152,15 @@ def test_status_log_and_metrics_tell_of_a_full_partition(start):
         given = [id for id, _ in group.read_all("hung")]
         assert len(given) == 2 and group.read("hung") == []
         wait_for("a note", lambda: "1 consumer group delivers no new" in node.cli("-d", node.dir, "status").stdout)
-        assert figures(node)['groups_full{bucket="0"}'] == 1
+        *_, note, verdict = node.cli("-d", node.dir, "cluster", "status").stdout.splitlines()
+        assert note.startswith("note: ") and "1 consumer group delivers no new" in note
+        assert verdict == "nothing is wrong"
+        assert figures(node)['groups_full{bucket="0"}'] == 1 == overview(client)[b"$ce-order", b"g"]["full"]
         wait_for("the log", lambda: node.log_text().count("group=$ce-order,g pending=2") == 1)
         group.ack(*given)
         wait_for("it is over", lambda: figures(node)['groups_full{bucket="0"}'] == 0)
+        assert "full" not in overview(client)[b"$ce-order", b"g"]
+        wait_for("no note", lambda: "note:" not in node.cli("-d", node.dir, "cluster", "status").stdout)
 
 
 # --- the deletion log ---
