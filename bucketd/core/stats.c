@@ -83,8 +83,7 @@ static bool expects_no_point(const struct raft *raft, uint64_t now)
 {
     if (raft_is_alone(raft))
         return raft_is_damaged(raft);
-    enum freshness freshness = raft_freshness(raft, now);
-    return (freshness == FRESH_STALE || freshness == FRESH_NOTHING) &&
+    return raft_freshness(raft, now) != FRESH_LEVEL && raft_is_leaderless(raft, now) &&
            (raft_is_damaged(raft) || !raft_is_orphan(raft, now));
 }
 

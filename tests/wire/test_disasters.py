@@ -104,6 +104,7 @@ def single(stored, start):
     return node
 
 
+@pytest.mark.slow
 def test_a_corrupt_segment_makes_an_incomplete_backup_that_removes_none(stored, single, start, tmp_path):
     older = tmp_path / "20200101-000000.000-node0"
     older.mkdir()

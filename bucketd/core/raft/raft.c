@@ -6,6 +6,10 @@
 
 #include "common/assert.h"
 
+/* An election may take so long, also if the candidate has damaged segments. */
+#define LEADERLESS_TIMEOUTS 6u
+#define LEADERLESS_NS_MIN   6000000000ull
+
 /* So many bytes of committed and durable entries stay in memory, beside all others. */
 #define RECENT_BYTES (16u << 20)
 
@@ -220,10 +224,17 @@ bool raft_may_get_leader(const struct raft *raft, uint64_t now)
     return young || (members_quorum_heard(raft, now) && !has_lost_log(raft));
 }
 
+bool raft_is_leaderless(const struct raft *raft, uint64_t now)
+{
+    uint64_t patience =
+        max_u64(LEADERLESS_NS_MIN, LEADERLESS_TIMEOUTS * raft->config.election_timeout_ns);
+    return now - raft->quorum_ns >= min_u64(patience, raft->config.stale_after_ns);
+}
+
 bool raft_is_orphan(const struct raft *raft, uint64_t now)
 {
     return !raft_is_alone(raft) && wal_voters(raft->log)->count == 1 &&
-           !members_self_is_voter(raft) && now - raft->quorum_ns >= raft->config.stale_after_ns;
+           !members_self_is_voter(raft) && raft_is_leaderless(raft, now);
 }
 
 bool raft_busy(const struct raft *raft)

@@ -133,6 +133,8 @@ enum freshness raft_freshness(const struct raft *raft, uint64_t now);
 uint64_t raft_level_until(const struct raft *raft);
 /* Enough voters are heard to elect a leader, or this process is too young to tell. */
 bool raft_may_get_leader(const struct raft *raft, uint64_t now);
+/* No leader with a quorum was heard for longer than an election takes. */
+bool raft_is_leaderless(const struct raft *raft, uint64_t now);
 /* Another node is the only voter, and hasn't been heard for long: nobody can take over. */
 bool raft_is_orphan(const struct raft *raft, uint64_t now);
 /* This replica leads, and its own flush alone would commit nothing: no other voter has acknowledged
