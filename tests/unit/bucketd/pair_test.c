@@ -111,13 +111,14 @@ START_TEST(a_partner_with_entries_is_never_given_up)
 END_TEST
 
 /* The partner is cut off just before a third replica becomes a voter. If the leader and the third
- * committed an append, the partner would drop it when it finds the leader's disk empty. */
+ * committed an append, the partner would drop it when it finds the leader's disk empty.
+ * Bit 0: the other order of the voters. Bit 1: the partner comes back empty. */
 START_TEST(a_third_voter_commits_nothing_before_both_know_of_it)
 {
     struct group_world *group = group_new_of(2, MS);
     append(group, 1);
     uint32_t leader = group_leader(group), partner = 1 - leader;
-    if (_i == 1) { /* the other order of the voters */
+    if ((_i & 1) != 0) {
         raft_transfer(group->nodes[leader].bucket->raft, partner);
         run(group, 2);
         partner = leader;
@@ -140,10 +141,12 @@ START_TEST(a_third_voter_commits_nothing_before_both_know_of_it)
     ck_assert_uint_le(group_state(group, leader).commit_idx, commit_idx);
     ck_assert_uint_eq(voters(group, 2), 2);
 
-    group_restart(group, partner, NULL);
+    group_restart(group, partner, (_i & 2) != 0 ? mem_disk_new() : NULL);
     run(group, 5);
     append(group, 3);
     ck_assert(group_state(group, 2).voter);
+    ck_assert(group_state(group, partner).voter);
+    ck_assert_uint_eq(events(group, 2), 3);
     group_free(group);
 }
 END_TEST
@@ -178,7 +181,7 @@ START_TEST(a_minority_never_goes_on_but_offers_its_files)
         group_restart(group, node, mem_disk_new());
     run(group, 3);
     ck_assert(!bucket_get_backup_point(group->nodes[0].bucket, &point));
-    run(group, 10);
+    run(group, 5); /* sooner than stale reads begin */
     ck_assert_uint_eq(group_leader(group), GROUP_NOBODY);
     for (uint32_t node = 0; node < 2; node++) {
         ck_assert(bucket_get_backup_point(group->nodes[node].bucket, &point));
@@ -195,7 +198,7 @@ int main(void)
     tcase_add_loop_test(tc, the_survivor_of_two_fills_an_empty_partner, 0, 4);
     tcase_add_test(tc, the_survivor_of_two_replaces_an_old_copy);
     tcase_add_test(tc, a_partner_with_entries_is_never_given_up);
-    tcase_add_loop_test(tc, a_third_voter_commits_nothing_before_both_know_of_it, 0, 2);
+    tcase_add_loop_test(tc, a_third_voter_commits_nothing_before_both_know_of_it, 0, 4);
     tcase_add_test(tc, the_partner_completes_the_step_to_three);
     tcase_add_loop_test(tc, a_minority_never_goes_on_but_offers_its_files, 3, 6);
     return run_case(tc);
