@@ -134,9 +134,10 @@ static enum err finish(struct purge *purge)
     struct stream_cursor cursor = {0};
     enum err err = ERR_NOTFOUND;
     if (purge->index != NULL) {
-        unreadable_index(&purge->unreadable, purge->index, (struct span){0},
-                         (struct moved){purge->limit, UINT64_MAX, purge->new_at}, rewrite->index);
-        while ((err = index_next_stream(purge->index, &cursor)) == ERR_OK) {
+        err = unreadable_index(&purge->unreadable, purge->index, (struct span){0},
+                               (struct moved){purge->limit, UINT64_MAX, purge->new_at},
+                               rewrite->index);
+        while (err == ERR_OK && (err = index_next_stream(purge->index, &cursor)) == ERR_OK) {
             const struct index_stream *stream = &cursor.stream;
             if (stream->first > 0)
                 index_trim(rewrite->index, cursor.partition,
@@ -319,8 +320,8 @@ static enum err take_damage(struct purge *purge, struct span bytes, uint64_t off
     unreadable_erase(&purge->unreadable, purge->task.plan, place, copy);
     purge->changed |= memcmp(copy, bytes.ptr, bytes.len) != 0;
     if (purge->pass == PURGE_WRITES)
-        unreadable_index(&purge->unreadable, purge->index, bytes, place,
-                         purge->task.rewrite->index);
+        return unreadable_index(&purge->unreadable, purge->index, bytes, place,
+                                purge->task.rewrite->index);
     return ERR_OK;
 }
 

@@ -27,7 +27,7 @@ static enum err add_partition(struct unreadable *unreadable, struct index *index
 static enum err name_stream(struct unreadable *unreadable, struct index *index,
                             const struct stream_cursor *cursor, size_t *named);
 static size_t first_from(const struct unreadable *unreadable, uint64_t position);
-static struct uuid id_of(struct index *old, struct span bytes, uint32_t position);
+static bool find_id(struct index *old, struct span bytes, uint32_t position, struct uuid *ret_id);
 
 static size_t event_count(const struct unreadable *unreadable)
 {
@@ -107,8 +107,8 @@ void unreadable_erase(const struct unreadable *unreadable, const struct erasures
     }
 }
 
-void unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
-                      struct moved place, struct index *index)
+enum err unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
+                          struct moved place, struct index *index)
 {
     const size_t end = first_from(unreadable, place.to);
     for (size_t i = first_from(unreadable, place.from); i < end; i++) {
@@ -116,7 +116,10 @@ void unreadable_index(const struct unreadable *unreadable, struct index *old, st
         const uint64_t at = event->position - place.from;
         const struct span own =
             at < bytes.len ? span_of(bytes.ptr + at, bytes.len - at) : (struct span){0};
-        index_add(index, &(struct index_event){.event_id = id_of(old, own, event->position),
+        struct uuid id;
+        if (!find_id(old, own, event->position, &id))
+            return ERR_CORRUPT;
+        index_add(index, &(struct index_event){.event_id = id,
                                                .partition = event->partition,
                                                .sequence = event->sequence,
                                                .version = event->version,
@@ -124,6 +127,7 @@ void unreadable_index(const struct unreadable *unreadable, struct index *old, st
                                                .stream = name_of(unreadable, event),
                                                .position = (uint32_t)(place.new_from + at)});
     }
+    return ERR_OK;
 }
 
 static enum err add_partition(struct unreadable *unreadable, struct index *index,
@@ -181,19 +185,35 @@ static size_t first_from(const struct unreadable *unreadable, uint64_t position)
     return low;
 }
 
-/* Index files have only hashes of ids. For a damaged id, one that nobody has stands in. */
-static struct uuid id_of(struct index *old, struct span bytes, uint32_t position)
+static bool leads_to(struct index *index, const struct uuid *id, uint32_t position)
 {
-    struct uuid id;
-    for (size_t at = ID_AT_MIN; at <= ID_AT_MAX && at + sizeof id <= bytes.len; at++) {
-        uint32_t found = 0;
-        memcpy(id.bytes, bytes.ptr + at, sizeof id);
-        for (uint32_t skip = 0; index_find_event(old, &id, skip, &found) == ERR_OK; skip++) {
-            if (found == position)
-                return id;
+    uint32_t found = 0;
+    for (uint32_t skip = 0; index_find_event(index, id, skip, &found) == ERR_OK; skip++) {
+        if (found == position)
+            return true;
+    }
+    return false;
+}
+
+/* Tries the id as it is, and with any one byte changed. */
+static bool correct_id(struct index *old, struct uuid *id, uint32_t position)
+{
+    for (size_t i = 0; i < sizeof id->bytes; i++) {
+        for (unsigned tries = 0; tries <= UINT8_MAX; tries++, id->bytes[i]++) {
+            if (leads_to(old, id, position))
+                return true;
         }
     }
-    id = (struct uuid){{0}};
-    store_u32(id.bytes, position);
-    return id;
+    return false;
+}
+
+/* Index files have only hashes of ids, which can confirm a guess. */
+static bool find_id(struct index *old, struct span bytes, uint32_t position, struct uuid *ret_id)
+{
+    for (size_t at = ID_AT_MIN; at <= ID_AT_MAX && at + sizeof *ret_id <= bytes.len; at++) {
+        memcpy(ret_id->bytes, bytes.ptr + at, sizeof *ret_id);
+        if (correct_id(old, ret_id, position))
+            return true;
+    }
+    return false;
 }

@@ -111,6 +111,20 @@ static void check_gone(struct bucket_run *run)
     ck_assert_ptr_null(mem_disk_bytes(run->mem, "repair/stream.sidx"));
 }
 
+/* No event counts as unknown: a retry of its append would be stored again. */
+static void check_ids(struct bucket_run *run)
+{
+    const struct uuid key = bucket_run_key(0);
+    for (uint32_t id = 0; id < EVENTS; id++) {
+        uint8_t random[16] = {0};
+        store_u32(random + 12, id);
+        const struct uuid event_id = uuid_event_id(1700000000000U + id, uuid_hash(&key), random);
+        const struct msg reply =
+            ask(run, &(struct msg){.tag = TAG_get_req, .u.get_req.event_id = event_id});
+        ck_assert(reply.tag == TAG_fail_reply || reply.u.events_reply.count == 1);
+    }
+}
+
 /* As a first try: a retry is refused wherever corruption may hide its id. */
 static struct msg append_once(struct bucket_run *run, struct rec_new_event event)
 {
@@ -156,7 +170,7 @@ static bool check_round(struct bucket_run *run, bool indexed)
     for (uint32_t id = 0; id < EVENTS; id++)
         was_on_disk[id] = is_on_disk(run, id) && id != FIRST && id != SECOND && id != LAST;
     let_pass(run, WITHIN_NS);
-    const bool done = indexed || stats_of(run).erasures_waiting == 0;
+    const bool done = stats_of(run).erasures_waiting == 0;
     if (done)
         check_gone(run);
     else
@@ -166,6 +180,7 @@ static bool check_round(struct bucket_run *run, bool indexed)
     check_kept(run, &before);
     for (uint32_t id = 0; id < EVENTS; id++)
         ck_assert(!was_on_disk[id] || is_on_disk(run, id));
+    check_ids(run);
     check_versions(run, indexed);
     bucket_run_free(run);
     return done;
@@ -179,19 +194,22 @@ START_TEST(damage_in_a_batch_header_or_an_event)
         for (size_t back = 0; back < 160; back += 4 * (size_t)test_stride()) {
             struct bucket_run *run = closed_with_erasures();
             damage(run, offset_of(run, id) + MARK_LEN - back, 1);
-            done += check_round(run, _i == 0);
+            const bool is_done = check_round(run, _i == 0);
+            ck_assert(is_done || _i == 1);
+            done += is_done;
         }
         ck_assert_uint_gt(done, 0); /* at least where only the mark is hit */
     }
 }
 END_TEST
 
+/* It takes the ids of events with it, which only the old index can still confirm. */
 START_TEST(damage_across_several_batches)
 {
     for (uint32_t id = 0; id < 5; id++) {
         struct bucket_run *run = closed_with_erasures();
         damage(run, offset_of(run, id) + MARK_LEN, 2 * (size_t)MEM_SECTOR);
-        ck_assert(check_round(run, _i == 0) == (_i == 0));
+        ck_assert(!check_round(run, _i == 0));
     }
 }
 END_TEST
@@ -219,7 +237,7 @@ START_TEST(a_file_that_is_cut_off)
     for (uint32_t id = SECOND; id <= SECOND + 1; id++) {
         struct bucket_run *run = closed_with_erasures();
         mem_disk_resize(run->mem, DATA, offset_of(run, id) + MARK_LEN);
-        ck_assert(check_round(run, _i == 0) == (_i == 0));
+        ck_assert(!check_round(run, _i == 0));
     }
 }
 END_TEST
