@@ -161,9 +161,9 @@ def test_there_is_always_a_place_for_the_operator(locked):
                 break
         assert len(clients) == 64, "as many as are allowed"
         assert operate(locked, "run", "PING").stdout == "PONG\n"
-        done = run(os.path.join(ROOT, "deploy", "sierradb-health"), "ready",
+        done = run(os.path.join(ROOT, "deploy", "sierradb-health"), "live",
                    env={**WITH_SIERRADB, "SIERRADB_DIR": locked.dir})
-        assert (done.returncode, done.stdout) == (0, "ready\n"), done
+        assert (done.returncode, done.stdout) == (0, "live\n"), done
     finally:
         for client in clients:
             client.close()
