@@ -161,8 +161,9 @@ static int claim_fd(const char *path, name_fn *name)
         int fd = (int)strtol(entry->d_name, NULL, 10); /* "." and "..": 0, never a stream */
         struct sockaddr_un address = {0};
         socklen_t len = sizeof address - 1;
-        if (name(fd, (struct sockaddr *)&address, &len) == 0 && address.sun_family == AF_UNIX &&
-            ends_with(address.sun_path, file) && fcntl(fd, F_GETOWN) == 0)
+        /* The name comes last: meanwhile a number may be closed, and go to another socket. */
+        if (fcntl(fd, F_GETOWN) == 0 && name(fd, (struct sockaddr *)&address, &len) == 0 &&
+            address.sun_family == AF_UNIX && ends_with(address.sun_path, file))
             found = fd;
     }
     closedir(dir);
