@@ -38,6 +38,14 @@ def difference(old: Any, new: Any, where: str = "") -> str:
     return next(filter(None, (difference(a, b, f"{where}.{name}".lstrip(".")) for name, a, b in pairs)), "")
 
 
+def corrected(words: list[str], old: Any, new: Any) -> Any:
+    """The old answer without what docs/upgrading.md lists as wrong: the lag of a group of a category or an event type
+    counted other events, too."""
+    if words[:2] != ["XINFO", "GROUPS"] or not words[2].startswith(("$ce-", "$et-")) or len(old) != len(new):
+        return old
+    return [{**was, "lag": min(was["lag"], now["lag"])} for was, now in zip(old, new)]
+
+
 def ask(client: resp.Client, words: list[str]) -> Any:
     """The reply as JSON; the words are as `plain` has made them."""
     reply = plain(client.cmd(*[word.encode("latin-1") for word in words]))

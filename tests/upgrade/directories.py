@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Iterator
 from typing import Any, Self
 
-from answers import Answer, ask, difference, everything
+from answers import Answer, ask, corrected, difference, everything
 from make_directories import SEGMENTS_MIN
 from network import Loopback
 from nodes import Cluster, ClusterNode
@@ -241,7 +241,8 @@ class Directory:
         problems = []
         with node.client() as client:
             for words, old in answers:
-                if found := difference(old, ask(client, words)):
+                new = ask(client, words)
+                if found := difference(corrected(words, old, new), new):
                     problems.append(f"{' '.join(words)}: {found}")
         self.expect_none(problems, f"{os.path.basename(node.dir)} answers as {whose}")
 
