@@ -37,8 +37,9 @@ function parsed(text) {
 }
 
 function what({erased, erased_below: below, first}) {
-  if (!erased) return below != null ? `Deleted: erased all before version ${count(below)}` :
-                                      `Trimmed: starts at version ${count(first)}`;
+  if (!erased)
+    return below != null ? `Deleted: erased all before version ${count(below)}` :
+                           `Trimmed: starts at version ${count(first)}`;
   const more = erased.length > VERSIONS_MAX ? ` and ${count(erased.length - VERSIONS_MAX)} more` : "";
   return `Erased version${erased.length === 1 ? "" : "s"} ${erased.slice(0, VERSIONS_MAX).join(", ")}${more}`;
 }
@@ -53,10 +54,9 @@ export function open(main, stream) {
     shown += ROWS;
     search.go(() => rows.length > shown);
   };
-  const cells = row => [
-    make("a.row", {href: "#streams/" + encodeURIComponent(row.stream)}, visible(String(row.stream))), what(row),
-    who(row), row.address ? visible(String(row.address)) : null, clockSeconds(row.timestamp)
-  ];
+  const cells =
+    row => [make("a.row", {href: "#streams/" + encodeURIComponent(row.stream)}, visible(String(row.stream))), what(row),
+      who(row), row.address ? visible(String(row.address)) : null, clockSeconds(row.timestamp)];
   function draw() {
     const columns = ["Stream", "Change", "By", "Address", "Time#"];
     show(main, make("a", {href: stream ? "#deletions" : "#streams"}, stream ? "All deletions" : "All streams"),

@@ -199,15 +199,15 @@ const deletionsLink = stream => make("a", {href: "#deletions/" + encodeURICompon
 // Reads answer for a deleted stream as for one that never existed. Only the deletion log knows it.
 function nothing(stream, isShown) {
   const told = make("p", {role: "status"}, "This stream has no events. The first append creates it:");
-  const element = make("div.empty", told,
-    make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));
+  const element = make(
+    "div.empty", told, make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));
   const rows = [], last = () => rows.find(row => row.first != null);
   const search = searchDeletions(stream, rows, () => {
     const row = last();
     if (row)
       told.replaceChildren(`This stream was ${row.erased_below != null ? "deleted" : "trimmed"} by ${who(row)}, `,
-        `${ago(row.timestamp)}, and has no events left. `, deletionsLink(stream),
-        make("br"), "An append continues after its last version:");
+        `${ago(row.timestamp)}, and has no events left. `, deletionsLink(stream), make("br"),
+        "An append continues after its last version:");
     if (search.error || !isShown()) search.close();
   });
   search.go(() => last() || (search.cursor !== "0" && !element.isConnected));

@@ -320,8 +320,10 @@ static void remove_event(struct groups *groups, struct group *group, struct part
 
 static void clear_part(struct groups *groups, struct group *group, struct part *part)
 {
-    while (part->count > 0)
+    while (part->count > 0) {
+        ASSERT(part->events != NULL);
         remove_event(groups, group, part, &part->events[part->count - 1]);
+    }
 }
 
 static void hold(struct groups *groups, struct group *group, struct part *part,

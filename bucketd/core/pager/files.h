@@ -7,12 +7,12 @@
 #define PAGED_PATH_MAX 64u
 
 struct paged_file {
-    uint64_t hash;       /* of the path */
-    uint64_t used;       /* the pager's clock; 0: the entry is free */
-    struct file *handle; /* NULL: it isn't open yet */
-    uint64_t size;       /* when it was opened */
-    bool sequential;     /* with the kernel's read-ahead: a file may be open in both ways */
-    uint32_t lent;       /* to so many reads of jobs: it stays open for them */
+    uint64_t hash;             /* of the path */
+    uint64_t used;             /* the pager's clock; 0: the entry is free */
+    struct file *handle;       /* NULL: it isn't open yet */
+    uint64_t size;             /* when it was opened */
+    bool sequential;           /* with the kernel's read-ahead: a file may be open in both ways */
+    uint32_t lent;             /* to so many reads of jobs: it stays open for them */
     char path[PAGED_PATH_MAX]; /* empty: it was forgotten while it was lent */
 };
 

@@ -356,7 +356,8 @@ START_TEST(keys_may_change_while_the_socket_is_full)
             ck_assert_int_eq(ask_for_new_keys(&pair), EAGAIN);
         ck_assert_int_eq(SSL_write(pair.client, "PING", 4), 4);
         move_to_server(&pair, SIZE_MAX);
-        if ((n = tls_read(pair.served, request, sizeof request)) < 0 && errno == EAGAIN)
+        n = tls_read(pair.served, request, sizeof request);
+        if (n < 0 && errno == EAGAIN)
             n = tls_read(pair.served, request, sizeof request); /* it has sent its own update */
         ck_assert_int_eq(n, 4);
         move_to_client(&pair);
