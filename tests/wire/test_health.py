@@ -205,7 +205,8 @@ def test_an_idle_bucket_counts_no_slow_flush(start):
     count, total = (f'fsync_seconds_{name}{{bucket="0"}}' for name in ("count", "sum"))
     wait_for("the idle bucket flushes", lambda: figures(node)[count] > before[count], every=0.05)
     assert figures(node)[total] - before[total] < 1
-    with subprocess.Popen([node.binary, "top", "--json", "-d", node.dir], stdout=subprocess.PIPE, text=True) as top:
+    with subprocess.Popen([node.binary, "top", "--json", "-d", node.dir], stdout=subprocess.PIPE, text=True,
+                          env=node.environment()) as top:
         def latency():
             bucket = next(p for p in json.loads(top.stdout.readline())["processes"] if p["kind"] == "bucket")
             return bucket["commit_p99_us"] + bucket["fsync_p99_us"]

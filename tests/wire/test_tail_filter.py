@@ -96,7 +96,8 @@ def test_a_name_that_is_a_pattern_of_others(node: Node, client: Client, name: st
 
 def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> None:
     """Only their partition keys differ."""
-    streams = [name, f"{{{ids.key_for_partition(7)}}}{name}"]
+    other = (ids.partition_of(ids.default_key(name)) + 1) % 32  # within one partition, a name has one key
+    streams = [name, f"{{{ids.key_for_partition(other)}}}{name}"]
     for stream in streams:
         for event in EVENTS:
             client.ok("EAPPEND", stream, event)
