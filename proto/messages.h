@@ -30,6 +30,9 @@ enum read_mode {
  * makes SCAN's cursor, which must stay below 2^53, since some clients read it into a double. */
 #define STREAM_HASH_BITS 32u
 
+/* In place of a partition in follow_req, follow_reply and unfollow_req: all of the bucket. */
+#define FOLLOW_BUCKET UINT32_MAX
+
 enum find_what {
     FIND_EVENTS,
     FIND_STREAMS, /* of each stream only the first event that is met */

@@ -7,6 +7,7 @@
 
 #include "common/buf.h"
 #include "common/err.h"
+#include "common/position.h"
 #include "common/uuid.h"
 
 /* What an asker can do without: bits of `omit` in its request. It comes as zeros, or empty. */
@@ -21,8 +22,13 @@ enum event_part {
 struct rec_stored_event {
     struct uuid event_id, partition_key, transaction_id; /* key: see stream_name_key */
     uint64_t partition, sequence, version, timestamp_ms;
+    uint64_t position; /* 0: none is stored; see stored_event_position */
     struct span stream, name, metadata, payload;
 };
+
+/* In a head's flags: 8 bytes with the position stand behind the payload. Only logs of
+ * DATA_FORMAT_ORDER have positions, so no older program gets such a record. */
+#define STORED_POSITION 1u
 
 struct stored_event_head {
     struct uuid event_id, partition_key, transaction_id;
@@ -30,9 +36,22 @@ struct stored_event_head {
     uint32_t metadata_len, payload_len;
     uint16_t partition;
     uint8_t stream_len, name_len;
-    uint32_t reserved;
+    uint32_t flags;
 };
 _Static_assert(sizeof(struct stored_event_head) == 88, "fixed layout");
+
+/* Of the record that begins with this head. */
+static inline size_t stored_event_len(const struct stored_event_head *head)
+{
+    return sizeof *head + head->stream_len + head->name_len + head->metadata_len +
+           (size_t)head->payload_len + (head->flags & STORED_POSITION) * sizeof(uint64_t);
+}
+
+/* Its place in the order of all events. */
+static inline uint64_t stored_event_position(const struct rec_stored_event *event)
+{
+    return position_of(event->position, event->partition, event->sequence);
+}
 
 /* Appends one. Its lengths are within those of limits.h. */
 static inline void rec_pack_stored_event(struct buf *out, const struct rec_stored_event *event)
@@ -50,9 +69,9 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
         .partition = (uint16_t)event->partition,
         .stream_len = (uint8_t)event->stream.len,
         .name_len = (uint8_t)event->name.len,
+        .flags = event->position != 0 ? STORED_POSITION : 0,
     };
-    uint8_t *to =
-        buf_extend(out, sizeof head + texts[0].len + texts[1].len + texts[2].len + texts[3].len);
+    uint8_t *to = buf_extend(out, stored_event_len(&head));
     memcpy(to, &head, sizeof head);
     to += sizeof head;
     for (unsigned i = 0; i < 4; i++) {
@@ -60,6 +79,8 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
             memcpy(to, texts[i].ptr, texts[i].len);
         to += texts[i].len;
     }
+    if (event->position != 0)
+        memcpy(to, &event->position, sizeof event->position);
 }
 
 /* Takes the next one off *list. ERR_NOTFOUND: it is empty; ERR_TRUNCATED. */
@@ -73,8 +94,7 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         return ERR_TRUNCATED;
     memcpy(&head, list->ptr, sizeof head);
     const uint8_t *stream = list->ptr + sizeof head, *name = stream + head.stream_len;
-    size_t len = sizeof head + head.stream_len + head.name_len + head.metadata_len +
-                 (size_t)head.payload_len;
+    size_t len = stored_event_len(&head);
     if (list->len < len)
         return ERR_TRUNCATED;
     const uint8_t *metadata = name + head.name_len, *payload = metadata + head.metadata_len;
@@ -86,6 +106,7 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         .sequence = head.sequence,
         .version = head.version,
         .timestamp_ms = head.timestamp_ms,
+        .position = head.flags & STORED_POSITION ? load_u64(payload + head.payload_len) : 0,
         .stream = span_of(stream, head.stream_len),
         .name = span_of(name, head.name_len),
         .metadata = span_of(metadata, head.metadata_len),
