@@ -27,7 +27,7 @@
 #define GUESSED_EVENTS_MAX 8u
 
 /* The first words. Watermarks follow, one for each partition of the bucket. */
-enum { HEAD_TAIL, HEAD_LEVEL, HEAD_WORDS = 8 };
+enum { HEAD_TAIL, HEAD_LEVEL, HEAD_REACHED, HEAD_WORDS = 8 };
 
 /* In the ring, before a stored event. */
 struct shelf_event {
@@ -201,6 +201,13 @@ void shelf_set_level(struct shelf *shelf, uint64_t until_ns)
         atomic_store_explicit(&shelf->head[HEAD_LEVEL], until_ns, memory_order_release);
 }
 
+/* It never falls: a reader may be between an earlier process's answer and shelf_reached. */
+void shelf_set_reached(struct shelf *shelf, uint64_t position)
+{
+    if (position > atomic_load_explicit(&shelf->head[HEAD_REACHED], memory_order_relaxed))
+        atomic_store_explicit(&shelf->head[HEAD_REACHED], position, memory_order_release);
+}
+
 static _Atomic uint64_t *watermark_of(const struct shelf *shelf, uint64_t partition)
 {
     uint64_t i = partition / shelf->bucket_count;
@@ -337,6 +344,11 @@ bool shelf_version(const struct shelf *shelf, const struct msg_version_req *req,
                                            .value = head.stored.version,
                                            .watermark = watermark};
     return true;
+}
+
+uint64_t shelf_reached(const struct shelf *shelf)
+{
+    return atomic_load_explicit(&shelf->head[HEAD_REACHED], memory_order_acquire);
 }
 
 /* Appends the event there, which must have this version. */

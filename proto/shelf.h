@@ -50,6 +50,8 @@ bool shelf_shows(const struct shelf *shelf, uint64_t partition, struct span stre
 void shelf_add(struct shelf *shelf, const struct rec_stored_event *event);
 /* Events of this stream are deleted: it isn't there any more. */
 void shelf_hide(struct shelf *shelf, uint64_t partition, struct span stream);
+/* The replica's `reached` (messages.def), before the events up to it are answered. */
+void shelf_set_reached(struct shelf *shelf, uint64_t position);
 /* All events of a commit are there: from now on they are answered. */
 void shelf_set_watermark(struct shelf *shelf, uint64_t partition, uint64_t watermark);
 /* For a stream that was read, event by event: returns the place of this one, or 0. previous: that
@@ -64,6 +66,8 @@ bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req
                 struct buf *events, struct msg_events_reply *ret_reply);
 bool shelf_version(const struct shelf *shelf, const struct msg_version_req *req, uint64_t now_ns,
                    struct msg_number_reply *ret_reply);
+/* After one of these answers: at least the position of every event that it rests on. */
+uint64_t shelf_reached(const struct shelf *shelf);
 /* Hints, so that the processor fetches memory while it does other work: first what finds the
  * stream, then its newest events. */
 void shelf_expect_name(const struct shelf *shelf, const struct msg_scan_stream_req *req);

@@ -25,6 +25,14 @@ struct partition *commit_partition(const struct partitions *partitions, uint64_t
     return own ? &partitions->list[i] : NULL;
 }
 
+/* netd reads it after an event on the shelf, so it moves before that event is shown. */
+static void set_reached(struct partitions *partitions, uint64_t reached)
+{
+    partitions->reached = reached;
+    if (partitions->shelf != NULL)
+        shelf_set_reached(partitions->shelf, reached);
+}
+
 static void find_watermarks(struct partitions *partitions, bool damaged)
 {
     struct wal *wal = partitions->log;
@@ -35,6 +43,7 @@ static void find_watermarks(struct partitions *partitions, bool damaged)
         partitions->list[i].watermark =
             unsure ? wal_checkpoint_seq(wal, partition) : wal_next_seq(wal, partition);
     }
+    set_reached(partitions, unsure ? wal_checkpoint_reached(wal) : wal_commit_reached(wal));
     if (unsure)
         return;
     for (uint64_t idx = wal_last_idx(wal); idx > wal_commit_idx(wal); idx--) {
@@ -59,6 +68,7 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
     uint64_t events = 0;
     for (uint64_t i = wal_commit_idx(wal) + 1; i <= idx; i++) {
         const struct tail_entry *entry = wal_tail_entry(wal, i);
+        set_reached(partitions, entry->stamps.reached);
         if (entry->kind != ENTRY_TX)
             continue;
         struct partition *p = commit_partition(partitions, entry->partition);
@@ -222,6 +232,7 @@ struct rec_stored_event commit_record(const struct event_view *event, uint64_t o
         .sequence = event->sequence,
         .version = event->version,
         .timestamp_ms = event->timestamp_ms,
+        .position = event->position,
         .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
         .name = event->name,
         .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,

@@ -24,7 +24,8 @@ struct partitions {
     uint32_t bucket, bucket_count; /* partition i * bucket_count + bucket is list[i] */
     struct partition *list;
     uint32_t count;
-    uint64_t published; /* entries whose events were sent to followers */
+    uint64_t reached;          /* of the committed entries: see struct wal_stamps */
+    uint64_t published;        /* entries whose events were sent to followers */
     struct shelf *shelf;       /* shows netd what is read; NULL: none */
     struct buf scratch, entry; /* decompressed data; an entry that was read from the disk */
 };

@@ -40,6 +40,22 @@ struct span batch_add_copy(struct batch *batch, uint32_t base, struct span recor
     return span_of(copy, records.len);
 }
 
+void batch_add_short(struct batch *batch, uint32_t base, const struct wal_state *state,
+                     enum record_kind kind, struct span body, struct wal_record *ret_record)
+{
+    struct wal_point point = wal_state_point(state);
+    uint8_t *entry = buf_reserve(&batch->bytes, RECORD_HEAD_BOUND + VARINT_BYTES_MAX + body.len);
+    uint8_t *to = varint_put(entry + RECORD_CRC_BYTES, 1 + varint_len(state->term) + body.len);
+    *to++ = (uint8_t)kind;
+    to = varint_put(to, state->term);
+    if (body.len > 0)
+        memcpy(to, body.ptr, body.len);
+    struct span bytes = span_of(entry, (size_t)(to - entry) + body.len);
+    const char *what = wal_record_read(bytes, &point, ret_record);
+    ASSERT(what == NULL);
+    batch_add(batch, base, bytes.len);
+}
+
 void batch_add_vote(struct batch *batch, uint32_t base, uint64_t term, uint64_t voted_for)
 {
     uint8_t *at = record_begin(batch, RECORD_VOTE, BATCH_VOTE_BOUND);

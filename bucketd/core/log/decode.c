@@ -88,7 +88,13 @@ const char *wal_record_read(struct span bytes, struct wal_point *point, struct w
     uint64_t first = varint_take(&at);
     if (first > WAL_NUMBER_MAX)
         return "record";
-    if (kind == ENTRY_NOOP || kind == ENTRY_CONFIG || kind == ENTRY_GROUP) {
+    if (kind == ENTRY_BOUND) {
+        const uint8_t *bound = varint_take_bytes(&at, sizeof ret->position);
+        ret->position = bound != NULL ? load_u64(bound) : 0;
+        at.bad |= ret->position < POSITION_OLD_END || ret->position > POSITION_MAX;
+    }
+    bool has_body = kind == ENTRY_CONFIG || kind == ENTRY_GROUP;
+    if (has_body || kind == ENTRY_NOOP || kind == ENTRY_BOUND) {
         struct entry_head *head = &ret->entry;
         *head = (struct entry_head){.len = (uint32_t)(sizeof *head + len),
                                     .kind = (uint8_t)kind,
@@ -96,7 +102,7 @@ const char *wal_record_read(struct span bytes, struct wal_point *point, struct w
                                     .term = first,
                                     .chain = wal_chain(point->chain, first, bytes.ptr, len)};
         *point = (struct wal_point){head->idx, head->term, head->chain};
-        return at.bad || (kind == ENTRY_NOOP && at.at != at.end) ? "record" : NULL;
+        return at.bad || (!has_body && at.at != at.end) ? "record" : NULL;
     }
     if (kind == RECORD_VOTE) {
         ret->term = first;
@@ -148,6 +154,7 @@ static const char *transaction_read(struct span bytes, struct wal_point *point,
     head->len = (uint32_t)(sizeof *head + len);
     ret->kind = ENTRY_TX;
     ret->bytes = span_of(bytes.ptr, len);
+    ret->position = event.view.position;
     *point = (struct wal_point){head->idx, head->term, head->chain};
     return NULL;
 }
@@ -169,16 +176,16 @@ enum err wal_peek_entry(struct span bytes, struct entry_head *ret_head)
 }
 
 enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_state *state,
-                           struct span entry, struct wal_voters *ret_voters)
+                           struct span entry, struct wal_record *ret_record,
+                           struct wal_voters *ret_voters)
 {
     struct entry_head head;
-    struct wal_record record;
     struct wal_point point = wal_state_point(state);
     if (wal_peek_entry(entry, &head) != ERR_OK || head.len != entry.len)
         return ERR_CORRUPT;
     struct span bytes = span_of(entry.ptr + sizeof head, entry.len - sizeof head);
-    if (wal_record_read(bytes, &point, &record) != NULL || record.kind != head.kind ||
-        memcmp(&record.entry, &head, sizeof head) != 0 || head.term < state->last_term)
+    if (wal_record_read(bytes, &point, ret_record) != NULL || ret_record->kind != head.kind ||
+        memcmp(&ret_record->entry, &head, sizeof head) != 0 || head.term < state->last_term)
         return ERR_CORRUPT;
     if (head.kind == ENTRY_TX && (head.partition >= group->partition_count ||
                                   head.partition % group->bucket_count != group->bucket))

@@ -15,6 +15,7 @@ struct wal_state {
     uint64_t batch_no;  /* of the last batch */
     uint64_t events;    /* stored in the bucket up to here */
     uint64_t *next_seq; /* by slot = partition / bucket_count */
+    struct wal_stamps stamps;
 };
 
 /* How many partitions a bucket has. */
@@ -41,12 +42,18 @@ static inline bool wal_point_equal(const struct wal_point *a, const struct wal_p
     return a->idx == b->idx && a->term == b->term && a->chain == b->chain;
 }
 
-/* Moves the state behind this entry. */
+/* Moves the state behind this entry. position: as in struct wal_record. */
 static inline void wal_state_move(struct wal_state *state, const struct entry_head *head,
-                                  uint32_t bucket_count)
+                                  uint64_t position, uint32_t bucket_count)
 {
-    if (head->kind == ENTRY_TX)
+    struct wal_stamps *stamps = &state->stamps;
+    if (head->kind == ENTRY_TX) {
         state->next_seq[head->partition / bucket_count] = head->first_seq + head->count;
+        stamps->reached = max_u64(stamps->reached, position);
+    } else if (head->kind == ENTRY_BOUND) {
+        stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);
+    }
+    stamps->high = max_u64(stamps->high, position);
     state->last_idx = head->idx;
     state->last_term = head->term;
     state->last_chain = head->chain;
@@ -89,4 +96,5 @@ enum err wal_config_parse(struct span record, const struct wal_group_id *group,
 /* Checks that this entry, as it travels, is whole, the next one after this state, and chained to
  * it. first_seq isn't checked. *ret_voters: of a CONFIG. ERR_CORRUPT. */
 enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_state *state,
-                           struct span entry, struct wal_voters *ret_voters) MUST_CHECK;
+                           struct span entry, struct wal_record *ret_record,
+                           struct wal_voters *ret_voters) MUST_CHECK;

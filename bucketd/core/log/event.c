@@ -21,12 +21,26 @@ static uint8_t *put(uint8_t *to, struct span bytes)
     return to + bytes.len;
 }
 
+/* What MORE_POSITION stores. */
+static uint64_t distance_of(const struct wal_event *event)
+{
+    uint64_t distance = event->position - event->timestamp_ms * POSITIONS_PER_MS;
+    return distance << 1 ^ (0 - (distance >> 63));
+}
+
+static uint64_t position_at(uint64_t timestamp_ms, uint64_t distance)
+{
+    return timestamp_ms * POSITIONS_PER_MS + (distance >> 1 ^ (0 - (distance & 1)));
+}
+
+/* 0: the event has nothing more, or only a position. */
 static unsigned more_of(const struct event_place *place, const struct wal_event *event)
 {
     if (((uintptr_t)place->chain | event->first | event->acks.len | event->deletes.len) == 0)
         return 0;
     return (place->chain != NULL ? MORE_EMPTIED : 0) | (event->first > 0 ? MORE_FIRST : 0) |
-           (event->acks.len > 0 ? MORE_ACKS : 0) | (event->deletes.len > 0 ? MORE_DELETES : 0);
+           (event->acks.len > 0 ? MORE_ACKS : 0) | (event->deletes.len > 0 ? MORE_DELETES : 0) |
+           (event->position != 0 ? MORE_POSITION : 0);
 }
 
 /* How many bytes put_more writes. */
@@ -39,6 +53,8 @@ static size_t more_len(unsigned more, const struct wal_event *event)
         len += varint_len(event->acks.len) + event->acks.len;
     if (more & MORE_DELETES)
         len += varint_len(event->deletes.len) + event->deletes.len;
+    if (more & MORE_POSITION)
+        len += varint_len(distance_of(event));
     return len;
 }
 
@@ -54,6 +70,8 @@ static uint8_t *put_more(uint8_t *to, unsigned more, const struct event_place *p
         to = put(varint_put(to, event->acks.len), event->acks);
     if (more & MORE_DELETES)
         to = put(varint_put(to, event->deletes.len), event->deletes);
+    if (more & MORE_POSITION)
+        to = varint_put(to, distance_of(event));
     return to;
 }
 
@@ -68,7 +86,8 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
                      (event->timestamp_ms == event_id_time(&event->event_id) ? 0 : EVENT_TIME) |
                      (uuid_is_nil(&place->partition_key) ? 0 : EVENT_KEY) |
                      (event->metadata.len > 0 ? EVENT_METADATA : 0) |
-                     (packed != NULL ? EVENT_LZ4 : 0) | (more != 0 ? EVENT_MORE : 0);
+                     (packed != NULL ? EVENT_LZ4 : 0) |
+                     ((more | event->position) != 0 ? EVENT_MORE : 0);
     *at++ = (uint8_t)(ENTRY_TX | flags);
     *at++ = (uint8_t)event->stream.len;
     *at++ = (uint8_t)event->name.len;
@@ -77,6 +96,10 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
     at = varint_put(at, place->sequence);
     at = varint_put(at, event->version);
     size_t more_at = more != 0 ? (size_t)(at - head) : 0;
+    if (more == 0 && event->position != 0) {
+        *at++ = MORE_POSITION;
+        at = varint_put(at, distance_of(event));
+    }
     if (flags & EVENT_TERM)
         at = varint_put(at, place->term);
     if (flags & EVENT_SEVERAL) {
@@ -124,6 +147,7 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
     const struct wal_event head = {.event_id = view->event_id,
                                    .version = view->version,
                                    .timestamp_ms = view->timestamp_ms,
+                                   .position = view->position,
                                    .stream = view->stream,
                                    .acks = event->acks,
                                    .first_before = view->first_before,
@@ -132,14 +156,14 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
     return event_write(to, &place, &head, NULL);
 }
 
-/* What EVENT_MORE says. Returns what is behind that; it is `bad` where no event says this. */
-__attribute__((noinline)) static struct varint_reader take_more(struct varint_reader at,
-                                                                struct event_read *ret)
+/* What these flags say, but for MORE_POSITION. Returns what is behind that; it is `bad` where no
+ * event says this. */
+__attribute__((noinline)) static struct varint_reader
+take_more(struct varint_reader at, uint64_t more, struct event_read *ret)
 {
     struct event_view *view = &ret->view;
-    uint64_t more = varint_take(&at);
     const uint8_t *chain = more & MORE_EMPTIED ? varint_take_bytes(&at, sizeof ret->chain) : NULL;
-    view->more = (uint8_t)more;
+    view->more = (uint8_t)(more & ~(uint64_t)MORE_POSITION);
     ret->chain = chain != NULL ? load_u64(chain) : 0;
     if (more & MORE_FIRST) {
         view->first_before = varint_take(&at);
@@ -156,6 +180,39 @@ __attribute__((noinline)) static struct varint_reader take_more(struct varint_re
     while (!at.bad && list.len > 0)
         at.bad = !deletion_next(&list, &deletion);
     return at;
+}
+
+/* What stands between an event's version and its key: whatever EVENT_MORE, EVENT_TERM,
+ * EVENT_SEVERAL and EVENT_TIME say. */
+static inline void take_flagged(struct varint_reader *at, unsigned flags, struct event_read *ret)
+{
+    struct event_view *view = &ret->view;
+    view->more = 0;
+    view->first_before = view->first = view->position = 0;
+    ret->acks = view->deletes = (struct span){0};
+    uint64_t more = 0;
+    if (flags & EVENT_MORE) {
+        more = varint_take(at);
+        if (more != MORE_POSITION)
+            *at = take_more(*at, more, ret);
+    }
+    uint64_t distance = more & MORE_POSITION ? varint_take(at) : 0;
+    ret->term = flags & EVENT_TERM ? varint_take(at) : 0;
+    ret->index = 0;
+    view->count = 1;
+    view->transaction_id = view->event_id;
+    if (flags & EVENT_SEVERAL) {
+        const uint8_t *id = varint_take_bytes(at, sizeof view->transaction_id);
+        if (id != NULL)
+            memcpy(&view->transaction_id, id, sizeof view->transaction_id);
+        ret->index = (uint32_t)varint_take(at);
+        view->count = (uint32_t)varint_take(at);
+    }
+    view->timestamp_ms = flags & EVENT_TIME ? varint_take(at) : event_id_time(&view->event_id);
+    if (more & MORE_POSITION) {
+        view->position = position_at(view->timestamp_ms, distance);
+        at->bad |= view->position < POSITION_FLOOR || view->position > POSITION_MAX;
+    }
 }
 
 bool event_read(struct span bytes, struct event_read *ret)
@@ -177,21 +234,7 @@ bool event_read(struct span bytes, struct event_read *ret)
     view->partition = (uint32_t)varint_take(&at);
     view->sequence = varint_take(&at);
     view->version = varint_take(&at);
-    view->more = 0;
-    view->first_before = view->first = 0;
-    ret->acks = view->deletes = (struct span){0};
-    if (flags & EVENT_MORE)
-        at = take_more(at, ret);
-    ret->term = flags & EVENT_TERM ? varint_take(&at) : 0;
-    const uint8_t *transaction_id = NULL;
-    ret->index = 0;
-    view->count = 1;
-    if (flags & EVENT_SEVERAL) {
-        transaction_id = varint_take_bytes(&at, id_len);
-        ret->index = (uint32_t)varint_take(&at);
-        view->count = (uint32_t)varint_take(&at);
-    }
-    view->timestamp_ms = flags & EVENT_TIME ? varint_take(&at) : event_id_time(&view->event_id);
+    take_flagged(&at, flags, ret);
     const uint8_t *key = flags & EVENT_KEY ? varint_take_bytes(&at, id_len) : NULL;
     uint64_t metadata_len = flags & EVENT_METADATA ? varint_take(&at) : 0;
     uint64_t raw_len = flags & EVENT_LZ4 ? varint_take(&at) : 0;
@@ -210,9 +253,6 @@ bool event_read(struct span bytes, struct event_read *ret)
             return false;
         view->name = span_str(ERASED_NAME);
     }
-    view->transaction_id = view->event_id;
-    if (transaction_id != NULL)
-        memcpy(&view->transaction_id, transaction_id, id_len);
     view->partition_key = (struct uuid){{0}};
     if (key != NULL)
         memcpy(&view->partition_key, key, id_len);

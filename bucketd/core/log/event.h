@@ -30,7 +30,9 @@ enum more_flag {
     MORE_FIRST = 2,   /* its stream's first version before it | by how much that rises with it */
     MORE_ACKS = 4,    /* length | changes of consumer groups; in a transaction's first event only */
     MORE_DELETES = 8, /* length | deletions (deletion.h); in events of `$deletions` only */
-    MORE_FLAGS = 15,
+    /* Its position less its time in nanoseconds, modulo 2^64 and zigzag-encoded. */
+    MORE_POSITION = 16,
+    MORE_FLAGS = 31,
 };
 
 /* More than its fields ever take. */
@@ -68,13 +70,19 @@ struct event_read {
 /* `bytes` begins at the event and may be longer. False: no event has such bytes. Its CRC isn't
  * checked. */
 bool event_read(struct span bytes, struct event_read *ret);
-/* Whether the event that the bytes begin with has further flags; quicker than event_read. */
+/* Whether the event that the bytes begin with may have further flags than MORE_POSITION; quicker
+ * than event_read. */
 static inline bool event_has_more(struct span bytes)
 {
     size_t at = RECORD_CRC_BYTES;
     while (at < bytes.len && bytes.ptr[at++] >= 0x80)
         continue;
-    return at < bytes.len && (bytes.ptr[at] & EVENT_MORE) != 0;
+    if (at >= bytes.len || (bytes.ptr[at] & EVENT_MORE) == 0)
+        return false;
+    at += 3 + sizeof(struct uuid);
+    for (unsigned numbers = 3; numbers > 0 && at < bytes.len; at++) /* partition to version */
+        numbers -= bytes.ptr[at] < 0x80;
+    return at < bytes.len && bytes.ptr[at] != MORE_POSITION;
 }
 /* Adds the data to event->view. What is compressed is put into scratch. */
 enum err event_complete(struct event_read *event, struct buf *scratch) MUST_CHECK;

@@ -33,6 +33,7 @@
  *   ENTRY_NOOP     term
  *   ENTRY_CONFIG   term | config_body | config_voter[voters]
  *   ENTRY_GROUP    term | changes of consumer groups, see groups/changes.h
+ *   ENTRY_BOUND    term | u64: leaders of later terms choose positions above it (events/stamps.c)
  *   RECORD_VOTE    term | voted for
  *   RECORD_CUT     first dead idx | by which term | idx, term and chain (u64) of the entry before:
  *                  the entries from there on that stand before this record are dead. It never
@@ -94,7 +95,8 @@ struct config_voter {
 };
 _Static_assert(sizeof(struct config_voter) == 16, "fixed layout");
 
-/* Followed by partition_state[partitions], ascending by partition; only those of this bucket. */
+/* Followed by partition_state[partitions], ascending by partition; only those of this bucket. All
+ * entries before it are committed: a segment is left only then. */
 struct checkpoint {
     uint64_t magic;
     uint32_t crc; /* of the copy with this field 0, partition states included; salt: at
@@ -105,11 +107,14 @@ struct checkpoint {
     uint64_t last_idx;
     uint64_t last_term;
     uint64_t last_chain;
-    uint64_t commit_hint; /* = last_idx: a segment is left only when all in it is committed */
+    union {
+        uint64_t commit_hint; /* while `high` is 0: last_idx */
+        uint64_t reached;     /* otherwise; see struct wal_stamps */
+    };
     uint64_t batch_no;    /* the last batch before this segment */
     uint64_t events;      /* stored in the bucket before this segment */
     uint64_t config_idx;  /* the CONFIG entry in force */
-    uint64_t tail_count;  /* uncommitted entries before this segment: 0, see commit_hint */
+    uint64_t high;        /* see struct wal_stamps */
     uint64_t disk_id;     /* a copy, should the header be damaged */
     uint32_t voters;      /* of the CONFIG in force */
     uint32_t reserved;
@@ -152,6 +157,7 @@ enum record_kind {
     RECORD_VOTE,
     RECORD_CUT,
     ENTRY_GROUP,
+    ENTRY_BOUND,
     ENTRY_TX = 0x80, /* the other bits are flags of the event */
 };
 

@@ -174,11 +174,15 @@ static enum err checkpoint_read(struct wal_reader *reader, uint32_t base, struct
 /* No arithmetic on what follows from it can overflow, and it doesn't contradict itself. */
 static bool checkpoint_plausible(const struct checkpoint *checkpoint)
 {
+    bool stamps_fit = checkpoint->high == 0 ? checkpoint->commit_hint <= checkpoint->last_idx
+                                            : POSITION_OLD_END <= checkpoint->reached &&
+                                                  checkpoint->reached <= checkpoint->high &&
+                                                  checkpoint->high <= POSITION_MAX;
     return checkpoint->term <= WAL_NUMBER_MAX && checkpoint->last_idx <= WAL_NUMBER_MAX &&
            checkpoint->batch_no <= WAL_NUMBER_MAX && checkpoint->events <= WAL_NUMBER_MAX &&
            checkpoint->last_term <= checkpoint->term &&
-           checkpoint->config_idx <= checkpoint->last_idx &&
-           checkpoint->commit_hint <= checkpoint->last_idx && checkpoint->voters <= REPLICAS_MAX &&
+           checkpoint->config_idx <= checkpoint->last_idx && stamps_fit &&
+           checkpoint->voters <= REPLICAS_MAX &&
            (checkpoint->voters == 0) == (checkpoint->config_idx == 0) &&
            (checkpoint->last_idx == 0) == (checkpoint->batch_no == 0);
 }
@@ -278,13 +282,17 @@ struct checkpoint wal_checkpoint_of(const struct wal_config *config, uint64_t di
         .last_idx = state->last_idx,
         .last_term = state->last_term,
         .last_chain = state->last_chain,
-        .commit_hint = state->last_idx, /* with one replica: durable when this is written */
+        .commit_hint = state->last_idx,
         .batch_no = state->batch_no,
         .events = state->events,
         .config_idx = in_force->idx,
         .disk_id = disk_id,
         .voters = voters->count,
     };
+    if (state->stamps.high != 0) {
+        checkpoint.reached = state->stamps.reached;
+        checkpoint.high = state->stamps.high;
+    }
     for (uint32_t i = 0; i < voters->count; i++)
         checkpoint.voter[i] = (struct config_voter){.node = voters->list[i].node,
                                                     .generation = voters->list[i].generation,

@@ -103,6 +103,7 @@ struct wal {
     struct lsn durable; /* end of what is synced */
     struct lsn head;    /* where the open group's batch begins */
     uint64_t *checkpoint_seq;
+    uint64_t checkpoint_reached;
     uint64_t events_before;
 
     /* The segment records go to. */

@@ -87,6 +87,16 @@ uint64_t wal_last_chain(const struct wal *wal)
     return wal->tail.last_chain;
 }
 
+uint64_t wal_reached(const struct wal *wal)
+{
+    return wal->tail.stamps.reached;
+}
+
+uint64_t wal_high(const struct wal *wal)
+{
+    return wal->tail.stamps.high;
+}
+
 uint64_t wal_durable_idx(const struct wal *wal)
 {
     if (PLANTED(&wal->config, PLANT_OFFSET_WITHOUT_SEGMENT))
@@ -166,6 +176,11 @@ uint64_t wal_checkpoint_seq(const struct wal *wal, uint32_t partition)
     return wal->checkpoint_seq[partition / wal->config.bucket_count];
 }
 
+uint64_t wal_checkpoint_reached(const struct wal *wal)
+{
+    return wal->checkpoint_reached;
+}
+
 bool wal_pending(const struct wal *wal)
 {
     return wal->open->batch.records > 0 || wal->open->leaves;
@@ -227,6 +242,11 @@ static struct wal_group *flight_group(const struct wal *wal)
 uint64_t wal_commit_idx(const struct wal *wal)
 {
     return wal->undo.commit_idx;
+}
+
+uint64_t wal_commit_reached(const struct wal *wal)
+{
+    return wal->undo.commit_stamps.reached;
 }
 
 void wal_commit(struct wal *wal, uint64_t idx)

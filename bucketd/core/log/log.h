@@ -15,6 +15,7 @@
 #include "bucketd/core/planted.h"
 #include "common/histogram.h"
 #include "common/limits.h"
+#include "common/position.h"
 
 struct wal;
 
@@ -62,6 +63,14 @@ struct wal_point {
     uint64_t idx, term, chain;
 };
 
+/* How far the positions (common/position.h) have come behind an entry. They depend on the entries
+ * alone, so all replicas agree, and a cut takes them back. Both are 0 before the first position or
+ * bound. */
+struct wal_stamps {
+    uint64_t reached; /* the position of the last event, at least POSITION_OLD_END */
+    uint64_t high;    /* the highest position or bound */
+};
+
 /* What an entry is. It travels between replicas as this and its records as they are stored. */
 struct entry_head {
     uint32_t len; /* of this and the records */
@@ -83,6 +92,7 @@ struct tail_entry {
     uint8_t kind; /* enum record_kind */
     uint32_t partition, count;
     uint64_t first_seq;
+    struct wal_stamps stamps; /* behind it */
 };
 
 static inline struct entry_head wal_tail_head(const struct tail_entry *entry)
@@ -101,6 +111,7 @@ static inline struct entry_head wal_tail_head(const struct tail_entry *entry)
 struct wal_event {
     struct uuid event_id;
     uint64_t version, timestamp_ms;
+    uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
     struct span acks; /* a transaction's first event: what it acknowledges in consumer groups */
     /* Where its stream begins, before it and with it; both 0 unless it was ever trimmed. */
@@ -115,6 +126,7 @@ struct wal_entry {
     const struct entry_head *head;
     struct span bytes;   /* its records, as they are stored */
     uint64_t commit_idx; /* in a pass over a segment: entries up to here are known committed */
+    uint64_t position;   /* in a pass over a segment: as in struct wal_record */
 };
 
 /* What a record says, or all records of a transaction together. */
@@ -122,6 +134,7 @@ struct wal_record {
     enum record_kind kind;
     struct span bytes;
     struct entry_head entry;  /* ENTRY_ */
+    uint64_t position;        /* ENTRY_TX: of its last event, or 0; ENTRY_BOUND: the bound */
     uint64_t term, voted_for; /* RECORD_VOTE; RECORD_CUT: by which term */
     uint64_t from_idx;        /* RECORD_CUT */
 };
@@ -143,10 +156,11 @@ struct event_view {
     struct uuid partition_key; /* see stream_name_key */
     uint32_t partition, count; /* events in its transaction */
     uint64_t sequence, version, timestamp_ms;
+    uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
     uint64_t first_before, first; /* as in struct wal_event */
     struct span deletes;
-    uint8_t more; /* enum more_flag (event.h) */
+    uint8_t more; /* enum more_flag (event.h), without MORE_POSITION */
 };
 
 struct wal_callbacks {
@@ -216,6 +230,9 @@ uint64_t wal_voted_for(const struct wal *wal); /* node + 1; 0: nobody */
 uint64_t wal_last_idx(const struct wal *wal);
 uint64_t wal_last_term(const struct wal *wal);
 uint64_t wal_last_chain(const struct wal *wal);
+/* See struct wal_stamps. */
+uint64_t wal_reached(const struct wal *wal);
+uint64_t wal_high(const struct wal *wal);
 /* Entries up to here are durable: never more than last_idx; a cut takes it back. */
 uint64_t wal_durable_idx(const struct wal *wal);
 /* The number that the open group's batch will have, and that of the last durable one: what is
@@ -234,6 +251,8 @@ uint64_t wal_config_idx(const struct wal *wal);
 /* --- committed and not. With one replica what is durable is committed, and all this is moved by
  * the bucket all the same. After wal_open: the hint of the last batch, or (one replica) all. --- */
 uint64_t wal_commit_idx(const struct wal *wal);
+/* wal_reached behind that entry. It may be too low where damage hides entries. */
+uint64_t wal_commit_reached(const struct wal *wal);
 /* Moves it up to idx <= last_idx; forgets the tail entries up to there, so look at them before.
  * Goes into the marks of the batches to come. */
 void wal_commit(struct wal *wal, uint64_t idx);
@@ -252,6 +271,8 @@ uint64_t wal_written_bytes(const struct wal *wal);
 uint64_t wal_next_seq(const struct wal *wal, uint32_t partition);
 /* next_seq as the checkpoint of the newest segment has it. */
 uint64_t wal_checkpoint_seq(const struct wal *wal, uint32_t partition);
+/* The same for wal_reached. */
+uint64_t wal_checkpoint_reached(const struct wal *wal);
 
 /* Largest encoded size of an entry (no compression). */
 uint64_t wal_entry_bound(const struct wal_event *events, uint32_t count);
@@ -287,6 +308,9 @@ uint64_t wal_append_noop(struct wal *wal);
 /* A GROUP entry, after wal_fits(WAL_GROUP_BOUND + changes.len). */
 #define WAL_GROUP_BOUND (RECORD_HEAD_BOUND + 10u)
 uint64_t wal_append_group(struct wal *wal, struct span changes);
+/* A BOUND entry, after wal_fits(WAL_BOUND_BYTES_MAX). POSITION_OLD_END <= bound <= POSITION_MAX. */
+#define WAL_BOUND_BYTES_MAX (WAL_GROUP_BOUND + sizeof(uint64_t))
+uint64_t wal_append_bound(struct wal *wal, uint64_t bound);
 /* A CONFIG entry: in force at once. */
 #define WAL_CONFIG_BOUND                                                                           \
     (32u + sizeof(struct config_body) + REPLICAS_MAX * sizeof(struct config_voter))
@@ -362,7 +386,7 @@ uint64_t wal_record_len(struct span bytes);
 enum err wal_decode_event(const struct format_salt *salt, uint64_t offset, struct span bytes,
                           struct buf *scratch, struct event_view *ret_event) MUST_CHECK;
 /* Iterates over the events of an entry, whose CRCs have been checked: *at starts at 0. ERR_NOTFOUND
- * at the end (at once for a NOOP or CONFIG). scratch NULL: metadata and payload aren't wanted.
+ * at the end (at once for other kinds). scratch NULL: metadata and payload aren't wanted.
  * *ret_position: offset of the event in its segment. */
 enum err wal_entry_event(const struct wal_entry *entry, uint64_t *at, struct buf *scratch,
                          struct event_view *ret_event, uint32_t *ret_position) MUST_CHECK;
@@ -371,6 +395,12 @@ struct span wal_entry_changes(const struct wal_entry *entry);
 /* The parts of a CONFIG entry's record; ret_voters: struct config_voter[]. */
 bool wal_config_read(struct span record, struct config_body *ret_body,
                      struct span *ret_voters) MUST_CHECK;
+
+static inline struct wal_stamps wal_checkpoint_stamps(const struct checkpoint *checkpoint)
+{
+    return (struct wal_stamps){.reached = checkpoint->high != 0 ? checkpoint->reached : 0,
+                               .high = checkpoint->high};
+}
 
 /* --- whole segments, for rebuild, verify and dump --- */
 enum wal_problem { WAL_TORN = 1, WAL_ROT };
@@ -394,7 +424,8 @@ struct wal_scan_result {
     struct segment_footer footer;                /* where sealed */
     uint64_t data_end, batches, entries, events; /* entries and events that live */
     uint64_t last_idx, last_term, last_chain;
-    uint64_t config_idx; /* in force at the end */
+    struct wal_stamps stamps; /* at the end */
+    uint64_t config_idx;      /* in force at the end */
     struct wal_voters voters;
     uint64_t problems;
 };

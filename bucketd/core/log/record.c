@@ -5,14 +5,14 @@
 #include <lz4.h>
 
 #include "bucketd/core/log/event.h"
-#include "common/varint.h"
 
 _Static_assert(REPLICAS_MAX <= FORMAT_VOTERS_MAX, "all voters find room in a checkpoint");
 
 static const struct span *event_compress(struct wal *wal, const struct wal_event *event,
                                          struct span *ret_packed);
 static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span body);
-static void entry_added(struct wal *wal, const struct entry_head *head, size_t len);
+static void entry_added(struct wal *wal, const struct entry_head *head, size_t len,
+                        uint64_t position);
 static void record_added(const struct wal *wal);
 
 uint64_t wal_entry_bound(const struct wal_event *events, uint32_t count)
@@ -84,7 +84,7 @@ uint64_t wal_append_tx(struct wal *wal, uint32_t partition, const struct uuid *p
         at += len;
     }
     batch_add(open, wal->base, at);
-    entry_added(wal, &head, at);
+    entry_added(wal, &head, at, events[count - 1].position);
     return head.idx;
 }
 
@@ -98,27 +98,19 @@ uint64_t wal_append_group(struct wal *wal, struct span changes)
     return append_short(wal, ENTRY_GROUP, changes);
 }
 
+uint64_t wal_append_bound(struct wal *wal, uint64_t bound)
+{
+    return append_short(wal, ENTRY_BOUND, span_of(&bound, sizeof bound));
+}
+
 /* An entry that isn't a transaction. */
 static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span body)
 {
     ASSERT(!wal->damaged);
-    struct batch *open = &wal->open->batch;
-    struct wal_point point = wal_state_point(&wal->tail);
     struct wal_record record;
-    uint8_t fields[1 + VARINT_BYTES_MAX] = {(uint8_t)kind};
-    size_t fields_len = (size_t)(varint_put(fields + 1, wal->tail.term) - fields);
-    uint8_t *entry = buf_reserve(&open->bytes, RECORD_HEAD_BOUND + VARINT_BYTES_MAX + body.len);
-    uint8_t *to = varint_put(entry + RECORD_CRC_BYTES, fields_len + body.len);
-    memcpy(to, fields, fields_len);
-    to += fields_len;
-    if (body.len > 0)
-        memcpy(to, body.ptr, body.len);
-    struct span bytes = span_of(entry, (size_t)(to - entry) + body.len);
-    const char *what = wal_record_read(bytes, &point, &record);
-    ASSERT(what == NULL);
-    batch_add(open, wal->base, bytes.len);
-    entry_added(wal, &record.entry, bytes.len);
-    return point.idx;
+    batch_add_short(&wal->open->batch, wal->base, &wal->tail, kind, body, &record);
+    entry_added(wal, &record.entry, record.bytes.len, record.position);
+    return record.entry.idx;
 }
 
 void wal_append_settings(struct wal *wal)
@@ -195,22 +187,22 @@ void wal_append_cut(struct wal *wal, uint64_t from_idx, uint64_t by_term)
 enum err wal_append_entry(struct wal *wal, struct span bytes, struct wal_entry *ret_entry)
 {
     ASSERT(!wal->damaged);
-    struct entry_head head;
+    struct wal_record record;
     struct wal_voters voters;
     const struct wal_config *config = &wal->config;
     struct wal_group_id group = {.cluster_id = config->cluster_id,
                                  .bucket = config->bucket,
                                  .bucket_count = config->bucket_count,
                                  .partition_count = config->partition_count};
-    if (wal_entry_follows(&group, &wal->tail, bytes, &voters) != ERR_OK ||
-        wal_peek_entry(bytes, &head) != ERR_OK || head.term > wal->tail.term)
+    if (wal_entry_follows(&group, &wal->tail, bytes, &record, &voters) != ERR_OK ||
+        record.entry.term > wal->tail.term)
         return ERR_CORRUPT;
+    const struct entry_head head = record.entry;
     if (head.kind == ENTRY_TX && head.first_seq != wal_next_seq(wal, head.partition))
         return ERR_INVALID;
     uint64_t where = batch_next_offset(&wal->open->batch);
-    struct span records = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head);
-    struct span copy = batch_add_copy(&wal->open->batch, wal->base, records);
-    entry_added(wal, &head, copy.len);
+    struct span copy = batch_add_copy(&wal->open->batch, wal->base, record.bytes);
+    entry_added(wal, &head, copy.len, record.position);
     wal->copied = head;
     if (head.kind == ENTRY_CONFIG)
         wal_undo_config(&wal->undo, head.idx, &voters);
@@ -222,16 +214,17 @@ enum err wal_append_entry(struct wal *wal, struct span bytes, struct wal_entry *
 /* --- records --- */
 
 /* Moves the tail behind the entry that was added last to the open group. */
-static void entry_added(struct wal *wal, const struct entry_head *head, size_t len)
+static void entry_added(struct wal *wal, const struct entry_head *head, size_t len,
+                        uint64_t position)
 {
     const struct batch *open = &wal->open->batch;
     struct lsn at = {.segment = open->at.segment, .offset = batch_next_offset(open) - len};
     record_added(wal);
-    wal_state_move(&wal->tail, head, wal->config.bucket_count);
+    wal_state_move(&wal->tail, head, position, wal->config.bucket_count);
     wal->segment_events += head->count;
     if (wal->segment_entries++ == 0)
         wal->segment_first_idx = head->idx;
-    wal_undo_push(&wal->undo, head, at, len);
+    wal_undo_push(&wal->undo, head, at, len, wal->tail.stamps);
 }
 
 static void record_added(const struct wal *wal)

@@ -268,6 +268,7 @@ static enum err newest_lost(struct wal *wal, struct wal_recovery *recovery, bool
     free(wal->tail.next_seq);
     wal->tail = state;
     memcpy(wal->checkpoint_seq, state.next_seq, wal->slots * sizeof(uint64_t));
+    wal->checkpoint_reached = state.stamps.reached;
     wal->events_before = state.events;
     wal_undo_begin(&wal->undo, &wal->tail, &in_force);
     wal->damaged = true;
@@ -318,6 +319,7 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
     if (front->checkpoint_bad[0] || front->checkpoint_bad[1])
         recover_problem(wal, WAL_ROT, FORMAT_BLOCK, "checkpoint; it is written again");
     memcpy(wal->checkpoint_seq, pass->state.next_seq, wal->slots * sizeof(uint64_t));
+    wal->checkpoint_reached = wal_checkpoint_stamps(&front->checkpoint).reached;
     wal->events_before = front->checkpoint.events;
     pass->complete = front->sealed;
     wal_pass_begin(pass, front);

@@ -61,6 +61,7 @@ void wal_pass_begin(struct wal_pass *pass, const struct wal_front *front)
     pass->state.last_chain = checkpoint->last_chain;
     pass->state.batch_no = checkpoint->batch_no;
     pass->state.events = checkpoint->events;
+    pass->state.stamps = wal_checkpoint_stamps(checkpoint);
     struct wal_config_at config = {.idx = checkpoint->config_idx,
                                    .voters = {.count = checkpoint->voters}};
     for (uint32_t i = 0; i < checkpoint->voters; i++)
@@ -287,9 +288,9 @@ static const char *entry_apply(struct wal_pass *pass, uint64_t offset,
             return "config body";
         wal_undo_config(&pass->undo, head->idx, &voters);
     }
+    wal_state_move(state, head, record->position, pass->bucket_count);
     wal_undo_push(&pass->undo, head, (struct lsn){.segment = pass->salt.segment, .offset = offset},
-                  record->bytes.len);
-    wal_state_move(state, head, pass->bucket_count);
+                  record->bytes.len, state->stamps);
     if (pass->entries++ == 0)
         pass->first_idx = head->idx;
     pass->events += head->count;
@@ -297,7 +298,8 @@ static const char *entry_apply(struct wal_pass *pass, uint64_t offset,
                               .offset = offset,
                               .head = head,
                               .bytes = record->bytes,
-                              .commit_idx = pass->undo.commit_idx};
+                              .commit_idx = pass->undo.commit_idx,
+                              .position = record->position};
     if (pass->scan->on_entry != NULL)
         pass->scan->on_entry(pass->scan->ctx, &entry);
     return NULL;

@@ -31,7 +31,9 @@ struct wal_config_at {
  * above it. Zeroed is valid to release; wal_undo_begin before anything else. */
 struct wal_undo {
     uint64_t commit_idx, commit_term, commit_chain;
-    bool commit_known;       /* term and chain are: not where damage hides that entry */
+    bool commit_known; /* term and chain are: not where damage hides that entry */
+    /* Behind the last committed entry that damage doesn't hide. */
+    struct wal_stamps commit_stamps;
     struct tail_entry *ring; /* entry idx is at idx & (cap - 1) */
     uint64_t first;          /* listed are first .. first + count - 1 */
     uint64_t count, cap;
@@ -42,17 +44,18 @@ struct wal_undo {
 void wal_undo_begin(struct wal_undo *undo, const struct wal_state *state,
                     const struct wal_config_at *config);
 void wal_undo_release(struct wal_undo *undo);
-/* Where the list isn't empty the entry follows its last one. */
-void wal_undo_push(struct wal_undo *undo, const struct entry_head *head, struct lsn at, size_t len);
+/* Where the list isn't empty the entry follows its last one. `stamps`: behind it. */
+void wal_undo_push(struct wal_undo *undo, const struct entry_head *head, struct lsn at, size_t len,
+                   struct wal_stamps stamps);
 void wal_undo_config(struct wal_undo *undo, uint64_t idx, const struct wal_voters *voters);
 const struct tail_entry *wal_undo_find(const struct wal_undo *undo, uint64_t idx);
 bool wal_undo_point(const struct wal_undo *undo, uint64_t idx, uint64_t *ret_term,
                     uint64_t *ret_chain);
 void wal_undo_commit(struct wal_undo *undo, uint64_t idx);
 const struct wal_config_at *wal_undo_in_force(const struct wal_undo *undo);
-/* Takes the entries >= from_idx (> commit_idx) from the list and from the state's sequences, events
- * and last_*; false: the entry before from_idx isn't known, and last_term and last_chain are not
- * right. */
+/* Takes the entries >= from_idx (> commit_idx) from the list and from the state's sequences,
+ * events, stamps and last_*; false: the entry before from_idx isn't known, and last_term and
+ * last_chain are not right. */
 struct wal_undone {
     uint64_t entries, events;
 };

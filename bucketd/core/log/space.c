@@ -260,6 +260,7 @@ void wal_segment_begin(struct wal *wal, uint64_t segment, struct wal_handles fil
     wal->ahead.need = 0;
     wal->segment_batches = wal->segment_entries = wal->segment_events = wal->segment_first_idx = 0;
     wal->events_before = wal->tail.events;
+    wal->checkpoint_reached = wal->tail.stamps.reached;
     memcpy(wal->checkpoint_seq, wal->tail.next_seq, wal->slots * sizeof(uint64_t));
 }
 

@@ -7,6 +7,7 @@
 #define RING_CAP_MIN 256u
 
 static void ring_grow(struct wal_undo *undo);
+static struct wal_stamps stamps_behind(const struct wal_undo *undo, uint64_t idx);
 
 void wal_undo_begin(struct wal_undo *undo, const struct wal_state *state,
                     const struct wal_config_at *config)
@@ -15,6 +16,7 @@ void wal_undo_begin(struct wal_undo *undo, const struct wal_state *state,
     undo->commit_term = state->last_term;
     undo->commit_chain = state->last_chain;
     undo->commit_known = true;
+    undo->commit_stamps = state->stamps;
     undo->first = state->last_idx + 1;
     undo->count = 0;
     undo->configs_len = 0;
@@ -28,7 +30,8 @@ void wal_undo_release(struct wal_undo *undo)
     *undo = (struct wal_undo){0};
 }
 
-void wal_undo_push(struct wal_undo *undo, const struct entry_head *head, struct lsn at, size_t len)
+void wal_undo_push(struct wal_undo *undo, const struct entry_head *head, struct lsn at, size_t len,
+                   struct wal_stamps stamps)
 {
     if (undo->count == 0)
         undo->first = head->idx;
@@ -43,7 +46,8 @@ void wal_undo_push(struct wal_undo *undo, const struct entry_head *head, struct 
                                                                   .kind = head->kind,
                                                                   .partition = head->partition,
                                                                   .count = head->count,
-                                                                  .first_seq = head->first_seq};
+                                                                  .first_seq = head->first_seq,
+                                                                  .stamps = stamps};
     undo->count++;
 }
 
@@ -95,6 +99,7 @@ void wal_undo_commit(struct wal_undo *undo, uint64_t idx)
     if (idx <= undo->commit_idx)
         return;
     undo->commit_known = wal_undo_point(undo, idx, &undo->commit_term, &undo->commit_chain);
+    undo->commit_stamps = stamps_behind(undo, idx);
     undo->commit_idx = idx;
     if (idx >= undo->first) {
         undo->count -= min_u64(undo->count, idx + 1 - undo->first);
@@ -107,6 +112,14 @@ void wal_undo_commit(struct wal_undo *undo, uint64_t idx)
         undo->configs_len -= old;
         memmove(undo->configs, undo->configs + old, undo->configs_len * sizeof *undo->configs);
     }
+}
+
+/* Where damage hides that entry: behind the last one before it. */
+static struct wal_stamps stamps_behind(const struct wal_undo *undo, uint64_t idx)
+{
+    const struct tail_entry *entry =
+        wal_undo_find(undo, min_u64(idx, undo->first + undo->count - 1));
+    return entry != NULL ? entry->stamps : undo->commit_stamps;
 }
 
 const struct wal_config_at *wal_undo_in_force(const struct wal_undo *undo)
@@ -133,5 +146,6 @@ bool wal_undo_cut(struct wal_undo *undo, uint64_t from_idx, uint32_t bucket_coun
     while (undo->configs_len > 1 && undo->configs[undo->configs_len - 1].idx >= from_idx)
         undo->configs_len--;
     state->last_idx = from_idx - 1;
+    state->stamps = stamps_behind(undo, from_idx - 1);
     return wal_undo_point(undo, from_idx - 1, &state->last_term, &state->last_chain);
 }

@@ -55,6 +55,7 @@ enum err wal_scan_segment(struct disk *disk, uint64_t segment, const struct form
         .last_idx = pass.state.last_idx,
         .last_term = pass.state.last_term,
         .last_chain = pass.state.last_chain,
+        .stamps = pass.state.stamps,
         .problems = pass.problems,
     };
     if (pass.undo.configs_len > 0) {

@@ -38,7 +38,7 @@ struct raft_callbacks {
     void *ctx;
     /* Following: may the log take one more transaction now? Where not: raft_on_room later. */
     bool (*has_room)(void *ctx);
-    /* Following: the leader's transaction, or change of consumer groups, now stands in this log. */
+    /* Following: the leader's transaction, change of consumer groups or bound is in this log. */
     void (*appended)(void *ctx, const struct wal_entry *entry);
     /* Entries from this idx on will be cut from the log when this returns. */
     void (*cut)(void *ctx, uint64_t from_idx);

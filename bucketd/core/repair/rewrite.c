@@ -91,12 +91,12 @@ enum err rewrite_add(struct rewrite *rewrite, struct span bytes)
     struct wal_state *state = &rewrite->state;
     struct batch *batch = &rewrite->batch;
     struct wal_voters voters;
-    enum err err = wal_entry_follows(&group, state, bytes, &voters);
+    struct wal_record record;
+    enum err err = wal_entry_follows(&group, state, bytes, &record, &voters);
     if (err != ERR_OK)
         return err;
-    struct entry_head head;
-    memcpy(&head, bytes.ptr, sizeof head);
-    struct span records = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head);
+    const struct entry_head head = record.entry;
+    const struct span records = record.bytes;
     bool is_tx = head.kind == ENTRY_TX;
     uint32_t slot = head.partition / config->bucket_count;
     if (is_tx && head.first_seq != state->next_seq[slot])
@@ -113,7 +113,7 @@ enum err rewrite_add(struct rewrite *rewrite, struct span bytes)
     if (rewrite->entries++ == 0)
         rewrite->first_idx = head.idx;
     rewrite->events += head.count;
-    wal_state_move(state, &head, config->bucket_count);
+    wal_state_move(state, &head, record.position, config->bucket_count);
     struct wal_entry entry = {
         .segment = rewrite->salt.segment, .offset = where, .head = &head, .bytes = copy};
     if (is_tx && rewrite->index != NULL)
