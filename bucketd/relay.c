@@ -146,6 +146,7 @@ static bool is_request(const struct msg *msg)
     case TAG_get_req:
     case TAG_scan_partition_req:
     case TAG_scan_stream_req:
+    case TAG_scan_order_req:
     case TAG_version_req:
     case TAG_sequence_req:
     case TAG_follow_req:

@@ -64,6 +64,16 @@ static inline uint64_t position_of_old(uint64_t partition, uint64_t sequence)
     return POSITION_OLD_FIRST + (sequence << 16) + partition;
 }
 
+static inline uint64_t position_old_sequence(uint64_t position)
+{
+    return (position - POSITION_OLD_FIRST) >> 16;
+}
+
+static inline uint32_t position_old_partition(uint64_t position)
+{
+    return (uint16_t)position;
+}
+
 /* stored: 0 if the event has none. */
 static inline uint64_t position_of(uint64_t stored, uint64_t partition, uint64_t sequence)
 {

@@ -130,6 +130,7 @@ static void init_events(struct bucket *bucket)
                   .has_replicas = !raft_is_alone(raft),
                   .pace = {.stored = &events->counts.stored},
                   .cache = bucket->cache,
+                  .cache_bytes = config->cache_bytes,
                   .deletions = &bucket->deletions,
                   .salt = bucket->salt,
                   .ctx = bucket,
@@ -310,6 +311,7 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
     case TAG_get_req:
     case TAG_scan_partition_req:
     case TAG_scan_stream_req:
+    case TAG_scan_order_req:
     case TAG_version_req:
     case TAG_sequence_req:
     case TAG_follow_req:
@@ -360,23 +362,22 @@ static void answer_read(void *ctx, uint32_t link, const struct msg *msg)
 
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req)
 {
-    struct partition *p = query_whole_partition(&bucket->events, link, req->req_id, req->partition);
-    if (p == NULL)
+    struct events *events = &bucket->events;
+    if (req->partition != FOLLOW_BUCKET &&
+        query_whole_partition(events, link, req->req_id, req->partition) == NULL)
         return;
-    commit_follow(p, link);
+    const uint64_t watermark = commit_follow(&events->partitions, req->partition, link);
     struct buf *out = bucket->env->ops->outbox(bucket->env, link);
     if (out != NULL)
         msg_pack_follow_reply(out, &(struct msg_follow_reply){.req_id = req->req_id,
                                                               .partition = req->partition,
-                                                              .watermark = p->watermark});
+                                                              .watermark = watermark});
 }
 
 static void unfollow(struct bucket *bucket, uint32_t link, uint64_t partition)
 {
-    struct partition *p = commit_partition(&bucket->events.partitions, partition);
     gate_unfollow(&bucket->events.gate, link, partition);
-    if (p != NULL)
-        commit_unfollow(p, link);
+    commit_unfollow(&bucket->events.partitions, partition, link);
 }
 
 void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct msg *msg)
@@ -417,6 +418,8 @@ uint64_t bucket_turn(struct bucket *bucket)
         (void)raft_begin_alone(bucket->raft);
     else if (bucket->copy == COPY_KEPT)
         next = min_u64(next, group_turn(bucket, env->ops->now_ns(env)));
+    if (raft_is_alone(bucket->raft) && bucket->events.gate.held_count > 0)
+        next = min_u64(next, gate_turn(&bucket->events.gate, env->ops->now_ns(env)));
     uint64_t sealed = wal_durable(bucket->wal).segment;
     if (bucket->deletions.possible && !bucket->stopping)
         next = min_u64(next, deleting_turn(bucket, env->ops->now_ns(env)));

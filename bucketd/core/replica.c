@@ -140,7 +140,8 @@ static bool is_read(void *ctx)
     uint64_t told = bucket->events.counts.reads + bucket->events.partitions.published;
     bool read = told != bucket->told_at_ack;
     bucket->told_at_ack = told;
-    return read;
+    return read || bucket->events.partitions.feed.links_len > 0 ||
+           bucket->events.gate.held_count > 0;
 }
 
 static bool needs_repair(void *ctx)

@@ -1,4 +1,4 @@
-/* Moves the watermarks, then sends the new events to the links that follow their partitions. */
+/* Moves the watermarks, then sends the new events to the links that follow them. */
 #include "bucketd/core/events/commit.h"
 
 #include <stdlib.h>
@@ -16,7 +16,12 @@ static void show(struct partitions *partitions, const struct wal_entry *entry);
 static struct span entry_bytes(struct partitions *partitions, const struct tail_entry *entry,
                                struct lsn at, struct span written);
 static struct span read_entry(struct partitions *partitions, const struct tail_entry *entry);
-static void send_tail(struct partitions *partitions, uint32_t partition, struct partition *p);
+static void send_tail(struct partitions *partitions, uint32_t partition, struct feed *feed);
+static void send_order_tail(struct partitions *partitions, uint64_t reached);
+static void feed_add(struct feed *feed, const struct event_view *event);
+static void feed_send(struct feed *feed, struct env *env, const struct msg *msg);
+static void feed_remove(struct feed *feed, uint32_t link);
+static void feed_release(struct feed *feed);
 
 struct partition *commit_partition(const struct partitions *partitions, uint64_t partition)
 {
@@ -77,7 +82,7 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
             deletions_on_commit(partitions->deletions, i);
         p->watermark += entry->count;
         events += entry->count;
-        bool followed = p->followers_len > 0;
+        bool followed = (p->feed.links_len | partitions->feed.links_len) > 0;
         if (followed || (partitions->shelf != NULL && partitions->shelf->used))
             publish(partitions, entry, at, written);
         partitions->published += followed;
@@ -86,56 +91,68 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
     }
     wal_commit(wal, idx);
     for (uint32_t i = 0; i < partitions->count; i++) {
-        if (partitions->list[i].tail_count > 0)
+        if (partitions->list[i].feed.count > 0)
             send_tail(partitions, partitions->bucket + i * partitions->bucket_count,
-                      &partitions->list[i]);
+                      &partitions->list[i].feed);
     }
+    if (partitions->feed.links_len > 0 && partitions->feed.from != partitions->reached)
+        send_order_tail(partitions, partitions->reached);
     return events;
 }
 
-void commit_follow(struct partition *p, uint32_t link)
+bool commit_is_end_unknown(const struct partitions *partitions)
 {
-    for (uint32_t i = 0; i < p->followers_len; i++) {
-        if (p->followers[i] == link)
-            return;
+    for (uint32_t i = 0; raft_is_damaged(partitions->raft) && i < partitions->count; i++) {
+        if (partitions->list[i].end_unknown)
+            return true;
     }
-    p->followers = realloc(p->followers, (p->followers_len + 1) * sizeof *p->followers);
-    ASSERT(p->followers != NULL);
-    p->followers[p->followers_len++] = link;
+    return false;
 }
 
-void commit_unfollow(struct partition *p, uint32_t link)
+uint64_t commit_follow(struct partitions *partitions, uint64_t partition, uint32_t link)
 {
-    for (uint32_t i = 0; i < p->followers_len; i++) {
-        if (p->followers[i] == link) {
-            p->followers[i] = p->followers[--p->followers_len];
-            return;
-        }
-    }
+    struct partition *p = commit_partition(partitions, partition);
+    struct feed *feed = p != NULL ? &p->feed : &partitions->feed;
+    feed_remove(feed, link);
+    feed->links = realloc(feed->links, (feed->links_len + 1) * sizeof *feed->links);
+    ASSERT(feed->links != NULL);
+    feed->links[feed->links_len++] = link;
+    feed->from = p != NULL ? p->watermark : partitions->reached;
+    return feed->from;
+}
+
+void commit_unfollow(struct partitions *partitions, uint64_t partition, uint32_t link)
+{
+    struct partition *p = commit_partition(partitions, partition);
+    if (p != NULL)
+        feed_remove(&p->feed, link);
+    else if (partition == FOLLOW_BUCKET)
+        feed_remove(&partitions->feed, link);
 }
 
 void commit_link_lost(struct partitions *partitions, uint32_t link)
 {
     for (uint32_t i = 0; i < partitions->count; i++)
-        commit_unfollow(&partitions->list[i], link);
+        feed_remove(&partitions->list[i].feed, link);
+    feed_remove(&partitions->feed, link);
 }
 
 void commit_release(struct partitions *partitions)
 {
-    for (uint32_t i = 0; i < partitions->count; i++) {
-        free(partitions->list[i].followers);
-        buf_release(&partitions->list[i].tail);
-    }
+    for (uint32_t i = 0; i < partitions->count; i++)
+        feed_release(&partitions->list[i].feed);
+    feed_release(&partitions->feed);
     buf_release(&partitions->scratch);
     buf_release(&partitions->entry);
     free(partitions->list);
 }
 
-/* Packs an entry's events for its partition's followers, and shows them. */
+/* Packs an entry's events for their followers, and shows them. */
 static void publish(struct partitions *partitions, const struct tail_entry *tail, struct lsn at,
                     struct span written)
 {
-    struct partition *p = commit_partition(partitions, tail->partition);
+    struct feed *own = &commit_partition(partitions, tail->partition)->feed;
+    struct feed *all = &partitions->feed;
     struct span bytes = entry_bytes(partitions, tail, at, written);
     if (bytes.ptr == NULL)
         return;
@@ -146,14 +163,18 @@ static void publish(struct partitions *partitions, const struct tail_entry *tail
     uint32_t position;
     if (partitions->shelf != NULL)
         show(partitions, &entry);
-    while (p->followers_len > 0 &&
+    while ((own->links_len | all->links_len) > 0 &&
            wal_entry_event(&entry, &at_event, &partitions->scratch, &event, &position) == ERR_OK) {
-        if (p->tail_count == 0)
-            p->tail_first = event.sequence;
-        commit_pack_event(&p->tail, &event, 0);
-        p->tail_count++;
-        if (p->tail.len >= TAIL_BYTES)
-            send_tail(partitions, tail->partition, p);
+        if (own->count == 0)
+            own->from = event.sequence;
+        if (own->links_len > 0)
+            feed_add(own, &event);
+        if (own->events.len >= TAIL_BYTES)
+            send_tail(partitions, tail->partition, own);
+        if (all->links_len > 0 && event.position != 0)
+            feed_add(all, &event);
+        if (all->events.len >= TAIL_BYTES)
+            send_order_tail(partitions, event.position);
     }
 }
 
@@ -204,20 +225,57 @@ static struct span read_entry(struct partitions *partitions, const struct tail_e
     return (struct span){0};
 }
 
-static void send_tail(struct partitions *partitions, uint32_t partition, struct partition *p)
+static void send_tail(struct partitions *partitions, uint32_t partition, struct feed *feed)
 {
-    if (p->tail_count == 0)
-        return;
-    for (uint32_t i = 0; i < p->followers_len; i++) {
-        struct buf *out = partitions->env->ops->outbox(partitions->env, p->followers[i]);
+    const struct msg msg = {.tag = TAG_tail,
+                            .u.tail = {.partition = partition,
+                                       .first = feed->from,
+                                       .count = feed->count,
+                                       .events = buf_span(&feed->events)}};
+    feed_send(feed, partitions->env, &msg);
+}
+
+static void send_order_tail(struct partitions *partitions, uint64_t reached)
+{
+    struct feed *feed = &partitions->feed;
+    const struct msg msg = {
+        .tag = TAG_order_tail,
+        .u.order_tail = {.after = feed->from, .reached = reached, .events = buf_span(&feed->events)}};
+    feed->from = reached;
+    feed_send(feed, partitions->env, &msg);
+}
+
+static void feed_add(struct feed *feed, const struct event_view *event)
+{
+    commit_pack_event(&feed->events, event, 0);
+    feed->count++;
+}
+
+static void feed_send(struct feed *feed, struct env *env, const struct msg *msg)
+{
+    for (uint32_t i = 0; i < feed->links_len; i++) {
+        struct buf *out = env->ops->outbox(env, feed->links[i]);
         if (out != NULL)
-            msg_pack_tail(out, &(struct msg_tail){.partition = partition,
-                                                  .first = p->tail_first,
-                                                  .count = p->tail_count,
-                                                  .events = buf_span(&p->tail)});
+            msg_pack(out, msg);
     }
-    buf_clear(&p->tail, 4 * TAIL_BYTES);
-    p->tail_count = 0;
+    buf_clear(&feed->events, 4 * TAIL_BYTES);
+    feed->count = 0;
+}
+
+static void feed_remove(struct feed *feed, uint32_t link)
+{
+    for (uint32_t i = 0; i < feed->links_len; i++) {
+        if (feed->links[i] == link) {
+            feed->links[i] = feed->links[--feed->links_len];
+            return;
+        }
+    }
+}
+
+static void feed_release(struct feed *feed)
+{
+    free(feed->links);
+    buf_release(&feed->events);
 }
 
 struct rec_stored_event commit_record(const struct event_view *event, uint64_t omit)

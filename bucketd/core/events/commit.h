@@ -1,17 +1,24 @@
 /* What is committed of each partition of a bucket. Only committed events can be read: those before
- * the partition's watermark. Links that follow a partition get its events as they are committed. */
+ * the partition's watermark. Links that follow a partition, or the whole bucket, get its events as
+ * they are committed. */
 #pragma once
 
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/raft/raft.h"
 #include "proto/shelf.h"
 
+/* The links that follow a partition or the bucket, and what is on its way to them. */
+struct feed {
+    uint32_t *links;
+    uint32_t links_len;
+    struct buf events; /* packed stored_event of this commit */
+    uint64_t count;
+    uint64_t from; /* a partition's: the first one's sequence; the bucket's: `reached` before it */
+};
+
 struct partition {
-    uint64_t watermark;  /* events committed: seq < watermark is readable */
-    uint32_t *followers; /* links */
-    uint32_t followers_len;
-    struct buf tail; /* packed stored_event of this commit, on their way to the followers */
-    uint64_t tail_first, tail_count;
+    uint64_t watermark; /* events committed: seq < watermark is readable */
+    struct feed feed;
     bool end_unknown; /* its newest events may be damaged: nobody can tell how many there were */
 };
 
@@ -27,6 +34,7 @@ struct partitions {
     uint64_t reached;          /* of the committed entries: see struct wal_stamps */
     uint64_t published;        /* entries whose events were sent to followers */
     struct shelf *shelf;       /* shows netd what is read; NULL: none */
+    struct feed feed;          /* of the whole bucket */
     struct buf scratch, entry; /* decompressed data; an entry that was read from the disk */
 };
 
@@ -38,8 +46,12 @@ void commit_open(struct partitions *partitions, bool damaged);
  * bytes at `at` that hold some of these entries. */
 uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at,
                       struct span written);
-void commit_follow(struct partition *p, uint32_t link);
-void commit_unfollow(struct partition *p, uint32_t link);
+/* Some partition's end is unknown. */
+bool commit_is_end_unknown(const struct partitions *partitions);
+/* partition: one of the bucket's, or FOLLOW_BUCKET. Returns follow_reply's watermark. */
+uint64_t commit_follow(struct partitions *partitions, uint64_t partition, uint32_t link);
+/* The partition may be any number. */
+void commit_unfollow(struct partitions *partitions, uint64_t partition, uint32_t link);
 void commit_link_lost(struct partitions *partitions, uint32_t link);
 void commit_release(struct partitions *partitions);
 

@@ -19,7 +19,8 @@ struct held_read {
 
 /* What a request asks of the replica that answers it. */
 struct demand {
-    uint64_t req_id, partition, need, mode;
+    uint64_t req_id, partition, mode;
+    uint64_t need; /* the partition's watermark; without one, the bucket's `reached` */
 };
 
 /* Of a request that is about all partitions. */
@@ -28,7 +29,8 @@ struct demand {
 enum verdict { VERDICT_ANSWER, VERDICT_WAIT, VERDICT_NOT_LEADER, VERDICT_NOT_READY };
 
 static bool admit(struct gate *gate, uint32_t link, const struct msg *msg);
-static bool admit_alone(struct gate *gate, uint32_t link, const struct demand *demand);
+static bool check_alone(struct gate *gate, uint32_t link, const struct demand *demand);
+static bool is_met(const struct gate *gate, const struct demand *demand);
 static struct demand demand_of(const struct msg *msg);
 static enum verdict judge(struct gate *gate, const struct demand *demand, uint64_t proof,
                           uint64_t now);
@@ -47,8 +49,12 @@ void gate_on_request(struct gate *gate, uint32_t link, const struct msg *msg)
 static bool admit(struct gate *gate, uint32_t link, const struct msg *msg)
 {
     struct demand demand = demand_of(msg);
-    if (raft_is_alone(gate->raft))
-        return admit_alone(gate, link, &demand);
+    if (raft_is_alone(gate->raft)) {
+        if (!check_alone(gate, link, &demand))
+            return false;
+        if (demand.partition != NO_PARTITION || is_met(gate, &demand))
+            return true;
+    }
     uint64_t now = gate->env->ops->now_ns(gate->env), proof = 0;
     if (demand.mode == READ_STRONG && raft_leads(gate->raft))
         proof = raft_prove(gate->raft);
@@ -66,10 +72,15 @@ static bool admit(struct gate *gate, uint32_t link, const struct msg *msg)
     return false;
 }
 
-/* A partition whose newest events are lost is still read by clients that haven't seen more of it.
- */
-static bool admit_alone(struct gate *gate, uint32_t link, const struct demand *demand)
+/* A partition or a bucket whose newest events are lost is still read by clients that haven't seen
+ * more of it. False: the request is failed. */
+static bool check_alone(struct gate *gate, uint32_t link, const struct demand *demand)
 {
+    if (demand->partition == NO_PARTITION && !is_met(gate, demand) && raft_is_damaged(gate->raft)) {
+        request_fail(gate->env, link, demand->req_id, ERR_READ,
+                     "bucket %u: its newest events are corrupt; see sierradb verify", gate->bucket);
+        return false;
+    }
     const struct partition *p = commit_partition(gate->partitions, demand->partition);
     if (p == NULL || !p->end_unknown ||
         (p->watermark >= demand->need && demand->mode != READ_STRONG))
@@ -80,13 +91,19 @@ static bool admit_alone(struct gate *gate, uint32_t link, const struct demand *d
     return false;
 }
 
+static bool is_met(const struct gate *gate, const struct demand *demand)
+{
+    const struct partition *p = commit_partition(gate->partitions, demand->partition);
+    return (p != NULL ? p->watermark : gate->partitions->reached) >= demand->need;
+}
+
 static struct demand demand_of(const struct msg *msg)
 {
     struct demand demand = {0};
 #define DEMAND(name)                                                                               \
     case TAG_##name:                                                                               \
-        demand = (struct demand){msg->u.name.req_id, msg->u.name.partition, msg->u.name.need,      \
-                                 msg->u.name.mode};                                                \
+        demand = (struct demand){msg->u.name.req_id, msg->u.name.partition, msg->u.name.mode,      \
+                                 msg->u.name.need};                                                \
         break
     switch ((int)msg->tag) {
         DEMAND(get_req);
@@ -97,6 +114,12 @@ static struct demand demand_of(const struct msg *msg)
     case TAG_follow_req:
         demand.req_id = msg->u.follow_req.req_id;
         demand.partition = msg->u.follow_req.partition;
+        demand.partition = demand.partition == FOLLOW_BUCKET ? NO_PARTITION : demand.partition;
+        break;
+    case TAG_scan_order_req:
+        demand.req_id = msg->u.scan_order_req.req_id;
+        demand.partition = NO_PARTITION;
+        demand.need = msg->u.scan_order_req.reach;
         break;
     case TAG_find_req:
         demand.req_id = msg->u.find_req.req_id;
@@ -125,7 +148,9 @@ static enum verdict judge(struct gate *gate, const struct demand *demand, uint64
     const struct partition *p = commit_partition(gate->partitions, demand->partition);
     if (p == NULL && demand->partition != NO_PARTITION)
         return VERDICT_ANSWER; /* with an error */
-    bool has = p == NULL || p->watermark >= demand->need;
+    bool has = is_met(gate, demand);
+    if (raft_is_alone(gate->raft))
+        return has ? VERDICT_ANSWER : VERDICT_WAIT;
     enum freshness freshness = raft_freshness(gate->raft, now);
     if (demand->mode == READ_STRONG) {
         if (!raft_leads(gate->raft))

@@ -1,18 +1,22 @@
-/* Reads: an event by its id, chunks of a partition or a stream in either direction, last versions
- * and sequences. A query sees only sequences below its watermark. It runs as far as the bytes at
- * hand go; where some must come from the disk it waits for them, and goes on from its position. */
+/* Reads: an event by its id, chunks of a partition, a stream or the whole bucket in either
+ * direction, last versions and sequences. A query sees only what its watermark covers. It runs as
+ * far as the bytes at hand go; where some must come from the disk it waits for them, and goes on
+ * from its position. */
 #include "bucketd/core/events/events.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/scan/ordered.h"
 #include "common/assert.h"
 
 #define KEPT_BYTES_MAX (1u << 20)
 
 static bool set_request(struct events *events, struct query *query, const struct msg *msg,
                         uint64_t *ret_count);
+static void see_committed(struct events *events, struct source *source);
+static bool is_gentle(const struct msg *msg);
 static void query_step(void *ctx);
 static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id);
 static void query_end(struct events *events, struct query *query);
@@ -68,20 +72,12 @@ void query_run(struct events *events, uint32_t link, const struct msg *msg,
         query_end(events, query);
         return;
     }
-    struct source *source = &query->reader.source;
-    const struct partition *p = commit_partition(&events->partitions, source->partition);
-    uint64_t committed = p->watermark;
-    if (PLANTED(events->config, PLANT_WATERMARK_INCLUSIVE))
-        committed = min_u64(committed + 1, wal_next_seq(events->wal, source->partition));
-    if (PLANTED(events->config, PLANT_HALF_VISIBLE))
-        committed -= committed > 0;
-    source->watermark = min_u64(source->watermark, committed);
-    source->end_unknown = p->end_unknown && source->watermark == p->watermark;
+    if (query->reader.source.kind != SOURCE_ORDER)
+        see_committed(events, &query->reader.source);
     query->stale = query_is_stale(events);
     query->reader.filter = query->filter;
     query->reader.skips_erased = receiver != NULL; /* consumer groups get none */
-    reader_begin(&events->scans, &query->reader, count, query->bytes,
-                 msg->tag == TAG_scan_partition_req && msg->u.scan_partition_req.gentle != 0);
+    reader_begin(&events->scans, &query->reader, count, query->bytes, is_gentle(msg));
     query_step(query);
 }
 
@@ -133,12 +129,42 @@ static bool set_request(struct events *events, struct query *query, const struct
                set_stream(events, query, req->stream, &req->partition_key) &&
                set_filter(events, query, req->filter);
     }
+    if (msg->tag == TAG_scan_order_req) {
+        const struct msg_scan_order_req *req = &msg->u.scan_order_req;
+        struct source *source = &query->reader.source;
+        query->kind = QUERY_SCAN;
+        query->omit = req->omit;
+        query->bytes = req->bytes;
+        *ret_count = req->count;
+        ordered_set_range(source, req->from, req->to, req->reverse, events->partitions.reached);
+        source->end_unknown = commit_is_end_unknown(&events->partitions);
+        return set_filter(events, query, req->filter);
+    }
     /* The last version is where a backward scan stands that has no room for an event. */
     const struct msg_version_req *req = &msg->u.version_req;
     query->kind = QUERY_VERSION;
     set_range(query, UINT64_MAX, 0, true, UINT64_MAX);
     return set_partition(events, query, req->partition) &&
            set_stream(events, query, req->stream, &req->partition_key);
+}
+
+/* Of a partition or a stream. */
+static void see_committed(struct events *events, struct source *source)
+{
+    const struct partition *p = commit_partition(&events->partitions, source->partition);
+    uint64_t committed = p->watermark;
+    if (PLANTED(events->config, PLANT_WATERMARK_INCLUSIVE))
+        committed = min_u64(committed + 1, wal_next_seq(events->wal, source->partition));
+    if (PLANTED(events->config, PLANT_HALF_VISIBLE))
+        committed -= committed > 0;
+    source->watermark = min_u64(source->watermark, committed);
+    source->end_unknown = p->end_unknown && source->watermark == p->watermark;
+}
+
+static bool is_gentle(const struct msg *msg)
+{
+    return (msg->tag == TAG_scan_partition_req && msg->u.scan_partition_req.gentle != 0) ||
+           (msg->tag == TAG_scan_order_req && msg->u.scan_order_req.gentle);
 }
 
 /* At first, and whenever the bytes that it waited for are there. */
@@ -164,17 +190,20 @@ static void query_step(void *ctx)
 static void fail_damaged(struct events *events, const struct query *query, enum err err)
 {
     const struct source *source = &query->reader.source;
-    char what[64] = "the event, if there is one,";
-    if (query->kind == QUERY_VERSION || source->at == UINT64_MAX)
-        snprintf(what, sizeof what, "the newest event");
-    else if (query->kind != QUERY_GET)
-        snprintf(what, sizeof what, "%s %lu",
+    char what[96];
+    if (source->kind == SOURCE_ORDER)
+        snprintf(what, sizeof what, "bucket %u: the event at or %s position %lu",
+                 events->config->bucket, source->reverse ? "before" : "after", source->at);
+    else if (query->kind == QUERY_VERSION || source->at == UINT64_MAX)
+        snprintf(what, sizeof what, "partition %u: the newest event", source->partition);
+    else if (query->kind == QUERY_GET)
+        snprintf(what, sizeof what, "partition %u: the event, if there is one,", source->partition);
+    else
+        snprintf(what, sizeof what, "partition %u: %s %lu", source->partition,
                  source->kind == SOURCE_STREAM ? "stream version" : "sequence", source->at);
-    request_fail(
-        events->env, query->link, query->req_id, ERR_READ,
-        "partition %u: %s is in a missing or corrupt part of the log (%s); sierradb verify "
-        "locates it",
-        source->partition, what, err_name(err));
+    request_fail(events->env, query->link, query->req_id, ERR_READ,
+                 "%s is in a missing or corrupt part of the log (%s); sierradb verify locates it",
+                 what, err_name(err));
 }
 
 void query_release(struct events *events)
@@ -187,6 +216,7 @@ void query_release(struct events *events)
             query_free(query);
         }
     }
+    ordered_release(&events->scans);
 }
 
 static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id)
@@ -361,7 +391,8 @@ static enum err run_scan(struct events *events, struct query *query)
     if (err == ERR_NOTFOUND && !reader->source.reverse && !source_is_over(&reader->source))
         show_on_shelf(events, query, reader->met_uncommitted ? &event : NULL);
     /* The events before the damage are answered; the next request from there gets the error. */
-    return err == ERR_CORRUPT && (query->found > 0 || reader->cost > 0) ? ERR_FULL : err;
+    const bool has_moved = reader->cost > 0 && reader->source.at != reader->began_at;
+    return err == ERR_CORRUPT && (query->found > 0 || has_moved) ? ERR_FULL : err;
 }
 
 /* The end of a stream that is read goes there event by event. Of a stream that is read backwards

@@ -6,6 +6,7 @@
 #include <sys/queue.h>
 
 #include "bucketd/core/events/sieve.h"
+#include "bucketd/core/scan/share.h"
 #include "common/assert.h"
 
 /* More wait only if somebody floods the bucket: they get ERR_BUSY. */
@@ -53,7 +54,6 @@ struct searches {
 static bool begin(struct events *events, struct search *search, const struct msg_find_req *req);
 static enum err step(struct searches *searches, struct search *search);
 static enum err use_names(struct searches *searches, struct search *search, bool *ret_used);
-static bool rebuilds(struct events *events, uint32_t part, enum err err);
 static void job_work(struct job *job, struct disk *disk);
 static void job_done(struct job *job);
 static void answer(struct searches *searches, struct search *search);
@@ -118,7 +118,7 @@ static bool begin(struct events *events, struct search *search, const struct msg
     do {
         window = (struct window){.part = events->segments->count - 1};
         err = window_close(events, &window, UINT64_MAX);
-    } while (rebuilds(events, window.part, err));
+    } while (share_rebuilds(&events->scans, window.part, err));
     if (err != ERR_OK)
         request_fail(events->env, search->link, req->req_id, ERR_READ,
                      "bucket %u: its newest events are corrupt; see sierradb verify",
@@ -143,7 +143,7 @@ uint64_t search_turn(struct events *events)
         pager_leave(events->scans.pager, err == ERR_AGAIN);
         if (err == ERR_BUSY)
             searches->rest_until_ns = now_ns + NS_PER_MS;
-        else if (err != ERR_OK && err != ERR_AGAIN && !rebuilds(events, searches->window.part, err))
+        else if (err != ERR_OK && err != ERR_AGAIN && !share_rebuilds(&events->scans, searches->window.part, err))
             fail_damaged(searches, search, err);
     }
     uint64_t next_ns = is_reading(searches) ? UINT64_MAX : max_u64(now_ns, searches->rest_until_ns);
@@ -253,14 +253,6 @@ static enum err use_names(struct searches *searches, struct search *search, bool
     *ret_used = !stretches_have(&wanted, window->top);
     return *ret_used ? window_close(events, window, stretches_next(&wanted, window->top, true))
                      : ERR_OK;
-}
-
-/* True: the part's index files were damaged, and its index is made anew. */
-static bool rebuilds(struct events *events, uint32_t part, enum err err)
-{
-    const struct index *index = events->segments->list[part].index;
-    return err == ERR_CORRUPT && (index == NULL || index_in_files(index)) &&
-           segments_rebuild(events->segments, part, &part) == ERR_OK;
 }
 
 static void job_work(struct job *job, struct disk *disk)

@@ -1,12 +1,7 @@
 /* The index of a segment lists positions by partition. A window takes its share of each list. */
 #include "bucketd/core/events/window.h"
 
-/* The committed events of one partition in one part, and the first at or behind an offset. */
-struct share {
-    struct index *index;
-    struct index_partition events;
-    uint32_t partition, at;
-};
+#include "bucketd/core/scan/share.h"
 
 static enum err find_last(struct events *events, uint32_t part, uint64_t offset,
                           struct place *ret_place);
@@ -15,11 +10,7 @@ static enum err find_share(struct events *events, uint32_t part, uint32_t slot, 
 
 enum err window_open(struct events *events, struct window *window, struct place place)
 {
-    struct source source = {.kind = SOURCE_PARTITION,
-                            .partition = place.partition,
-                            .at = place.need - 1,
-                            .end = place.need - 1,
-                            .watermark = place.need};
+    struct source source = source_of_sequence(place.partition, place.need - 1);
     enum err err = source_seek(&events->scans, &source, 1);
     window->top = source.cursor.positions[0];
     window->part = source.cursor.valid ? source.cursor.i : events->segments->count - 1;
@@ -48,7 +39,7 @@ enum err window_fill(struct events *events, struct window *window, uint64_t offs
         enum err err = find_share(events, window->part, slot, offset, &share);
         for (; err == ERR_OK && share.at < share.events.count; share.at++) {
             uint32_t position;
-            err = index_partition_position(share.index, &share.events, share.at, &position);
+            err = share_offset(&share, share.at, &position);
             if (err != ERR_OK || position > window->top)
                 break;
             memcpy(buf_extend(&window->positions, sizeof position), &position, sizeof position);
@@ -80,7 +71,7 @@ static enum err find_last(struct events *events, uint32_t part, uint64_t offset,
         uint32_t position = 0;
         enum err err = find_share(events, part, slot, offset, &share);
         if (err == ERR_OK && share.at > 0)
-            err = index_partition_position(share.index, &share.events, share.at - 1, &position);
+            err = share_offset(&share, share.at - 1, &position);
         if (err != ERR_OK)
             return err;
         if (position > last) {
@@ -91,30 +82,18 @@ static enum err find_last(struct events *events, uint32_t part, uint64_t offset,
     return ERR_OK;
 }
 
+/* Only its committed events. */
 static enum err find_share(struct events *events, uint32_t part, uint32_t slot, uint64_t offset,
                            struct share *ret_share)
 {
-    const struct partitions *partitions = &events->partitions;
-    struct share share = {.partition = slot * partitions->bucket_count + partitions->bucket};
-    enum err err = segments_index(events->segments, part, &share.index);
-    if (err == ERR_OK)
-        err = index_find_partition(share.index, share.partition, &share.events);
-    if (err != ERR_OK && err != ERR_NOTFOUND)
+    struct share share;
+    const enum err err = share_find(&events->scans, part, slot, offset, &share);
+    if (err != ERR_OK)
         return err;
-    const uint64_t watermark = partitions->list[slot].watermark;
+    const uint64_t watermark = events->partitions.list[slot].watermark;
     const uint64_t committed = watermark - min_u64(watermark, share.events.first_seq);
-    share.events.count = err == ERR_OK ? (uint32_t)min_u64(share.events.count, committed) : 0;
-    for (uint32_t behind = share.events.count; share.at < behind;) {
-        uint32_t middle = share.at + (behind - share.at) / 2;
-        uint32_t position;
-        err = index_partition_position(share.index, &share.events, middle, &position);
-        if (err != ERR_OK)
-            return err;
-        if (position < offset)
-            share.at = middle + 1;
-        else
-            behind = middle;
-    }
+    share.events.count = (uint32_t)min_u64(share.events.count, committed);
+    share.at = (uint32_t)min_u64(share.at, share.events.count);
     *ret_share = share;
     return ERR_OK;
 }

@@ -258,6 +258,7 @@ void segments_replace(struct segments *segments, uint64_t number, struct index *
             index_free(part->index);
     }
     segments_forget_files(segments, number);
+    segments->moves++;
     ASSERT(behind < segments->count); /* the open one isn't replaced */
     segments->list[first] = (struct segment){
         .number = number,
@@ -408,6 +409,7 @@ static enum err build_index(struct segments *segments, uint32_t i, bool despite_
     if (!whole && i + rebuild.count < segments->count)
         segments->list[i + rebuild.count].hole_before = true;
     segments->holed |= !whole;
+    segments->moves++;
     free(rebuild.parts);
     return ERR_OK;
 }

@@ -26,6 +26,7 @@ struct segment {
     bool unnamed;        /* its names file was asked for, and isn't made yet, or can't be */
     uint32_t begun;      /* streams that begin in it, where its index is in files */
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
+    uint64_t begins_at;  /* its checkpoint's `reached` + 1; 0: that wasn't read yet */
 };
 
 struct seal_job;
@@ -67,6 +68,7 @@ struct segments {
     uint32_t count, cap;
     uint32_t sealing;      /* how many are being written */
     uint64_t sealed;       /* counts the indexes that went from memory into files */
+    uint64_t moves;        /* counts replaced parts: their numbers and offsets are void then */
     uint64_t index_bytes;  /* memory of the indexes in files, and of the summaries */
     uint64_t first_offset; /* of the first entry that recovery delivered, and of the last */
     uint64_t last_offset;
@@ -179,6 +181,12 @@ enum err segments_find_version(struct segments *segments, uint32_t partition, st
  * ERR_AGAIN. */
 enum err segments_below_sequence(struct segments *segments, uint32_t partition, uint64_t sequence,
                                  uint32_t *ret_below) MUST_CHECK;
+/* The partition's next sequence when the segment began, likewise unchecked. */
+enum err segments_start(struct segments *segments, uint64_t segment, uint32_t partition,
+                        uint64_t *ret_next_seq) MUST_CHECK;
+/* The part that has the first event at or above a stored position, likewise unchecked. ERR_AGAIN. */
+enum err segments_guess_position(struct segments *segments, uint64_t position,
+                                 uint32_t *ret_i) MUST_CHECK;
 /* The next candidate for an event id, newest part first; begin with `left` = all parts, else 0.
  * Errors as above, when all whole parts have been searched. */
 struct event_search {

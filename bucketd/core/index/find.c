@@ -15,8 +15,6 @@ static enum err search_stream(struct segments *segments, uint32_t partition, str
                               uint32_t *left, struct index_stream *ret_stream, bool *holed,
                               bool *waits);
 static uint32_t pick_part(const struct version_range *range, uint64_t version, unsigned step);
-static enum err segment_start(struct segments *segments, uint64_t segment, uint32_t partition,
-                              uint64_t *ret_next_seq);
 static enum err next_part(struct segments *segments, enum err err, uint32_t *left, bool *holed,
                           bool *waits);
 
@@ -127,7 +125,7 @@ enum err segments_below_sequence(struct segments *segments, uint32_t partition, 
     while (below - from > 1) {
         uint32_t middle = from + (below - from) / 2;
         uint64_t next_seq;
-        enum err err = segment_start(segments, segments->list[middle].number, partition, &next_seq);
+        enum err err = segments_start(segments, segments->list[middle].number, partition, &next_seq);
         if (err == ERR_AGAIN)
             return err;
         if (err != ERR_OK) {
@@ -143,8 +141,8 @@ enum err segments_below_sequence(struct segments *segments, uint32_t partition, 
     return ERR_OK;
 }
 
-static enum err segment_start(struct segments *segments, uint64_t segment, uint32_t partition,
-                              uint64_t *ret_next_seq)
+enum err segments_start(struct segments *segments, uint64_t segment, uint32_t partition,
+                        uint64_t *ret_next_seq)
 {
     if (segment == wal_segment(segments->config.wal)) {
         *ret_next_seq = wal_checkpoint_seq(segments->config.wal, partition);
@@ -166,6 +164,33 @@ static enum err segment_start(struct segments *segments, uint64_t segment, uint3
             .segment = segment, .next_seq = *ret_next_seq, .partition = partition, .known = true};
     }
     *ret_next_seq = start->next_seq;
+    return ERR_OK;
+}
+
+enum err segments_guess_position(struct segments *segments, uint64_t position, uint32_t *ret_i)
+{
+    uint32_t from = 0, below = segments->count;
+    if (position > wal_checkpoint_reached(segments->config.wal))
+        from = below - 1;
+    else
+        below -= below > 1;
+    while (below - from > 1) {
+        const uint32_t middle = from + (below - from) / 2;
+        struct segment *segment = &segments->list[middle];
+        if (segment->begins_at == 0) {
+            uint64_t reached;
+            enum err err = wal_peek_reached(&segments->config.pager->disk, segment->number, &reached);
+            if (err == ERR_AGAIN)
+                return err;
+            segment->begins_at = err == ERR_OK ? min_u64(reached, POSITION_MAX) + 1 : UINT64_MAX;
+            pager_progress(segments->config.pager);
+        }
+        if (segment->begins_at <= position)
+            from = middle;
+        else
+            below = middle;
+    }
+    *ret_i = from;
     return ERR_OK;
 }
 

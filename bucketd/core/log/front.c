@@ -226,24 +226,40 @@ enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
     return err;
 }
 
-enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
-                           uint32_t bucket_count, uint64_t *ret_next_seq)
+/* Bytes of the checkpoint's first copy. */
+static enum err peek_checkpoint(struct disk *disk, uint64_t segment, uint64_t offset, void *to,
+                                size_t len)
 {
     char path[48];
     struct file *file;
-    struct partition_state state = {0};
-    size_t len = 0;
+    size_t got = 0;
     wal_data_path(segment, false, path);
     enum err err = disk->ops->open(disk, path, OPEN_READ, &file);
     if (err != ERR_OK)
         return err;
-    uint64_t offset = FORMAT_BLOCK + sizeof(struct checkpoint) +
-                      partition / bucket_count * (uint64_t)sizeof state;
-    err = disk->ops->pread(disk, file, offset, &state, sizeof state, &len);
+    err = disk->ops->pread(disk, file, FORMAT_BLOCK + offset, to, len, &got);
     disk->ops->close(disk, file);
-    if (err == ERR_OK && (len < sizeof state || state.partition != partition))
+    return err == ERR_OK && got < len ? ERR_CORRUPT : err;
+}
+
+enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
+                           uint32_t bucket_count, uint64_t *ret_next_seq)
+{
+    struct partition_state state = {0};
+    uint64_t offset = sizeof(struct checkpoint) + partition / bucket_count * (uint64_t)sizeof state;
+    enum err err = peek_checkpoint(disk, segment, offset, &state, sizeof state);
+    if (err == ERR_OK && state.partition != partition)
         return ERR_CORRUPT;
     *ret_next_seq = state.next_seq;
+    return err;
+}
+
+enum err wal_peek_reached(struct disk *disk, uint64_t segment, uint64_t *ret_reached)
+{
+    struct checkpoint checkpoint;
+    enum err err = peek_checkpoint(disk, segment, 0, &checkpoint, sizeof checkpoint);
+    if (err == ERR_OK)
+        *ret_reached = wal_checkpoint_stamps(&checkpoint).reached;
     return err;
 }
 

@@ -79,15 +79,15 @@ void pager_leave(struct pager *pager, bool waits);
 static inline void pager_progress(struct pager *pager)
 {
     if (pager->attempt != NULL)
-        pager->attempt->rounds = 0;
+        pager->attempt->rounds = pager->attempt->found = 0;
 }
 /* For work that repeats all its lookups in each attempt: so many of them have ended without a miss.
- * More than ever before is progress. */
+ * More than in any attempt since the last pager_progress is progress, too. */
 static inline void pager_found(struct pager *pager, uint32_t count)
 {
     if (count > pager->attempt->found) {
         pager->attempt->found = count;
-        pager_progress(pager);
+        pager->attempt->rounds = 0;
     }
 }
 /* Further misses of this attempt wouldn't be read: it is time to stop looking for them. */

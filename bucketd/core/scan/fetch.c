@@ -14,8 +14,7 @@
  * then the bytes between them are likely to be read soon, as the events of other partitions. */
 #define DENSE_GAP_BYTES  4096u
 #define DENSE_GAP_EVENTS 16u
-/* A run of neighbours is read up to the first size, and as whole blocks from the second one on. */
-#define RUN_BYTES_MAX        (256u << 10)
+/* A run of neighbours is read as whole blocks from this size on. */
 #define SEQUENTIAL_BYTES_MIN (32u << 10)
 /* Events that are read in one round trip, at most. */
 #define AHEAD_MAX 64u
@@ -71,6 +70,15 @@ enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_
     return err;
 }
 
+enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_address place,
+                     uint64_t count, struct event_view *ret_event)
+{
+    fetcher_restart(fetcher);
+    fetcher->source = NULL;
+    fetcher->count = count;
+    return fetch_event(scans, fetcher, place, ret_event);
+}
+
 void fetch_expect(struct scans *scans, struct fetcher *fetcher)
 {
     const struct source_cursor *cursor = &fetcher->source->cursor;
@@ -90,6 +98,8 @@ void fetch_expect(struct scans *scans, struct fetcher *fetcher)
 
 void fetch_ahead(struct scans *scans, const struct fetcher *fetcher)
 {
+    if (fetcher->source->kind == SOURCE_ORDER) /* its next events are neighbours */
+        return;
     struct source ahead = *fetcher->source;
     char path[48];
     struct page_request request = {.path = path, .sequential = fetcher->sequential};
@@ -102,7 +112,7 @@ void fetch_ahead(struct scans *scans, const struct fetcher *fetcher)
         const struct event_address place = source_place(scans, &ahead);
         request.len = WAL_RECORD_BEGIN;
         if (find_place(scans, place.segment, place.position).block.ptr == NULL &&
-            plan_read(scans, &ahead, left, place, &request)) {
+            plan_read(scans, &ahead, fetcher->no_runs ? 0 : left, place, &request)) {
             wal_data_path(place.segment, false, path);
             pager_prefetch(scans->pager, &request);
         }
@@ -277,7 +287,7 @@ static enum err read_window(struct scans *scans, struct fetcher *fetcher,
     char path[48];
     struct page_request request = {.path = path, .len = len};
     struct page_view *window = &fetcher->window;
-    if (!plan_read(scans, fetcher->source, fetcher->count, place, &request))
+    if (!plan_read(scans, fetcher->source, fetcher->no_runs ? 0 : fetcher->count, place, &request))
         return ERR_CORRUPT;
     wal_data_path(place.segment, false, path);
     fetcher->segment = place.segment;
@@ -294,20 +304,27 @@ static enum err read_window(struct scans *scans, struct fetcher *fetcher,
     return ERR_OK;
 }
 
-/* Completes a request for request->len bytes of the event. False: they aren't in the file. */
+/* Completes a request for request->len bytes of the event. count 0: nothing is read with it. False:
+ * they aren't in the file. */
 static bool plan_read(struct scans *scans, const struct source *source, uint64_t count,
                       struct event_address place, struct page_request *request)
 {
     const uint32_t guess =
         (uint32_t)max_u64(GUESS_BYTES_MIN, scans->event_bytes + scans->event_bytes / 8);
-    uint64_t last = place.position;
-    if (source == NULL) {
-        last += min_u64((count - 1) * guess, RUN_BYTES_MAX);
+    uint64_t last;
+    if (count == 0) {
+        last = place.position;
+    } else if (source == NULL) {
+        last = place.position + min_u64((count - 1) * guess, FETCH_RUN_BYTES_MAX);
+    } else if (source->kind == SOURCE_ORDER) {
+        const uint64_t run = min_u64(min_u64(count, UINT32_MAX) * guess, FETCH_RUN_BYTES_MAX);
+        last = source->reverse ? place.position - min_u64(place.position, run) : place.position + run;
     } else {
         /* Who reads a part of a partition is likely to come back for the next one. */
         last = source_dense_end(
             scans, source, source->kind == SOURCE_PARTITION ? UINT64_MAX : count,
-            (uint32_t)max_u64(DENSE_GAP_BYTES, (uint64_t)DENSE_GAP_EVENTS * guess), RUN_BYTES_MAX);
+            (uint32_t)max_u64(DENSE_GAP_BYTES, (uint64_t)DENSE_GAP_EVENTS * guess),
+            FETCH_RUN_BYTES_MAX);
     }
     request->offset = place.position;
     request->from = min_u64(place.position, last);

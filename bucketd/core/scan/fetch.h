@@ -8,6 +8,9 @@
 
 #include "bucketd/core/scan/source.h"
 
+/* A run of neighbours is read up to this size. */
+#define FETCH_RUN_BYTES_MAX (256u << 10)
+
 /* A place in the log, and what the cache knows of its block. */
 struct cached_place {
     uint64_t segment, offset; /* of the event that was looked for */
@@ -21,6 +24,7 @@ struct fetcher {
      * the source; without one, those that follow in the log. */
     const struct source *source;
     uint64_t count;
+    bool no_runs; /* what is read ahead would be lost before it is used */
 
     uint64_t segment;        /* of the window */
     struct page_view window; /* what the last read has brought */
@@ -48,6 +52,9 @@ static inline void fetcher_restart(struct fetcher *fetcher)
  * ERR_CORRUPT: the bytes are damaged. The view lives until the next fetch. */
 enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                      struct event_view *ret_event) MUST_CHECK;
+/* The same without a source. count: so many may be wanted from it on, as they stand in the log. */
+enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_address place,
+                     uint64_t count, struct event_view *ret_event) MUST_CHECK;
 /* After a source_seek: those of its positions that are in the cache begin to come from memory all
  * together. */
 void fetch_expect(struct scans *scans, struct fetcher *fetcher);

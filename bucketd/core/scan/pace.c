@@ -48,7 +48,6 @@ void pace_begin(struct scans *scans, struct reader *reader, bool gentle)
 
     const uint64_t usual = min_u64(reader->cost_max, (uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX);
     const uint64_t keeping_up = min_u64(pace->arrivals * ARRIVAL_COST, COST_MAX);
-    reader->began_at = reader->source.at;
     reader->cost_max = max_u64(reader->cost_max, keeping_up);
     reader->rests_at = now_ns < pace->busy_until_ns
                            ? max_u64(usual / BUSY_COST_SHARE + 1, keeping_up)
@@ -60,8 +59,9 @@ bool pace_rests(struct scans *scans, struct reader *reader)
     if (reader->yielded > 0 || reader->cost < reader->rests_at)
         return false;
     const struct source *source = &reader->source;
-    const uint64_t passed =
+    const uint64_t numbers =
         source->reverse ? reader->began_at - source->at : source->at - reader->began_at;
+    const uint64_t passed = source->kind == SOURCE_ORDER ? source->passed : numbers;
     const uint64_t rest_ns = min_u64(passed, REST_NS_MAX / REST_NS_PER_EVENT) * REST_NS_PER_EVENT;
     reader->rests_at = UINT64_MAX;
     reader->count = 0;

@@ -2,21 +2,23 @@
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/scan/ordered.h"
 #include "bucketd/core/scan/pace.h"
 
 static enum err advance(struct scans *scans, struct reader *reader);
+static enum err seek(struct scans *scans, struct reader *reader);
+static enum err skip_to_names(struct scans *scans, struct reader *reader);
 static enum err read_at_hand(struct scans *scans, struct reader *reader,
                              struct event_view *ret_event);
 static bool is_wanted(struct reader *reader, const struct event_view *event);
 static void add_cost(struct reader *reader, uint64_t cost);
-static enum err read_alone(struct scans *scans, struct reader *reader, struct event_address place,
-                           uint64_t count, struct event_view *ret_event);
 
 void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, uint64_t bytes,
                   bool gentle)
 {
     reader->source.wrapped = reader->met_uncommitted = false;
     reader->count = count;
+    reader->began_at = reader->source.at;
     reader->yielded = reader->skipped = reader->cost = 0;
     reader->cost_max = min_u64(bytes, UINT64_MAX / FILTER_COST_MAX) * FILTER_COST_MAX;
     if (reader->filter != NULL)
@@ -35,10 +37,14 @@ void reader_enter(struct scans *scans, struct reader *reader)
     source_restart(&reader->source);
     fetcher_restart(&reader->fetcher);
     reader->fetcher.source = &reader->source;
+    reader->fetcher.no_runs = false;
+    scans->lookups = 0;
 }
 
 void reader_leave(struct scans *scans, struct reader *reader, enum err err)
 {
+    if (reader->source.kind == SOURCE_ORDER)
+        ordered_leave(scans, &reader->source);
     pager_leave(scans->pager, err == ERR_AGAIN && !reader->resting);
 }
 
@@ -49,9 +55,12 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
         enum err err = advance(scans, reader);
         if (err == ERR_OK)
             err = read_at_hand(scans, reader, ret_event);
+        if (err == ERR_CHANGED)
+            continue;
         if (err != ERR_OK)
             return err;
-        const bool committed = ret_event->sequence < source->watermark;
+        const bool committed =
+            source->kind == SOURCE_ORDER || ret_event->sequence < source->watermark;
         if (!committed && !source->reverse) {
             reader->met_uncommitted = true;
             return ERR_NOTFOUND;
@@ -77,12 +86,11 @@ static enum err advance(struct scans *scans, struct reader *reader)
         if (source_is_over(source) || (source->watermark == 0 && !source->end_unknown))
             return ERR_NOTFOUND;
         reader->fetcher.count = filter != NULL ? UINT64_MAX : max_u64(reader->count, 1);
-        if (source_must_seek(source)) {
-            const enum err err = source_seek(scans, source, reader->fetcher.count);
-            if (err != ERR_OK)
-                return err;
-            fetch_expect(scans, &reader->fetcher);
-        }
+        enum err err = source_must_seek(source) ? seek(scans, reader) : ERR_OK;
+        if (err != ERR_OK)
+            return err;
+        if (reader->count == 0 && source->kind == SOURCE_ORDER)
+            return ERR_OK; /* only the event tells where the next chunk begins */
         /* Where all that the index has is committed, there is no need to look at the event. */
         if (reader->count == 0 &&
             (source->kind == SOURCE_PARTITION ||
@@ -92,25 +100,50 @@ static enum err advance(struct scans *scans, struct reader *reader)
             return ERR_OK;
         if (pace_rests(scans, reader))
             return ERR_AGAIN;
-        const enum err err =
-            source_skip_to_names(scans, source, filter_names(filter), filter->name_count);
+        err = skip_to_names(scans, reader);
         if (err != ERR_OK)
             return err == ERR_NOTFOUND ? ERR_OK : err;
-        add_cost(reader, FILTER_COST_PASS);
     }
 }
 
-/* ERR_CORRUPT also where the index has led to another event. */
+static enum err seek(struct scans *scans, struct reader *reader)
+{
+    if (reader->source.kind == SOURCE_ORDER)
+        return ordered_seek(scans, &reader->fetcher, &reader->source);
+    const enum err err = source_seek(scans, &reader->source, reader->fetcher.count);
+    if (err == ERR_OK)
+        fetch_expect(scans, &reader->fetcher);
+    return err;
+}
+
+/* Partitions that skip one by one share the cost, so that each gets its turn within a chunk. */
+static enum err skip_to_names(struct scans *scans, struct reader *reader)
+{
+    struct source *source = &reader->source;
+    const struct span *names = filter_names(reader->filter);
+    const uint32_t count = reader->filter->name_count;
+    uint32_t ways = 1;
+    const enum err err = source->kind == SOURCE_ORDER
+                             ? ordered_skip_to_names(scans, source, names, count, &ways)
+                             : source_skip_to_names(scans, source, names, count);
+    if (err == ERR_OK)
+        add_cost(reader, max_u64(FILTER_COST_PASS / ways, FILTER_COST_EVENT));
+    return err;
+}
+
+/* ERR_CORRUPT also where the index has led to another event; the errors of ordered_arrive. */
 static enum err read_at_hand(struct scans *scans, struct reader *reader,
                              struct event_view *ret_event)
 {
-    const struct source *source = &reader->source;
+    struct source *source = &reader->source;
     const enum err err =
         fetch_event(scans, &reader->fetcher, source_place(scans, source), ret_event);
     if (err == ERR_AGAIN)
         fetch_ahead(scans, &reader->fetcher);
     if (err != ERR_OK)
         return err;
+    if (source->kind == SOURCE_ORDER)
+        return ordered_arrive(scans, source, ret_event);
     const bool is_it =
         source->kind == SOURCE_PARTITION
             ? ret_event->sequence == source->at
@@ -161,7 +194,7 @@ enum err reader_find(struct scans *scans, struct reader *reader, const struct uu
     enum err err;
     while ((err = segments_find_event(scans->segments, event_id, &search, &place.segment,
                                       &place.position)) == ERR_OK) {
-        err = read_alone(scans, reader, place, count, ret_event);
+        err = fetch_alone(scans, &reader->fetcher, place, count, ret_event);
         if (err != ERR_OK || uuid_equal(&ret_event->event_id, event_id))
             return err;
     }
@@ -190,14 +223,5 @@ enum err reader_read_last(struct scans *scans, struct reader *reader, uint64_t s
     }
     if (err != ERR_OK)
         return err;
-    return last.position > 0 ? read_alone(scans, reader, last, 1, ret_event) : ERR_NOTFOUND;
-}
-
-static enum err read_alone(struct scans *scans, struct reader *reader, struct event_address place,
-                           uint64_t count, struct event_view *ret_event)
-{
-    fetcher_restart(&reader->fetcher);
-    reader->fetcher.source = NULL;
-    reader->fetcher.count = count;
-    return fetch_event(scans, &reader->fetcher, place, ret_event);
+    return last.position > 0 ? fetch_alone(scans, &reader->fetcher, last, 1, ret_event) : ERR_NOTFOUND;
 }

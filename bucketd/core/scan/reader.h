@@ -22,12 +22,12 @@ struct reader {
     uint64_t count; /* of the events that it may still yield; its owner may lower that */
 
     uint64_t yielded, skipped; /* events that were returned, and that weren't wanted */
+    uint64_t began_at;         /* the source's first number */
     bool met_uncommitted;      /* it has ended at an event behind the watermark */
     uint64_t cost, cost_max;   /* of filtering; beyond the maximum it yields no more */
 
     /* pace.c */
     uint64_t rests_at; /* the cost at which it rests if it has found nothing; UINT64_MAX: never */
-    uint64_t began_at; /* the source's first number */
     bool resting;
     uint64_t rest_until_ns, rest_until_stored; /* whichever comes first */
     TAILQ_ENTRY(reader) in_rest;

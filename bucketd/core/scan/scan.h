@@ -1,10 +1,11 @@
 /* Reading a bucket's events in some order.
  *
- *   source.c  yields where the events of a partition or a stream are, by the indexes
- *   fetch.c   finds the bytes of one event: in the log's tail, the block cache, or a file
- *   reader.c  turns a source into events: it filters them, and waits for the disk
- *   pace.c    readers that find nothing rest while appends arrive
- *   cache.c   the block cache
+ *   source.c   yields where the events of a partition or a stream are, by the indexes
+ *   ordered.c  the same for all events by their positions, with old.c, seek.c and share.c
+ *   fetch.c    finds the bytes of one event: in the log's tail, the block cache, or a file
+ *   reader.c   turns a source into events: it filters them, and waits for the disk
+ *   pace.c     readers that find nothing rest while appends arrive
+ *   cache.c    the block cache
  *
  * This header has what all readers of a bucket share. */
 #pragma once
@@ -22,6 +23,14 @@ struct pace {
     uint64_t busy_until_ns;
 };
 
+/* Where events with known positions are, for seek.c. */
+struct landmarks {
+    struct buf list; /* ascending */
+    uint64_t moves;  /* of the segments: it is void when they have moved again */
+    uint64_t clock;  /* counts those that were kept */
+    uint32_t hand;   /* where the last one was dropped */
+};
+
 /* The first group is set once. */
 struct scans {
     struct env *env;
@@ -30,6 +39,7 @@ struct scans {
     const struct deletions *deletions;
     struct pager *pager;
     struct cache *cache;
+    uint64_t cache_bytes;
     struct format_salt salt; /* of the bucket */
     bool has_replicas;       /* others may have what is damaged here */
     void *ctx;
@@ -38,7 +48,23 @@ struct scans {
     uint32_t layout;      /* counts segments that were replaced */
     uint32_t event_bytes; /* about the largest of the events that were read from files lately */
     struct pace pace;
+    struct landmarks landmarks;
+    struct ordered *ordered; /* NULL: nobody has read by positions yet */
+    uint32_t lookups;        /* in the step at hand, since its last progress */
 };
+
+/* The step has got something done that the next one needn't repeat. */
+static inline void scans_note_progress(struct scans *scans)
+{
+    scans->lookups = 0;
+    pager_progress(scans->pager);
+}
+
+/* It has got something done that the next one repeats, but from memory. */
+static inline void scans_count_lookup(struct scans *scans)
+{
+    pager_found(scans->pager, ++scans->lookups);
+}
 
 struct event_address {
     uint64_t segment;

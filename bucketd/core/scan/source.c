@@ -307,8 +307,8 @@ uint32_t source_dense_end(struct scans *scans, const struct source *source, uint
 
 /* --- with names of events --- */
 
-enum err source_skip_to_names(struct scans *scans, struct source *source, const struct span *names,
-                              uint32_t name_count)
+enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
+                           uint32_t name_count, uint64_t *ret_limit)
 {
     struct source_cursor *cursor = &source->cursor;
     const struct event_address place = source_place(scans, source);
@@ -322,14 +322,24 @@ enum err source_skip_to_names(struct scans *scans, struct source *source, const 
     }
     if (stretches_have(&cursor->stretches, place.position))
         return ERR_NOTFOUND;
+    *ret_limit = stretches_next(&cursor->stretches, place.position, source->reverse);
+    return ERR_OK;
+}
+
+enum err source_skip_to_names(struct scans *scans, struct source *source, const struct span *names,
+                              uint32_t name_count)
+{
+    struct source_cursor *cursor = &source->cursor;
     struct index *index;
+    uint64_t limit;
     uint32_t i = 0;
-    enum err err = segments_index(scans->segments, cursor->i, &index);
+    enum err err = source_find_names(scans, source, names, name_count, &limit);
+    if (err == ERR_OK)
+        err = segments_index(scans->segments, cursor->i, &index);
     if (err == ERR_OK)
         err = is_committed(index, source) ? ERR_OK : ERR_NOTFOUND;
     if (err == ERR_OK)
-        err = find_behind(index, source,
-                          stretches_next(&cursor->stretches, place.position, source->reverse), &i);
+        err = find_behind(index, source, limit, &i);
     if (err != ERR_OK)
         return err == ERR_AGAIN ? err : ERR_NOTFOUND;
     uint64_t at = first_of(source) + i;

@@ -1,5 +1,6 @@
 /* A source yields where events are, in the order of their numbers: the sequences of a partition or
- * the versions of a stream. It looks only at indexes.
+ * the versions of a stream. It looks only at indexes. The third kind, whose numbers are the
+ * positions of common/position.h, has its functions in ordered.h.
  *
  * Errors: ERR_AGAIN of the pager; ERR_CORRUPT where the event may lie in a damaged part of the log.
  * A damaged index is rebuilt on the way. */
@@ -7,7 +8,7 @@
 
 #include "bucketd/core/scan/scan.h"
 
-enum source_kind { SOURCE_PARTITION, SOURCE_STREAM };
+enum source_kind { SOURCE_PARTITION, SOURCE_STREAM, SOURCE_ORDER };
 
 #define FIRST_UNKNOWN UINT64_MAX
 /* Positions that are looked up together. */
@@ -36,6 +37,24 @@ struct source_cursor {
     struct stream_part later[SOURCE_PARTS_MAX];
 };
 
+/* An event whose position and place are known. */
+struct landmark {
+    uint64_t position; /* 0: there is no such event. POSITION_OLD_FIRST: it stores none */
+    uint32_t part, offset;
+};
+
+static inline struct landmark landmark_of(const struct event_view *event, uint32_t part,
+                                          uint32_t offset)
+{
+    return (struct landmark){max_u64(event->position, POSITION_OLD_FIRST), part, offset};
+}
+
+/* The closest events that are known around a position. */
+struct bracket {
+    struct landmark below, above; /* above: or at it */
+    uint64_t moves;               /* of the segments: both are void when they have moved again */
+};
+
 struct source {
     enum source_kind kind;
     uint32_t partition;
@@ -44,12 +63,25 @@ struct source {
     bool reverse;
     uint64_t at, end;   /* the number of the event at hand, and of the last one that is wanted */
     bool wrapped;       /* `at` was the last number that there is, and is done */
-    uint64_t watermark; /* a partition ends before this sequence */
+    uint64_t watermark; /* a partition ends before this sequence; the order ends at it */
     bool end_unknown;   /* events behind the watermark may be lost in damage */
     /* The versions below it are trimmed, and are skipped. FIRST_UNKNOWN: it is looked up once. */
     uint64_t first;
     struct source_cursor cursor;
+    /* SOURCE_ORDER: */
+    struct bracket bracket; /* it outlasts a restart */
+    uint64_t passed;        /* about so many events, read or skipped */
 };
+
+/* Of one event, which is stored. */
+static inline struct source source_of_sequence(uint32_t partition, uint64_t sequence)
+{
+    return (struct source){.kind = SOURCE_PARTITION,
+                           .partition = partition,
+                           .at = sequence,
+                           .end = sequence,
+                           .watermark = sequence + 1};
+}
 
 /* Forgets what it knows of the indexes, which may have changed. Also before its first use. */
 static inline void source_restart(struct source *source)
@@ -94,6 +126,10 @@ static inline void source_next(struct source *source)
         source->at += source->reverse ? UINT64_MAX : 1;
 }
 
+/* The segment tells that the event at hand has none of these names, nor have those up to the offset
+ * *ret_limit, as of stretches_next. ERR_NOTFOUND: it may have one. For all kinds. */
+enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
+                           uint32_t name_count, uint64_t *ret_limit) MUST_CHECK;
 /* Skips events whose segment tells that they have none of these names, up to the range's end.
  * ERR_NOTFOUND: the event at hand may have such a name. */
 enum err source_skip_to_names(struct scans *scans, struct source *source, const struct span *names,

@@ -1,0 +1,183 @@
+/* Interleaves the partitions' old events (old.h). */
+#include "bucketd/core/scan/old.h"
+
+#include <stdlib.h>
+
+#include "bucketd/core/scan/seek.h"
+#include "bucketd/core/scan/share.h"
+#include "common/assert.h"
+
+/* The partitions are at different places of the log, so what is read ahead for one of them waits in
+ * the block cache. That pays for chunks of so many events, and with so much cache for each. */
+#define RUN_EVENTS_MIN      64u
+#define RUN_CACHE_BYTES_MIN (2ull * FETCH_RUN_BYTES_MAX)
+
+struct old_partition {
+    uint64_t end; /* its sequences below are old */
+    /* What its source has learnt in the step at hand; see struct source_cursor. */
+    bool valid;
+    uint32_t i;
+    struct index_partition events;
+    uint64_t named;
+    struct stretches stretches;
+};
+
+static enum err find_ends(struct scans *scans, struct old_events *old, struct source *source);
+static void begin(struct scans *scans, struct old_events *old, const struct source *source);
+static void go_on_at(struct old_events *old, uint64_t sequence);
+static void load_source(struct old_events *old, bool reverse);
+static void save_source(struct old_events *old);
+
+void old_release(struct old_events *old)
+{
+    free(old->partitions);
+    free(old->heads.list);
+}
+
+enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *fetcher,
+                  struct source *source)
+{
+    struct source_cursor *cursor = &source->cursor;
+    struct heads *heads = &old->heads;
+    if (!old->ends_known || old->moves != scans->segments->moves) {
+        const enum err err = find_ends(scans, old, source);
+        if (err != ERR_OK)
+            return err;
+        cursor->valid = false;
+    }
+    if (!cursor->valid)
+        begin(scans, old, source);
+    else if (heads->count > 0 &&
+             (source->reverse ? heads->list[0].key > source->at : heads->list[0].key < source->at))
+        go_on_at(old, old->source.at + (source->reverse ? UINT64_MAX : 1));
+    cursor->valid = true;
+    if (heads->count == 0)
+        return ERR_NOTFOUND;
+    source->at = heads->list[0].key;
+    if (source_is_over(source))
+        return ERR_NOTFOUND;
+    load_source(old, source->reverse);
+    const enum err err = source_seek(scans, &old->source, 1);
+    if (err != ERR_OK)
+        return err;
+    save_source(old);
+    cursor->i = old->source.cursor.i;
+    cursor->positions[0] = old->source.cursor.positions[0];
+    cursor->count = 1;
+    fetcher->source = &old->source;
+    fetcher->no_runs = fetcher->count < RUN_EVENTS_MIN ||
+                       (heads->count > 1 && scans->cache_bytes < heads->count * RUN_CACHE_BYTES_MIN);
+    return ERR_OK;
+}
+
+/* Old events are those before the first stored position. Since a position or a bound is committed,
+ * no more of them come. */
+static enum err find_ends(struct scans *scans, struct old_events *old, struct source *source)
+{
+    const struct segments *segments = scans->segments;
+    const uint32_t slots = share_slot_count(scans);
+    if (old->partitions == NULL) {
+        old->partitions = calloc(slots, sizeof *old->partitions);
+        old->heads.list = calloc(slots, sizeof *old->heads.list);
+        ASSERT(old->partitions != NULL && old->heads.list != NULL);
+    }
+    old->ends_known = false;
+    enum err err = seek_position(scans, POSITION_FLOOR, &source->bracket);
+    const struct landmark first = source->bracket.above;
+    const uint32_t part = first.position != 0 ? first.part : segments->count;
+    /* Events that are lost behind a stored position aren't old. */
+    const bool end_unknown =
+        source->end_unknown && (part == segments->count || segments->list[part].hole_before);
+    for (uint32_t slot = 0; err == ERR_OK && slot < slots; slot++) {
+        err = share_next_sequence(scans, part, slot, first.offset, end_unknown,
+                                  &old->partitions[slot].end);
+        scans_count_lookup(scans);
+    }
+    old->ends_known = err == ERR_OK;
+    old->moves = segments->moves;
+    return err;
+}
+
+/* Each partition begins with its first event in the range. */
+static void begin(struct scans *scans, struct old_events *old, const struct source *source)
+{
+    const uint64_t sequence = position_old_sequence(source->at);
+    old->heads.count = 0;
+    old->heads.reverse = source->reverse;
+    for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
+        struct old_partition *p = &old->partitions[slot];
+        const uint32_t partition = share_partition(scans, slot);
+        const uint64_t position = position_of_old(partition, sequence);
+        const uint64_t first = source->reverse
+                                   ? min_u64(sequence + (position <= source->at), p->end) - 1
+                                   : sequence + (position < source->at);
+        *p = (struct old_partition){.end = p->end};
+        if (first < p->end)
+            old->heads.list[old->heads.count++] =
+                (struct head){position_of_old(partition, first), slot};
+    }
+    heads_build(&old->heads);
+}
+
+/* Of the first head's partition. Backwards, UINT64_MAX comes after 0. */
+static void go_on_at(struct old_events *old, uint64_t sequence)
+{
+    if (sequence < old->partitions[old->heads.list[0].slot].end)
+        heads_advance(&old->heads, position_of_old(old->source.partition, sequence));
+    else
+        heads_drop(&old->heads);
+}
+
+/* A whole source for each of up to 65,535 partitions would take too much memory. */
+static void load_source(struct old_events *old, bool reverse)
+{
+    const struct head *head = &old->heads.list[0];
+    const struct old_partition *p = &old->partitions[head->slot];
+    struct source *source = &old->source;
+    source->kind = SOURCE_PARTITION;
+    source->partition = position_old_partition(head->key);
+    source->at = position_old_sequence(head->key);
+    source->end = reverse ? 0 : p->end - 1;
+    source->watermark = p->end;
+    source->reverse = reverse;
+    source->cursor.valid = p->valid;
+    source->cursor.i = p->i;
+    source->cursor.partition = p->events;
+    source->cursor.named = p->named;
+    source->cursor.stretches = p->stretches;
+}
+
+static void save_source(struct old_events *old)
+{
+    struct old_partition *p = &old->partitions[old->heads.list[0].slot];
+    const struct source_cursor *cursor = &old->source.cursor;
+    p->valid = cursor->valid;
+    p->i = cursor->i;
+    p->events = cursor->partition;
+    p->named = cursor->named;
+    p->stretches = cursor->stretches;
+}
+
+enum err old_check(struct old_events *old, const struct source *source,
+                   const struct event_view *event)
+{
+    if (position_of(event->position, event->partition, event->sequence) == source->at)
+        return ERR_OK;
+    old->ends_known = false; /* the first stored position couldn't be read when they were found */
+    return ERR_CORRUPT;
+}
+
+enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct source *source,
+                           const struct span *names, uint32_t name_count)
+{
+    const uint64_t from = old->source.at;
+    const enum err err = source_skip_to_names(scans, &old->source, names, name_count);
+    save_source(old);
+    if (err != ERR_OK)
+        return err;
+    source->passed += source->reverse ? from - old->source.at : old->source.at - from;
+    go_on_at(old, old->source.at);
+    source_next(source);
+    scans_note_progress(scans);
+    return ERR_OK;
+}

@@ -1,0 +1,127 @@
+/* Where the partitions stand at a place in the log (share.h). */
+#include "bucketd/core/scan/share.h"
+
+#include "bucketd/core/log/decode.h"
+#include "bucketd/core/scan/source.h"
+
+static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t partition,
+                                uint32_t *ret_part);
+static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequence,
+                          uint32_t *ret_part);
+
+uint32_t share_slot_count(const struct scans *scans)
+{
+    const struct wal_config *config = wal_settings(scans->wal);
+    return wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+}
+
+uint32_t share_partition(const struct scans *scans, uint32_t slot)
+{
+    const struct wal_config *config = wal_settings(scans->wal);
+    return slot * config->bucket_count + config->bucket;
+}
+
+enum err share_find(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
+                    struct share *ret_share)
+{
+    struct share share = {.partition = share_partition(scans, slot)};
+    enum err err = segments_index(scans->segments, part, &share.index);
+    if (err == ERR_OK)
+        err = index_find_partition(share.index, share.partition, &share.events);
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        return err;
+    share.at = offset > UINT32_MAX ? share.events.count : 0;
+    for (uint32_t behind = offset > 0 ? share.events.count : 0; share.at < behind;) {
+        const uint32_t middle = share.at + (behind - share.at) / 2;
+        uint32_t found;
+        err = share_offset(&share, middle, &found);
+        if (err != ERR_OK)
+            return err;
+        if (found < offset)
+            share.at = middle + 1;
+        else
+            behind = middle;
+    }
+    *ret_share = share;
+    return ERR_OK;
+}
+
+bool share_rebuilds(struct scans *scans, uint32_t part, enum err err)
+{
+    const struct index *index = scans->segments->list[part].index;
+    return err == ERR_CORRUPT && (index == NULL || index_in_files(index)) &&
+           segments_rebuild(scans->segments, part, &part) == ERR_OK;
+}
+
+enum err share_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
+                             bool end_unknown, uint64_t *ret_sequence)
+{
+    const uint32_t partition = share_partition(scans, slot);
+    for (uint32_t i = part; i < scans->segments->count;) {
+        struct share share;
+        enum err err = share_find(scans, i, slot, i == part ? offset : 0, &share);
+        if (err != ERR_OK)
+            return share_rebuilds(scans, i, err) ? ERR_CHANGED : err;
+        if (share.events.count > 0) {
+            *ret_sequence = share.events.first_seq + share.at;
+            return ERR_OK;
+        }
+        if (i++ == part && (err = guess_next_part(scans, part, partition, &i)) != ERR_OK)
+            return err;
+    }
+    if (end_unknown)
+        return ERR_CORRUPT;
+    *ret_sequence = wal_next_seq(scans->wal, partition);
+    return ERR_OK;
+}
+
+/* The first part behind this one that has events of the partition, as the segment's checkpoint
+ * says: the partition may have been idle for long. Where that doesn't tell, it is the next one. */
+static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t partition,
+                                uint32_t *ret_part)
+{
+    struct segments *segments = scans->segments;
+    uint64_t sequence;
+    uint32_t found = segments->count;
+    enum err err = segments_start(segments, segments->list[part].number, partition, &sequence);
+    if (err == ERR_OK && sequence < wal_next_seq(scans->wal, partition))
+        err = find_part(scans, partition, sequence, &found);
+    if (err == ERR_AGAIN || err == ERR_CHANGED)
+        return err;
+    *ret_part = err == ERR_OK && found > part ? found : part + 1;
+    return ERR_OK;
+}
+
+static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequence,
+                          uint32_t *ret_part)
+{
+    const uint64_t moves = scans->segments->moves;
+    struct source source = source_of_sequence(partition, sequence);
+    const enum err err = source_seek(scans, &source, 1);
+    if (err != ERR_AGAIN && scans->segments->moves != moves)
+        return ERR_CHANGED;
+    if (err == ERR_OK)
+        *ret_part = source.cursor.i;
+    return err;
+}
+
+/* A damaged segment is marked as a hole on both sides, wherever its damage is. The sequences tell
+ * whether a hole hides events. */
+enum err share_check_seam(struct scans *scans, uint32_t part, bool end_unknown)
+{
+    if (!scans->segments->list[part].hole_before)
+        return ERR_OK;
+    for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
+        uint64_t sequence = 0;
+        uint32_t before;
+        enum err err = share_next_sequence(scans, part, slot, 0, end_unknown, &sequence);
+        if (err == ERR_OK && sequence > 0)
+            err = find_part(scans, share_partition(scans, slot), sequence - 1, &before);
+        if (err != ERR_OK)
+            return err;
+        if (sequence > 0 && before >= part)
+            return ERR_CORRUPT;
+        scans_count_lookup(scans);
+    }
+    return ERR_OK;
+}
