@@ -328,6 +328,7 @@ static bool answer_event(struct request *request, const struct msg_append_reply 
                      .sequence = reply->first_sequence,
                      .version = appended.version,
                      .timestamp_ms = appended.timestamp_ms,
+                     .position = appended.position,
                  });
     return true;
 }
@@ -344,8 +345,7 @@ static bool answer_events(struct request *request, const struct msg_append_reply
         if (rec_next_new_event(&sent, &event) != ERR_OK ||
             rec_next_appended_event(&list, &appended) != ERR_OK)
             return false;
-        reply_multi_append_event(out, request->proto, &event.event_id, event.stream,
-                                 appended.version, appended.timestamp_ms);
+        reply_multi_append_event(out, request->proto, &event.event_id, event.stream, &appended);
     }
     return true;
 }

@@ -18,7 +18,6 @@
 static uint8_t *put_id(uint8_t *p, uint64_t number);
 static uint8_t *put_plain(uint8_t *p, bool in_partition, struct span payload);
 static uint8_t *put_stream(uint8_t *p, const struct rec_stored_event *event);
-static uint8_t *put_digits_bulk(uint8_t *p, uint64_t value);
 static bool take_number(struct span *text, char type, uint64_t *ret_value);
 
 void reply_entry_id(struct buf *out, uint64_t number)
@@ -59,19 +58,43 @@ void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_eve
     out->len += (size_t)(put_fields(p, in_partition, event) - start);
 }
 
+/* <first>-<second> as a bulk string. */
+static void reply_id_of_parts(struct buf *out, uint64_t first, uint64_t second)
+{
+    uint8_t id[2 * REPLY_NUMBER_LEN_MAX + 1], *p = put_digits(id, first);
+    *p++ = '-';
+    resp_bulk(out, span_of(id, (size_t)(put_digits(p, second) - id)));
+}
+
+/* Under a key of all partitions. */
+static void reply_fields_among_all(struct buf *out, const struct rec_stored_event *event)
+{
+    uint8_t *start = reserve_entry(out, event);
+    out->len += (size_t)(put_fields(start, true, event) - start);
+}
+
 void reply_entry_id_among_all(struct buf *out, uint64_t partition, uint64_t sequence)
 {
-    uint8_t id[2 * REPLY_NUMBER_LEN_MAX + 1], *p = put_digits(id, partition);
-    *p++ = '-';
-    resp_bulk(out, span_of(id, (size_t)(put_digits(p, sequence + 1) - id)));
+    reply_id_of_parts(out, partition, sequence + 1);
 }
 
 void reply_entry_among_all(struct buf *out, const struct rec_stored_event *event)
 {
     resp_array(out, 2);
     reply_entry_id_among_all(out, event->partition, event->sequence);
-    uint8_t *start = reserve_entry(out, event);
-    out->len += (size_t)(put_fields(start, true, event) - start);
+    reply_fields_among_all(out, event);
+}
+
+void reply_entry_id_in_order(struct buf *out, uint64_t position)
+{
+    reply_id_of_parts(out, position / POSITIONS_PER_MS, position % POSITIONS_PER_MS);
+}
+
+void reply_entry_in_order(struct buf *out, const struct rec_stored_event *event)
+{
+    resp_array(out, 2);
+    reply_entry_id_in_order(out, stored_event_position(event));
+    reply_fields_among_all(out, event);
 }
 
 /* <number>-1 as a bulk string. */
@@ -110,15 +133,6 @@ static uint8_t *put_stream(uint8_t *p, const struct rec_stored_event *event)
     p = put_digits_bulk(PUT_TEXT(p, "$14\r\nstream_version\r\n"), event->version);
     buf_release(&name);
     return p;
-}
-
-/* A number as a bulk string. */
-static uint8_t *put_digits_bulk(uint8_t *p, uint64_t value)
-{
-    uint8_t digits[REPLY_NUMBER_LEN_MAX];
-    size_t len = (size_t)(put_digits(digits, value) - digits);
-    ASSERT(len <= sizeof digits);
-    return put_bulk(p, span_of(digits, len));
 }
 
 bool entry_is_valid(struct span payload)

@@ -15,7 +15,10 @@ void reply_entry_id(struct buf *out, uint64_t number);
 /* [id, [field, value ...]]. in_partition: as the partition's key shows it, with the name of the
  * stream and the event's version in it. */
 void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_event *event);
-/* Under a key of all partitions the id is <partition>-<sequence + 1>. */
+/* In the order of all events the id is <position / 10^6>-<position % 10^6>. */
+void reply_entry_id_in_order(struct buf *out, uint64_t position);
+void reply_entry_in_order(struct buf *out, const struct rec_stored_event *event);
+/* For a group of all partitions the id is <partition>-<sequence + 1>. */
 void reply_entry_id_among_all(struct buf *out, uint64_t partition, uint64_t sequence);
 void reply_entry_among_all(struct buf *out, const struct rec_stored_event *event);
 /* This is what a plain entry's payload must be: an array of bulk strings, two at least, their

@@ -11,15 +11,21 @@
 #define KEY(p, proto, len, name)                                                                   \
     ((proto) == 3 ? PUT_TEXT(p, "+" name "\r\n") : PUT_TEXT(p, "$" len "\r\n" name "\r\n"))
 
-/* All constant runs, three ids and eight numbers of an event map, with room to spare. */
+/* All constant runs, three ids and nine numbers of an event map, with room to spare. */
 #define EVENT_FIXED_BYTES_MAX 640u
 
 static void put_fields(struct buf *out, const struct event_form *form,
                        const struct rec_stored_event *event);
 static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
                           const struct rec_stored_event *event);
+static uint8_t *put_position(uint8_t *p, uint64_t position);
 static uint8_t *put_uuid(uint8_t *p, int proto, const struct uuid *uuid);
 static uint8_t *put_key(uint8_t *p, int proto, const struct rec_stored_event *event);
+
+static inline uint8_t *put_map(uint8_t *p, int proto, unsigned pairs)
+{
+    return proto == 3 ? put_header(p, '%', pairs) : put_header(p, '*', 2 * (uint64_t)pairs);
+}
 
 /* Compiled once for each protocol, so that nothing is asked for each key. */
 static inline __attribute__((always_inline)) uint8_t *
@@ -49,14 +55,17 @@ put_event(uint8_t *p, int proto, const struct rec_stored_event *event)
     return put_bulk(p, event->payload);
 }
 
-static void reply_map(struct buf *out, int proto, const struct rec_stored_event *event)
+static void reply_map(struct buf *out, int proto, bool with_position,
+                      const struct rec_stored_event *event)
 {
     size_t room = EVENT_FIXED_BYTES_MAX + event->stream.len + event->name.len +
                   event->metadata.len + event->payload.len;
     uint8_t *start = buf_reserve(out, room);
-    uint8_t *end = proto == 3 ? put_event(PUT_TEXT(start, "%11\r\n"), 3, event)
-                              : put_event(PUT_TEXT(start, "*22\r\n"), 2, event);
-    out->len += (size_t)(end - start);
+    uint8_t *p = proto == 3 ? put_event(put_map(start, 3, 11 + with_position), 3, event)
+                            : put_event(put_map(start, 2, 11 + with_position), 2, event);
+    if (with_position)
+        p = put_position(KEY(p, proto, "8", "position"), stored_event_position(event));
+    out->len += (size_t)(p - start);
 }
 
 uint64_t reply_omits(const struct event_form *form)
@@ -71,10 +80,12 @@ uint64_t reply_omits(const struct event_form *form)
     uint64_t omits = 0;
     switch ((enum event_form_kind)form->kind) {
     case FORM_MAP:
+    case FORM_ORDER_MAP:
         return 0;
     case FORM_ENTRY:
         return PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM;
     case FORM_PARTITION_ENTRY:
+    case FORM_ORDER_ENTRY:
         return PART_TRANSACTION_ID;
     case FORM_FIELDS:
         for (unsigned i = 0; i < EVENT_FIELD_COUNT; i++)
@@ -86,12 +97,26 @@ uint64_t reply_omits(const struct event_form *form)
     return omits;
 }
 
+bool reply_shows_position(const struct event_form *form)
+{
+    if (form->kind == FORM_FIELDS)
+        return memchr(form->fields, EVENT_FIELD_position, form->count) != NULL;
+    return form->kind == FORM_ORDER_MAP || form->kind == FORM_ORDER_ENTRY;
+}
+
+void reply_position(struct buf *out, uint64_t position)
+{
+    uint8_t *start = buf_reserve(out, 2 * PUT_BYTES_MAX);
+    out->len += (size_t)(put_position(start, position) - start);
+}
+
 void reply_event(struct buf *out, const struct event_form *form,
                  const struct rec_stored_event *event)
 {
     switch ((enum event_form_kind)form->kind) {
     case FORM_MAP:
-        reply_map(out, form->proto, event);
+    case FORM_ORDER_MAP:
+        reply_map(out, form->proto, form->kind == FORM_ORDER_MAP, event);
         return;
     case FORM_FIELDS:
         put_fields(out, form, event);
@@ -99,6 +124,9 @@ void reply_event(struct buf *out, const struct event_form *form,
     case FORM_ENTRY:
     case FORM_PARTITION_ENTRY:
         reply_entry(out, form->kind == FORM_PARTITION_ENTRY, event);
+        return;
+    case FORM_ORDER_ENTRY:
+        reply_entry_in_order(out, event);
         return;
     }
 }
@@ -120,7 +148,7 @@ uint64_t reply_events(struct buf *out, const struct event_form *form, struct spa
 static inline __attribute__((always_inline)) uint8_t *put_append(uint8_t *p, int proto,
                                                                  const struct append_result *result)
 {
-    p = proto == 3 ? PUT_TEXT(p, "%6\r\n") : PUT_TEXT(p, "*12\r\n");
+    p = result->position != 0 ? put_map(p, proto, 7) : put_map(p, proto, 6);
     p = KEY(p, proto, "8", "event_id");
     p = put_uuid(p, proto, &result->event_id);
     p = KEY(p, proto, "13", "partition_key");
@@ -132,7 +160,10 @@ static inline __attribute__((always_inline)) uint8_t *put_append(uint8_t *p, int
     p = KEY(p, proto, "14", "stream_version");
     p = put_header(p, ':', result->version);
     p = KEY(p, proto, "9", "timestamp");
-    return put_header(p, ':', result->timestamp_ms);
+    p = put_header(p, ':', result->timestamp_ms);
+    if (result->position != 0)
+        p = put_position(KEY(p, proto, "8", "position"), result->position);
+    return p;
 }
 
 void reply_append(struct buf *out, int proto, const struct append_result *result)
@@ -161,18 +192,20 @@ void reply_multi_append_head(struct buf *out, int proto, const struct uuid *key,
 }
 
 void reply_multi_append_event(struct buf *out, int proto, const struct uuid *event_id,
-                              struct span stream, uint64_t version, uint64_t timestamp_ms)
+                              struct span stream, const struct rec_appended_event *appended)
 {
     uint8_t *start = buf_reserve(out, EVENT_FIXED_BYTES_MAX + stream.len), *p = start;
-    p = proto == 3 ? PUT_TEXT(p, "%4\r\n") : PUT_TEXT(p, "*8\r\n");
+    p = put_map(p, proto, appended->position != 0 ? 5 : 4);
     p = KEY(p, proto, "8", "event_id");
     p = put_uuid(p, proto, event_id);
     p = KEY(p, proto, "9", "stream_id");
     p = put_bulk(p, stream);
     p = KEY(p, proto, "14", "stream_version");
-    p = put_header(p, ':', version);
+    p = put_header(p, ':', appended->version);
     p = KEY(p, proto, "9", "timestamp");
-    p = put_header(p, ':', timestamp_ms);
+    p = put_header(p, ':', appended->timestamp_ms);
+    if (appended->position != 0)
+        p = put_position(KEY(p, proto, "8", "position"), appended->position);
     out->len += (size_t)(p - start);
 }
 
@@ -239,10 +272,20 @@ static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
         return put_bulk(p, event->metadata);
     case EVENT_FIELD_payload:
         return put_bulk(p, event->payload);
+    case EVENT_FIELD_position:
+        return put_position(p, stored_event_position(event));
     case EVENT_FIELD_COUNT:
         break;
     }
     return p;
+}
+
+/* The positions from 2001 on all have 19 digits, so these needn't be counted and copied. */
+static uint8_t *put_position(uint8_t *p, uint64_t position)
+{
+    if (position < UINT64_C(1000000000000000000) || position > POSITION_MAX)
+        return put_digits_bulk(p, position);
+    return PUT_TEXT(put_digits(PUT_TEXT(p, "$19\r\n"), position), "\r\n");
 }
 
 static uint8_t *put_key(uint8_t *p, int proto, const struct rec_stored_event *event)

@@ -13,10 +13,12 @@ enum event_field {
 };
 
 enum event_form_kind {
-    FORM_MAP,    /* a map of all fields */
+    FORM_MAP,    /* a map of all fields but the position */
     FORM_FIELDS, /* an array of the values that FIELDS asks for */
     FORM_ENTRY,  /* an event of a stream as Redis writes entries: [id, [field, value ...]] */
     FORM_PARTITION_ENTRY, /* the same of a partition: with the stream and its version */
+    FORM_ORDER_MAP,       /* FORM_MAP with the position */
+    FORM_ORDER_ENTRY,     /* FORM_PARTITION_ENTRY with the position's id */
 };
 
 /* How a command's events are written. */
@@ -32,6 +34,10 @@ bool event_field_find(struct span name, enum event_field *ret_field);
 
 /* Bits of enum event_part: what events written in this form don't show. */
 uint64_t reply_omits(const struct event_form *form);
+/* Events written in this form show their positions, which needs DATA_FORMAT_ORDER. */
+bool reply_shows_position(const struct event_form *form);
+/* A bulk string, because JavaScript would round an integer. */
+void reply_position(struct buf *out, uint64_t position);
 void reply_event(struct buf *out, const struct event_form *form,
                  const struct rec_stored_event *event);
 /* The next `count_max` events of a list (fewer at its end); returns how many. ERR_CORRUPT in
@@ -44,13 +50,14 @@ struct append_result {
     struct uuid event_id, partition_key;
     uint32_t partition;
     uint64_t sequence, version, timestamp_ms;
+    uint64_t position; /* 0: none is stored */
 };
 void reply_append(struct buf *out, int proto, const struct append_result *result);
 /* EMAPPEND: the head, then once for each event. */
 void reply_multi_append_head(struct buf *out, int proto, const struct uuid *key, uint32_t partition,
                              uint64_t first_sequence, uint64_t count);
 void reply_multi_append_event(struct buf *out, int proto, const struct uuid *event_id,
-                              struct span stream, uint64_t version, uint64_t timestamp_ms);
+                              struct span stream, const struct rec_appended_event *appended);
 
 /* Head of a scan's reply; `count` events follow. */
 void reply_scan_head(struct buf *out, int proto, bool has_more, uint64_t count);

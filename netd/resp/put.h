@@ -2,6 +2,7 @@
  * wrote. */
 #pragma once
 
+#include "common/assert.h"
 #include "netd/resp/resp.h"
 
 /* A constant text. */
@@ -34,4 +35,13 @@ static inline uint8_t *put_bulk(uint8_t *p, struct span bytes)
     if (bytes.len > 0)
         memcpy(p, bytes.ptr, bytes.len);
     return PUT_TEXT(p + bytes.len, "\r\n");
+}
+
+/* A number as a bulk string. */
+static inline uint8_t *put_digits_bulk(uint8_t *p, uint64_t value)
+{
+    uint8_t digits[REPLY_NUMBER_LEN_MAX];
+    size_t len = (size_t)(put_digits(digits, value) - digits);
+    ASSERT(len <= sizeof digits);
+    return put_bulk(p, span_of(digits, len));
 }

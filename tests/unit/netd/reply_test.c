@@ -221,7 +221,8 @@ START_TEST(appends)
     ck_assert(out.len > 5 && memcmp(out.ptr, "*12\r\n", 5) == 0);
     buf_release(&out);
     reply_multi_append_head(&out, 2, &result.partition_key, 12, 40, 2);
-    reply_multi_append_event(&out, 2, &result.event_id, span_str("s\r\n"), 7, 8);
+    reply_multi_append_event(&out, 2, &result.event_id, span_str("s\r\n"),
+                             &(struct rec_appended_event){.version = 7, .timestamp_ms = 8});
     check_bytes(&out,
                 "*10\r\n$13\r\npartition_key\r\n$36\r\n7c529de9-ad5a-5e7e-b6eb-202b61a5f7c5\r\n"
                 "$12\r\npartition_id\r\n:12\r\n$24\r\nfirst_partition_sequence\r\n:40\r\n"
