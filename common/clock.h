@@ -5,6 +5,13 @@
 #include <time.h>
 
 /* Since the epoch. */
+static inline uint64_t clock_wall_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
 static inline uint64_t clock_wall_ms(void)
 {
     struct timespec now;

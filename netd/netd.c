@@ -83,6 +83,14 @@ static void on_tail(void *ctx, const struct msg_tail *tail)
     hubs_on_tail(netd->services.hubs, tail);
 }
 
+static struct clock_reading read_clocks(void *ctx)
+{
+    const struct netd *netd = ctx;
+    return (struct clock_reading){
+        .wall_ns = clock_wall_ns(),
+        .monotonic_ns = config_has_others(netd->services.config) ? uv_hrtime() : 0};
+}
+
 static void on_link_state(void *ctx, uint64_t link, bool up)
 {
     struct netd *netd = ctx;
@@ -195,6 +203,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
                                       .on_bucket_lost = on_bucket_lost,
                                       .send = send_remote,
                                       .on_tail = on_tail,
+                                      .read_clocks = read_clocks,
                                   });
     services->hubs = hubs_new(config->partition.count, &(struct tail_ops){
                                                            .ctx = netd,

@@ -45,6 +45,7 @@ void moves_on_roster(struct cluster *cluster)
         for (uint32_t i = 0; i < cluster->bucket_count; i++)
             cluster->locals[i].placed = cluster->locals[i].held;
     }
+    node_clock_set_roster(router_clock(cluster->config.router), &cluster->roster);
     ranks_update(&moves->ranks);
     place(cluster);
     find_holders(cluster);

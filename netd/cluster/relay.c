@@ -23,7 +23,7 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
                     struct span bytes);
 static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive);
 static void on_gone(void *ctx, uint32_t node);
-static void on_gossip(void *ctx, uint32_t node, struct span silences);
+static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip);
 static void be_patient(struct cluster *cluster);
 static void on_patience_end(uv_timer_t *timer);
 static void pass_to_local(struct cluster *cluster, uint32_t bucket, const struct msg_relay *m);
@@ -204,15 +204,18 @@ static void on_gone(void *ctx, uint32_t node)
     buf_release(&notice);
 }
 
-static void on_gossip(void *ctx, uint32_t node, struct span silences)
+static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
 {
     struct cluster *cluster = ctx;
     struct peer_info info;
     if (!peers_get_node(cluster->peers, node, &info))
         return;
     cluster->moves.stale = true;
-    if (cluster_is_listed(cluster) && silences.len > 0)
-        moves_on_silences(cluster, silences);
+    if (cluster_is_listed(cluster) && gossip->silences.len > 0)
+        moves_on_silences(cluster, gossip->silences);
+    struct node_clock *clock = router_clock(cluster->config.router);
+    node_clock_learn(clock, gossip->clock);
+    node_clock_hear(clock, node, gossip->wall_ns, uv_hrtime());
     for (unsigned i = 0; i < info.bucket_count; i++) {
         const struct rec_gossip_bucket *heard = &info.buckets[i];
         if (heard->bucket < cluster->bucket_count && heard->leader <= NODE_COUNT_MAX)
@@ -429,6 +432,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
     cluster->users = users;
     peers_set_hashes(cluster->peers, users, cluster->rules);
     peers_set_faults(cluster->peers, cluster->config.faults->bits);
+    peers_set_clock(cluster->peers, router_clock(cluster->config.router)->position);
     if (cluster->gossip_changed)
         report_gossip(cluster);
     peers_tick(cluster->peers);

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/data_format.h"
 #include "common/placement.h"
 #include "netd/peers/internal.h"
@@ -70,6 +71,11 @@ void peers_set_faults(struct peers *peers, uint64_t faults)
     peers->faults = faults;
 }
 
+void peers_set_clock(struct peers *peers, uint64_t clock)
+{
+    peers->clock = clock;
+}
+
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 {
     uint64_t now = now_us();
@@ -90,6 +96,8 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .rules = peers->rules,
                                       .silences = buf_span(&peers->silences),
                                       .faults = peers->faults,
+                                      .wall_ns = clock_wall_ns(),
+                                      .clock = peers->clock,
                                   });
     return buf_span(&peers->body);
 }

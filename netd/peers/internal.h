@@ -80,7 +80,7 @@ struct peers {
     enum node_health health;
     uint64_t load;
     uint64_t sends; /* the newest format of what leaves */
-    uint64_t users, rules, faults;
+    uint64_t users, rules, faults, clock;
     struct buf buckets, silences;
     uint64_t format_heard;
 };

@@ -444,7 +444,7 @@ static enum peer_refusal on_messages(struct peer_node *node, struct peer_source 
                 refusal = PEER_REFUSED_BODY;
             else if (node->peers->callbacks.on_gossip != NULL)
                 node->peers->callbacks.on_gossip(node->peers->callbacks.ctx, node->node,
-                                                 msg.u.gossip.silences);
+                                                 &msg.u.gossip);
         } else if ((msg.tag == TAG_nodes || msg.tag == TAG_hold) &&
                    node->peers->callbacks.on_growth != NULL) {
             node->peers->callbacks.on_growth(node->peers->callbacks.ctx, &msg);

@@ -36,8 +36,8 @@ struct peers_callbacks {
     /* For a while nobody has listened where a node was whose session has ended: none of its
      * processes will be heard soon. Once after each session at most. May be NULL. */
     void (*on_gone)(void *ctx, uint32_t node);
-    /* News in peers_get_node(node), and its gossip_silence records. May be NULL. */
-    void (*on_gossip)(void *ctx, uint32_t node, struct span silences);
+    /* News in peers_get_node(node), and the gossip that brought it. May be NULL. */
+    void (*on_gossip)(void *ctx, uint32_t node, const struct msg_gossip *gossip);
     /* These three may be NULL where the cluster never changes. Another node's `nodes` or `hold`. */
     void (*on_growth)(void *ctx, const struct msg *msg);
     /* A node at this IP wants to join: packs the join_reply. */
@@ -148,6 +148,8 @@ void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket);
 void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules);
 /* The bits of proto/faults.h, told with the next gossip. */
 void peers_set_faults(struct peers *peers, uint64_t faults);
+/* The highest position that this node has proposed or learned, told with the next gossip. */
+void peers_set_clock(struct peers *peers, uint64_t clock);
 
 /* A log has begun on this node: where another node's settings differ, it is that one's that are
  * wrong (netd/peers/settings.h). */

@@ -1,6 +1,6 @@
 /* What the router's files share. router.c (all buckets) uses route.c (the calls of one bucket),
  * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
- * when a frame waits. */
+ * when a frame waits, and clock.c proposes positions. */
 #pragma once
 
 #include "common/assert.h"
@@ -43,6 +43,9 @@ struct route {
     uint32_t target_count;        /* places below it may be vacant */
     struct target *local;         /* NULL: this node holds no replica */
     struct target *follow;        /* whom its partitions are followed at; NULL: nobody is up */
+    bool follows_bucket;          /* it was asked for FOLLOW_BUCKET, which older programs lack */
+    bool told;                    /* the local process has told its `reached` */
+    struct lane lane;
     uint64_t leader, leader_term; /* node + 1; 0: not known */
     uint32_t next_try;
     uint64_t up_ms;           /* some target was, at the tick then */
@@ -79,6 +82,8 @@ struct router {
      * frames would be smaller, and each costs about as much as 20 appends. */
     uint32_t working_max;
     bool room_made;
+    bool proposes;     /* positions are on */
+    bool clock_is_set; /* it has learned what earlier netds have shown, or has waited for that */
     bool gathers; /* all appends go to one bucket: its frames wait for those who come at once */
     struct gather gather;
     /* By bucket: there may be something to send. Most turns concern few buckets. */
@@ -87,6 +92,7 @@ struct router {
     struct router_stats stats;
     struct call_list fresh; /* reads that a shelf may answer, since the last flush */
     struct buf events;      /* from a shelf, on their way to who asked */
+    struct node_clock clock;
     struct route routes[];
 };
 
@@ -110,7 +116,8 @@ static inline bool call_is_append(const struct call *call)
 /* It waits among the reads, since it has no order to keep and must hold up no append. */
 static inline bool call_needs_leader(const struct call *call)
 {
-    return call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT;
+    return call->msg.tag == TAG_close_req ||
+           (call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT);
 }
 
 /* It may store something. */
@@ -167,6 +174,8 @@ void route_expire(struct route *route, uint64_t now_ms, bool all);
 void route_fail_without_quorum(struct route *route);
 /* Follows the best target that there is now. */
 void route_follow_best(struct route *route);
+/* partition: may be FOLLOW_BUCKET. */
+void target_unfollow(struct target *target, uint32_t partition);
 struct buf *target_outbox(struct target *target);
 /* False: what was packed is dropped. */
 bool target_flush(struct target *target);

@@ -32,6 +32,7 @@ static bool is_refused_read(struct target *target, struct call *call,
 static void requeue_refused(struct route *route, struct call *call);
 static void end_frame(struct route *route);
 static void prepend(struct call_list *to, struct call_list *from);
+static bool waits_for_appends(const struct route *route, const struct call *call);
 static void fail_leaderless(struct route *route, struct call *call);
 static void send_call(struct target *target, struct call *call, enum slot_kind kind);
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
@@ -55,12 +56,22 @@ void route_on_message(struct target *target, const struct msg *msg)
     case TAG_info_reply:
     case TAG_streams_reply:
     case TAG_find_reply:
+    case TAG_close_reply:
         /* Every answer begins with its req_id. */
         on_reply(target, msg->u.fail_reply.req_id, msg);
         break;
     case TAG_tail:
         if (target == target->route->follow)
             router->callbacks.on_tail(router->callbacks.ctx, &msg->u.tail);
+        break;
+    case TAG_order_tail:
+        if (target == target->route->follow && router->callbacks.on_order_tail != NULL)
+            router->callbacks.on_order_tail(router->callbacks.ctx, target->route->bucket,
+                                            &msg->u.order_tail);
+        break;
+    case TAG_reached:
+        node_clock_learn(&router->clock, msg->u.reached.position);
+        target->route->told |= target->local;
         break;
     default:
         log_warn(router->log, "message.unexpected", "bucket=%u message=%s", target->route->bucket,
@@ -94,7 +105,7 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     if (call != NULL)
         call->in_flight = false;
     if (msg->tag == TAG_append_reply ||
-        (msg->tag == TAG_group_reply && call != NULL && call_needs_leader(call)))
+        (msg->tag != TAG_fail_reply && call != NULL && call_needs_leader(call)))
         route->leader = target->node + 1;
     if (refused)
         requeue_refused(route, call);
@@ -351,13 +362,15 @@ void route_send_reads(struct route *route)
     for (struct call *call = route->reads.first; call != NULL; call = next) {
         next = call->next;
         enum slot_kind kind = read_kind(call);
-        struct target *target = route_read_target(route, call, route->router->now_ms);
+        bool waits = waits_for_appends(route, call);
+        struct target *target =
+            waits ? NULL : route_read_target(route, call, route->router->now_ms);
         if (target == NULL && call_needs_leader(call) &&
             route_has_no_quorum(route, route->router->now_ms)) {
             fail_leaderless(route, call);
             continue;
         }
-        if (target == NULL && route->target_count > 1)
+        if (waits || (target == NULL && route->target_count > 1))
             continue; /* others may have somebody to ask */
         if (target == NULL || route->slots_used[kind] >=
                                   (kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX))
@@ -366,6 +379,16 @@ void route_send_reads(struct route *route)
         send_call(target, call, kind);
         call_list_add(&route->reading, call);
     }
+}
+
+/* Proposals ascend, so only the oldest append without an answer matters. */
+static bool waits_for_appends(const struct route *route, const struct call *call)
+{
+    if (call->msg.tag != TAG_close_req || call->msg.u.close_req.position == 0)
+        return false;
+    const struct call *oldest =
+        route->frame.first != NULL ? route->frame.first : route->appends.first;
+    return oldest != NULL && oldest->msg.u.append_req.proposal <= call->msg.u.close_req.position;
 }
 
 /* Also where it may have been carried out: a consumer's command has other buckets to ask. */
@@ -385,6 +408,8 @@ static void tell_of_appends(const struct router *router, struct msg *msg)
         return;
     if (msg->tag == TAG_scan_partition_req)
         msg->u.scan_partition_req.gentle = 1;
+    else if (msg->tag == TAG_scan_order_req)
+        msg->u.scan_order_req.gentle = true;
     else if (msg->tag == TAG_find_req)
         msg->u.find_req.gentle = true;
     else if (msg->tag == TAG_group_req && msg->u.group_req.op == GROUP_READ)
@@ -402,6 +427,8 @@ static void send_call(struct target *target, struct call *call, enum slot_kind k
     call->sent_ms = route->router->now_ms;
     if (kind != SLOT_APPEND)
         tell_of_appends(route->router, &call->msg);
+    if (call->msg.tag == TAG_follow_req && call->msg.u.follow_req.partition == FOLLOW_BUCKET)
+        route->follows_bucket = true;
     msg_pack(target_outbox(target), &call->msg);
 }
 
@@ -461,9 +488,9 @@ static enum slot_kind read_kind(const struct call *call)
     const struct msg *msg = &call->msg;
     bool gives = msg->tag == TAG_group_req &&
                  (msg->u.group_req.op == GROUP_READ || msg->u.group_req.op == GROUP_CLAIM);
-    return gives || msg->tag == TAG_scan_partition_req || msg->tag == TAG_scan_stream_req
-               ? SLOT_SCAN
-               : SLOT_READ;
+    bool scans = msg->tag == TAG_scan_partition_req || msg->tag == TAG_scan_stream_req ||
+                 msg->tag == TAG_scan_order_req;
+    return gives || scans ? SLOT_SCAN : SLOT_READ;
 }
 
 void route_follow_best(struct route *route)
@@ -498,9 +525,22 @@ static void leave_followed(struct route *route, struct target *old)
         call_list_add(&route->reads, call);
         route_mark(route);
     }
-    for (uint32_t p = route->bucket; old->up && p < config->partition.count;
-         p += config->bucket.count)
-        msg_pack_unfollow_req(target_outbox(old), &(struct msg_unfollow_req){.partition = p});
+    if (!old->up)
+        return;
+    for (uint32_t p = route->bucket; p < config->partition.count; p += config->bucket.count)
+        target_unfollow(old, p);
+    target_unfollow(old, FOLLOW_BUCKET);
+}
+
+void target_unfollow(struct target *target, uint32_t partition)
+{
+    if (partition == FOLLOW_BUCKET) {
+        if (!target->route->follows_bucket)
+            return;
+        target->route->follows_bucket = false;
+    }
+    msg_pack_unfollow_req(target_outbox(target),
+                          &(struct msg_unfollow_req){.partition = partition});
 }
 
 struct buf *target_outbox(struct target *target)

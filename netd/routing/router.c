@@ -15,12 +15,16 @@
 /* So many appends gain too little by waiting for more: they leave even if other frames are at work,
  * and are stored while those wait for the disk. */
 #define LARGE_FRAME_APPENDS 80u
+/* So long a new netd holds appends for a bucket that starts slowly, or for absent nodes. */
+#define CLOCK_WAIT_MS_MAX 2000u
 
 static void init_route(struct router *router, struct route *route, uint32_t bucket);
 static void drop_target(struct target *target);
 static void add_target(struct route *route, const struct router_node *node);
 static void target_up(struct target *target);
 static void target_lost(struct target *target);
+static void check_clock(struct router *router);
+static void propose(struct route *route, struct msg_append_req *req);
 static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
 static uint32_t frames_at_work(const struct router *router);
@@ -43,6 +47,7 @@ struct router *router_new(const struct config *config, const struct log *log, ui
     router->own_origin = own_boot * 1024 + config->node.index;
     if (config->node.count > 1)
         router->origin = router->own_origin;
+    node_clock_init(&router->clock, config);
     router->marks = calloc(config->bucket.count, sizeof *router->marks);
     ASSERT(router->marks != NULL);
     for (uint32_t i = 0; i < router->route_count; i++)
@@ -67,6 +72,7 @@ static void init_route(struct router *router, struct route *route, uint32_t buck
     const struct config *config = router->config;
     uint32_t nodes[REPLICAS_MAX];
     *route = (struct route){.router = router, .bucket = bucket, .slot_free = SLOT_NONE, .epoch = 1};
+    route->lane = position_lane(bucket, config->bucket.count);
     route->target_count =
         placement_replicas(bucket, config->node.count, config->replication.factor, nodes);
     for (uint32_t i = 0; i < route->target_count; i++) {
@@ -215,6 +221,33 @@ void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64
         route_learn_leader(route, leader, term);
 }
 
+void router_begin_positions(struct router *router)
+{
+    router->proposes = true;
+    check_clock(router);
+}
+
+struct node_clock *router_clock(struct router *router)
+{
+    return &router->clock;
+}
+
+/* The local buckets know what an earlier netd has shown, and other nodes know the time. */
+static void check_clock(struct router *router)
+{
+    if (!router->proposes || router->clock_is_set)
+        return;
+    struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
+    bool set = node_clock_time_ns(&router->clock, now) != 0;
+    for (uint32_t i = 0; set && i < router->route_count; i++) {
+        const struct route *route = &router->routes[i];
+        set = route->local == NULL || route->told || route->down;
+    }
+    bool late = router->started_ms != 0 && router->now_ms >= router->started_ms + CLOCK_WAIT_MS_MAX;
+    if (set || late)
+        router->clock_is_set = router->room_made = true;
+}
+
 void router_submit(struct router *router, uint32_t bucket, struct call *call)
 {
     ASSERT(bucket < router->route_count);
@@ -225,12 +258,21 @@ void router_submit(struct router *router, uint32_t bucket, struct call *call)
     call->tried = 0;
     route_mark(route);
     if (call_is_append(call)) {
+        if (router->proposes)
+            propose(route, &call->msg.u.append_req);
         route->queued_bytes += call->bytes;
         route->queued_appends++;
         call_list_add(&route->appends, call);
     } else {
         route_add_read(route, call);
     }
+}
+
+static void propose(struct route *route, struct msg_append_req *req)
+{
+    struct router *router = route->router;
+    struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
+    req->proposal = node_clock_propose(&router->clock, route->lane, req->count, now);
 }
 
 void router_cancel(struct router *router, struct call *call)
@@ -243,17 +285,17 @@ void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition)
 {
     struct route *route = &router->routes[bucket];
     if (route->follow != NULL)
-        msg_pack_unfollow_req(target_outbox(route->follow),
-                              &(struct msg_unfollow_req){.partition = partition});
+        target_unfollow(route->follow, partition);
 }
 
 bool router_has_room(const struct router *router, uint32_t bucket)
 {
-    return route_has_room(&router->routes[bucket]);
+    return (router->clock_is_set || !router->proposes) && route_has_room(&router->routes[bucket]);
 }
 
 bool router_take_room_made(struct router *router)
 {
+    check_clock(router);
     bool made = router->room_made;
     router->room_made = false;
     return made;
@@ -359,6 +401,7 @@ static uint32_t frames_at_work(const struct router *router)
 void router_tick(struct router *router, uint64_t now_ms)
 {
     router->now_ms = now_ms;
+    check_clock(router);
     bool all = now_ms >= router->expire_all_at_ms;
     if (all)
         router->expire_all_at_ms = now_ms + EXPIRE_ALL_INTERVAL_MS;

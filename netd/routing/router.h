@@ -13,12 +13,18 @@
  * then sent with APPEND_RETRY, in order, before anything newer. The same happens where a target
  * doesn't answer for long, or says that it doesn't lead (any more). Numbers without holes in an
  * epoch keep what is late or was lost on the way from changing the order
- * (bucketd/core/events/order.c). */
+ * (bucketd/core/events/order.c).
+ *
+ * Positions: an append gets its proposal from the router's clock (clock.h) when it is submitted,
+ * and keeps it when it is sent again. The clock learns each bucket's `reached` before the answers
+ * that show it are handed on. A close_req waits for the answers to this netd's appends that it
+ * would push behind its position, so that a pipeline keeps its order. */
 #pragma once
 
 #include "common/config.h"
 #include "netd/routing/call.h"
 #include "common/log.h"
+#include "netd/routing/clock.h"
 #include "proto/shelf.h"
 
 /* Replicas of one bucket that can be asked: all voters, and one that comes or goes. */
@@ -47,6 +53,10 @@ struct router_callbacks {
      * dropped. Not called on a single node. */
     bool (*send)(void *ctx, uint32_t node, uint32_t bucket, struct span bytes);
     void (*on_tail)(void *ctx, const struct msg_tail *tail);
+    /* From the replica at which a whole bucket is followed (FOLLOW_BUCKET). May be NULL. */
+    void (*on_order_tail)(void *ctx, uint32_t bucket, const struct msg_order_tail *tail);
+    /* Called only after router_begin_positions. */
+    struct clock_reading (*read_clocks)(void *ctx);
 };
 
 struct router_stats {
@@ -78,14 +88,20 @@ void router_on_remote(struct router *router, uint32_t node, uint32_t bucket, str
 void router_remote_lost(struct router *router, uint32_t node, uint32_t bucket);
 void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64_t term);
 
+/* Appends that are submitted from now on get proposals. */
+void router_begin_positions(struct router *router);
+struct node_clock *router_clock(struct router *router);
+
 /* Queues a call whose msg, done and deadline_ms are set; its answer never comes from within. */
 void router_submit(struct router *router, uint32_t bucket, struct call *call);
 /* What waits for this bucket leaves now, not at the end of the turn: reads, and what is packed. */
 void router_hurry(struct router *router, uint32_t bucket);
 /* Forgets a call that waits or is in flight; a no-op for one that does neither. */
 void router_cancel(struct router *router, struct call *call);
+/* partition: may be FOLLOW_BUCKET. */
 void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition);
-/* False: the bucket's append queue is at its bound; read no more from the client that wants it. */
+/* False: read no more from the client that wants to append to this bucket. Its queue is at its
+ * bound, or this netd is new and its clock isn't set yet, which takes 2 s at most. */
 bool router_has_room(const struct router *router, uint32_t bucket);
 /* Room came back in some bucket's queue since the last time this was asked. */
 bool router_take_room_made(struct router *router);

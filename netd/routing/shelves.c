@@ -50,6 +50,7 @@ struct call *router_take_shown(struct router *router, uint64_t now_ns, struct ms
             shelf_expect_scan(&router->routes[next->bucket].shelf, &next->msg.u.scan_stream_req);
         call_list_remove(call);
         if (answer(route, call, now_ns, ret_reply)) {
+            node_clock_learn(&router->clock, shelf_reached(&route->shelf));
             route->shown++;
             router->stats.shown++;
             return call;

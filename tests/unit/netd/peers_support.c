@@ -88,9 +88,9 @@ static void on_node(void *ctx, uint32_t from, uint64_t boot, bool alive)
     ASSERT(peers_boot(node->peers, from) == (alive ? boot : 0));
 }
 
-static void on_gossip(void *ctx, uint32_t from, struct span silences)
+static void on_gossip(void *ctx, uint32_t from, const struct msg_gossip *gossip)
 {
-    (void)silences;
+    (void)gossip;
     struct test_node *node = ctx;
     node->gossips[from]++;
 }

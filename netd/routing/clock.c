@@ -1,0 +1,123 @@
+/* Proposals of positions, and the median of the nodes' wall clocks. */
+#include "netd/routing/clock.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+/* 2200-01-01. Later times would leave too few positions below POSITION_MAX. */
+#define TIME_NS_MAX (UINT64_C(7258118400) * 1000000000U)
+/* Stands for a wall clock that counts as 0. */
+#define OFFSET_NONE INT64_MIN
+
+static void find_median(struct node_clock *clock, uint64_t monotonic_ns);
+static bool is_member(const struct node_clock *clock, uint32_t node);
+static int64_t best_offset(const struct clock_samples *samples);
+static uint64_t time_at(int64_t offset_ns, uint64_t monotonic_ns);
+static int compare_descending(const void *a, const void *b);
+
+void node_clock_init(struct node_clock *clock, const struct config *config)
+{
+    *clock = (struct node_clock){.config = config, .stale = true};
+}
+
+void node_clock_set_roster(struct node_clock *clock, const struct roster *roster)
+{
+    clock->roster = roster;
+    clock->stale = true;
+}
+
+void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
+                     uint64_t monotonic_ns)
+{
+    ASSERT(node < NODE_COUNT_MAX);
+    struct clock_samples *samples = &clock->nodes[node];
+    if (wall_ns == 0)
+        return;
+    samples->offsets_ns[samples->count++ % NODE_CLOCK_SAMPLES] =
+        (int64_t)min_u64(wall_ns, INT64_MAX) - (int64_t)monotonic_ns;
+    clock->stale = true;
+}
+
+uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now)
+{
+    uint64_t own_ns = now.wall_ns <= TIME_NS_MAX ? now.wall_ns : 0;
+    if (clock->stale)
+        find_median(clock, now.monotonic_ns);
+    if (clock->alone)
+        return own_ns;
+    return min_u64(max_u64(own_ns, time_at(clock->earliest_ns, now.monotonic_ns)),
+                   time_at(clock->latest_ns, now.monotonic_ns));
+}
+
+uint64_t node_clock_propose(struct node_clock *clock, struct lane lane, uint64_t count,
+                            struct clock_reading now)
+{
+    uint64_t least = max_u64(node_clock_time_ns(clock, now), clock->position + 1);
+    uint64_t first = position_place(lane, least, count);
+    clock->position = count > 1 ? position_in_transaction(lane, first, count - 1) : first;
+    return first;
+}
+
+int64_t node_clock_skew_ns(struct node_clock *clock, uint32_t node, struct clock_reading now)
+{
+    ASSERT(node < NODE_COUNT_MAX);
+    uint64_t time_ns = node_clock_time_ns(clock, now);
+    uint64_t its_ns = node == clock->config->node.index
+                          ? now.wall_ns
+                          : time_at(best_offset(&clock->nodes[node]), now.monotonic_ns);
+    if (time_ns == 0 || its_ns == 0)
+        return 0;
+    return (int64_t)min_u64(its_ns, INT64_MAX) - (int64_t)time_ns;
+}
+
+/* Leaves this node's clock out, which is read for each proposal. A majority is either `majority`
+ * other nodes, or this node and one fewer. */
+static void find_median(struct node_clock *clock, uint64_t monotonic_ns)
+{
+    int64_t offsets[NODE_COUNT_MAX];
+    uint32_t others = 0;
+    for (uint32_t node = 0; node < NODE_COUNT_MAX; node++) {
+        if (node == clock->config->node.index || !is_member(clock, node))
+            continue;
+        int64_t offset = best_offset(&clock->nodes[node]);
+        offsets[others++] = time_at(offset, monotonic_ns) <= TIME_NS_MAX ? offset : OFFSET_NONE;
+    }
+    clock->stale = false;
+    clock->alone = others == 0;
+    if (clock->alone)
+        return;
+    qsort(offsets, others, sizeof offsets[0], compare_descending);
+    uint32_t majority = (others + 1) / 2 + 1;
+    clock->earliest_ns = majority <= others ? offsets[majority - 1] : OFFSET_NONE;
+    clock->latest_ns = offsets[majority - 2];
+}
+
+static bool is_member(const struct node_clock *clock, uint32_t node)
+{
+    if (clock->roster == NULL || clock->roster->count == 0)
+        return node < clock->config->node.count;
+    const struct roster_entry *entry = roster_find(clock->roster, node);
+    return entry != NULL && !entry->removed;
+}
+
+static int64_t best_offset(const struct clock_samples *samples)
+{
+    int64_t best = OFFSET_NONE;
+    for (uint64_t i = 0; i < min_u64(samples->count, NODE_CLOCK_SAMPLES); i++) {
+        if (samples->offsets_ns[i] > best)
+            best = samples->offsets_ns[i];
+    }
+    return best;
+}
+
+static uint64_t time_at(int64_t offset_ns, uint64_t monotonic_ns)
+{
+    return offset_ns > -(int64_t)monotonic_ns ? monotonic_ns + (uint64_t)offset_ns : 0;
+}
+
+static int compare_descending(const void *a, const void *b)
+{
+    int64_t first = *(const int64_t *)a, second = *(const int64_t *)b;
+    return (first < second) - (first > second);
+}

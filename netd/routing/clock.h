@@ -1,0 +1,58 @@
+/* The clock by which a netd proposes positions (docs/order.md). Pure.
+ *
+ * It is a hybrid logical clock: each proposal lies above the time, above all earlier proposals, and
+ * above every position that this netd has learned of. The time is the median of the nodes' wall
+ * clocks, so a minority of wrong clocks can't move it. */
+#pragma once
+
+#include "common/position.h"
+#include "common/roster.h"
+
+/* Of each node's wall clock. The largest counts, since it was delayed least on its way. */
+#define NODE_CLOCK_SAMPLES 8U
+
+/* This machine's clocks at one moment. */
+struct clock_reading {
+    uint64_t wall_ns;      /* since 1970 */
+    uint64_t monotonic_ns; /* not used on a single node */
+};
+
+/* Another node's wall clock, as offsets from this machine's monotonic clock. */
+struct clock_samples {
+    int64_t offsets_ns[NODE_CLOCK_SAMPLES];
+    uint64_t count; /* since the start; 0: never heard */
+};
+
+struct node_clock {
+    uint64_t position; /* the highest that was proposed or learned; 0: none */
+    const struct config *config;
+    const struct roster *roster; /* NULL or empty: the nodes are those of the configuration */
+    /* As offsets: the median is this node's wall clock if that lies between the two. */
+    int64_t earliest_ns, latest_ns;
+    bool alone; /* no other node counts */
+    bool stale; /* the three fields above are older than the samples */
+    struct clock_samples nodes[NODE_COUNT_MAX];
+};
+
+void node_clock_init(struct node_clock *clock, const struct config *config);
+/* The membership list, borrowed. Nodes that it doesn't have, or has as removed, don't count. */
+void node_clock_set_roster(struct node_clock *clock, const struct roster *roster);
+
+/* A position from a bucket or from another node's clock. Never a number from a client. */
+static inline void node_clock_learn(struct node_clock *clock, uint64_t position)
+{
+    if (position > clock->position && position <= POSITION_MAX)
+        clock->position = position;
+}
+
+/* Another node's wall clock, from its gossip. 0: it hasn't told. */
+void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
+                     uint64_t monotonic_ns);
+/* The latest time that the wall clocks of a majority have reached. A clock that was never heard,
+ * or is beyond the year 2200, counts as 0. */
+uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now);
+/* The position for the first of `count` events. The clock moves to the last one's. */
+uint64_t node_clock_propose(struct node_clock *clock, struct lane lane, uint64_t count,
+                            struct clock_reading now);
+/* How far a node's wall clock is ahead of the time, or behind it if negative. 0: not known. */
+int64_t node_clock_skew_ns(struct node_clock *clock, uint32_t node, struct clock_reading now);
