@@ -78,6 +78,7 @@ static void link_up(void *ctx, struct link *link)
     struct bucket_link *l = ctx;
     l->daemon->netd = l;
     l->daemon->report = (struct report){0};
+    bucket_on_link_up(l->daemon->bucket, l->number);
 }
 
 static void link_down(void *ctx, struct link *link)

@@ -1,12 +1,12 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
-  'core/bucket.c', 'core/deleting.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
+  'core/bucket.c', 'core/deleting.c', 'core/outbox.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c',
   'core/events/gate.c', 'core/events/order.c',
   'core/events/joint.c',
   'core/events/query.c', 'core/events/search.c', 'core/events/sieve.c', 'core/events/window.c',
-  'core/events/requests.c', 'core/events/streams.c', 'core/events/versions.c',
+  'core/events/requests.c', 'core/events/stamps.c', 'core/events/streams.c', 'core/events/versions.c',
   'core/events/acks.c', 'core/events/deletes.c', 'core/events/expiry.c',
   'core/events/figures.c', 'core/events/groups.c', 'core/events/lag.c', 'core/events/parked.c',
   'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',

@@ -143,6 +143,7 @@ static bool is_request(const struct msg *msg)
 {
     switch ((int)msg->tag) {
     case TAG_append_req:
+    case TAG_close_req:
     case TAG_get_req:
     case TAG_scan_partition_req:
     case TAG_scan_stream_req:

@@ -51,6 +51,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     bucket->config = *config;
     fill_defaults(&bucket->config);
     bucket->env = env;
+    outbox_env_init(&bucket->replies, env, &bucket->events.partitions.reached);
     bucket->salt = (struct format_salt){.cluster_id = config->cluster_id, .bucket = config->bucket};
     bucket->flush_took_ns = UINT64_MAX; /* none yet */
     env->ops->random(env, &bucket->hash_seed, sizeof bucket->hash_seed);
@@ -111,7 +112,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
 static void init_events(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;
-    struct env *env = bucket->env;
+    struct env *env = &bucket->replies.env;
     struct wal *wal = bucket->wal;
     struct raft *raft = bucket->raft;
     struct events *events = &bucket->events;
@@ -137,6 +138,7 @@ static void init_events(struct bucket *bucket)
                   .on_damage = repair_on_damage},
         .partitions = {.env = env,
                        .log = wal,
+                       .config = &bucket->wal_config,
                        .raft = raft,
                        .deletions = &bucket->deletions,
                        .salt = bucket->salt,
@@ -308,6 +310,9 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
     case TAG_append_req:
         append_on_request(&bucket->events, link, msg);
         break;
+    case TAG_close_req:
+        append_on_close(&bucket->events, link, msg);
+        break;
     case TAG_get_req:
     case TAG_scan_partition_req:
     case TAG_scan_stream_req:
@@ -367,7 +372,7 @@ static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow
         query_whole_partition(events, link, req->req_id, req->partition) == NULL)
         return;
     const uint64_t watermark = commit_follow(&events->partitions, req->partition, link);
-    struct buf *out = bucket->env->ops->outbox(bucket->env, link);
+    struct buf *out = bucket->events.env->ops->outbox(bucket->events.env, link);
     if (out != NULL)
         msg_pack_follow_reply(out, &(struct msg_follow_reply){.req_id = req->req_id,
                                                               .partition = req->partition,
@@ -389,6 +394,11 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
         raft_on_message(bucket->raft, node, msg);
     if (repairs || msg->tag == TAG_tick)
         repair_on_message(bucket, node, msg);
+}
+
+void bucket_on_link_up(struct bucket *bucket, uint32_t link)
+{
+    outbox_tell(&bucket->replies, link);
 }
 
 void bucket_on_link_lost(struct bucket *bucket, uint32_t link)

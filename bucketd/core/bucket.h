@@ -100,6 +100,9 @@ enum err bucket_open(struct bucket *bucket) MUST_CHECK;
 void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *msg);
 /* A message from this bucket's process on another node. */
 void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct msg *msg);
+/* After bucket_open: this node's netd has a new link, and holds its appends until it has heard how
+ * far the positions have come. */
+void bucket_on_link_up(struct bucket *bucket, uint32_t link);
 /* A link is gone: forgets its waiting requests and what it follows. Appends already taken go on. */
 void bucket_on_link_lost(struct bucket *bucket, uint32_t link);
 /* Ends a turn: starts the flush of what gathered. Returns the time (env now_ns) of the next wanted

@@ -3,6 +3,7 @@
 
 #include "bucketd/core/bucket.h"
 #include "bucketd/core/events/events.h"
+#include "bucketd/core/outbox.h"
 #include "bucketd/core/repair/lend.h"
 #include "bucketd/core/repair/reclaim.h"
 #include "bucketd/core/repair/repair.h"
@@ -23,6 +24,7 @@ struct taken {
 struct bucket {
     struct bucket_config config;
     struct env *env;
+    struct outbox_env replies; /* for all that is sent to a link: events.env */
     struct format_salt salt; /* segment and where are filled in per use */
     uint64_t hash_seed;
     struct wal_config wal_config;

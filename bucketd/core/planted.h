@@ -54,6 +54,24 @@ enum planted {
     PLANT_RETRY_UNERASES,           /* a repeated append stores an erased event again */
     PLANT_ERASED_SENT_AGAIN,        /* erased content is sent to other replicas from memory */
     PLANT_IDLE_SEGMENT_STAYS,       /* a round doesn't leave the newest segment */
+    /* Of positions. */
+    PLANT_LANES,                  /* a bucket takes any position, not only those of its lane */
+    PLANT_FIT,                    /* a transaction begins where the rest of the lane is too short */
+    PLANT_ABOVE_HIGH,             /* a leader takes a proposal as it is */
+    PLANT_INHERIT,                /* a term begins behind the last event, not behind the bounds */
+    PLANT_RAISE_HIGH,             /* a promise doesn't hold back later positions */
+    PLANT_BOUND,                  /* a leader promises without a bound in the log */
+    PLANT_BOUND_COMMITTED,        /* ... before the bound is committed */
+    PLANT_DRAIN,                  /* ... while events aren't committed */
+    PLANT_SETTLED,                /* ... before an entry of its term is committed */
+    PLANT_PROOF,                  /* ... tells its head without a proof that it leads */
+    PLANT_STICKY,                 /* an append without a proposal never gets a position */
+    PLANT_OLD_WAITS,              /* old events are shown in order before a position or a bound */
+    PLANT_HIGH_NOT_IN_CHECKPOINT, /* a checkpoint has no bounds */
+    PLANT_HIGH_LOST_BY_REPAIR,    /* a repaired segment begins without positions and bounds */
+    PLANT_EMPTIED_UNSTAMPED,      /* an event loses its position with its content */
+    PLANT_DUPLICATE_STAMPED,      /* a repeated append is told a new position */
+    PLANT_SHELF_WITHOUT_REACHED,  /* the shelf doesn't tell how far positions have come */
     /* Of netd, as what it sends and is told shows them. */
     PLANT_RETRY_UNMARKED,     /* an append that is sent again isn't marked as such */
     PLANT_ORDER_LOST,         /* ... changes places with the next one */

@@ -9,7 +9,9 @@
 #include "common/assert.h"
 #include "common/stream_name.h"
 
+static bool may_wait(struct events *events, uint32_t link, uint64_t req_id, size_t len);
 static bool is_taken(struct events *events, uint32_t link, const struct msg_append_req *req);
+static size_t first_waiting(const struct events *events, uint32_t *ret_link, struct msg *ret_msg);
 static void drop_consumed(struct events *events);
 static enum err append_now(struct events *events, uint32_t link, const struct msg_append_req *req);
 static bool may_be_stored(struct events *events, uint32_t link, const struct msg_append_req *req);
@@ -39,6 +41,7 @@ void append_init(struct events *events)
 {
     events->append.reader.wait = (struct pager_wait){
         .resume = resume, .ctx = events, .link = PAGER_NO_LINK, .for_appends = true};
+    stamps_init(events);
 }
 
 void append_release(struct events *events)
@@ -59,20 +62,34 @@ void append_release(struct events *events)
 void append_on_request(struct events *events, uint32_t link, const struct msg *msg)
 {
     const struct msg_append_req *req = &msg->u.append_req;
-    if (events->waiting.len - events->waiting_at + req->events.len + req->guards.len +
-            req->acks.len + req->deletes.len >
-        WAITING_BYTES_MAX) {
-        request_fail(events->env, link, req->req_id, ERR_BUSY, "bucket %u: too many appends queued",
-                     events->config->bucket);
-        return;
-    }
-    if (!is_taken(events, link, req))
+    size_t len = req->events.len + req->guards.len + req->acks.len + req->deletes.len;
+    if (!may_wait(events, link, req->req_id, len) || !is_taken(events, link, req))
         return;
     /* Requests take effect in the order in which they were sent: later ones wait, too. */
     bool others_wait = events->waiting.len > events->waiting_at;
     if (!others_wait && append_now(events, link, req) != ERR_AGAIN)
         return;
     keep_waiting(events, link, msg);
+}
+
+void append_on_close(struct events *events, uint32_t link, const struct msg *msg)
+{
+    const struct msg_close_req *req = &msg->u.close_req;
+    if (!raft_leads(events->raft))
+        gate_fail_not_leader(&events->gate, link, req->req_id);
+    else if (stamps_close(events, link, req) == ERR_AGAIN &&
+             may_wait(events, link, req->req_id, sizeof *req))
+        keep_waiting(events, link, msg);
+}
+
+/* False: the queue has no room for so many bytes, and the request is failed. */
+static bool may_wait(struct events *events, uint32_t link, uint64_t req_id, size_t len)
+{
+    if (events->waiting.len - events->waiting_at + len <= WAITING_BYTES_MAX)
+        return true;
+    request_fail(events->env, link, req_id, ERR_BUSY, "bucket %u: too many appends queued",
+                 events->config->bucket);
+    return false;
 }
 
 /* Uncommitted entries are all in one segment: the log leaves a segment only when all in it is
@@ -111,14 +128,12 @@ void append_fail_waiting(struct events *events)
 {
     groups_retry_waiting(events);
     while (events->waiting_at < events->waiting.len) {
-        const uint8_t *at = events->waiting.ptr + events->waiting_at;
-        uint32_t link = load_u32(at), len = load_u32(at + 4);
-        struct span frame = span_of(at + 8, len);
+        uint32_t link;
         struct msg msg;
-        enum err err = msg_unpack(&frame, &msg);
-        ASSERT(err == ERR_OK && msg.tag == TAG_append_req);
-        gate_fail_not_leader(&events->gate, link, msg.u.append_req.req_id);
-        events->waiting_at += 8 + len;
+        events->waiting_at += first_waiting(events, &link, &msg);
+        gate_fail_not_leader(&events->gate, link,
+                             msg.tag == TAG_close_req ? msg.u.close_req.req_id
+                                                      : msg.u.append_req.req_id);
     }
     buf_clear(&events->waiting, 1u << 20);
     events->waiting_at = 0;
@@ -128,20 +143,31 @@ void append_retry_waiting(struct events *events)
 {
     groups_retry_waiting(events);
     while (events->waiting_at < events->waiting.len) {
-        const uint8_t *at = events->waiting.ptr + events->waiting_at;
-        uint32_t link = load_u32(at), len = load_u32(at + 4);
-        struct span frame = span_of(at + 8, len);
+        uint32_t link;
         struct msg msg;
-        enum err err = msg_unpack(&frame, &msg);
-        ASSERT(err == ERR_OK && msg.tag == TAG_append_req);
-        if (append_now(events, link, &msg.u.append_req) == ERR_AGAIN) {
+        size_t len = first_waiting(events, &link, &msg);
+        enum err err = msg.tag == TAG_close_req ? stamps_close(events, link, &msg.u.close_req)
+                                                : append_now(events, link, &msg.u.append_req);
+        if (err == ERR_AGAIN) {
             drop_consumed(events);
             return;
         }
-        events->waiting_at += 8 + len;
+        events->waiting_at += len;
     }
     buf_clear(&events->waiting, 1u << 20);
     events->waiting_at = 0;
+}
+
+/* Returns how many bytes of the queue it takes. */
+static size_t first_waiting(const struct events *events, uint32_t *ret_link, struct msg *ret_msg)
+{
+    const uint8_t *at = events->waiting.ptr + events->waiting_at;
+    size_t len = load_u32(at + 4);
+    struct span frame = span_of(at + 8, len);
+    enum err err = msg_unpack(&frame, ret_msg);
+    ASSERT(err == ERR_OK && (ret_msg->tag == TAG_append_req || ret_msg->tag == TAG_close_req));
+    *ret_link = load_u32(at);
+    return 8 + len;
 }
 
 /* Under steady load the queue is never empty. Moving only where less is left than was consumed
@@ -254,6 +280,8 @@ static bool is_valid(struct events *events, uint32_t link, const struct msg_appe
         problem = "the partition key doesn't belong to the partition";
     if (req->count == 0 || req->count > req->events.len)
         problem = "a transaction has at least one event, and as many as it says";
+    if (req->proposal > STAMPS_ASKED_MAX)
+        problem = "the proposed position is too high";
     if (problem == NULL) {
         struct append_scratch *scratch = &events->append;
         struct span list = req->events;
@@ -401,6 +429,7 @@ static bool answer_duplicate(struct events *events, uint32_t link, const struct 
         if (!PLANTED(events->config, PLANT_REPEATED_ANEW))
             scratch->events[i].version = stored.version;
         scratch->events[i].timestamp_ms = stored.timestamp_ms;
+        scratch->events[i].position = stored.position;
         for (struct deletion deletion; deletion_next(&stored.deletes, &deletion);)
             scratch->deleted += deletion.count;
         if (!same)
@@ -408,6 +437,8 @@ static bool answer_duplicate(struct events *events, uint32_t link, const struct 
     }
     if (same) {
         events->counts.duplicates++;
+        if (PLANTED(events->config, PLANT_DUPLICATE_STAMPED))
+            stamps_give(events, req->proposal, scratch->events, (uint32_t)req->count);
         reply_appended(events, link, req->req_id, first_seq, (uint32_t)req->count, true);
     } else {
         char id[UUID_TEXT_LEN + 1] = {0};
@@ -441,6 +472,7 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
     const struct uuid *id = count == 1 ? &scratch->events[0].event_id : &req->transaction_id;
     const struct uuid *key =
         (req->flags & APPEND_NAMES_KEY) != 0 ? &(const struct uuid){{0}} : &req->partition_key;
+    stamps_give(events, req->proposal, scratch->events, count);
     (void)wal_append_tx(events->wal, partition, key, id, scratch->events, count,
                         scratch->positions);
     struct span acks = scratch->events[0].acks;
@@ -497,6 +529,7 @@ enum err append_own(struct events *events, uint32_t partition, const struct uuid
     if (err != ERR_OK)
         return err;
     event->version = found.first_version + found.count;
+    stamps_give(events, 0, event, 1);
     (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
     read_back(events);
     parked_on_stored(events, partition, key, event, 1);
@@ -514,6 +547,7 @@ static void reply_appended(struct events *events, uint32_t link, uint64_t req_id
                                 &(struct rec_appended_event){
                                     .version = scratch->events[i].version,
                                     .timestamp_ms = scratch->events[i].timestamp_ms,
+                                    .position = scratch->events[i].position,
                                 });
     }
     struct buf *out = answers_begin(&events->answers, link, req_id, false);

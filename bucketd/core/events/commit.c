@@ -33,8 +33,11 @@ struct partition *commit_partition(const struct partitions *partitions, uint64_t
 /* netd reads it after an event on the shelf, so it moves before that event is shown. */
 static void set_reached(struct partitions *partitions, uint64_t reached)
 {
+    const struct wal_config *config = partitions->config;
+    if (PLANTED(config, PLANT_OLD_WAITS))
+        reached = max_u64(reached, POSITION_OLD_END);
     partitions->reached = reached;
-    if (partitions->shelf != NULL)
+    if (partitions->shelf != NULL && !PLANTED(config, PLANT_SHELF_WITHOUT_REACHED))
         shelf_set_reached(partitions->shelf, reached);
 }
 

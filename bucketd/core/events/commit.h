@@ -25,6 +25,7 @@ struct partition {
 struct partitions {
     struct env *env;
     struct wal *log;
+    const struct wal_config *config;
     const struct raft *raft;
     struct deletions *deletions;
     struct format_salt salt;

@@ -2,6 +2,7 @@
  *
  *   append.c    transactions: duplicates, encoding
  *   versions.c  what they demand of streams: watched ones unchanged, expected versions
+ *   stamps.c    their positions, and promises that no event comes below one
  *   acks.c      what they acknowledge in consumer groups
  *   deletes.c   XDEL, DEL and XTRIM
  *   expiry.c    what goes by its age
@@ -91,6 +92,13 @@ struct append_scratch {
     struct buf deletes, versions, description;
 };
 
+/* The leader's. */
+struct stamps {
+    struct lane lane;
+    uint64_t term;
+    uint64_t high; /* in that term: the next event comes above it; 0: it needs no position */
+};
+
 struct expiry {
     uint64_t shortest_ms; /* of the ages */
     uint64_t started_ns, every_ns, next_ns, paused_until_ns;
@@ -171,6 +179,7 @@ struct events {
     struct buf waiting; /* requests that don't fit now: {link u32, len u32, packed message} */
     size_t waiting_at;  /* consumed part of it */
     struct append_scratch append;
+    struct stamps stamps;
     const struct retention_rules *rules;
     bool rules_apply;  /* there are some, and all nodes can read what they store */
     bool told_of_time; /* the log has said that a MINID was ignored */
@@ -238,6 +247,8 @@ static inline bool append_must_wait(struct events *events, enum err err)
     return err == ERR_AGAIN;
 }
 void append_on_request(struct events *events, uint32_t link, const struct msg *msg);
+/* A close_req: it waits for room in the log as appends do, but may overtake them. */
+void append_on_close(struct events *events, uint32_t link, const struct msg *msg);
 /* Takes requests that waited, as far as there is room now; those about consumer groups, too. */
 void append_retry_waiting(struct events *events);
 /* This replica doesn't lead any more: fails those that wait, and names the new leader. */
@@ -246,6 +257,17 @@ void append_fail_waiting(struct events *events);
  * of its stream. ERR_AGAIN: not now. */
 enum err append_own(struct events *events, uint32_t partition, const struct uuid *key,
                     struct wal_event *event) MUST_CHECK;
+
+/* --- stamps.c: both need a leader --- */
+/* The highest proposal or promise, in the year 2225: above it, positions could run out. */
+#define STAMPS_ASKED_MAX (UINT64_C(7) << 60)
+void stamps_init(struct events *events);
+/* Gives positions to the events that are stored next, unless the log has none and none is proposed.
+ */
+void stamps_give(struct events *events, uint64_t proposal, struct wal_event *list, uint32_t count);
+/* Answers the request, or returns ERR_AGAIN where the log can't take a bound yet. */
+enum err stamps_close(struct events *events, uint32_t link,
+                      const struct msg_close_req *req) MUST_CHECK;
 
 /* --- versions.c: both fail the request and return false where a demand isn't met --- */
 /* The streams that it names must be as long as it says. */

@@ -191,6 +191,8 @@ static bool empty_entry(struct emptying *emptying, struct span entry, uint64_t c
         if (goes && PLANTED(&emptying->config, PLANT_END_NOT_COMPARED) &&
             head.idx == emptying->footer.last_idx && head.count == 1)
             head.chain = ++chain;
+        if (PLANTED(&emptying->config, PLANT_EMPTIED_UNSTAMPED))
+            event.view.position = 0;
         if (goes)
             out->len +=
                 event_write_emptied(buf_reserve(out, event.len + EVENT_BYTES_BOUND), &event, chain);

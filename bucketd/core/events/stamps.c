@@ -1,0 +1,129 @@
+/* The leader gives each event its position, and promises that none will come below a given one
+ * (docs/order.md). It reads no clock: netd proposes, and the leader keeps the log sorted.
+ *
+ * A promise must outlive its leader. So the log has a bound at or above it, and each term begins
+ * above all bounds. A bound lies far enough ahead that most promises write nothing. */
+#include "bucketd/core/events/events.h"
+
+#include <inttypes.h>
+
+static uint64_t *high_of(struct events *events);
+static enum err write_bound(struct events *events, uint64_t position);
+static void answer(struct events *events, uint32_t link, const struct msg_close_req *req);
+static bool answers_early(const struct events *events);
+
+void stamps_init(struct events *events)
+{
+    const struct wal_config *config = events->config;
+    events->stamps.lane = PLANTED(config, PLANT_LANES)
+                              ? position_lane(0, 1)
+                              : position_lane(config->bucket, config->bucket_count);
+}
+
+void stamps_give(struct events *events, uint64_t proposal, struct wal_event *list, uint32_t count)
+{
+    const struct lane lane = events->stamps.lane;
+    uint64_t *high = high_of(events);
+    if (proposal == 0 && (*high == 0 || PLANTED(events->config, PLANT_STICKY)))
+        return;
+    uint64_t least = max_u64(proposal, *high + 1);
+    if (PLANTED(events->config, PLANT_ABOVE_HIGH) && proposal != 0)
+        least = proposal;
+    uint64_t position = position_place(lane, least, PLANTED(events->config, PLANT_FIT) ? 1 : count);
+    list[0].position = position;
+    for (uint32_t i = 1; i < count; i++)
+        list[i].position = position = position_place(lane, position + 1, 1);
+    *high = position;
+}
+
+enum err stamps_close(struct events *events, uint32_t link, const struct msg_close_req *req)
+{
+    const uint64_t position = req->position;
+    if (position != 0 && (position < POSITION_OLD_END || position > STAMPS_ASKED_MAX)) {
+        request_fail(events->env, link, req->req_id, ERR_INVALID, "%" PRIu64 " isn't a position",
+                     position);
+        return ERR_OK;
+    }
+    /* The damage may hide events and bounds. */
+    if (raft_is_damaged(events->raft)) {
+        request_fail(events->env, link, req->req_id, ERR_READONLY,
+                     "bucket %u holds up reads in order: its log is corrupt at segment %" PRIu64
+                     " offset %" PRIu64 "; its streams and partitions can be read",
+                     events->config->bucket, events->damage.segment, events->damage.offset);
+        return ERR_OK;
+    }
+    /* Until an entry of this term is committed, a tail of an earlier one can come back. */
+    if (!raft_takes_appends(events->raft))
+        return ERR_AGAIN;
+    uint64_t *high = high_of(events);
+    const enum err err = position > wal_high(events->wal) ? write_bound(events, position) : ERR_OK;
+    if (err == ERR_AGAIN)
+        return err;
+    if (err != ERR_OK) {
+        request_fail(events->env, link, req->req_id, err,
+                     "bucket %u holds up reads in order: disk full, free space and try again",
+                     events->config->bucket);
+        return ERR_OK;
+    }
+    if (!PLANTED(events->config, PLANT_RAISE_HIGH))
+        *high = max_u64(*high, position);
+    answer(events, link, req);
+    return ERR_OK;
+}
+
+/* Any bound in the log may cover a promise of an earlier leader, or of an earlier process. */
+static uint64_t *high_of(struct events *events)
+{
+    struct stamps *stamps = &events->stamps;
+    const struct wal *wal = events->wal;
+    if (stamps->term != wal_term(wal)) {
+        stamps->term = wal_term(wal);
+        stamps->high = PLANTED(events->config, PLANT_INHERIT) ? wal_reached(wal) : wal_high(wal);
+    }
+    return &stamps->high;
+}
+
+/* ERR_AGAIN: it must wait for room; ERR_FULL. */
+static enum err write_bound(struct events *events, uint64_t position)
+{
+    if (PLANTED(events->config, PLANT_BOUND) && wal_high(events->wal) != 0)
+        return ERR_OK;
+    const enum err err =
+        events_may_write(events) ? events_find_room(events, WAL_BOUND_BYTES_MAX) : ERR_AGAIN;
+    if (err != ERR_OK)
+        return err;
+    (void)high_of(events); /* a single replica may have begun its term just now */
+    (void)wal_append_bound(events->wal, position + POSITION_BOUND_AHEAD);
+    return ERR_OK;
+}
+
+/* It leaves when all that is in the log now is committed: the entry that began the term, the events
+ * up to the position, and the bound. */
+static void answer(struct events *events, uint32_t link, const struct msg_close_req *req)
+{
+    const bool strong = req->strong && !PLANTED(events->config, PLANT_PROOF);
+    const bool early = !strong && answers_early(events);
+    struct buf *out = early ? events->env->ops->outbox(events->env, link)
+                            : answers_begin(&events->answers, link, req->req_id, strong);
+    if (out == NULL)
+        return;
+    msg_pack_close_reply(out, &(struct msg_close_reply){.req_id = req->req_id,
+                                                        .last = early ? events->partitions.reached
+                                                                      : wal_reached(events->wal),
+                                                        .empty = events->counts.stored == 0});
+    answers_end(&events->answers);
+}
+
+/* Planted bugs: each one doesn't wait for one kind of entry. */
+static bool answers_early(const struct events *events)
+{
+    const struct wal *wal = events->wal;
+    const int ignored = PLANTED(events->config, PLANT_BOUND_COMMITTED) ? ENTRY_BOUND
+                            : PLANTED(events->config, PLANT_DRAIN)         ? ENTRY_TX
+                            : PLANTED(events->config, PLANT_SETTLED)       ? ENTRY_NOOP
+                                                                           : 0;
+    bool early = ignored != 0 && events->partitions.reached != 0;
+    for (uint64_t idx = wal_commit_idx(wal) + 1; early && idx <= wal_last_idx(wal); idx++)
+        early = wal_tail_entry(wal, idx)->kind == ignored;
+    return early;
+}
