@@ -37,7 +37,7 @@ static bool holds_at(const struct source *source)
            source->at - first_of(source) < count_of(source);
 }
 
-static enum err position_of(struct index *index, const struct source *source, uint32_t i,
+static enum err offset_of(struct index *index, const struct source *source, uint32_t i,
                             uint32_t *ret_position)
 {
     return source->kind == SOURCE_STREAM
@@ -50,7 +50,7 @@ static enum err position_after(struct index *index, const struct source *source,
                                uint32_t *ret_position)
 {
     const uint32_t i = (uint32_t)(source->at - first_of(source));
-    return position_of(index, source, source->reverse ? i - steps : i + steps, ret_position);
+    return offset_of(index, source, source->reverse ? i - steps : i + steps, ret_position);
 }
 
 /* How many events of the range it has from the one at hand on. */
@@ -375,7 +375,7 @@ static enum err find_behind(struct index *index, const struct source *source, ui
     uint32_t low = 0, high = count_of(source);
     while (low < high) {
         uint32_t middle = low + (high - low) / 2, position;
-        enum err err = position_of(index, source, middle, &position);
+        enum err err = offset_of(index, source, middle, &position);
         if (err != ERR_OK)
             return err;
         if (position < place)
