@@ -3,6 +3,9 @@
  * the segments that have become old enough, and trims those of a rule to behind them. Each replica
  * leaves a segment after a quarter of the shortest age, so events live 1 to 1.25 times their age.
  *
+ * A header tells when this replica began a segment. A replica that was filled later has old events
+ * in new files, so there the events' positions tell, which are the same on all replicas.
+ *
  * A trim can't be undone, so a time that is in doubt isn't used, and the events stay longer.
  */
 #include "bucketd/core/events/events.h"
@@ -26,6 +29,8 @@ static bool look(struct events *events, uint64_t now);
 static uint64_t begun_ms(struct events *events, uint64_t segment);
 static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms);
 static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t *ret_ended_ms);
+static uint64_t logged_ms(struct events *events, uint64_t segment);
+static uint64_t received_ms(struct events *events, uint64_t segment, enum segment_edge edge);
 static uint64_t stamped_ms(struct events *events, uint64_t segment);
 static uint64_t proven_ms(struct events *events);
 static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age_ms);
@@ -125,7 +130,12 @@ static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
         return true;
     if (segment >= wal_durable(events->wal).segment)
         return false;
-    const uint64_t later = dating_segment(events, segment, &ended);
+    uint64_t later = dating_segment(events, segment, &ended);
+    const uint64_t logged = logged_ms(events, segment);
+    if (logged != 0 && (later == 0 || logged < ended)) {
+        later = segment + 1;
+        ended = logged;
+    }
     if (later != segment + 1 && segment >= expiry->doubted_below) {
         expiry->doubted_below = later != 0 ? later : wal_durable(events->wal).segment;
         log_warn(events->env->log, "deletion.age_unknown",
@@ -137,7 +147,8 @@ static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
         return was_sealed_for(events, segment, age_ms);
     /* A clock that has gone back a little leaves the headers in order, but not the events. */
     if (ended + age_ms <= expiry->looked_ms)
-        ended = max_u64(ended, stamped_ms(events, segment));
+        ended = max_u64(
+            ended, max_u64(stamped_ms(events, segment), received_ms(events, segment, EDGE_LAST)));
     if (ended + age_ms > expiry->looked_ms)
         return false;
     if (ended + age_ms > proven_ms(events)) {
@@ -173,13 +184,47 @@ static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t
     return 0;
 }
 
+/* By when the positions say that a segment's events were stored; 0: they don't. Events that are
+ * older than their file came from another replica, and the last of them tells. Without other
+ * replicas they are those of a clock that had gone back. */
+static uint64_t logged_ms(struct events *events, uint64_t segment)
+{
+    const uint64_t own = begun_ms(events, segment);
+    const uint64_t next = received_ms(events, segment + 1, EDGE_FIRST);
+    if (raft_is_alone(events->raft))
+        return next >= own || own > events->expiry.looked_ms ? next : 0;
+    const uint64_t last = received_ms(events, segment, EDGE_LAST);
+    return last != 0 && last + JUMP_MS_MAX < own ? last : next;
+}
+
+/* When a node received a segment's first or last event, at the latest; 0: that is in doubt.
+ *
+ * While the clock is behind, positions creep on from where they were, and look like times. So the
+ * event's timestamp or id, which netd takes from its clock, must not be behind its position. Either
+ * may be ahead of it: the position of a bucket's own event is just the next one that is free. */
+static uint64_t received_ms(struct events *events, uint64_t segment, enum segment_edge edge)
+{
+    const uint64_t now_ms = events->expiry.looked_ms;
+    struct event_view event;
+    if (reader_read_edge(&events->scans, &events->append.reader, segment, edge, &event) != ERR_OK)
+        return 0;
+    const uint64_t position_ms = event.position / POSITIONS_PER_MS;
+    const uint64_t id_ms = event_id_time(&event.event_id);
+    const uint64_t clock_ms = max_u64(event.timestamp_ms <= now_ms ? event.timestamp_ms : 0,
+                                      id_ms <= now_ms ? id_ms : 0);
+    if (position_ms < CLOCK_MS_MIN || position_ms > now_ms || clock_ms + JUMP_MS_MAX < position_ms)
+        return 0;
+    return max_u64(position_ms, clock_ms);
+}
+
 /* When a sealed segment's last event was appended. 0: it can't be read, or has a time that isn't
  * the one in its id, so that a client has chosen one of them. */
 static uint64_t stamped_ms(struct events *events, uint64_t segment)
 {
     struct event_view event;
-    if (reader_read_last(&events->scans, &events->append.reader, segment, &event) != ERR_OK ||
-        event.timestamp_ms != event_id_time(&event.event_id))
+    const enum err err =
+        reader_read_edge(&events->scans, &events->append.reader, segment, EDGE_LAST, &event);
+    if (err != ERR_OK || event.timestamp_ms != event_id_time(&event.event_id))
         return 0;
     return event.timestamp_ms <= events->expiry.looked_ms ? event.timestamp_ms : 0;
 }

@@ -201,11 +201,12 @@ enum err reader_find(struct scans *scans, struct reader *reader, const struct uu
     return err;
 }
 
-enum err reader_read_last(struct scans *scans, struct reader *reader, uint64_t segment,
-                          struct event_view *ret_event)
+enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t segment,
+                          enum segment_edge edge, struct event_view *ret_event)
 {
     const struct wal_config *config = wal_settings(scans->wal);
-    struct event_address last = {.segment = segment};
+    const bool last = edge == EDGE_LAST;
+    struct event_address place = {.segment = segment};
     struct index *index;
     uint32_t i;
     if (!segments_find_part(scans->segments, segment, &i) || scans->segments->list[i].damaged)
@@ -214,14 +215,16 @@ enum err reader_read_last(struct scans *scans, struct reader *reader, uint64_t s
     for (uint32_t partition = config->bucket; err == ERR_OK && partition < config->partition_count;
          partition += config->bucket_count) {
         struct index_partition found;
-        uint32_t position = 0;
+        uint32_t offset = 0;
         err = index_find_partition(index, partition, &found);
         if (err == ERR_OK)
-            err = index_partition_position(index, &found, found.count - 1, &position);
-        last.position = (uint32_t)max_u64(last.position, position);
+            err = index_partition_position(index, &found, last ? found.count - 1 : 0, &offset);
+        if (err == ERR_OK && (place.position == 0 || (offset > place.position) == last))
+            place.position = offset;
         err = err == ERR_NOTFOUND ? ERR_OK : err;
     }
     if (err != ERR_OK)
         return err;
-    return last.position > 0 ? fetch_alone(scans, &reader->fetcher, last, 1, ret_event) : ERR_NOTFOUND;
+    return place.position > 0 ? fetch_alone(scans, &reader->fetcher, place, 1, ret_event)
+                              : ERR_NOTFOUND;
 }

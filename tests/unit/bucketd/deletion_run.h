@@ -35,7 +35,9 @@ static inline struct msg ask(struct bucket_run *run, const struct msg *request)
     bucket_on_message(run->bucket, 1, request);
     bucket_run_settle(run);
     struct span frame = buf_span(&run->out);
-    ck_assert_int_eq(msg_unpack(&frame, &reply), ERR_OK);
+    do
+        ck_assert_int_eq(msg_unpack(&frame, &reply), ERR_OK);
+    while (reply.tag == TAG_reached);
     return reply;
 }
 

@@ -8,6 +8,14 @@
 #define RIGHT   1800000000000ULL /* the clock when a run begins */
 #define AGE_H   96U
 
+/* Each test runs without positions, and with them. */
+static bool proposes;
+
+static void propose(void)
+{
+    proposes = true;
+}
+
 static struct bucket_run *open_aging(void)
 {
     struct bucket_run *run = open_run("s=4d");
@@ -32,7 +40,10 @@ static void append_now(struct bucket_run *run)
                                          .payload = span_str("p")});
     const struct msg request = {
         .tag = TAG_append_req,
-        .u.append_req = {.partition_key = key, .count = 1, .events = buf_span(&events)}};
+        .u.append_req = {.partition_key = key,
+                         .count = 1,
+                         .events = buf_span(&events),
+                         .proposal = proposes ? now_ms * POSITIONS_PER_MS : 0}};
     ck_assert_int_eq(ask(run, &request).tag, TAG_append_reply);
     buf_release(&events);
 }
