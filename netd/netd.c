@@ -137,6 +137,12 @@ static void tail_damaged(void *ctx, uint32_t partition, struct span text)
              text.len > 0 ? (const char *)text.ptr : "");
 }
 
+static void ask_heads(void *ctx)
+{
+    struct netd *netd = ctx;
+    positions_on_heads(&netd->services.positions, HEADS_EVENTS, services_now_ms(&netd->services));
+}
+
 static struct buf *supervisor_outbox(void *ctx)
 {
     struct netd *netd = ctx;
@@ -168,6 +174,26 @@ static enum err open_cluster(struct netd *netd, struct config *config,
     if (args->listed && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_nodes)
         cluster.nodes = msg.u.nodes.nodes;
     return cluster_new(&cluster, &services->cluster);
+}
+
+/* The data format, and what raises it without a command. */
+static void init_formats(struct netd *netd, const struct child_args *args)
+{
+    struct services *services = &netd->services;
+    const struct config *config = services->config;
+    formats_init(&services->formats, cluster_peers(services->cluster), args->format,
+                 config->network.request_timeout_ms);
+    positions_init(&services->positions,
+                   &(struct positions_config){.formats = &services->formats,
+                                              .router = services->router,
+                                              .had_log = args->had_log,
+                                              .ctx = netd,
+                                              .ask_heads = ask_heads},
+                   services_now_ms(services));
+    struct retention_rules rules;
+    struct span word;
+    netd->has_rules =
+        retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
 }
 
 enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, const struct log *log,
@@ -219,12 +245,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
     enum err err = open_cluster(netd, config, args);
     if (err != ERR_OK)
         return err;
-    formats_init(&services->formats, cluster_peers(services->cluster), args->format,
-                 config->network.request_timeout_ms);
-    struct retention_rules rules;
-    struct span word;
-    netd->has_rules =
-        retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
+    init_formats(netd, args);
     /* Else malloc may give back the pages of each large reply, and fetch them for the next. */
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, TRIM_BYTES);
@@ -297,6 +318,7 @@ static void on_tick(uv_timer_t *timer)
     if (netd->has_rules)
         ask_for_rules(netd, now);
     formats_tick(&netd->services.formats);
+    positions_tick(&netd->services.positions, now);
     subscriptions_tick(services->hubs, now);
     hubs_tick(services->hubs, now);
     clients_tick(&netd->clients);
@@ -381,6 +403,7 @@ static void end_turn(void *ctx)
     do {
         bool room = router_take_room_made(netd->services.router);
         room |= formats_take_news(&netd->services.formats);
+        room |= positions_take_news(&netd->services.positions);
         struct client *dirty = clients_process(clients, room);
         send_calls(netd);
         clients_write(clients, dirty);

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "netd/clients/clients.h"
-#include "netd/cluster/formats.h"
+#include "netd/cluster/positions.h"
 #include "netd/cluster/relay.h"
 #include "netd/routing/router.h"
 #include "netd/subscriptions/line.h"
@@ -25,6 +25,7 @@ struct services {
     struct router *router;
     struct cluster *cluster;
     struct formats formats;
+    struct positions positions;
     struct hubs *hubs;
     struct lines lines;
     uint64_t started_ms;             /* loop time */

@@ -84,6 +84,21 @@ bool formats_are_known(const struct formats *formats, uint64_t format, struct bu
     return true;
 }
 
+enum format_known formats_who_knows(const struct formats *formats, uint64_t format)
+{
+    enum format_known known = KNOWN_BY_ALL;
+    struct peer_info info;
+    for (uint32_t node = 0; formats->peers != NULL && node < peers_count(formats->peers); node++) {
+        if (!peers_get_node(formats->peers, node, &info))
+            continue;
+        if (info.boot == 0)
+            known = KNOWN_BY_THOSE_HEARD;
+        else if (info.knows < format)
+            return KNOWN_NOT_BY_ALL;
+    }
+    return known;
+}
+
 static void explain_older(uint32_t node, const struct peer_info *info, struct buf *error)
 {
     buf_printf(error, "node %u runs %.*s: upgrade it first", node, (int)info->version.len,

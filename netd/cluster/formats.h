@@ -27,12 +27,19 @@ enum format_answer {
     FORMAT_REFUSED /* *error says why, and what to do */
 };
 
+enum format_known {
+    KNOWN_BY_ALL,
+    KNOWN_BY_THOSE_HEARD, /* some node hasn't been heard since this one was started */
+    KNOWN_NOT_BY_ALL,
+};
+
 void formats_init(struct formats *formats, struct peers *peers, uint64_t own, uint64_t wait_ms_max);
 enum format_answer formats_ask(struct formats *formats, uint64_t format, uint64_t now_ms,
                                struct buf *error);
 /* For messages between nodes, of which nothing is stored: no node that was heard since this one was
  * started knows less. False: *error says which does, and what to do. */
 bool formats_are_known(const struct formats *formats, uint64_t format, struct buf *error);
+enum format_known formats_who_knows(const struct formats *formats, uint64_t format);
 /* What the supervisor is to be asked for now; 0: nothing. */
 uint64_t formats_take_question(struct formats *formats);
 void formats_on_raised(struct formats *formats, uint64_t format);

@@ -222,11 +222,17 @@ enum handled append_check(struct request *request)
 {
     struct services *services = request->services;
     request->partition = uuid_hash(&request->partition_key) % services->config->partition.count;
-    if (!router_has_room(services->router, request->partition % services->config->bucket.count))
+    if (!append_has_room(services, request->partition))
         return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
     if (request->given_id && request->event_count > 1 && !ids_differ(request, &services->error))
         return HANDLED_FAILED;
     return request->format == 0 ? HANDLED_LATER : append_check_format(request, request->format);
+}
+
+bool append_has_room(struct services *services, uint32_t partition)
+{
+    return positions_admit_append(&services->positions, services_now_ms(services)) &&
+           router_has_room(services->router, partition % services->config->bucket.count);
 }
 
 enum handled append_check_format(struct request *request, uint32_t format)

@@ -11,8 +11,10 @@
 /* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);
-/* The same for anything that stores what needs this format (common/data_format.h). HANDLED_DONE:
- * it is refused. */
+/* False: an append to this partition must stall its client. */
+bool append_has_room(struct services *services, uint32_t partition);
+/* As append_check, for anything that stores what needs this format (common/data_format.h).
+ * HANDLED_DONE: it is refused. DATA_FORMAT_ORDER switches positions on. */
 enum handled append_check_format(struct request *request, uint32_t format);
 /* guards, acks: packed records, valid until the answer. done: gets the answer, unless the client
  * has left; NULL: the command's own reply is written. */

@@ -223,7 +223,7 @@ static void hello_reply(struct client *client, struct request *request)
     struct services *services = request->services;
     struct buf *out = request_out(request);
     int proto = request->proto = client->proto; /* the answer is in the protocol chosen */
-    resp_map(out, proto, 10);
+    resp_map(out, proto, 11);
     resp_bulk_str(out, "server");
     resp_bulk_str(out, "sierradb");
     resp_bulk_str(out, "version");
@@ -244,6 +244,8 @@ static void hello_reply(struct client *client, struct request *request)
     resp_bulk_str(out, services->node_id);
     resp_bulk_str(out, "num_partitions");
     resp_number(out, services->config->partition.count);
+    resp_bulk_str(out, "positions");
+    resp_bulk_str(out, positions_are_on(&services->positions) ? "on" : "off");
 }
 
 static enum handled client_setinfo(struct client *client, struct request *request,

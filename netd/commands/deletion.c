@@ -123,8 +123,7 @@ static enum handled check_keys(struct request *request, struct args keys)
                                   "from streams");
         if (!rights_may_delete(request, key.name))
             return rights_refuse_deletion(request, key.name);
-        has_room &=
-            router_has_room(services->router, key.partition % services->config->bucket.count);
+        has_room &= append_has_room(services, key.partition);
     }
     if (has_room)
         return HANDLED_LATER;

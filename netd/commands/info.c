@@ -199,10 +199,11 @@ static void print_server(const struct services *services, struct buf *out)
         "\r\nredis_mode:standalone\r\narch_bits:%zu\r\n"
         "process_id:%d\r\nrun_id:%s\r\ntcp_address:%s\r\nuptime_in_seconds:%lu\r\nuptime_in_"
         "days:%lu\r\n"
-        "bucket_count:%u\r\npartition_count:%u\r\n\r\n",
+        "bucket_count:%u\r\npartition_count:%u\r\npositions:%s\r\n\r\n",
         SIERRADB_VERSION, 8 * sizeof(void *), getpid(), services->node_id,
         services->config->network.client_address, uptime, uptime / 86400,
-        services->config->bucket.count, services->config->partition.count);
+        services->config->bucket.count, services->config->partition.count,
+        positions_are_on(&services->positions) ? "on" : "off");
 }
 
 static void print_clients(const struct services *services, struct buf *out)

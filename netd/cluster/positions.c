@@ -1,0 +1,125 @@
+/* Decides whether a store is new, and starts the router's proposals. */
+#include "netd/cluster/positions.h"
+
+#include "common/data_format.h"
+
+/* The links between new nodes take about a second, and their elections one more. */
+#define HOLD_MS_MAX 3000U
+/* Between two rounds of heads that fail. */
+#define ASK_AGAIN_MS 250U
+
+static void advance(struct positions *positions, uint64_t now_ms);
+static void find_out(struct positions *positions, uint64_t now_ms);
+static void raise_format(struct positions *positions, uint64_t now_ms);
+static void enter(struct positions *positions, enum positions_state state);
+
+void positions_init(struct positions *positions, const struct positions_config *config,
+                    uint64_t now_ms)
+{
+    *positions = (struct positions){.config = *config};
+    if (config->formats->ready >= DATA_FORMAT_ORDER)
+        enter(positions, POSITIONS_ON);
+    else if (config->formats->peers == NULL && !config->had_log)
+        enter(positions, POSITIONS_RAISING); /* no other disk can have events */
+    if (positions->state == POSITIONS_RAISING)
+        raise_format(positions, now_ms);
+}
+
+bool positions_admit_append(struct positions *positions, uint64_t now_ms)
+{
+    if (positions->state == POSITIONS_ON)
+        return true;
+    advance(positions, now_ms);
+    if (positions->state == POSITIONS_ON || positions->state == POSITIONS_OFF)
+        return true;
+    if (positions->hold_until_ms == 0)
+        positions->hold_until_ms = now_ms + HOLD_MS_MAX;
+    if (now_ms < positions->hold_until_ms) {
+        positions->holds = true;
+        return false;
+    }
+    if (positions->state == POSITIONS_UNDECIDED)
+        enter(positions, POSITIONS_OFF);
+    return true;
+}
+
+void positions_on_heads(struct positions *positions, enum heads_found found, uint64_t now_ms)
+{
+    positions->asking = false;
+    positions->ask_at_ms = now_ms + ASK_AGAIN_MS;
+    if (positions->state != POSITIONS_UNDECIDED)
+        return;
+    if (found == HEADS_EMPTY) {
+        enter(positions, POSITIONS_RAISING);
+        raise_format(positions, now_ms);
+    } else if (found == HEADS_EVENTS || positions->config.had_log) {
+        /* Only the buckets of a new disk are likely to be just starting. */
+        enter(positions, POSITIONS_OFF);
+    }
+}
+
+void positions_tick(struct positions *positions, uint64_t now_ms)
+{
+    positions->news |= positions->holds;
+    /* An upgrade alone raises nothing, not even in an empty store. */
+    if (positions->state != POSITIONS_UNDECIDED || !positions->config.had_log ||
+        positions->config.formats->own >= DATA_FORMAT_ORDER)
+        advance(positions, now_ms);
+}
+
+bool positions_take_news(struct positions *positions)
+{
+    bool news = positions->news;
+    positions->news = false;
+    positions->holds &= !news;
+    return news;
+}
+
+bool positions_are_on(const struct positions *positions)
+{
+    return positions->state == POSITIONS_ON ||
+           positions->config.formats->ready >= DATA_FORMAT_ORDER;
+}
+
+static void advance(struct positions *positions, uint64_t now_ms)
+{
+    if (positions->state < POSITIONS_RAISING && positions->config.formats->own >= DATA_FORMAT_ORDER)
+        enter(positions, POSITIONS_RAISING);
+    if (positions->state == POSITIONS_UNDECIDED)
+        find_out(positions, now_ms);
+    else if (positions->state == POSITIONS_RAISING)
+        raise_format(positions, now_ms);
+}
+
+/* Older programs can't read a close_req, so no round begins before all nodes have been heard. */
+static void find_out(struct positions *positions, uint64_t now_ms)
+{
+    const struct positions_config *config = &positions->config;
+    enum format_known known = formats_who_knows(config->formats, DATA_FORMAT_ORDER);
+    if (known == KNOWN_NOT_BY_ALL || (known == KNOWN_BY_THOSE_HEARD && config->had_log)) {
+        enter(positions, POSITIONS_OFF);
+    } else if (known == KNOWN_BY_ALL && !positions->asking && now_ms >= positions->ask_at_ms) {
+        positions->asking = true;
+        config->ask_heads(config->ctx);
+    }
+}
+
+/* A position that this netd has learned shows that some node has found the format ready. */
+static void raise_format(struct positions *positions, uint64_t now_ms)
+{
+    const struct positions_config *config = &positions->config;
+    struct buf why = {0};
+    if (formats_ask(config->formats, DATA_FORMAT_ORDER, now_ms, &why) == FORMAT_READY ||
+        (config->formats->own >= DATA_FORMAT_ORDER && router_clock(config->router)->position != 0))
+        enter(positions, POSITIONS_ON);
+    buf_release(&why);
+}
+
+static void enter(struct positions *positions, enum positions_state state)
+{
+    positions->state = state;
+    positions->hold_until_ms = 0;
+    positions->news = true;
+    if (state == POSITIONS_ON)
+        router_begin_positions(positions->config.router);
+}

@@ -1,0 +1,54 @@
+/* When positions begin (docs/order.md).
+ *
+ * The router proposes positions once the data has DATA_FORMAT_ORDER. Any command may raise that
+ * format. This module does so only for a new store: all nodes know the format, and all buckets are
+ * empty. So an upgraded store, also with an empty disk in it, can still be downgraded.
+ *
+ * A node with an empty disk finds that out by itself, any other at its first append. Appends wait
+ * meanwhile, but not for long: a store that gets its first event while a node or a bucket is
+ * missing counts as an upgraded one. */
+#pragma once
+
+#include "netd/cluster/formats.h"
+#include "netd/routing/router.h"
+
+enum positions_state {
+    POSITIONS_UNDECIDED, /* the store may be new */
+    POSITIONS_OFF,       /* until the format is raised */
+    POSITIONS_RAISING,   /* until all nodes have noted the format */
+    POSITIONS_ON,
+};
+
+/* What a round of heads has found. */
+enum heads_found { HEADS_EMPTY, HEADS_EVENTS, HEADS_FAILED };
+
+struct positions_config {
+    struct formats *formats;
+    struct router *router;
+    bool had_log; /* the disk wasn't empty when this netd started */
+    void *ctx;
+    /* Asks all buckets whether they are empty. positions_on_heads follows, but not from within. */
+    void (*ask_heads)(void *ctx);
+};
+
+struct positions {
+    struct positions_config config;
+    enum positions_state state;
+    bool asking;            /* a round of heads is under way */
+    uint64_t ask_at_ms;     /* no round begins before */
+    uint64_t hold_until_ms; /* appends wait for the end of this state so long; 0: none has waited */
+    bool holds;             /* an append has waited since the last news */
+    bool news;
+};
+
+void positions_init(struct positions *positions, const struct positions_config *config,
+                    uint64_t now_ms);
+/* Before each append. False: it must wait, and try again after positions_take_news. */
+bool positions_admit_append(struct positions *positions, uint64_t now_ms);
+void positions_on_heads(struct positions *positions, enum heads_found found, uint64_t now_ms);
+/* Every 50 ms or so. */
+void positions_tick(struct positions *positions, uint64_t now_ms);
+/* Appends that wait should try again. */
+bool positions_take_news(struct positions *positions);
+/* New events get positions, and asking for one changes no format. */
+bool positions_are_on(const struct positions *positions);
