@@ -117,6 +117,21 @@ groups:
         annotations:
           summary: "the group {{ $labels.group }} is {{ $value }} events behind, and acknowledges nothing"
 
+      - alert: OrderLags
+        expr: sierradb_order_lag_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "ordered readers on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for a bucket"
+
+      # All nodes of a cluster share the highest position.
+      - alert: PositionsAhead
+        expr: max by (job) (sierradb_position_ahead_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the positions of {{ $labels.job }} are {{ $value | humanizeDuration }} ahead of the time"
+
       - alert: CertificateEnds
         expr: (sierradb_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         labels: {severity: warning}

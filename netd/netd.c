@@ -301,6 +301,8 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                router.resent, router.queued_appends, router.queued_bytes, services_memory_bytes(),
                router.shown);
     buf_printf(out, "certificate_expiry_s %lu\n", clients->tls.expires_s);
+    buf_printf(out, "position_ahead_us %lu\n",
+               node_clock_ahead_ns(router_clock(netd->services.router), read_clocks(netd)) / 1000);
     print_times_and_refusals(clients, out);
     accounts_print_stats(&clients->accounts, out);
     faults_print(&netd->faults, out);

@@ -1,4 +1,5 @@
 /* What this node tells the others of itself, and what it shows of the cluster. */
+#include "common/clock.h"
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
@@ -13,6 +14,7 @@ static void place_in_view(const struct cluster *cluster, struct cluster_view *vi
 static void view_self(const struct cluster *cluster, struct rec_report_node *node);
 static void view_peer(const struct cluster *cluster, const struct peer_info *info,
                       struct rec_report_node *node);
+static void view_clocks(const struct cluster *cluster, struct cluster_view *view);
 
 void report_gossip(struct cluster *cluster)
 {
@@ -217,10 +219,22 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
     node->items_dropped = info->stats.items_dropped;
 }
 
+static void view_clocks(const struct cluster *cluster, struct cluster_view *view)
+{
+    struct node_clock *clock = router_clock(cluster->config.router);
+    struct clock_reading now = {.wall_ns = clock_wall_ns(), .monotonic_ns = uv_hrtime()};
+    for (uint32_t i = 0; i < view->node_count; i++) {
+        int64_t skew_ms = node_clock_skew_ns(clock, i, now) / 1000000;
+        view->nodes[i].clock_ahead_ms = skew_ms > 0 ? (uint64_t)skew_ms : 0;
+        view->nodes[i].clock_behind_ms = skew_ms < 0 ? (uint64_t)-skew_ms : 0;
+    }
+}
+
 void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_report)
 {
     struct cluster_view view;
     cluster_get_view(cluster, &view);
+    view_clocks(cluster, &view);
     buf_clear(&cluster->report_nodes, 0);
     buf_clear(&cluster->report_replicas, 0);
     buf_clear(&cluster->report_problems, 0);

@@ -59,6 +59,12 @@ uint64_t node_clock_propose(struct node_clock *clock, struct lane lane, uint64_t
     return first;
 }
 
+uint64_t node_clock_ahead_ns(struct node_clock *clock, struct clock_reading now)
+{
+    uint64_t time_ns = node_clock_time_ns(clock, now);
+    return time_ns != 0 && clock->position > time_ns ? clock->position - time_ns : 0;
+}
+
 int64_t node_clock_skew_ns(struct node_clock *clock, uint32_t node, struct clock_reading now)
 {
     ASSERT(node < NODE_COUNT_MAX);

@@ -54,5 +54,7 @@ uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now);
 /* The position for the first of `count` events. The clock moves to the last one's. */
 uint64_t node_clock_propose(struct node_clock *clock, struct lane lane, uint64_t count,
                             struct clock_reading now);
+/* How far the clock is ahead of the time: so long positions aren't times. */
+uint64_t node_clock_ahead_ns(struct node_clock *clock, struct clock_reading now);
 /* How far a node's wall clock is ahead of the time, or behind it if negative. 0: not known. */
 int64_t node_clock_skew_ns(struct node_clock *clock, uint32_t node, struct clock_reading now);

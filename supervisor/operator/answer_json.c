@@ -184,6 +184,9 @@ static json_t *nodes_json(struct span list)
             "items_dropped", (json_int_t)n.items_dropped, "found", text_json(n.found), "refusal",
             text_json(n.refusal), "plain", n.plain != 0);
         ASSERT(node != NULL);
+        json_object_set_new(
+            node, "clock_skew_ms",
+            json_integer((json_int_t)n.clock_ahead_ms - (json_int_t)n.clock_behind_ms));
         if (n.removed != 0)
             json_object_set_new(node, "removed", json_true());
         json_array_append_new(nodes, node);

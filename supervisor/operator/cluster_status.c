@@ -2,6 +2,7 @@
 #include "supervisor/operator/cluster_status.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "supervisor/operator/status.h"
 #include "supervisor/operator/table.h"
@@ -33,6 +34,9 @@ static const char *const bucket_titles[BUCKET_COLUMNS] = {"BUCKET", "LEADER", "T
                                                           "REPLICAS"};
 #define BUCKET_LEFT (1u << REPLICAS)
 
+/* A clock that is further off is mentioned. */
+#define CLOCK_SKEW_MS_MAX 1000
+
 /* The least needed first. */
 static const uint8_t node_spare[] = {IN, OUT, VERSION, RTT, LOAD, NAME, SINCE, BUCKETS};
 static const uint8_t bucket_spare[] = {TERM, COMMIT};
@@ -44,6 +48,7 @@ static void fill_bucket(const json_t *bucket, char row[BUCKET_COLUMNS][TABLE_CEL
 static size_t add_replica(const json_t *replica, const char *gap, char *cell, size_t len);
 static void print_spare(const json_t *status, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *buckets, unsigned columns, struct buf *out);
+static void print_clocks(const json_t *nodes, unsigned columns, struct buf *out);
 static void print_problems(const json_t *problems, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
@@ -78,6 +83,7 @@ void cluster_status_print(const json_t *status, unsigned columns, struct buf *ou
     const json_t *processes = json_object_get(status, "processes");
     for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
+    print_clocks(json_object_get(status, "nodes"), columns, out);
     print_problems(json_object_get(status, "problems"), columns, out);
 }
 
@@ -233,6 +239,22 @@ static void print_erasures(const json_t *buckets, unsigned columns, struct buf *
     if (count > 0)
         text_print(out, columns, "erasures pending in %lld bucket%s, on node %lld since %s", count,
                    count == 1 ? "" : "s", node, time_text_print((uint64_t)oldest_ms, since));
+}
+
+/* No problem yet: positions follow the majority of the clocks. */
+static void print_clocks(const json_t *nodes, unsigned columns, struct buf *out)
+{
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        long long skew_ms = number_of(node, "clock_skew_ms");
+        char skew[TABLE_CELL_LEN];
+        if (!is_true(node, "alive") || llabs(skew_ms) <= CLOCK_SKEW_MS_MAX)
+            continue;
+        table_duration(skew, llabs(skew_ms));
+        text_print(out, columns,
+                   "note: the clock of node %lld is %s %s the cluster's time: check NTP there",
+                   number_of(node, "node"), skew, skew_ms > 0 ? "ahead of" : "behind");
+    }
 }
 
 static void print_problems(const json_t *problems, unsigned columns, struct buf *out)

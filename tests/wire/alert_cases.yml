@@ -243,6 +243,38 @@ tests:
           - exp_labels: {severity: warning, job: j, group: $all left}
             exp_annotations: {summary: "the group $all left is 310 events behind, and acknowledges nothing"}
 
+  - name: ordered readers wait for good on one node, and for an election on another
+    interval: 1m
+    input_series:
+      - series: 'sierradb_order_lag_seconds{instance="a"}'
+        values: '0 30+60x5'
+      - series: 'sierradb_order_lag_seconds{instance="b"}'
+        values: '0 12 2 0x4'
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OrderLags}
+      - eval_time: 2m
+        alertname: OrderLags
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "ordered readers on a have waited 1m 30s for a bucket"}
+
+  - name: the clocks of one cluster were a day ahead, and another has changed a leader
+    interval: 1m
+    input_series:
+      - series: 'sierradb_position_ahead_seconds{job="j", instance="a"}'
+        values: '86400x10'
+      - series: 'sierradb_position_ahead_seconds{job="j", instance="b"}'
+        values: '86399x10'
+      - series: 'sierradb_position_ahead_seconds{job="k", instance="c"}'
+        values: '0.25x10'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: PositionsAhead}
+      - eval_time: 5m
+        alertname: PositionsAhead
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j}
+            exp_annotations: {summary: "the positions of j are 1d 0h 0m 0s ahead of the time"}
+
   # Time begins in 1970 here. One certificate ends after 14 days and 5 minutes, one node has none.
   - name: a certificate ends soon
     interval: 1m

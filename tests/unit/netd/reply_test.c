@@ -202,6 +202,15 @@ START_TEST(what_a_plain_entry_may_be)
 }
 END_TEST
 
+/* Releases out. */
+static void check_ends(struct buf *out, const char *begin, const char *end)
+{
+    ck_assert_uint_ge(out->len, strlen(begin) + strlen(end));
+    ck_assert_mem_eq(out->ptr, begin, strlen(begin));
+    ck_assert_mem_eq(out->ptr + out->len - strlen(end), end, strlen(end));
+    buf_release(out);
+}
+
 START_TEST(appends)
 {
     struct append_result result = {
@@ -230,6 +239,47 @@ START_TEST(appends)
                 "*8\r\n$8\r\nevent_id\r\n$36\r\n01a207c7-3da1-2357-b6eb-0436e59aed7c\r\n"
                 "$9\r\nstream_id\r\n$3\r\ns\r\n\r\n$14\r\nstream_version\r\n:7\r\n$"
                 "9\r\ntimestamp\r\n:8\r\n");
+}
+END_TEST
+
+START_TEST(appends_end_with_their_positions)
+{
+    struct append_result result = {.position = 1797501025919000123};
+    struct buf out = {0};
+    reply_append(&out, 3, &result);
+    check_ends(&out, "%7\r\n", "+timestamp\r\n:0\r\n+position\r\n$19\r\n1797501025919000123\r\n");
+    result.position = POSITION_FLOOR;
+    reply_append(&out, 2, &result);
+    check_ends(&out, "*14\r\n", ":0\r\n$8\r\nposition\r\n$18\r\n144115188075855872\r\n");
+    reply_multi_append_event(&out, 2, &result.event_id, span_str("s"),
+                             &(struct rec_appended_event){.position = POSITION_MAX});
+    check_ends(&out, "*10\r\n", ":0\r\n$8\r\nposition\r\n$19\r\n9223372036854775807\r\n");
+}
+END_TEST
+
+START_TEST(events_show_positions_on_request)
+{
+    const struct event_form map = {.kind = FORM_ORDER_MAP, .proto = 3},
+                            entry = {.kind = FORM_ORDER_ENTRY},
+                            fields = {.kind = FORM_FIELDS,
+                                      .proto = 2,
+                                      .count = 2,
+                                      .fields = {EVENT_FIELD_stream_version, EVENT_FIELD_position}};
+    struct rec_stored_event event = sample();
+    struct buf out = {0};
+    event.position = 1797501025919000123;
+    reply_event(&out, &map, &event);
+    check_ends(&out, "%12\r\n", "\r\n+position\r\n$19\r\n1797501025919000123\r\n");
+    reply_event(&out, &entry, &event);
+    check_ends(&out, "*2\r\n$17\r\n1797501025919-123\r\n*14\r\n", "version\r\n$1\r\n9\r\n");
+    check_event(&fields, &event, "*2\r\n:9\r\n$19\r\n1797501025919000123\r\n");
+    event.position = 0;
+    event.partition = 3;
+    event.sequence = 2;
+    check_event(&fields, &event, "*2\r\n:9\r\n$13\r\n1099511758851\r\n");
+    ck_assert(reply_shows_position(&map) && reply_shows_position(&entry));
+    ck_assert(reply_shows_position(&fields) && !reply_shows_position(&map2));
+    ck_assert(!reply_shows_position(&(struct event_form){.kind = FORM_FIELDS, .count = 1}));
 }
 END_TEST
 
@@ -267,6 +317,8 @@ int main(void)
     tcase_add_test(tcase, entries);
     tcase_add_test(tcase, what_a_plain_entry_may_be);
     tcase_add_test(tcase, appends);
+    tcase_add_test(tcase, appends_end_with_their_positions);
+    tcase_add_test(tcase, events_show_positions_on_request);
     tcase_add_test(tcase, scan_heads);
     tcase_add_test(tcase, numbers);
     return run_case(tcase);

@@ -141,6 +141,27 @@ START_TEST(a_cluster_in_tables)
 }
 END_TEST
 
+START_TEST(wrong_clocks_are_noted)
+{
+    json_t *status = json_loads("{\"nodes\": ["
+                                "{\"node\": 0, \"alive\": true, \"clock_skew_ms\": 1000},"
+                                "{\"node\": 1, \"alive\": true, \"clock_skew_ms\": -3100},"
+                                "{\"node\": 2, \"alive\": true, \"clock_skew_ms\": 86400000},"
+                                "{\"node\": 3, \"alive\": false, \"clock_skew_ms\": 5000}]}",
+                                0, NULL);
+    struct buf out = {0};
+    cluster_status_print(status, 200, &out);
+    buf_append_zeros(&out, 1);
+    ck_assert_pstr_eq(
+        strstr((char *)out.ptr, "note:"),
+        "note: the clock of node 1 is 3.1s behind the cluster's time: check NTP there\n"
+        "note: the clock of node 2 is 1d00h ahead of the cluster's time: check NTP there\n"
+        "nothing is wrong\n");
+    buf_release(&out);
+    json_decref(status);
+}
+END_TEST
+
 /* What has no room is left out and named; texts are wrapped. */
 START_TEST(a_narrow_terminal)
 {
@@ -216,6 +237,7 @@ int main(void)
     tcase_add_test(tcase, an_answer_without_anything_prints);
     tcase_add_test(tcase, replicas_have_columns_of_their_own);
     tcase_add_test(tcase, a_cluster_in_tables);
+    tcase_add_test(tcase, wrong_clocks_are_noted);
     tcase_add_test(tcase, a_narrow_terminal);
     tcase_add_test(tcase, names_are_no_commands_to_a_terminal);
     return run_case(tcase);
