@@ -78,6 +78,7 @@ static void append(struct wal *wal, uint32_t i)
         events[e] = (struct wal_event){.event_id = {{(uint8_t)i, (uint8_t)e}},
                                        .version = i,
                                        .timestamp_ms = i,
+                                       .position = i < 12 ? 0 : POSITION_FLOOR + 3 * i + e,
                                        .stream = span_of(text, 1 + i % 9),
                                        .name = span_of(text, e),
                                        .metadata = span_of(text, i % 5),
@@ -120,6 +121,8 @@ static void image_make(struct image *image)
     struct wal_voters voters = {.count = 4, .list = {{0, 1, 1}, {1, 1, 2}, {2, 2, 3}, {3, 1, 4}}};
     for (uint32_t i = 0; i < 24; i++) {
         append(wal, i);
+        if (i == 11)
+            wal_append_bound(wal, POSITION_OLD_END);
         if (i % 8 == 6) {
             voters.count--;
             wal_append_config(wal, &voters);
@@ -293,6 +296,7 @@ static void read_event(struct span bytes)
     struct buf scratch = {0};
     if (!event_read(bytes, &event))
         return;
+    ASSERT(event.view.more == 0 || event_has_more(bytes));
     read_deletions(event.view.deletes);
     uint8_t *room = calloc(1, event.len + EVENT_BYTES_BOUND);
     ASSERT(room != NULL);
@@ -301,6 +305,7 @@ static void read_event(struct span bytes)
     const struct event_view *before = &event.view, *after = &emptied.view;
     ASSERT((after->more & MORE_EMPTIED) != 0 && emptied.chain == bytes.len && emptied.raw_len == 0);
     ASSERT(uuid_equal(&after->event_id, &before->event_id) && after->version == before->version);
+    ASSERT(after->position == before->position);
     ASSERT(after->first_before == before->first_before && after->first == before->first);
     ASSERT(span_equal(after->deletes, before->deletes) && span_equal(emptied.acks, event.acks));
     enum err err = event_complete(&event, &scratch);

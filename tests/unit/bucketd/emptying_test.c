@@ -20,6 +20,7 @@ static void append(struct run *run, uint64_t version, const char *text)
     for (uint32_t i = 0; i < EVENTS; i++)
         events[i] = (struct wal_event){.event_id = {{(uint8_t)version, (uint8_t)i}},
                                        .version = version + i,
+                                       .position = POSITION_FLOOR + version + i,
                                        .stream = span_str("s"),
                                        .name = span_str("Named"),
                                        .metadata = span_str("about"),
@@ -96,6 +97,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     for (uint64_t at = 0; wal_entry_event(entry, &at, &scratch, &event, &position) == ERR_OK;) {
         const bool emptied = (event.more & MORE_EMPTIED) != 0;
         ck_assert_uint_eq(event.metadata.len + event.payload.len, emptied ? 0 : 505);
+        ck_assert_uint_eq(event.position, POSITION_FLOOR + event.version);
         ((char *)ctx)[event.version] = emptied ? 'x' : 'e';
     }
     buf_release(&scratch);

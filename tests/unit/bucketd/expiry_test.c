@@ -8,13 +8,8 @@
 #define RIGHT   1800000000000ULL /* the clock when a run begins */
 #define AGE_H   96U
 
-/* Each test runs without positions, and with them. */
+/* Whether appends propose positions. */
 static bool proposes;
-
-static void propose(void)
-{
-    proposes = true;
-}
 
 static struct bucket_run *open_aging(void)
 {
@@ -25,10 +20,9 @@ static struct bucket_run *open_aging(void)
 }
 
 /* With the time of the node's clock in it and in its id, as netd makes it. */
-static void append_now(struct bucket_run *run)
+static void append_at(struct bucket_run *run, uint64_t now_ms)
 {
     const struct uuid key = bucket_run_key(0);
-    const uint64_t now_ms = run->clock_ms + run->now_ns / NS_PER_MS;
     uint8_t random[16] = {0};
     struct buf events = {0};
     store_u32(random + 12, run->appended++);
@@ -53,7 +47,7 @@ static void append_now(struct bucket_run *run)
 static void live(struct bucket_run *run, unsigned hours, unsigned slack_h)
 {
     for (unsigned hour = 0; hour < hours; hour++) {
-        append_now(run);
+        append_at(run, run->clock_ms + run->now_ns / NS_PER_MS);
         let_pass(run, HOUR_NS);
         const uint64_t first = read_stream(run, "s").from;
         ck_assert_msg(first == 0 || run->appended - (first - 1) + slack_h >= AGE_H,
@@ -162,7 +156,28 @@ START_TEST(small_steps_back_do_not_pause_the_rules)
 }
 END_TEST
 
-int main(void)
+/* Events of three days ago come into a new file. In a replica that is a copy; without other
+ * replicas it is a clock that had gone back. */
+START_TEST(a_copy_is_as_old_as_its_events)
+{
+    struct bucket_run *run = open_aging();
+    const bool replicated = _i == 1;
+    run->config.listed = replicated;
+    run->config.boot = 1;
+    run->config.tick_ns = HOUR_NS / 6;
+    run->config.election_timeout_ns = HOUR_NS / 2;
+    restart(run);
+    let_pass(run, 2 * HOUR_NS);
+    append_at(run, RIGHT - 3 * RETENTION_DAY_MS);
+    let_pass(run, 20 * HOUR_NS);
+    check_stream(run, "s", 0, "e");
+    let_pass(run, 8 * HOUR_NS);
+    check_stream(run, "s", replicated && proposes, replicated && proposes ? "" : "e");
+    bucket_run_free(run);
+}
+END_TEST
+
+static int run_all(void)
 {
     TCase *tcase = tcase_create("expiry");
     tcase_set_timeout(tcase, 120);
@@ -172,5 +187,13 @@ int main(void)
     tcase_add_loop_test(tcase, a_node_that_began_without_its_time, 0, 4);
     tcase_add_loop_test(tcase, a_clock_that_was_ahead_for_hours, 0, 4);
     tcase_add_test(tcase, small_steps_back_do_not_pause_the_rules);
+    tcase_add_loop_test(tcase, a_copy_is_as_old_as_its_events, 0, 2);
     return run_case(tcase);
+}
+
+int main(void)
+{
+    const int status = run_all();
+    proposes = true;
+    return status | run_all();
 }

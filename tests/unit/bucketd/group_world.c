@@ -134,7 +134,7 @@ struct group_world *group_new_of(uint32_t birth, uint64_t one_way_ns)
     return group;
 }
 
-static void drop(struct lane *lane)
+static void drop(struct packet_queue *lane)
 {
     while (lane->first != NULL) {
         struct packet *packet = lane->first;
@@ -167,7 +167,7 @@ void group_free(struct group_world *group)
 static void launch(struct group_node *node, uint32_t to, struct span bytes, bool bulk)
 {
     struct group_world *group = node->group;
-    struct lane *lane = bulk ? &node->bulk[to] : &node->control[to];
+    struct packet_queue *lane = bulk ? &node->bulk[to] : &node->control[to];
     struct packet *packet = calloc(1, sizeof *packet);
     ASSERT(packet != NULL);
     buf_append_span(&packet->bytes, bytes);
@@ -196,7 +196,7 @@ static void send_all(struct group_node *node)
     }
 }
 
-static void take(struct group_world *group, uint32_t from, uint32_t to, struct lane *lane)
+static void take(struct group_world *group, uint32_t from, uint32_t to, struct packet_queue *lane)
 {
     while (lane->first != NULL && lane->first->time_ns <= group->now_ns) {
         struct packet *packet = lane->first;

@@ -12,7 +12,7 @@
 
 struct packet;
 
-struct lane {
+struct packet_queue {
     struct packet *first, *last;
     uint64_t free_ns; /* when the last one has left */
 };
@@ -24,7 +24,7 @@ struct group_node {
     struct mem_disk *mem;
     struct bucket *bucket; /* NULL: it was never started */
     struct buf peers[GROUP_PLACES], out;
-    struct lane control[GROUP_PLACES], bulk[GROUP_PLACES]; /* to each other node */
+    struct packet_queue control[GROUP_PLACES], bulk[GROUP_PLACES]; /* to each other node */
     uint64_t random;
     uint64_t starts;
     uint64_t segment_bytes; /* from its next start on; 0: the default */

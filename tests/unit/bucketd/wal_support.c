@@ -37,6 +37,9 @@ void run_tx_make(const struct run *run, uint64_t idx, struct run_tx *tx)
         store_u64(event->event_id.bytes + 8, i);
         event->version = idx * 10 + i;
         event->timestamp_ms = idx * 1000 + i;
+        /* An entry that replaces a cut one has lower positions, as a new leader's may. */
+        if (idx >= RUN_FIRST_STAMPED)
+            event->position = POSITION_FLOOR + idx * 10000 - run->cuts[idx] * RUN_EVENTS_MAX + i;
         struct span *parts[] = {&event->stream, &event->name, &event->metadata, &event->payload};
         size_t lens[] = {1 + pick(&state, 64), pick(&state, 40), pick(&state, run->data_max + 1),
                          pick(&state, run->data_max + 1)};
@@ -96,7 +99,8 @@ struct wal_config run_config(uint64_t segment_bytes)
 static bool event_equal(const struct event_view *got, const struct wal_event *wanted)
 {
     return uuid_equal(&got->event_id, &wanted->event_id) && got->version == wanted->version &&
-           got->timestamp_ms == wanted->timestamp_ms && span_equal(got->stream, wanted->stream) &&
+           got->position == wanted->position && got->timestamp_ms == wanted->timestamp_ms &&
+           span_equal(got->stream, wanted->stream) &&
            span_equal(got->name, wanted->name) && span_equal(got->metadata, wanted->metadata) &&
            span_equal(got->payload, wanted->payload);
 }
@@ -299,6 +303,7 @@ struct run_state run_get_state(const struct run *run)
     state.last_term = wal_last_term(wal);
     state.last_chain = wal_last_chain(wal);
     state.config_idx = wal_config_idx(wal);
+    state.stamps = (struct wal_stamps){.reached = wal_reached(wal), .high = wal_high(wal)};
     for (uint32_t slot = 0; slot < RUN_SLOTS; slot++) {
         state.next_seq[slot] =
             wal_next_seq(wal, slot * run->config.bucket_count + run->config.bucket);
@@ -318,6 +323,8 @@ void run_expect_state(const struct run *run, const struct run_state *wanted)
     ck_assert_uint_eq(got.last_term, wanted->last_term);
     ck_assert_uint_eq(got.last_chain, wanted->last_chain);
     ck_assert_uint_eq(got.config_idx, wanted->config_idx);
+    ck_assert_uint_eq(got.stamps.reached, wanted->stamps.reached);
+    ck_assert_uint_eq(got.stamps.high, wanted->stamps.high);
     ck_assert_uint_le(got.commit_idx, wanted->commit_idx);
     ck_assert_int_eq(memcmp(got.next_seq, wanted->next_seq, sizeof got.next_seq), 0);
     ck_assert(run_voters_equal(&got.voters, &wanted->voters));

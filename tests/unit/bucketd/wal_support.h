@@ -12,12 +12,15 @@
 #define RUN_EVENTS_MAX  8u
 #define RUN_SLOTS       8u
 #define RUN_BATCHES_MAX 4096u
+/* The events of earlier entries have no positions. */
+#define RUN_FIRST_STAMPED 8u
 
 /* All that a log says about itself. */
 struct run_state {
     uint64_t term, voted_for, last_idx, last_term, last_chain, commit_idx, config_idx, events;
     uint64_t next_seq[RUN_SLOTS];
     struct wal_voters voters;
+    struct wal_stamps stamps;
 };
 
 struct run {

@@ -53,6 +53,7 @@ static struct rec_stored_event event_of(unsigned stream, uint64_t version,
     memset(text, (int)('a' + (version + stream) % 26), len);
     return (struct rec_stored_event){.sequence = version * STREAMS + stream,
                                      .version = version,
+                                     .position = version < 2 ? 0 : POSITION_FLOOR + version,
                                      .stream = span_str(names[stream]),
                                      .name = span_str("Event"),
                                      .payload = span_of(text, len)};
@@ -101,6 +102,7 @@ static void check_reply(const struct msg_scan_stream_req *req, const struct msg_
         struct rec_stored_event expected = event_of(stream, at, text);
         ck_assert_uint_eq(event.version, at);
         ck_assert(span_equal(event.payload, expected.payload));
+        ck_assert_uint_eq(event.position, expected.position);
         ck_assert_uint_lt(event.sequence, reply->watermark);
         count++;
         at += req->reverse ? (at == 0 ? 0 : UINT64_MAX) : 1;
@@ -276,6 +278,16 @@ START_TEST(nothing_torn_and_nothing_old)
 }
 END_TEST
 
+START_TEST(reached_outlives_its_writer)
+{
+    ck_assert_uint_eq(shelf_reached(&shelf), 0);
+    shelf_set_reached(&shelf, POSITION_FLOOR + 1);
+    shelf_clear(&shelf);
+    shelf_set_reached(&shelf, POSITION_FLOOR);
+    ck_assert_uint_eq(shelf_reached(&shelf), POSITION_FLOOR + 1);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("shelf");
@@ -285,6 +297,7 @@ int main(void)
     tcase_add_test(tcase, it_answers_only_what_it_may);
     tcase_add_test(tcase, a_transaction_is_answered_whole);
     tcase_add_test(tcase, an_event_too_large_hides_its_stream);
+    tcase_add_test(tcase, reached_outlives_its_writer);
     tcase_add_test(tcase, nothing_torn_and_nothing_old);
     return run_case(tcase);
 }
