@@ -156,7 +156,11 @@ static void dump_checkpoint(struct disk *disk, struct file *file,
            ", config idx %" PRIu64 ", commit hint %" PRIu64 "\n",
            CHECKPOINT_AT, checkpoint.term, checkpoint.voted_for, checkpoint.last_idx,
            checkpoint.last_term, checkpoint.last_chain, checkpoint.batch_no, checkpoint.events,
-           checkpoint.config_idx, checkpoint.commit_hint);
+           checkpoint.config_idx, checkpoint.last_idx);
+    const struct wal_stamps stamps = wal_checkpoint_stamps(&checkpoint);
+    if (stamps.high != 0)
+        printf("    positions: reached %" PRIu64 ", high %" PRIu64 "\n", stamps.reached,
+               stamps.high);
     for (uint32_t i = 0; i < checkpoint.voters && i < FORMAT_VOTERS_MAX; i++)
         dump_voter(&checkpoint.voter[i]);
     for (uint32_t i = 0; i < checkpoint.partitions && i < header->partition_count; i++) {
@@ -212,12 +216,15 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
            kind == ENTRY_TX       ? "transaction"
            : kind == ENTRY_CONFIG ? "configuration"
            : kind == ENTRY_GROUP  ? "consumer groups"
+           : kind == ENTRY_BOUND  ? "bound"
                                   : "no-op",
            head->term, entry->bytes.len, head->chain);
     if (kind == ENTRY_TX)
         dump_events(ctx, entry);
     else if (kind == ENTRY_CONFIG)
         dump_config(entry);
+    else if (kind == ENTRY_BOUND)
+        printf(", position %" PRIu64 "\n", entry->position);
     else
         printf("\n");
     (void)dump_changes(wal_entry_changes(entry));
@@ -245,10 +252,10 @@ static void dump_events(struct dump *dump, const struct wal_entry *entry)
     const struct entry_head *head = entry->head;
     struct event_view event;
     uint64_t at = 0;
-    uint32_t position = 0;
-    while (wal_entry_event(entry, &at, &dump->scratch, &event, &position) == ERR_OK) {
+    uint32_t offset = 0;
+    while (wal_entry_event(entry, &at, &dump->scratch, &event, &offset) == ERR_OK) {
         char id[UUID_TEXT_LEN], when[32], key[UUID_TEXT_LEN], transaction[UUID_TEXT_LEN];
-        if (position == entry->offset) {
+        if (offset == entry->offset) {
             struct uuid of_stream = stream_name_key(&event.partition_key, event.stream);
             uuid_format(&of_stream, key);
             uuid_format(&event.transaction_id, transaction);
@@ -261,11 +268,14 @@ static void dump_events(struct dump *dump, const struct wal_entry *entry)
         strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%S", &utc);
         uuid_format(&event.event_id, id);
         printf("    @%" PRIu32 " event %.36s: sequence %" PRIu64 ", version %" PRIu64 ", %s.%03uZ",
-               position, id, event.sequence, event.version, when,
+               offset, id, event.sequence, event.version, when,
                (unsigned)(event.timestamp_ms % 1000));
         print_bytes(", stream ", event.stream);
         print_bytes(", name ", event.name);
-        printf(", metadata %zu, payload %zu\n", event.metadata.len, event.payload.len);
+        printf(", metadata %zu, payload %zu", event.metadata.len, event.payload.len);
+        if (event.position != 0)
+            printf(", position %" PRIu64, event.position);
+        printf("\n");
         dump_deleted(&event);
         if (dump->payload && event.metadata.len > 0) {
             print_bytes("        metadata ", event.metadata);

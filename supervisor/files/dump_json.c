@@ -1,5 +1,5 @@
 /* A file of a data directory as lines of JSON. Hashes and ids of disks are texts of hexadecimal
- * digits, because many readers of JSON can't hold 64 bits. */
+ * digits, and positions of decimal ones, because many readers of JSON can't hold 64 bits. */
 #include "supervisor/files/dump_json.h"
 
 #include <jansson.h>
@@ -51,6 +51,13 @@ static void put(json_t *line, const char *name, uint64_t number)
 static void put_hash(json_t *line, const char *name, uint64_t hash)
 {
     json_object_set_new(line, name, json_sprintf("%016lx", hash));
+}
+
+/* Left out where none is stored. */
+static void put_position(json_t *line, const char *name, uint64_t position)
+{
+    if (position != 0)
+        json_object_set_new(line, name, json_sprintf("%lu", position));
 }
 
 static void put_uuid(json_t *line, const char *name, const struct uuid *uuid)
@@ -180,7 +187,9 @@ static void print_checkpoint(struct disk *disk, struct file *file,
     put(line, "batch", checkpoint.batch_no);
     put(line, "events", checkpoint.events);
     put(line, "config_idx", checkpoint.config_idx);
-    put(line, "commit_hint", checkpoint.commit_hint);
+    put(line, "commit_hint", checkpoint.last_idx);
+    put_position(line, "reached", wal_checkpoint_stamps(&checkpoint).reached);
+    put_position(line, "high", checkpoint.high);
     put_voters(line, span_of(checkpoint.voter, min_u64(checkpoint.voters, FORMAT_VOTERS_MAX) *
                                                    sizeof *checkpoint.voter));
     for (uint32_t i = 0; i < checkpoint.partitions && i < header->partition_count; i++) {
@@ -263,6 +272,8 @@ static const char *kind_name(unsigned kind)
         return "configuration";
     case ENTRY_GROUP:
         return "groups";
+    case ENTRY_BOUND:
+        return "bound";
     default:
         return "noop";
     }
@@ -286,6 +297,8 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     }
     if (head->kind == ENTRY_TX)
         put(line, "events", head->count);
+    if (head->kind == ENTRY_BOUND)
+        put_position(line, "position", entry->position);
     print(line);
     if (head->kind == ENTRY_TX)
         print_events(ctx, entry);
@@ -296,11 +309,11 @@ static void print_events(struct dump *dump, const struct wal_entry *entry)
 {
     struct event_view event;
     uint64_t at = 0;
-    uint32_t position = 0;
-    while (wal_entry_event(entry, &at, &dump->scratch, &event, &position) == ERR_OK) {
+    uint32_t offset = 0;
+    while (wal_entry_event(entry, &at, &dump->scratch, &event, &offset) == ERR_OK) {
         struct uuid key = stream_name_key(&event.partition_key, event.stream);
         json_t *line = begin("event");
-        put(line, "offset", position);
+        put(line, "offset", offset);
         put(line, "idx", entry->head->idx);
         put_bytes(line, "stream", event.stream);
         put(line, "version", event.version);
@@ -309,6 +322,7 @@ static void print_events(struct dump *dump, const struct wal_entry *entry)
         put(line, "timestamp", event.timestamp_ms);
         put(line, "partition", entry->head->partition);
         put(line, "sequence", event.sequence);
+        put_position(line, "position", event.position);
         put_uuid(line, "partition_key", &key);
         put_uuid(line, "transaction", &event.transaction_id);
         if (event.first > 0)

@@ -15,6 +15,7 @@
 #include "supervisor/files/escaped.h"
 #include "supervisor/files/running.h"
 #include "supervisor/files/verify_bucket.h"
+#include "supervisor/files/verify_positions.h"
 #include "supervisor/files/verify_streams.h"
 #include "supervisor/files/whole_end.h"
 
@@ -26,6 +27,7 @@ struct walk {
     struct format_salt salt;
     struct wal_config config;
     struct verify_streams *streams;
+    struct verify_positions positions;
     uint64_t *next_seq;  /* by partition */
     bool hole;           /* events before this one are missing: counts may have gone on */
     struct index *index; /* of this segment; NULL: none to compare */
@@ -44,7 +46,7 @@ struct walk {
 };
 
 struct held_entry {
-    uint64_t offset, len;
+    uint64_t offset, len, position;
     struct entry_head head;
 };
 
@@ -100,6 +102,7 @@ enum err verify_bucket(struct verify_bucket *out)
                    .replica_count = out->replica_count,
                    .listed = out->listed},
         .streams = verify_streams_new(),
+        .positions.lane = position_lane(out->bucket, out->bucket_count),
         .next_seq = calloc(out->partition_count + 1, sizeof(uint64_t)),
     };
     ASSERT(walk.next_seq != NULL);
@@ -291,6 +294,9 @@ static void compare_with_before(struct walk *walk, const struct wal_scan_result 
                 "checkpoint: configuration of idx %" PRIu64
                 ", the segment before ends with %" PRIu64,
                 checkpoint->config_idx, before->config_idx);
+    const struct wal_stamps stamps = wal_checkpoint_stamps(checkpoint);
+    if (stamps.high != before->stamps.high || stamps.reached != before->stamps.reached)
+        problem(walk, FORMAT_BLOCK, "checkpoint: the positions aren't those of the segment before");
     if (checkpoint->disk_id != now->header.disk_id)
         problem(walk, 0, "header: the disk's id is not that of the checkpoint");
     if (checkpoint->events != before->checkpoint.events + before->events)
@@ -313,8 +319,7 @@ static void on_batch(void *ctx, const struct batch_mark *mark)
 static void on_entry(void *ctx, const struct wal_entry *entry)
 {
     struct walk *walk = ctx;
-    struct held_entry held = {
-        .offset = entry->offset, .head = *entry->head, .len = entry->bytes.len};
+    struct held_entry held = {entry->offset, entry->bytes.len, entry->position, *entry->head};
     buf_append(&walk->held, &held, sizeof held);
     buf_append_span(&walk->held, entry->bytes);
 }
@@ -344,6 +349,7 @@ static void check_held(struct walk *walk, uint64_t idx)
         struct wal_entry entry = {.segment = walk->segment,
                                   .offset = held.offset,
                                   .head = &held.head,
+                                  .position = held.position,
                                   .bytes = span_of(bytes + sizeof held, held.len)};
         check_entry(walk, &entry);
         walk->held_done += sizeof held + held.len;
@@ -360,6 +366,8 @@ static void check_held(struct walk *walk, uint64_t idx)
 static void check_entry(struct walk *walk, const struct wal_entry *entry)
 {
     uint32_t partition = entry->head->partition;
+    verify_positions_on_entry(&walk->positions, entry->head->term,
+                              entry->head->kind == ENTRY_BOUND ? entry->position : 0);
     if (entry->head->kind != ENTRY_TX || partition >= walk->out->partition_count)
         return;
     uint64_t *next_seq = &walk->next_seq[partition];
@@ -384,6 +392,9 @@ static void check_event(struct walk *walk, const struct event_view *event, uint3
                 event->partition);
     if (uuid_hash(&event->event_id) != uuid_hash(&event->partition_key))
         problem(walk, offset, "the event id doesn't carry the hash of the partition key");
+    const char *wrong = verify_positions_on_event(&walk->positions, event->position);
+    if (wrong != NULL)
+        problem(walk, offset, "the event has %s", wrong);
     check_stream(walk, event, offset);
     if (walk->index != NULL && !walk->index_bad)
         check_index(walk, event, position);

@@ -66,6 +66,7 @@ unit_tests = [
   ['event_line', 'supervisor/event_line_test.c', [supervisor_files_lib, common_lib]],
   ['status', 'supervisor/status_test.c', [supervisor_files_lib, common_lib]],
   ['progress', 'supervisor/progress_test.c', [supervisor_files_lib, common_lib]],
+  ['verify_positions', 'supervisor/verify_positions_test.c', [supervisor_files_lib, common_lib]],
   ['cache', 'bucketd/cache_test.c', [bucket_core_lib, common_lib]],
   ['order', 'bucketd/order_test.c', [bucket_core_lib, common_lib]],
   ['changes', ['bucketd/changes_test.c', 'bucketd/mem_disk.c'], [bucket_core_lib, proto_lib, common_lib]],

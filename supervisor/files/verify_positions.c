@@ -1,0 +1,28 @@
+/* Follows the positions and bounds of a log. */
+#include "supervisor/files/verify_positions.h"
+
+void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)
+{
+    if (term != positions->term)
+        positions->floor = positions->high;
+    positions->term = term;
+    positions->high = max_u64(positions->high, bound);
+}
+
+/* A bound binds only later leaders: the one that wrote it knows what it has promised. */
+const char *verify_positions_on_event(struct verify_positions *positions, uint64_t position)
+{
+    if (position == 0)
+        return positions->high != 0 ? "no position, although positions have begun" : NULL;
+    const uint64_t before = positions->last;
+    positions->last = position;
+    positions->high = max_u64(positions->high, position);
+    if (position < POSITION_FLOOR || position > POSITION_MAX ||
+        position % POSITION_TICK - positions->lane.start >= positions->lane.width)
+        return "a position outside the bucket's lane";
+    if (position <= before)
+        return "a position that isn't above that of the event before";
+    if (position <= positions->floor)
+        return "a position that isn't above the bounds of earlier terms";
+    return NULL;
+}

@@ -1,0 +1,55 @@
+/* Which positions `sierradb verify` accepts in a log. */
+#include "supervisor/files/verify_positions.h"
+#include "tests/unit/run.h"
+
+/* Bucket 1 of 4 has the third quarter of each tick. */
+#define FIRST (POSITION_FLOOR + POSITION_TICK / 2)
+#define WIDTH (POSITION_TICK / 4)
+#define LATER (FIRST + POSITION_TICK)
+
+struct step {
+    uint64_t term, bound, position; /* a BOUND, or else an event */
+};
+
+/* Only the last step may be wrong. */
+static const struct {
+    struct step steps[4];
+    const char *wrong;
+} cases[] = {
+    {{{1, 0, 0}, {1, 0, FIRST}, {2, 0, FIRST + WIDTH - 1}, {2, 0, LATER}}, NULL},
+    {{{1, LATER, 0}, {1, 0, FIRST}, {2, 0, LATER + 1}}, NULL},
+    {{{1, LATER, 0}, {2, 0, LATER}}, "bounds of earlier terms"},
+    {{{1, 0, FIRST}, {1, 0, FIRST}}, "the event before"},
+    {{{1, 0, LATER}, {1, 0, FIRST}}, "the event before"},
+    {{{1, 0, FIRST - 1}}, "lane"},
+    {{{1, 0, FIRST + WIDTH}}, "lane"},
+    {{{1, 0, FIRST - POSITION_TICK}}, "lane"},
+    {{{1, 0, FIRST}, {1, 0, 0}}, "no position"},
+    {{{1, POSITION_OLD_END, 0}, {1, 0, 0}}, "no position"},
+};
+
+START_TEST(positions_ascend_in_the_lane_and_above_older_bounds)
+{
+    struct verify_positions positions = {.lane = position_lane(1, 4)};
+    const char *wrong = NULL;
+    for (unsigned i = 0; i < 4 && cases[_i].steps[i].term != 0; i++) {
+        const struct step *step = &cases[_i].steps[i];
+        ck_assert_ptr_null(wrong);
+        verify_positions_on_entry(&positions, step->term, step->bound);
+        if (step->bound == 0)
+            wrong = verify_positions_on_event(&positions, step->position);
+    }
+    if (cases[_i].wrong == NULL)
+        ck_assert_ptr_null(wrong);
+    else
+        ck_assert(wrong != NULL && strstr(wrong, cases[_i].wrong) != NULL);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("verify_positions");
+    tcase_add_loop_test(tcase, positions_ascend_in_the_lane_and_above_older_bounds, 0,
+                        sizeof cases / sizeof *cases);
+    return run_case(tcase);
+}
