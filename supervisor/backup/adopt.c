@@ -7,16 +7,38 @@
 #include <sys/random.h>
 #include <time.h>
 
-#include "bucketd/core/log/segment.h"
+#include "bucketd/core/repair/rewrite.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
+#include "supervisor/files/disk_read.h"
 
 static enum err adopt_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
                               uint64_t disk_id);
-static enum err begin_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                              uint64_t disk_id, struct buf *sequences);
-static enum err write_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                              uint64_t disk_id, struct buf *checkpoint);
+static enum err begin_segment(struct disk *disk, const struct adoption *adoption, uint64_t disk_id,
+                              struct buf *sequences);
+static enum err write_segment(struct disk *disk, const struct adoption *adoption,
+                              const struct rewrite_start *start);
+
+uint64_t adopt_read_high(const char *dir, const struct wal_config *config, uint64_t segments)
+{
+    struct disk *disk = disk_read_open(dir);
+    const struct wal_scan scan = {0};
+    struct wal_reader reader;
+    struct wal_front front;
+    struct wal_pass pass;
+    enum err err = ERR_NOTFOUND;
+    while (err != ERR_OK && segments > 0)
+        err = wal_pass_open(&pass, &reader, disk, config, --segments, &scan, &front);
+    uint64_t high = 0;
+    if (err == ERR_OK) {
+        pass.deep = false;
+        pass.complete = front.sealed;
+        high = wal_pass_run(&pass) == ERR_OK ? pass.state.stamps.high : front.checkpoint.high;
+        wal_pass_close(&pass);
+    }
+    disk_read_close(disk);
+    return high;
+}
 
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,
                bool *ret_read_only)
@@ -36,7 +58,7 @@ bool adopt_log(const struct adoption *adoption, const struct log *log, struct bu
         segment += err == ERR_OK;
     }
     if (err == ERR_OK)
-        err = begin_segment(disk, config, segment, disk_id, sequences);
+        err = begin_segment(disk, adoption, disk_id, sequences);
     *ret_read_only = adoption->corrupt && err == ERR_CORRUPT;
     if (*ret_read_only) {
         struct format_salt salt = wal_salt(config, 0);
@@ -94,55 +116,49 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
 }
 
 /* Behind the last one. What the old cluster had voted and who belonged to it ends here. */
-static enum err begin_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                              uint64_t disk_id, struct buf *sequences)
+static enum err begin_segment(struct disk *disk, const struct adoption *adoption, uint64_t disk_id,
+                              struct buf *sequences)
 {
-    struct wal_state state;
-    struct wal_config_at in_force;
-    struct buf checkpoint = {0};
-    enum err err = wal_start_read(disk, config, segment, &state, &in_force);
+    const struct wal_config *config = adoption->config;
+    struct rewrite_start start = {
+        .segment = adoption->segments, .disk_id = disk_id, .begun_ms = (uint64_t)time(NULL) * 1000};
+    struct wal_state *state = &start.state;
+    enum err err = wal_start_read(disk, config, start.segment, state, &start.config);
     if (err != ERR_OK)
         return err;
-    state.term++;
-    state.voted_for = 0;
-    in_force.voters = (struct wal_voters){
+    state->term++;
+    state->voted_for = 0;
+    start.config.voters = (struct wal_voters){
         .count = 1,
         .list = {{.node = config->node,
-                  .generation = (uint32_t)state.last_idx + 1,
+                  .generation = (uint32_t)state->last_idx + 1,
                   .disk_id = disk_id}},
     };
-    wal_checkpoint_render(config, disk_id, &state, &in_force, &checkpoint);
-    err = write_segment(disk, config, segment, disk_id, &checkpoint);
+    err = write_segment(disk, adoption, &start);
     uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
     for (uint32_t slot = 0; slot < slots; slot++) {
-        if (state.next_seq[slot] > 0)
+        if (state->next_seq[slot] > 0)
             buf_printf(sequences, " %" PRIu32 ":%" PRIu64,
-                       slot * config->bucket_count + config->bucket, state.next_seq[slot] - 1);
+                       slot * config->bucket_count + config->bucket, state->next_seq[slot] - 1);
     }
-    free(state.next_seq);
-    buf_release(&checkpoint);
+    free(state->next_seq);
     return err;
 }
 
-static enum err write_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                              uint64_t disk_id, struct buf *checkpoint)
+static enum err write_segment(struct disk *disk, const struct adoption *adoption,
+                              const struct rewrite_start *start)
 {
-    struct format_salt salt = wal_salt(config, segment);
-    struct segment_header header = wal_header_make(config, segment, disk_id);
-    header.begun_ms = (uint64_t)time(NULL) * 1000;
-    struct file *file = NULL;
-    char path[48], dir[32];
-    wal_data_path(segment, true, path);
-    enum err err = disk->ops->mkdir(disk, wal_segment_dir(segment, dir));
+    struct rewrite rewrite = {0};
+    const struct format_salt salt = wal_salt(adoption->config, start->segment);
+    enum err err = rewrite_begin(&rewrite, disk, adoption->config, start, UINT64_MAX, NULL);
+    if (err == ERR_OK && adoption->high != 0)
+        rewrite_add_bound(&rewrite, adoption->high);
     if (err == ERR_OK)
-        err = disk->ops->open(disk, path, OPEN_CREATE, &file);
-    if (err != ERR_OK)
-        return err;
-    err = wal_front_write(disk, file, wal_salt_base(&salt), &header, checkpoint);
+        err = rewrite_end(&rewrite, start->state.term, 0);
     if (err == ERR_OK)
-        err = disk->ops->sync(disk, file);
-    disk->ops->close(disk, file);
+        err = rewrite_publish(&rewrite);
+    rewrite_release(&rewrite);
     if (err == ERR_OK)
-        err = wal_publish(disk, segment);
-    return err == ERR_OK ? wal_newest_write(disk, &salt, segment, disk_id) : err;
+        err = disk->ops->unlink(disk, REWRITE_DIR);
+    return err == ERR_OK ? wal_newest_write(disk, &salt, start->segment, start->disk_id) : err;
 }

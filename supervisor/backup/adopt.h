@@ -1,5 +1,6 @@
 /* Makes the log that a backup holds the log of a node that is alone. Its disk gets an id of its
- * own, and a new segment begins, in a new term, with this disk as the only voter. */
+ * own, and a new segment begins, in a new term, with this disk as the only voter. Its first
+ * entry is a bound, so that no position is given a second time. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -9,9 +10,12 @@ struct adoption {
     const char *dir;                 /* the bucket's directory, with the segments of a backup */
     const struct wal_config *config; /* the bucket on its new node */
     uint64_t segments;
-    bool corrupt; /* some of them are known to be, or to be missing */
+    bool corrupt;  /* some of them are known to be, or to be missing */
+    uint64_t high; /* new events come above it; 0: the store has no positions */
 };
 
+/* The highest position or bound in what is intact of the log in this directory. */
+uint64_t adopt_read_high(const char *dir, const struct wal_config *config, uint64_t segments);
 /* Says the last sequence of each partition in `sequences`. *ret_read_only: the last segment is
  * corrupt, so that no new one can begin. False: a message went to stderr. */
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

@@ -14,6 +14,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "supervisor/backup/align.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/names.h"
 #include "supervisor/backup/offline.h"
@@ -27,6 +28,7 @@
 #define NICENESS 10
 
 struct backup {
+    const struct options *options;
     struct config config;
     const char *target;
     uint64_t keep; /* 0: all */
@@ -34,9 +36,11 @@ struct backup {
     char name[NAMES_NAME_MAX];
     struct meta *meta;
     struct points points;
+    struct alignment alignment;
     struct progress progress;
     struct copy copy;
     uint64_t events;
+    uint64_t reached; /* the position of its last event */
     size_t logs; /* buckets that it has */
     bool offline;
     bool incomplete;
@@ -51,6 +55,7 @@ static bool make_part(struct backup *backup, const char *part);
 static void find_last(struct backup *backup, char last[static 4096]);
 static bool copy_buckets(struct backup *backup, json_t *buckets);
 static json_t *find_warnings(const struct point *point, const struct copied *copied);
+static void align_offline(struct backup *backup);
 static bool write_facts(struct backup *backup, const char *part, json_t *buckets);
 static bool publish(const struct backup *backup, const char *part);
 static void print_result(const struct backup *backup, bool json);
@@ -58,7 +63,7 @@ static void note_time(const char *dir);
 
 int backup_run(const struct options *options)
 {
-    struct backup backup = {.bytes_per_s = RATE_DEFAULT};
+    struct backup backup = {.options = options, .bytes_per_s = RATE_DEFAULT};
     if (!parse(&backup, options))
         return 2;
     umask(077);
@@ -78,6 +83,7 @@ int backup_run(const struct options *options)
     buf_release(&backup.copy.sums);
     buf_release(&backup.copy.last_sums);
     points_release(&backup.points);
+    align_release(&backup.alignment);
     if (backup.meta != NULL)
         meta_close(backup.meta);
     config_release(&backup.config);
@@ -149,6 +155,8 @@ static bool ask_node(struct backup *backup)
     struct buf error = {0};
     if (!points_ask(&backup->config, &backup->points))
         return false;
+    align_ask(backup->options, &backup->config, &backup->points, &backup->alignment);
+    /* After the points: its format covers all entries up to them. */
     enum err err = meta_read(backup->config.dir, &backup->meta, &error);
     if (err != ERR_OK)
         fprintf(stderr, "sierradb: %s/meta.json: %s\n%.*sStop the node and use --offline.\n",
@@ -179,10 +187,13 @@ static bool make_part(struct backup *backup, const char *part)
         .progress = &backup->progress,
         .log = {.level = LOG_WARN, .proc = "backup"},
     };
+    align_points(&backup->alignment, backup->config.dir, &backup->copy.wal, &backup->points);
     find_last(backup, last);
     json_t *buckets = json_array();
-    bool made =
-        tree_make(part) && copy_buckets(backup, buckets) && write_facts(backup, part, buckets);
+    bool made = tree_make(part) && copy_buckets(backup, buckets);
+    if (made && backup->offline)
+        align_offline(backup);
+    made = made && write_facts(backup, part, buckets);
     backup->copy.last = backup->copy.to = NULL;
     json_decref(buckets);
     return made;
@@ -214,6 +225,7 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
         if (!copy_bucket(&backup->copy, point, &copied))
             return false;
         backup->events += copied.end.events;
+        backup->reached = max_u64(backup->reached, copied.end.reached);
         backup->logs += copied.end.last.idx > 0;
         json_t *bucket = json_pack(
             "{s:I, s:I, s:I, s:I, s:I}", "bucket", (json_int_t)point->bucket, "idx",
@@ -277,6 +289,15 @@ static json_t *find_warnings(const struct point *point, const struct copied *cop
     return warnings;
 }
 
+/* Only the files of a node without other replicas make a complete backup. They are the whole store,
+ * so they are a cut at its last event. */
+static void align_offline(struct backup *backup)
+{
+    struct alignment *alignment = &backup->alignment;
+    alignment->position = backup->incomplete ? 0 : backup->reached;
+    alignment->why_not = backup->incomplete ? "it is incomplete" : "no position is stored";
+}
+
 /* SHA256SUMS comes last: only with it a copy is whole. */
 static bool write_facts(struct backup *backup, const char *part, json_t *buckets)
 {
@@ -287,6 +308,9 @@ static bool write_facts(struct backup *backup, const char *part, json_t *buckets
                   backup->name, "node", (int)backup->meta->node_index, "buckets", buckets);
     if (backup->incomplete)
         json_object_set_new(facts, "incomplete", json_true());
+    if (backup->alignment.position != 0)
+        json_object_set_new(facts, "position",
+                            json_sprintf("%" PRIu64, backup->alignment.position));
     char *json = json_dumps(facts, JSON_INDENT(2));
     ASSERT(facts != NULL && json != NULL);
     buf_printf(&text, "%s\n", json);
@@ -321,12 +345,17 @@ static bool publish(const struct backup *backup, const char *part)
 static void print_result(const struct backup *backup, bool json)
 {
     const struct copy *copy = &backup->copy;
+    const uint64_t position = backup->alignment.position;
     if (!json) {
         printf("%s/%s: %zu buckets, %" PRIu64 " events; copied %" PRIu64 " files (%.1f MB), linked "
-               "%" PRIu64 " (%.1f MB)\n",
+               "%" PRIu64 " (%.1f MB); ",
                backup->target, backup->name, backup->logs, backup->events, copy->copied_files,
                (double)copy->copied_bytes / 1e6, copy->linked_files,
                (double)copy->linked_bytes / 1e6);
+        if (position != 0)
+            printf("a consistent cut at position %" PRIu64 "\n", position);
+        else
+            printf("no consistent cut, because %s\n", backup->alignment.why_not);
         return;
     }
     struct buf path = {0}, quoted = {0};
@@ -334,10 +363,13 @@ static void print_result(const struct backup *backup, bool json)
     json_text_quote_any(buf_span(&path), &quoted);
     printf("{\"path\":%.*s,\"buckets\":%zu,\"events\":%" PRIu64 ",\"copied_files\":%" PRIu64
            ",\"copied_bytes\":%" PRIu64 ",\"linked_files\":%" PRIu64 ",\"linked_bytes\":%" PRIu64
-           "%s}\n",
+           "%s",
            (int)quoted.len, (char *)quoted.ptr, backup->logs, backup->events, copy->copied_files,
            copy->copied_bytes, copy->linked_files, copy->linked_bytes,
            backup->incomplete ? ",\"incomplete\":true" : "");
+    if (position != 0)
+        printf(",\"position\":\"%" PRIu64 "\"", position);
+    printf("}\n");
     buf_release(&path);
     buf_release(&quoted);
 }

@@ -14,6 +14,7 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
+#include "supervisor/backup/entries.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/sums.h"
 
@@ -35,12 +36,14 @@ struct paths {
 
 static bool copy_log(struct bucket_copy *bucket);
 static void on_segment_name(void *ctx, const char *name);
+static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment);
 static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file);
 static bool make_dir_of(const char *path);
 static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment);
 static bool is_needed(const struct bucket_copy *bucket, const struct wal_front *front);
-static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
-                             struct wal_front *ret_front);
+static bool is_whole(const struct bucket_copy *bucket, const struct wal_front *front);
+static enum err copy_if_partial(struct bucket_copy *bucket, uint64_t segment,
+                                struct wal_front *ret_front);
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment);
 static bool find_last(const struct copy *copy, uint32_t bucket, uint64_t segment,
                       char last[static 4096], char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes);
@@ -155,6 +158,8 @@ static bool copy_log(struct bucket_copy *bucket)
     bucket->done.end_lost = recorded && record.segment >= listing.count;
     if (listing.count == 0)
         return true;
+    while (listing.count > 1 && begins_behind_point(bucket, listing.count - 1))
+        listing.count--;
     for (uint64_t segment = 0; segment + 1 < listing.count; segment++) {
         if (!copy_sealed(bucket, segment))
             return false;
@@ -171,6 +176,17 @@ static void on_segment_name(void *ctx, const char *name)
     if (end == name + 10 && *end == '\0' && segment >= listing->count &&
         access(paths_of(listing->bucket, segment, "data.evts").from, F_OK) == 0)
         listing->count = segment + 1;
+}
+
+/* The bucket has gone on while the buckets before it were copied. */
+static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment)
+{
+    struct entries entries;
+    if (bucket->point->kind != POINT_COMMITTED ||
+        entries_open(&entries, bucket->from, &bucket->wal, segment) != ERR_OK)
+        return false;
+    entries_close(&entries);
+    return entries.idx > bucket->point->idx;
 }
 
 static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file)
@@ -191,15 +207,15 @@ static bool make_dir_of(const char *path)
 
 /* --- the newest segment --- */
 
-/* It is being written. What stands before the point is final. */
+/* It may be being written. What stands before the point is final. */
 static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment)
 {
     const struct paths paths = paths_of(bucket, segment, "data.evts");
     struct wal_front front;
-    enum err err = copy_if_open(bucket, segment, &front);
+    enum err err = copy_if_partial(bucket, segment, &front);
     /* The bucket may have sealed it meanwhile, which makes the file shorter. That happens once. */
     if (err != ERR_OK && err != ERR_FULL)
-        err = copy_if_open(bucket, segment, &front);
+        err = copy_if_partial(bucket, segment, &front);
     if (err != ERR_OK && err != ERR_FULL && !bucket->refuses_damage)
         return salvage_newest(bucket, segment);
     if (err != ERR_OK) {
@@ -207,11 +223,12 @@ static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment)
                 err_text(err));
         return false;
     }
-    if (!front.sealed)
+    if (!is_whole(bucket, &front))
         return !is_needed(bucket, &front) || note_copied(bucket->copy, paths.name);
     const struct segment_footer *footer = &front.footer;
-    bucket->done.end = (struct log_end){{footer->last_idx, footer->last_term, footer->last_chain},
-                                        front.checkpoint.events + footer->events};
+    bucket->done.end = (struct log_end){
+        .last = {footer->last_idx, footer->last_term, footer->last_chain},
+        .events = front.checkpoint.events + footer->events};
     return copy_sealed(bucket, segment);
 }
 
@@ -221,9 +238,15 @@ static bool is_needed(const struct bucket_copy *bucket, const struct wal_front *
     return front->checkpoint.last_idx < bucket->point->idx || bucket->behind_damage;
 }
 
-/* Copies it only if it isn't sealed, and is needed. */
-static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
-                             struct wal_front *ret_front)
+/* It is sealed, and has nothing behind the point. */
+static bool is_whole(const struct bucket_copy *bucket, const struct wal_front *front)
+{
+    return front->sealed && front->footer.last_idx <= bucket->point->idx;
+}
+
+/* Copies it only if a part of it is needed. */
+static enum err copy_if_partial(struct bucket_copy *bucket, uint64_t segment,
+                                struct wal_front *ret_front)
 {
     struct wal_scan scan = {0};
     struct wal_reader reader;
@@ -232,9 +255,9 @@ static enum err copy_if_open(struct bucket_copy *bucket, uint64_t segment,
         wal_pass_open(&pass, &reader, bucket->from, &bucket->wal, segment, &scan, ret_front);
     if (err != ERR_OK)
         return err;
-    bucket->done.end = (struct log_end){wal_state_point(&pass.state), pass.state.events};
+    bucket->done.end = log_end_of(&pass.state);
     wal_pass_close(&pass);
-    if (ret_front->sealed || !is_needed(bucket, ret_front))
+    if (is_whole(bucket, ret_front) || !is_needed(bucket, ret_front))
         return ERR_OK;
     const struct wal_point begin = bucket->done.end.last;
     const bool empty = begin.idx >= bucket->point->idx;
@@ -294,7 +317,7 @@ static bool find_end(struct bucket_copy *bucket, uint64_t segment, const char *p
     }
     pass.complete = front.sealed;
     bool whole = wal_pass_run(&pass) == ERR_OK && pass.hole_first == 0 && at == segment;
-    bucket->done.end = (struct log_end){wal_state_point(&pass.state), pass.state.events};
+    bucket->done.end = log_end_of(&pass.state);
     bucket->done.commit_idx = pass.undo.commit_idx;
     wal_pass_close(&pass);
     return whole;

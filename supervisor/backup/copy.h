@@ -1,6 +1,6 @@
 /* Copies the log of one bucket while the bucket works. Sealed segments never change: they are
- * copied as they are, or linked where the last backup has them. The newest segment is written anew
- * up to the point that the bucket has told, and sealed. So the copy ends with a committed entry.
+ * copied as they are, or linked where the last backup has them. The segment with the point is
+ * written anew up to there, and sealed. So the copy ends exactly with that committed entry.
  *
  * Without such a point, the copy ends with the last entry in the files: a replica isn't told at
  * once that an entry was acknowledged. A corrupt segment that nobody can repair is copied as it is.

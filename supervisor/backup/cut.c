@@ -50,7 +50,7 @@ static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint
     enum err err = wal_start_read(disk, wal, segment, &state, &in_force);
     if (err != ERR_OK)
         return err;
-    *ret_end = (struct log_end){wal_state_point(&state), state.events};
+    *ret_end = log_end_of(&state);
     free(state.next_seq);
     return ERR_OK;
 }

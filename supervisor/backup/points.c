@@ -37,6 +37,9 @@ bool points_ask(const struct config *config, struct points *ret_points)
     uint64_t since_ns = now_ns();
     if (control_client_open(config, &client) != ERR_OK)
         return false;
+    /* A request for metrics makes the processes report now, not within the next second. */
+    struct span refusal;
+    (void)control_client_try(client, &(struct msg){.tag = TAG_metrics_req}, &answer, &refusal);
     bool answered, told = false;
     while ((answered = control_client_ask(client, &(struct msg){.tag = TAG_status_req}, &answer))) {
         points.count = 0;

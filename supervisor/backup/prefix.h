@@ -2,7 +2,7 @@
  * they are the log's. */
 #pragma once
 
-#include "bucketd/core/log/log.h"
+#include "bucketd/core/log/decode.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/operator/progress.h"
 
@@ -23,7 +23,13 @@ struct prefix {
 struct log_end {
     struct wal_point last;
     uint64_t events;
+    uint64_t reached; /* see struct wal_stamps; 0 also where only a footer was read */
 };
+
+static inline struct log_end log_end_of(const struct wal_state *state)
+{
+    return (struct log_end){wal_state_point(state), state->events, state->stamps.reached};
+}
 
 /* ERR_NOTFOUND: there is no such segment. ERR_CORRUPT: it doesn't have that entry, or nothing tells
  * how it begins. After an error `to` is as it was. */

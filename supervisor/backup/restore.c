@@ -15,36 +15,24 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/data_format.h"
 #include "supervisor/backup/adopt.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/cut.h"
+#include "supervisor/backup/source.h"
+#include "supervisor/backup/until.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
-#include "supervisor/operator/explain.h"
 #include "supervisor/operator/json_text.h"
-
-struct source {
-    const char *dir;
-    struct meta *meta;
-    json_t *facts; /* backup.json */
-    struct buf sums;
-};
-
-/* Where a bucket is taken from. */
-struct choice {
-    const struct source *source; /* NULL: no backup has it */
-    uint64_t idx, term, commit_idx, events;
-    uint64_t segments;
-    const json_t *warnings; /* of an incomplete backup; may be NULL */
-    bool corrupt;           /* some of the segments are */
-};
 
 struct restore {
     struct config config;
     struct source *sources;
     size_t count;
     struct choice *buckets;
+    struct until until;
+    uint64_t high; /* the highest position or bound in the backups */
     struct log log;
     struct progress progress;
     char part[4096]; /* DIR/restoring */
@@ -53,25 +41,31 @@ struct restore {
     struct buf warnings;              /* lines */
 };
 
+/* A bucket's log in DIR/restoring. */
+struct place {
+    char dir[8192];
+    struct wal_config wal; /* with the node that the backup's files name */
+};
+
 static bool parse_truncate(struct restore *restore, const char *list);
 static bool check_config(const struct restore *restore);
-static bool open_source(struct source *source);
-static void refuse(const struct buf *error);
+static bool is_used(const struct restore *restore, const struct source *source);
 static bool check_sources(struct restore *restore);
 static bool choose(struct restore *restore);
-static struct choice read_choice(const struct source *source, const json_t *facts, uint32_t bucket);
-static bool is_behind(const struct choice *one, const struct choice *other);
 static bool check_buckets(struct restore *restore);
 static bool is_expected(const struct restore *restore, uint32_t bucket);
+static bool check_until(struct restore *restore);
 static bool take_dir(struct restore *restore);
 static bool is_free(const char *dir, bool interrupted);
 static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
+static struct place place_of(const struct restore *restore, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
+static bool adopt_bucket(struct restore *restore, uint32_t bucket);
 static bool restore_files(struct restore *restore, uint32_t bucket);
 static bool restore_file(struct restore *restore, const struct source *source, const char *name);
-static bool truncate_bucket(struct restore *restore, const char *dir, struct wal_config wal);
+static bool truncate_bucket(struct restore *restore, const struct place *place);
 static void warn(struct restore *restore, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static bool write_meta(struct restore *restore);
@@ -87,7 +81,8 @@ int restore_run(const struct options *options)
         fprintf(stderr, "sierradb: expected a backup; see `sierradb restore --help`\n");
         return 2;
     }
-    if (!parse_truncate(&restore, options_get(options, "truncate")))
+    if (!parse_truncate(&restore, options_get(options, "truncate")) ||
+        !until_parse(&restore.until, options_get(options, "until")))
         return 2;
     restore.count = options->words_count - 1;
     restore.sources = calloc(restore.count, sizeof *restore.sources);
@@ -97,28 +92,26 @@ int restore_run(const struct options *options)
     umask(077);
     bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
     for (size_t i = 0; i < restore.count && good; i++)
-        good = open_source(&restore.sources[i]);
-    good = good && choose(&restore) && check_buckets(&restore) && check_sources(&restore) &&
-           take_dir(&restore) && fill_dir(&restore) && publish(&restore);
-    if (good)
+        good = source_open(&restore.sources[i]);
+    good = good && choose(&restore) && check_buckets(&restore) && check_until(&restore) &&
+           check_sources(&restore) && take_dir(&restore) && fill_dir(&restore) && publish(&restore);
+    if (good) {
         print_result(&restore, options_get(options, "json") != NULL);
-    if (good && restore.warnings.len > 0) {
         fflush(stdout);
+        until_warn(&restore.until);
+    }
+    if (good && restore.warnings.len > 0)
         fprintf(stderr, "%.*sThe restored data is incomplete.\n", (int)restore.warnings.len,
                 (char *)restore.warnings.ptr);
-    }
     release(&restore);
     return good ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
 static void release(struct restore *restore)
 {
-    for (size_t i = 0; i < restore->count; i++) {
-        if (restore->sources[i].meta != NULL)
-            meta_close(restore->sources[i].meta);
-        json_decref(restore->sources[i].facts);
-        buf_release(&restore->sources[i].sums);
-    }
+    for (size_t i = 0; i < restore->count; i++)
+        source_close(&restore->sources[i]);
+    buf_release(&restore->until.erasures);
     free(restore->sources);
     free(restore->buckets);
     buf_release(&restore->sequences);
@@ -165,39 +158,13 @@ static bool check_config(const struct restore *restore)
 
 /* --- the backups --- */
 
-/* What it says of itself; its logs are checked when it is known which are needed. */
-static bool open_source(struct source *source)
+static bool is_used(const struct restore *restore, const struct source *source)
 {
-    static const char *const names[] = {"meta.json", DATADIR_BACKUP_FILE};
-    struct buf error = {0}, lines = {0};
-    char path[4096], sum[SUM_TEXT_SIZE];
-    if (!explain_dir(source->dir, false))
-        return false;
-    if (sums_read(source->dir, &source->sums) != ERR_OK)
-        buf_printf(&error, "%s: not an intact backup: its " SUMS_FILE " can't be read",
-                   source->dir);
-    for (unsigned i = 0; i < 2 && error.len == 0; i++) {
-        if (sums_find(buf_span(&source->sums), names[i], sum))
-            buf_printf(&lines, "%s  %s\n", sum, names[i]);
-        else
-            buf_printf(&error, "%s/" SUMS_FILE ": damaged", source->dir);
+    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++) {
+        if (restore->buckets[i].source == source)
+            return true;
     }
-    snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->dir);
-    if (error.len == 0 && sums_check(buf_span(&lines), source->dir, NULL, NULL, &error) &&
-        meta_read(source->dir, &source->meta, &error) == ERR_OK)
-        source->facts = json_load_file(path, 0, NULL);
-    bool good = source->meta != NULL && source->facts != NULL;
-    if (!good)
-        refuse(&error);
-    buf_release(&error);
-    buf_release(&lines);
-    return good;
-}
-
-static void refuse(const struct buf *error)
-{
-    fprintf(stderr, "sierradb: %.*s\nNothing was restored.\n", (int)error->len,
-            error->len > 0 ? (char *)error->ptr : "");
+    return false;
 }
 
 /* Of several backups of one node, only the newest is read: it has all that the others have. */
@@ -206,10 +173,7 @@ static bool check_sources(struct restore *restore)
     struct buf error = {0};
     for (size_t i = 0; i < restore->count && error.len == 0; i++) {
         const struct source *source = &restore->sources[i];
-        bool needed = false;
-        for (uint32_t k = 0; k < restore->sources[0].meta->bucket_count; k++)
-            needed = needed || restore->buckets[k].source == source;
-        if (!needed)
+        if (!is_used(restore, source))
             continue;
         progress_begin(&restore->progress, "check",
                        sums_bytes(buf_span(&source->sums), source->dir));
@@ -219,7 +183,7 @@ static bool check_sources(struct restore *restore)
     }
     bool good = error.len == 0;
     if (!good)
-        refuse(&error);
+        source_refuse(&error);
     buf_release(&error);
     return good;
 }
@@ -244,47 +208,12 @@ static bool choose(struct restore *restore)
             json_int_t number = json_integer_value(json_object_get(bucket, "bucket"));
             if (number < 0 || number >= first->bucket_count)
                 continue;
-            struct choice choice = read_choice(source, bucket, (uint32_t)number);
-            if (choice.idx > 0 && !is_behind(&choice, &restore->buckets[number]))
+            struct choice choice = choice_read(source, bucket, (uint32_t)number);
+            if (choice.idx > 0 && !choice_is_behind(&choice, &restore->buckets[number]))
                 restore->buckets[number] = choice;
         }
     }
     return true;
-}
-
-/* Backups of older versions tell no term, and have only committed entries. */
-static struct choice read_choice(const struct source *source, const json_t *facts, uint32_t bucket)
-{
-    const struct span sums = buf_span(&source->sums);
-    const json_t *idx = json_object_get(facts, "idx");
-    const json_t *commit_idx = json_object_get(facts, "commit_idx");
-    struct choice choice = {
-        .source = source,
-        .idx = (uint64_t)json_integer_value(idx),
-        .term = (uint64_t)json_integer_value(json_object_get(facts, "term")),
-        .commit_idx = (uint64_t)json_integer_value(commit_idx != NULL ? commit_idx : idx),
-        .events = (uint64_t)json_integer_value(json_object_get(facts, "events")),
-        .warnings = json_object_get(facts, "warnings"),
-    };
-    for (;; choice.segments++) {
-        char name[COPY_NAME_SIZE], path[4096];
-        copy_file_name(bucket, choice.segments, "", name);
-        snprintf(path, sizeof path, "%s/%s", source->dir, name);
-        if (access(path, F_OK) != 0)
-            return choice;
-        choice.corrupt |= choice.warnings != NULL && copy_is_corrupt(sums, bucket, choice.segments);
-    }
-}
-
-/* A log that lacks committed entries of the other is. Otherwise Raft's election rule decides: a
- * longer log may end with entries that a later leader has replaced. */
-static bool is_behind(const struct choice *one, const struct choice *other)
-{
-    if (one->idx < other->commit_idx || other->idx < one->commit_idx)
-        return one->idx < other->commit_idx;
-    if (one->term != other->term && one->term != 0 && other->term != 0)
-        return one->term < other->term;
-    return one->idx != other->idx ? one->idx < other->idx : one->corrupt && !other->corrupt;
 }
 
 /* No bucket is given up unless the operator names it. */
@@ -330,6 +259,17 @@ static bool is_expected(const struct restore *restore, uint32_t bucket)
             return true;
     }
     return false;
+}
+
+static bool check_until(struct restore *restore)
+{
+    for (size_t i = 0; i < restore->count; i++) {
+        const struct source *source = &restore->sources[i];
+        restore->high = max_u64(restore->high, source->position);
+        if (is_used(restore, source))
+            until_add_backup(&restore->until, source->dir, source->position);
+    }
+    return until_check(&restore->until);
 }
 
 /* --- the directory --- */
@@ -396,6 +336,10 @@ static bool restore_buckets(struct restore *restore)
         if (restore->buckets[i].source != NULL && !restore_bucket(restore, i))
             return false;
     }
+    for (uint32_t i = 0; i < count; i++) { /* now that `high` is known */
+        if (restore->buckets[i].source != NULL && !adopt_bucket(restore, i))
+            return false;
+    }
     progress_end(&restore->progress);
     return true;
 }
@@ -412,27 +356,46 @@ static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
     return bytes;
 }
 
+static struct place place_of(const struct restore *restore, uint32_t bucket)
+{
+    const struct meta *meta = restore->buckets[bucket].source->meta;
+    struct place place = {.wal = {.cluster_id = meta->cluster_id,
+                                  .node = meta->node_index,
+                                  .bucket = bucket,
+                                  .bucket_count = meta->bucket_count,
+                                  .partition_count = meta->partition_count,
+                                  .segment_bytes = restore->config.segment.size_bytes,
+                                  .replica_count = 1}};
+    snprintf(place.dir, sizeof place.dir, "%s/buckets/%05" PRIu32, restore->part, bucket);
+    return place;
+}
+
 static bool restore_bucket(struct restore *restore, uint32_t bucket)
 {
     struct choice *choice = &restore->buckets[bucket];
-    const struct source *source = choice->source;
-    const struct wal_config wal = {
-        .cluster_id = source->meta->cluster_id,
-        .bucket = bucket,
-        .bucket_count = source->meta->bucket_count,
-        .partition_count = source->meta->partition_count,
-        .segment_bytes = restore->config.segment.size_bytes,
-        .replica_count = 1,
-    };
-    char dir[8192];
-    snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, restore->part, bucket);
-    if (!restore_files(restore, bucket) ||
-        (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, dir, wal)))
+    const struct place place = place_of(restore, bucket);
+    if (!restore_files(restore, bucket))
+        return false;
+    if (choice->source->meta->format >= DATA_FORMAT_ORDER)
+        restore->high =
+            max_u64(restore->high, adopt_read_high(place.dir, &place.wal, choice->segments));
+    if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
         return false;
     if (choice->source == NULL)
-        return tree_remove(dir);
-    const struct adoption adoption = {
-        .dir = dir, .config = &wal, .segments = choice->segments, .corrupt = choice->corrupt};
+        return tree_remove(place.dir);
+    return until_cut(&restore->until, place.dir, &place.wal, &restore->log, choice);
+}
+
+static bool adopt_bucket(struct restore *restore, uint32_t bucket)
+{
+    const struct choice *choice = &restore->buckets[bucket];
+    struct place place = place_of(restore, bucket);
+    place.wal.node = 0;
+    const struct adoption adoption = {.dir = place.dir,
+                                      .config = &place.wal,
+                                      .segments = choice->segments,
+                                      .corrupt = choice->corrupt,
+                                      .high = restore->high};
     bool read_only = false;
     if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
         return false;
@@ -477,19 +440,20 @@ static bool restore_file(struct restore *restore, const struct source *source, c
 }
 
 /* Where nothing is left, the bucket has no source any more. */
-static bool truncate_bucket(struct restore *restore, const char *dir, struct wal_config wal)
+static bool truncate_bucket(struct restore *restore, const struct place *place)
 {
-    struct choice *choice = &restore->buckets[wal.bucket];
+    const uint32_t bucket = place->wal.bucket;
+    struct choice *choice = &restore->buckets[bucket];
     struct log_end end = {.last.idx = choice->idx, .events = choice->events};
-    wal.node = choice->source->meta->node_index; /* as the files still say */
     for (uint64_t segment = 0; segment < choice->segments; segment++) {
-        if (copy_is_corrupt(buf_span(&choice->source->sums), wal.bucket, segment) &&
-            !cut_log(dir, &wal, &restore->log, segment, &choice->segments, &end))
+        if (copy_is_corrupt(buf_span(&choice->source->sums), bucket, segment) &&
+            !cut_log(place->dir, &place->wal, &restore->log, segment, &choice->segments, &end))
             return false;
     }
     warn(restore,
          "bucket %u is truncated: it keeps its first %" PRIu64 " events, of at least %" PRIu64,
-         wal.bucket, end.events, max_u64(end.events, choice->events));
+         bucket, end.events, max_u64(end.events, choice->events));
+    choice->idx = end.last.idx;
     choice->events = end.events;
     choice->corrupt = false;
     if (end.last.idx < LOG_BEGUN_IDX)
@@ -569,6 +533,10 @@ static void print_result(const struct restore *restore, bool json)
     printf("%s: restored %" PRIu64 " events (bucket.count %" PRIu32 ", partition.count %" PRIu32
            ")\n",
            restore->config.dir, events, meta->bucket_count, meta->partition_count);
+    if (restore->until.position != 0)
+        printf("They are the events up to position %" PRIu64 ". Consumer groups and erasures are "
+               "as they were at the cut: at each bucket's last restored event.\n",
+               restore->until.position);
     if (restore->sequences.len > 0)
         printf("The last sequence of each partition:%.*s\n"
                "Subscribers with a later checkpoint are ahead of this data.\n",
@@ -593,7 +561,11 @@ static void print_json(const struct restore *restore, uint64_t events)
         else
             buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
     }
-    printf("%.*s}%s}\n", (int)out.len, (char *)out.ptr,
+    buf_printf(&out, "}");
+    if (restore->until.position != 0)
+        buf_printf(&out, ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64,
+                   restore->until.position, restore->until.erasure_count);
+    printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,
            restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
     buf_release(&out);
 }

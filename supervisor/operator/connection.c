@@ -20,7 +20,8 @@ static bool find_node(struct connection *connection);
 static bool connect_within(struct connection *connection, unsigned ms_max);
 static enum err log_in(struct connection *connection, struct buf *why);
 static enum err log_in_here(struct connection *connection, struct buf *why);
-static uint32_t partition_count(struct span hello);
+static void take_hello(struct connection *connection, struct span hello);
+static struct span value_of(struct span hello, const char *name);
 
 bool connection_open(const struct options *options, struct connection *ret_connection)
 {
@@ -96,7 +97,7 @@ static enum err log_in(struct connection *connection, struct buf *why)
         remote_log_in(connection->options, &connection->config, &connection->client, &hello, why);
     if (err != ERR_OK)
         return err;
-    connection->partition_count = partition_count(hello);
+    take_hello(connection, hello);
     resp_client_limit(&connection->client, 0);
     return ERR_OK;
 }
@@ -121,7 +122,7 @@ static enum err log_in_here(struct connection *connection, struct buf *why)
         resp_client_send(client, buf_span(&command)) && resp_client_read(client, &reply) == ERR_OK;
     buf_release(&command);
     if (answered && reply.ptr[0] == '%') {
-        connection->partition_count = partition_count(reply);
+        take_hello(connection, reply);
         resp_client_limit(client, 0);
         return ERR_OK;
     }
@@ -133,13 +134,20 @@ static enum err log_in_here(struct connection *connection, struct buf *why)
     return ERR_DOWN;
 }
 
-static uint32_t partition_count(struct span hello)
+static void take_hello(struct connection *connection, struct span hello)
+{
+    connection->partition_count = (uint32_t)resp_text_number(value_of(hello, "num_partitions"));
+    connection->has_positions = span_equal(value_of(hello, "positions"), span_str("on"));
+}
+
+/* Empty where the node doesn't send this field. */
+static struct span value_of(struct span hello, const char *name)
 {
     struct resp_item item;
     while (resp_item_next(&hello, &item) == ERR_OK) {
-        if (item.parts == 0 && span_equal(item.text, span_str("num_partitions")) &&
+        if (item.parts == 0 && span_equal(item.text, span_str(name)) &&
             resp_item_next(&hello, &item) == ERR_OK)
-            return (uint32_t)strtoul((const char *)item.text.ptr, NULL, 10);
+            return item.text;
     }
-    return 0;
+    return span_str("");
 }

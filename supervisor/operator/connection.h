@@ -12,6 +12,7 @@ struct connection {
     char address[64];     /* of this machine's node */
     struct resp_client client;
     uint32_t partition_count;
+    bool has_positions; /* they are on: reading them raises no data format */
 };
 
 /* False: no node runs, or it takes no connection; a message went to stderr, and nothing is to be

@@ -121,6 +121,16 @@ enum err rewrite_add(struct rewrite *rewrite, struct span bytes)
     return ERR_OK;
 }
 
+void rewrite_add_bound(struct rewrite *rewrite, uint64_t bound)
+{
+    struct wal_record record;
+    batch_add_short(&rewrite->batch, rewrite->base, &rewrite->state, ENTRY_BOUND,
+                    span_of(&bound, sizeof bound), &record);
+    if (rewrite->entries++ == 0)
+        rewrite->first_idx = record.entry.idx;
+    wal_state_move(&rewrite->state, &record.entry, record.position, rewrite->config.bucket_count);
+}
+
 enum err rewrite_sync(struct rewrite *rewrite)
 {
     enum err err = rewrite->batch.records > 0 ? write_batch(rewrite) : ERR_OK;

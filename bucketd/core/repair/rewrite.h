@@ -43,6 +43,8 @@ enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct 
 /* An entry as it travels, from whichever log. ERR_CORRUPT: it doesn't follow, or isn't whole; then
  * nothing has changed. */
 enum err rewrite_add(struct rewrite *rewrite, struct span entry) MUST_CHECK;
+/* A new BOUND entry of the current term, as wal_append_bound makes it. */
+void rewrite_add_bound(struct rewrite *rewrite, uint64_t bound);
 /* Puts what was added on the disk. */
 enum err rewrite_sync(struct rewrite *rewrite) MUST_CHECK;
 /* Completes a segment that another one follows. */

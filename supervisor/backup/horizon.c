@@ -1,0 +1,61 @@
+/* Searches a log for a position. */
+#include "supervisor/backup/horizon.h"
+
+#include "supervisor/backup/entries.h"
+
+static enum err search_segment(const struct horizon_search *search, struct entries *entries,
+                               uint64_t last_idx, struct horizon *horizon);
+
+enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon)
+{
+    struct horizon horizon = {.segment = search->segment + 1};
+    uint64_t last_idx = search->last_idx;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && horizon.last.idx == 0 && last_idx > search->after_idx) {
+        struct entries entries;
+        if (horizon.segment-- == 0)
+            return ERR_CORRUPT;
+        err = entries_open(&entries, search->disk, search->wal, horizon.segment);
+        if (err != ERR_OK)
+            break;
+        const uint64_t before = entries.idx;
+        entries.idx = max_u64(before, search->after_idx);
+        err = search_segment(search, &entries, last_idx, &horizon);
+        entries_close(&entries);
+        last_idx = min_u64(last_idx, before);
+    }
+    if (err == ERR_OK)
+        *ret_horizon = horizon;
+    return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
+}
+
+static enum err search_segment(const struct horizon_search *search, struct entries *entries,
+                               uint64_t last_idx, struct horizon *horizon)
+{
+    while (entries->idx < last_idx) {
+        struct entry_head head;
+        struct span bytes;
+        enum err err = entries_next(entries, last_idx, &head, &bytes);
+        if (err != ERR_OK)
+            return err;
+        if (head.idx == search->after_idx + 1)
+            horizon->first_chain = head.chain;
+        if (head.idx == search->last_idx)
+            horizon->last_chain = head.chain;
+        if (head.kind != ENTRY_TX)
+            continue;
+        const struct wal_entry entry = {
+            .head = &head, .bytes = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head)};
+        struct event_view first;
+        uint64_t at = 0;
+        uint32_t offset;
+        err = wal_entry_event(&entry, &at, NULL, &first, &offset);
+        if (err != ERR_OK)
+            return err;
+        if (first.position <= search->position)
+            horizon->last = (struct wal_point){head.idx, head.term, head.chain};
+        else if (search->on_beyond != NULL)
+            search->on_beyond(search->ctx, &entry);
+    }
+    return ERR_OK;
+}

@@ -1,0 +1,27 @@
+/* Where a position cuts a log: behind the last transaction that begins at or below it. */
+#pragma once
+
+#include "bucketd/core/log/log.h"
+
+struct horizon_search {
+    struct disk *disk; /* the bucket's directory */
+    const struct wal_config *wal;
+    uint64_t position;
+    /* The entries above after_idx and up to last_idx are looked at. None stands in a segment above
+     * `segment`. */
+    uint64_t after_idx, last_idx, segment;
+    /* Gets each transaction behind the cut: the newest segment's first. May be NULL. */
+    void (*on_beyond)(void *ctx, const struct wal_entry *entry);
+    void *ctx;
+};
+
+struct horizon {
+    struct wal_point last; /* that transaction; idx 0: it isn't among these entries */
+    uint64_t segment;      /* in which it stands */
+    /* The chains behind the first and the last entry that were looked at. */
+    uint64_t first_chain, last_chain;
+};
+
+/* Reads from the newest segment back to the one with the cut. Events without a position are below
+ * every position. ERR_CORRUPT: an entry on the way is corrupt or missing; ERR_IO. */
+enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon) MUST_CHECK;

@@ -1,0 +1,95 @@
+/* Opens backups, and compares their logs. */
+#include "supervisor/backup/source.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "common/config_keys.h"
+#include "supervisor/backup/copy.h"
+#include "supervisor/files/sums.h"
+#include "supervisor/node/datadir.h"
+#include "supervisor/operator/explain.h"
+
+bool source_open(struct source *source)
+{
+    static const char *const names[] = {"meta.json", DATADIR_BACKUP_FILE};
+    struct buf error = {0}, lines = {0};
+    char path[4096], sum[SUM_TEXT_SIZE];
+    if (!explain_dir(source->dir, false))
+        return false;
+    if (sums_read(source->dir, &source->sums) != ERR_OK)
+        buf_printf(&error, "%s: not an intact backup: its " SUMS_FILE " can't be read",
+                   source->dir);
+    for (unsigned i = 0; i < 2 && error.len == 0; i++) {
+        if (sums_find(buf_span(&source->sums), names[i], sum))
+            buf_printf(&lines, "%s  %s\n", sum, names[i]);
+        else
+            buf_printf(&error, "%s/" SUMS_FILE ": damaged", source->dir);
+    }
+    snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->dir);
+    if (error.len == 0 && sums_check(buf_span(&lines), source->dir, NULL, NULL, &error) &&
+        meta_read(source->dir, &source->meta, &error) == ERR_OK)
+        source->facts = json_load_file(path, 0, NULL);
+    const char *position = json_string_value(json_object_get(source->facts, "position"));
+    if (position == NULL || !config_parse_u64(position, &source->position))
+        source->position = 0;
+    bool good = source->meta != NULL && source->facts != NULL;
+    if (!good)
+        source_refuse(&error);
+    buf_release(&error);
+    buf_release(&lines);
+    return good;
+}
+
+void source_close(struct source *source)
+{
+    if (source->meta != NULL)
+        meta_close(source->meta);
+    json_decref(source->facts);
+    buf_release(&source->sums);
+}
+
+void source_refuse(const struct buf *error)
+{
+    fprintf(stderr, "sierradb: %.*s\nNothing was restored.\n", (int)error->len,
+            error->len > 0 ? (char *)error->ptr : "");
+}
+
+/* Backups of older versions tell no term, and have only committed entries. */
+struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket)
+{
+    const struct span sums = buf_span(&source->sums);
+    const json_t *idx = json_object_get(facts, "idx");
+    const json_t *commit_idx = json_object_get(facts, "commit_idx");
+    struct choice choice = {
+        .source = source,
+        .idx = (uint64_t)json_integer_value(idx),
+        .term = (uint64_t)json_integer_value(json_object_get(facts, "term")),
+        .commit_idx = (uint64_t)json_integer_value(commit_idx != NULL ? commit_idx : idx),
+        .events = (uint64_t)json_integer_value(json_object_get(facts, "events")),
+        .warnings = json_object_get(facts, "warnings"),
+    };
+    for (;; choice.segments++) {
+        char name[COPY_NAME_SIZE], path[4096];
+        copy_file_name(bucket, choice.segments, "", name);
+        snprintf(path, sizeof path, "%s/%s", source->dir, name);
+        if (access(path, F_OK) != 0)
+            return choice;
+        choice.corrupt |= choice.warnings != NULL && copy_is_corrupt(sums, bucket, choice.segments);
+    }
+}
+
+/* A log that lacks committed entries of the other is. Otherwise Raft's election rule decides: a
+ * longer log may end with entries that a later leader has replaced. */
+bool choice_is_behind(const struct choice *one, const struct choice *other)
+{
+    if (one->idx < other->commit_idx || other->idx < one->commit_idx)
+        return one->idx < other->commit_idx;
+    if (one->term != other->term && one->term != 0 && other->term != 0)
+        return one->term < other->term;
+    if (one->idx != other->idx)
+        return one->idx < other->idx;
+    if (one->corrupt != other->corrupt)
+        return one->corrupt;
+    return other->source != NULL && one->source->position < other->source->position;
+}

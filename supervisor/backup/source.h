@@ -1,0 +1,32 @@
+/* A backup as `sierradb restore` reads it, and what it has of each bucket. */
+#pragma once
+
+#include "supervisor/node/meta.h"
+
+struct source {
+    const char *dir;
+    struct meta *meta;
+    json_t *facts; /* backup.json */
+    struct buf sums;
+    uint64_t position; /* its events are `$all` up to here; 0: it is no consistent cut */
+};
+
+/* Where a bucket is taken from. */
+struct choice {
+    const struct source *source; /* NULL: no backup has it */
+    uint64_t idx, term, commit_idx, events;
+    uint64_t segments;
+    const json_t *warnings; /* of an incomplete backup; may be NULL */
+    bool corrupt;           /* some of the segments are */
+};
+
+/* Reads what source->dir says of itself; its logs are checked when it is known which are needed.
+ * False: a message went to stderr. source_close follows either way. */
+bool source_open(struct source *source);
+void source_close(struct source *source);
+/* Says on stderr what is wrong with a backup. */
+void source_refuse(const struct buf *error);
+/* facts: the bucket's part of backup.json. */
+struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket);
+/* Both are of the same bucket; `other` may be zeroed. */
+bool choice_is_behind(const struct choice *one, const struct choice *other);

@@ -1,0 +1,218 @@
+/* `restore --until`. */
+#include "supervisor/backup/until.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "bucketd/core/log/deletion.h"
+#include "bucketd/core/log/segment.h"
+#include "bucketd/disk_posix.h"
+#include "common/config_keys.h"
+#include "supervisor/backup/horizon.h"
+#include "supervisor/backup/prefix.h"
+#include "supervisor/files/escaped.h"
+#include "supervisor/operator/time_text.h"
+
+/* A number of so many digits is a position. The first part of an id has as many. */
+#define POSITION_DIGITS_MIN 13u
+#define MS_PER_S            1000u
+
+static bool parse_position(const char *text, uint64_t *ret_position);
+static bool parse_time(const char *text, uint64_t *ret_position);
+static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
+                             struct choice *choice);
+static void note_erasures(void *ctx, const struct wal_entry *entry);
+static void note_erasure(struct until *until, const struct deletion *deletion);
+
+bool until_parse(struct until *until, const char *text)
+{
+    if (text == NULL)
+        return true;
+    const bool is_number = strspn(text, "0123456789") >= POSITION_DIGITS_MIN;
+    if (!(is_number ? parse_position(text, &until->position)
+                    : parse_time(text, &until->position))) {
+        fprintf(stderr,
+                "sierradb: expected a position or a time after --until, as 1797501025919000123, "
+                "'2026-12-24 18:30' or 2h; got '%s'\n",
+                text);
+        return false;
+    }
+    if (until->position < POSITION_FLOOR)
+        fprintf(stderr,
+                "sierradb: --until %s is below all stored positions, which are about the "
+                "nanoseconds since 1970. Events from before positions were on can only be restored "
+                "all together\n",
+                text);
+    return until->position >= POSITION_FLOOR;
+}
+
+void until_add_backup(struct until *until, const char *dir, uint64_t position)
+{
+    if (until->backups++ == 0 || position < until->lowest) {
+        until->lowest = position;
+        until->lowest_dir = dir;
+    }
+    until->highest = max_u64(until->highest, position);
+}
+
+bool until_check(const struct until *until)
+{
+    char asked[TIME_TEXT_LEN];
+    char end[TIME_TEXT_LEN];
+    if (until->position <= until->lowest || until->backups == 0)
+        return true;
+    if (until->lowest < POSITION_FLOOR)
+        fprintf(stderr,
+                "sierradb: --until needs backups that are consistent cuts of events with "
+                "positions, and %s is none. Name other backups, or leave out --until\n",
+                until->lowest_dir);
+    else
+        fprintf(stderr,
+                "sierradb: --until is position %" PRIu64 " (%s), but %s ends at position %" PRIu64
+                " (%s). Name a later backup, or go back to its end with --until %" PRIu64 "\n",
+                until->position, time_text_print(until->position / POSITIONS_PER_MS, asked),
+                until->lowest_dir, until->lowest,
+                time_text_print(until->lowest / POSITIONS_PER_MS, end), until->lowest);
+    fprintf(stderr, "Nothing was restored.\n");
+    return false;
+}
+
+bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
+               const struct log *log, struct choice *choice)
+{
+    /* A complete backup is the cut at its position, with all that groups had done by then. */
+    if (until->position == 0 ||
+        (until->position == choice->source->position && choice->warnings == NULL))
+        return true;
+    struct disk *disk = disk_posix_open(dir, log);
+    if (disk == NULL)
+        return false;
+    enum err err = cut_segments(until, disk, wal, choice);
+    disk_posix_close(disk);
+    if (err == ERR_CORRUPT && choice->corrupt)
+        fprintf(stderr,
+                "sierradb: bucket %" PRIu32 " is corrupt near or after that position. To give up "
+                "its events after its first corruption, add --truncate %" PRIu32 "\n",
+                wal->bucket, wal->bucket);
+    else if (err != ERR_OK)
+        fprintf(stderr, "sierradb: %s: %s\n", dir, err_text(err));
+    return err == ERR_OK;
+}
+
+void until_warn(const struct until *until)
+{
+    if (until->erasure_count > 0)
+        fprintf(stderr,
+                "sierradb: warning: these erasures came after the cut, and are undone:\n%.*s"
+                "Their content is readable again, unless compaction had removed it before the "
+                "backup. Repeat them with XDEL and DEL before clients connect.\n",
+                (int)until->erasures.len, (const char *)until->erasures.ptr);
+    if (until->position != 0 || until->backups < 2 ||
+        (until->lowest != 0 && until->lowest == until->highest))
+        return;
+    fprintf(stderr,
+            "sierradb: warning: the buckets come from %zu backups, and are of different times. An "
+            "event may lack its cause, and a consumer group may have acknowledged work whose "
+            "result is missing.\n",
+            until->backups);
+    if (until->lowest >= POSITION_FLOOR)
+        fprintf(stderr, "For one consistent state, restore with --until %" PRIu64 ".\n",
+                until->lowest);
+    fprintf(stderr, "To keep all these events, move the groups back with XGROUP SETID, so that "
+                    "they repeat that work.\n");
+}
+
+/* Or its id, as XRANGE shows it. */
+static bool parse_position(const char *text, uint64_t *ret_position)
+{
+    const char *dash = strchr(text, '-');
+    if (dash == NULL)
+        return config_parse_u64(text, ret_position) && *ret_position <= POSITION_MAX;
+    char first[POSITION_DIGITS_MIN + 1];
+    uint64_t ms;
+    uint64_t rest;
+    if (snprintf(first, sizeof first, "%.*s", (int)(dash - text), text) >= (int)sizeof first ||
+        !config_parse_u64(first, &ms) || !config_parse_u64(dash + 1, &rest) ||
+        rest >= POSITIONS_PER_MS)
+        return false;
+    *ret_position = ms * POSITIONS_PER_MS + rest;
+    return *ret_position <= POSITION_MAX;
+}
+
+/* The last position of that millisecond. */
+static bool parse_time(const char *text, uint64_t *ret_position)
+{
+    uint64_t ms;
+    if (!time_text_parse_moment(text, (uint64_t)time(NULL) * MS_PER_S, &ms))
+        return false;
+    *ret_position = min_u64(ms + 1, POSITION_MAX / POSITIONS_PER_MS) * POSITIONS_PER_MS - 1;
+    return true;
+}
+
+/* A log without a transaction before the cut keeps the entries with which it has begun. */
+static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
+                             struct choice *choice)
+{
+    const struct horizon_search search = {.disk = disk,
+                                          .wal = wal,
+                                          .position = until->position,
+                                          .after_idx = LOG_BEGUN_IDX - 1,
+                                          .last_idx = choice->idx,
+                                          .segment = choice->segments - 1,
+                                          .on_beyond = note_erasures,
+                                          .ctx = until};
+    struct horizon horizon;
+    struct log_end end;
+    if (choice->idx <= LOG_BEGUN_IDX)
+        return ERR_OK;
+    enum err err = horizon_find(&search, &horizon);
+    if (err != ERR_OK)
+        return err;
+    if (horizon.last.idx == 0)
+        horizon.last = (struct wal_point){.idx = LOG_BEGUN_IDX, .chain = horizon.first_chain};
+    const struct prefix prefix = {.from = disk,
+                                  .to = disk,
+                                  .wal = wal,
+                                  .segment = horizon.segment,
+                                  .idx = horizon.last.idx,
+                                  .chain = horizon.last.chain};
+    err = prefix_write(&prefix, &end);
+    while (err == ERR_OK && choice->segments > horizon.segment + 1) {
+        char name[32];
+        err = wal_dir_remove(disk, wal_segment_dir(--choice->segments, name), false);
+    }
+    if (err == ERR_OK) {
+        choice->idx = end.last.idx;
+        choice->events = end.events;
+    }
+    return err;
+}
+
+static void note_erasures(void *ctx, const struct wal_entry *entry)
+{
+    struct event_view event;
+    struct deletion deletion;
+    uint64_t at = 0;
+    uint32_t offset;
+    while (wal_entry_event(entry, &at, NULL, &event, &offset) == ERR_OK) {
+        while (deletion_next(&event.deletes, &deletion)) {
+            if (deletion_erases(&deletion))
+                note_erasure(ctx, &deletion);
+        }
+    }
+}
+
+static void note_erasure(struct until *until, const struct deletion *deletion)
+{
+    struct buf *out = &until->erasures;
+    until->erasure_count++;
+    buf_printf(out, "  stream ");
+    escaped_print(out, deletion->stream);
+    buf_printf(out, ": versions");
+    if (deletion->erased_below > 0)
+        buf_printf(out, " below %" PRIu64, deletion->erased_below);
+    for (size_t i = 0; i < deletion_version_count(deletion->versions); i++)
+        buf_printf(out, " %" PRIu64, deletion_version(deletion->versions, i));
+    buf_printf(out, "\n");
+}

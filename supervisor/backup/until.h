@@ -1,0 +1,29 @@
+/* The moment that `sierradb restore` goes back to: what --until says, and the backups allow. */
+#pragma once
+
+#include "bucketd/core/log/log.h"
+#include "supervisor/backup/source.h"
+
+/* Starts zeroed. The owner releases `erasures`. */
+struct until {
+    uint64_t position; /* 0: there is no --until */
+    /* Of the backups that are used: */
+    size_t backups;
+    uint64_t lowest, highest; /* of their positions; 0 for one that has none */
+    const char *lowest_dir;
+    /* Those behind the cut; a line for each. */
+    struct buf erasures;
+    uint64_t erasure_count;
+};
+
+/* False, here and below: a message went to stderr. text: a position, an id, a time, or NULL. */
+bool until_parse(struct until *until, const char *text);
+/* One that a bucket is taken from. */
+void until_add_backup(struct until *until, const char *dir, uint64_t position);
+/* All of them have every event up to the position. */
+bool until_check(const struct until *until);
+/* Cuts the log in this bucket's directory, and brings *choice up to date. */
+bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
+               const struct log *log, struct choice *choice);
+/* Says on stderr which erasures were undone, or that the buckets are of different times. */
+void until_warn(const struct until *until);

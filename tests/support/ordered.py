@@ -1,0 +1,78 @@
+"""The order of all events as a client meets it: positions and their ids, appends that tell them, and old stores."""
+
+import json
+import tarfile
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from .node import ROOT, Node
+from .resp import Client, Error, as_dict
+
+FLOOR = 1 << 57
+PER_MS = 10**6
+PIPELINE = 500
+
+
+class Stored(NamedTuple):
+    """An event as its writer knows it. Lists of these sort into the order of all events."""
+
+    position: int
+    stream: str
+    name: str
+
+    @property
+    def id(self) -> str:
+        """As Redis's commands have it."""
+        return id_of(self.position)
+
+
+def id_of(position: int) -> str:
+    """The id of a position."""
+    return f"{position // PER_MS}-{position % PER_MS}"
+
+
+def position_of(entry_id: bytes) -> int:
+    """The position of an id."""
+    ms, rest = entry_id.split(b"-")
+    return int(ms) * PER_MS + int(rest)
+
+
+def append(client: Client, events: Iterable[tuple[str, str]], payload: str | bytes = "") -> list[Stored]:
+    """Stores (stream, event type) pairs by pipelines."""
+    wanted = list(events)
+    stored = []
+    for at in range(0, len(wanted), PIPELINE):
+        part = wanted[at : at + PIPELINE]
+        replies = client.pipeline(("EAPPEND", stream, name, "PAYLOAD", payload) for stream, name in part)
+        for (stream, name), reply in zip(part, replies, strict=True):
+            assert not isinstance(reply, Error), reply
+            stored.append(Stored(int(as_dict(reply)["position"]), stream, name))
+    return stored
+
+
+def of_entries(entries: list[Any]) -> list[Stored]:
+    """What XRANGE or XREAD has given."""
+    pairs = ((entry_id, as_dict(fields)) for entry_id, fields in entries)
+    return [Stored(position_of(at), got["stream_id"].decode(), got["event_name"].decode()) for at, got in pairs]
+
+
+def of_event(event: dict[str, Any]) -> Stored:
+    """What ESCAN or ESUB has given."""
+    return Stored(int(event["position"]), event["stream_id"].decode(), event["event_name"].decode())
+
+
+def read_all(client: Client, key: str = "$all") -> list[Stored]:
+    """By one XRANGE."""
+    return of_entries(client.ok("XRANGE", key, "-", "+"))
+
+
+def start_old(start: Callable[..., Node], **config: object) -> Node:
+    """A node on a store that 0.2.0 has written, where positions are off."""
+    with tarfile.open(Path(ROOT) / "tests/upgrade/0.2.0/single.tar.xz") as archive:
+        about = archive.extractfile("about.ndjson")
+        assert about is not None
+        node = start(json.load(about)["config"] | config, wait=None)
+        archive.extractall(Path(node.dir).parent, filter="data")
+    Path(node.dir).with_name("n0").rename(node.dir)
+    return node.start()
