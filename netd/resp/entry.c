@@ -101,7 +101,8 @@ void reply_entry_in_order(struct buf *out, const struct rec_stored_event *event)
 static uint8_t *put_id(uint8_t *p, uint64_t number)
 {
     uint8_t id[REPLY_NUMBER_LEN_MAX + 2];
-    size_t len = (size_t)(PUT_TEXT(put_digits(id, number), "-1") - id);
+    uint8_t *end = put_digits(id, number);
+    size_t len = (size_t)(PUT_TEXT(end, "-1") - id);
     ASSERT(len <= sizeof id);
     return put_bulk(p, span_of(id, len));
 }

@@ -285,7 +285,8 @@ static uint8_t *put_position(uint8_t *p, uint64_t position)
 {
     if (position < UINT64_C(1000000000000000000) || position > POSITION_MAX)
         return put_digits_bulk(p, position);
-    return PUT_TEXT(put_digits(PUT_TEXT(p, "$19\r\n"), position), "\r\n");
+    p = put_digits(PUT_TEXT(p, "$19\r\n"), position);
+    return PUT_TEXT(p, "\r\n");
 }
 
 static uint8_t *put_key(uint8_t *p, int proto, const struct rec_stored_event *event)

@@ -5,7 +5,7 @@
 #include "common/assert.h"
 #include "netd/resp/resp.h"
 
-/* A constant text. */
+/* A constant text. `p` is evaluated twice. */
 #define PUT_TEXT(p, text) (memcpy((p), (text), sizeof(text) - 1), (p) + sizeof(text) - 1)
 
 /* What a number, or a string beside its bytes, takes at most. */

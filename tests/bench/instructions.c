@@ -6,8 +6,10 @@
 
 #include "bucketd/core/bucket.h"
 #include "common/assert.h"
+#include "common/config.h"
 #include "netd/commands/args.h"
 #include "netd/resp/events.h"
+#include "netd/routing/clock.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/bucketd/mem_disk.h"
 
@@ -15,6 +17,7 @@
 #define STREAMS    64u
 #define PARTITIONS 16u
 #define PAYLOAD    200u
+#define FIRST_MS   1700000000000u
 /* Of the events that one XRANGE asks for. */
 #define RANGE            10u
 #define RANGES_OF_STREAM ((EVENTS / STREAMS + RANGE - 1) / RANGE)
@@ -33,6 +36,8 @@ struct work {
     struct bucket *bucket;
     struct resp_reader *reader;
     struct prng prng;
+    struct config config;
+    struct node_clock clock;
     struct buf commands; /* from the client */
     struct buf requests; /* to the bucket */
     struct buf replies;  /* from the bucket */
@@ -74,9 +79,11 @@ COUNTED count_append_parse(void)
         struct append_args event;
         ASSERT(args_append(&args, &event));
         struct uuid key = event.partition_key;
+        struct clock_reading now = {.wall_ns = (FIRST_MS + i) * NS_PER_MS + NS_PER_MS / 2};
+        uint64_t proposal = node_clock_propose(&work.clock, position_lane(0, 1), 1, now);
         work.events.len = 0;
         rec_pack_new_event(&work.events, &(struct rec_new_event){.event_id = work.ids[i],
-                                                                 .timestamp_ms = 1700000000000 + i,
+                                                                 .timestamp_ms = FIRST_MS + i,
                                                                  .stream = event.stream,
                                                                  .name = event.name,
                                                                  .payload = event.payload});
@@ -86,20 +93,23 @@ COUNTED count_append_parse(void)
                                                      .partition_key = key,
                                                      .transaction_id = work.ids[i],
                                                      .count = 1,
-                                                     .events = buf_span(&work.events)});
+                                                     .events = buf_span(&work.events),
+                                                     .proposal = proposal});
     }
 }
 
-/* `together`: so many requests reach the bucket in each turn of its loop. */
+/* `together`: so many requests reach the bucket in each turn of its loop. Two links take turns, so
+ * that the replies of each turn begin with `reached`, as a frame does. */
 static void carry_out(uint32_t together)
 {
     struct span requests = buf_span(&work.requests);
-    for (uint32_t i = 1; requests.len > 0; i++) {
+    for (uint32_t i = 1, link = 1; requests.len > 0; i++) {
         struct msg msg;
         ASSERT(msg_unpack(&requests, &msg) == ERR_OK);
-        bucket_on_message(work.bucket, 1, &msg);
+        bucket_on_message(work.bucket, link, &msg);
         if (i % together != 0 && requests.len > 0)
             continue;
+        link ^= 3;
         do {
             bucket_turn(work.bucket);
             mem_disk_settle(work.mem);
@@ -112,20 +122,31 @@ COUNTED count_append_store(void)
     carry_out(16);
 }
 
+static void next_reply(struct span *replies, struct msg *ret_msg)
+{
+    ASSERT(msg_unpack(replies, ret_msg) == ERR_OK);
+    if (ret_msg->tag != TAG_reached)
+        return;
+    node_clock_learn(&work.clock, ret_msg->u.reached.position);
+    ASSERT(msg_unpack(replies, ret_msg) == ERR_OK);
+}
+
 COUNTED count_append_render(void)
 {
     struct span replies = buf_span(&work.replies);
     for (struct msg msg; replies.len > 0;) {
-        ASSERT(msg_unpack(&replies, &msg) == ERR_OK && msg.tag == TAG_append_reply);
+        next_reply(&replies, &msg);
+        ASSERT(msg.tag == TAG_append_reply);
         struct msg_append_reply *reply = &msg.u.append_reply;
         struct rec_appended_event event;
-        ASSERT(rec_next_appended_event(&reply->events, &event) == ERR_OK);
+        ASSERT(rec_next_appended_event(&reply->events, &event) == ERR_OK && event.position != 0);
         reply_append(&work.answers, 3,
                      &(struct append_result){.event_id = work.ids[reply->req_id],
                                              .partition_key = work.ids[reply->req_id],
                                              .sequence = reply->first_sequence,
                                              .version = event.version,
-                                             .timestamp_ms = event.timestamp_ms});
+                                             .timestamp_ms = event.timestamp_ms,
+                                             .position = event.position});
     }
 }
 
@@ -181,7 +202,8 @@ static void render_events(const struct event_form *form, uint64_t replies_count)
     uint64_t count = 0;
     struct span replies = buf_span(&work.replies);
     for (struct msg msg; replies.len > 0;) {
-        ASSERT(msg_unpack(&replies, &msg) == ERR_OK && msg.tag == TAG_events_reply);
+        next_reply(&replies, &msg);
+        ASSERT(msg.tag == TAG_events_reply);
         enum err err;
         count += reply_events(&work.answers, form, msg.u.events_reply.events, UINT64_MAX, &err);
         ASSERT(err == ERR_OK);
@@ -226,6 +248,8 @@ static enum err sync_nothing(struct disk *disk, struct file *file)
 
 static void start(void)
 {
+    work.config.node.count = 1;
+    node_clock_init(&work.clock, &work.config);
     work.mem = mem_disk_new();
     work.env_ops = *work.mem->env.ops;
     work.env_ops.outbox = outbox;
@@ -270,7 +294,7 @@ static void write_appends(void)
         uint64_t payload[PAYLOAD / 8];
         for (uint32_t k = 0; k < PAYLOAD / 8; k++)
             payload[k] = prng_next(&work.prng);
-        work.ids[i] = uuid_event_id(1700000000000 + i, uuid_hash(&key), (uint8_t *)payload);
+        work.ids[i] = uuid_event_id(FIRST_MS + i, uuid_hash(&key), (uint8_t *)payload);
         resp_array(&work.commands, 5);
         resp_bulk_str(&work.commands, "EAPPEND");
         resp_bulk(&work.commands, stream);

@@ -182,6 +182,25 @@ take_more(struct varint_reader at, uint64_t more, struct event_read *ret)
     return at;
 }
 
+/* Nearly all events have a position and nothing more, and it lies within 134 ms of their time: then
+ * its distance has three or four bytes. False: nothing was taken. */
+static inline bool take_lone_position(struct varint_reader *at, uint64_t *ret_distance)
+{
+    const uint8_t *bytes = at->at;
+    if (at->end - bytes < 5 || (load_u32(bytes) & 0x8080ff) != (0x808000 | MORE_POSITION))
+        return false;
+    uint32_t distance = (bytes[1] & 0x7fU) | (bytes[2] & 0x7fU) << 7 | (bytes[3] & 0x7fU) << 14;
+    if (bytes[3] >= 0x80) {
+        if (bytes[4] >= 0x80)
+            return false;
+        distance |= (uint32_t)bytes[4] << 21;
+        at->at++;
+    }
+    at->at += 4;
+    *ret_distance = distance;
+    return true;
+}
+
 /* What stands between an event's version and its key: whatever EVENT_MORE, EVENT_TERM,
  * EVENT_SEVERAL and EVENT_TIME say. */
 static inline void take_flagged(struct varint_reader *at, unsigned flags, struct event_read *ret)
@@ -190,13 +209,14 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
     view->more = 0;
     view->first_before = view->first = view->position = 0;
     ret->acks = view->deletes = (struct span){0};
-    uint64_t more = 0;
-    if (flags & EVENT_MORE) {
+    uint64_t more = 0, distance = 0;
+    if ((flags & EVENT_MORE) && take_lone_position(at, &distance)) {
+        more = MORE_POSITION;
+    } else if (flags & EVENT_MORE) {
         more = varint_take(at);
-        if (more != MORE_POSITION)
-            *at = take_more(*at, more, ret);
+        *at = take_more(*at, more, ret);
+        distance = more & MORE_POSITION ? varint_take(at) : 0;
     }
-    uint64_t distance = more & MORE_POSITION ? varint_take(at) : 0;
     ret->term = flags & EVENT_TERM ? varint_take(at) : 0;
     ret->index = 0;
     view->count = 1;

@@ -175,8 +175,9 @@ static void forget_places(struct fetcher *fetcher)
 }
 
 /* The usual case: an event that is whole in a cached block, and was checked before. */
-static bool read_checked(struct fetcher *fetcher, uint64_t segment, uint64_t offset,
-                         struct event_view *ret_event)
+static inline __attribute__((always_inline)) bool
+read_checked(struct fetcher *fetcher, uint64_t segment, uint64_t offset,
+             struct event_view *ret_event)
 {
     const struct cached_place *place = &fetcher->place;
     const uint8_t *bytes;

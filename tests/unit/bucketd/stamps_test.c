@@ -1,6 +1,7 @@
 /* Positions and promises: what a leader chooses and answers, what outlives it, and what it tells a
  * netd of them. */
 #include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/log/event.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/bucketd/group_world.h"
 #include "tests/unit/run.h"
@@ -294,6 +295,28 @@ START_TEST(reached_is_told_in_each_frame_and_where_it_moves)
 }
 END_TEST
 
+/* Each length of the stored distance, in both directions; some have a fast path. */
+START_TEST(a_position_is_read_as_it_was_written)
+{
+    const uint64_t chain = 1;
+    for (unsigned i = 0; i < 4 * 60; i++) {
+        const uint64_t distance = (UINT64_C(1) << i / 4) - i % 2;
+        const struct wal_event event = {.timestamp_ms = NOW_MS,
+                                        .position = i & 2 ? NOW + distance : NOW - distance,
+                                        .stream = span_str("s")};
+        const struct event_place place = {.count = 1, .chain = _i == 1 ? &chain : NULL};
+        uint8_t bytes[EVENT_BYTES_BOUND + 1] = {0};
+        const struct span record = span_of(bytes, event_write(bytes, &place, &event, NULL));
+        struct event_read read;
+        ck_assert(event_read(record, &read));
+        ck_assert_uint_eq(read.view.position, event.position);
+        ck_assert_uint_eq(read.view.more, _i == 1 ? MORE_EMPTIED : 0);
+        ck_assert_int_eq(event_has_more(record), _i == 1);
+        ck_assert(span_equal(read.view.stream, event.stream));
+    }
+}
+END_TEST
+
 /* --- three replicas --- */
 
 static void send_append(struct group_world *group, uint32_t node, uint32_t id, uint64_t proposal)
@@ -370,6 +393,7 @@ int main(void)
     tcase_add_test(tcase, a_damaged_log_promises_nothing);
     tcase_add_test(tcase, numbers_that_are_no_positions_are_refused);
     tcase_add_test(tcase, reached_is_told_in_each_frame_and_where_it_moves);
+    tcase_add_loop_test(tcase, a_position_is_read_as_it_was_written, 0, 2);
     tcase_add_test(tcase, an_answer_waits_for_the_commit_and_for_the_proof);
     tcase_add_test(tcase, the_next_leader_keeps_a_promise);
     return run_case(tcase);
