@@ -9,8 +9,9 @@
  *       What an event-sourced service does. fill: COUNT events, one to each stream in turn. load:
  *       XRANGE of a random stream. cycle: the same, then XADD with the version that it has seen; if
  *       another connection was faster, the cycle begins again.
- *   load live PORT COUNT
- *       From sending an append to receiving its push, one event at a time.
+ *   load live PORT COUNT [SUBSCRIPTION [THINK_US]]
+ *       From sending an append to receiving its push, one event at a time. SUBSCRIPTION: the words
+ *       before FROM LATEST, if it isn't ESUB of the event's stream.
  *   load fanout PORT SUBSCRIBERS COUNT
  *       One event to all subscribers, one event at a time. */
 #include <arpa/inet.h>
@@ -85,7 +86,8 @@ struct samples {
 static struct run prepare_file(char **argv);
 static struct run prepare_streams(char **argv);
 static void run_requests(struct run run, char **argv);
-static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text);
+static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text,
+                       const char *subscription, const char *think_text);
 static void print_result(const struct samples *samples, uint64_t ns, uint64_t done,
                          uint64_t events);
 
@@ -97,14 +99,14 @@ int main(int argc, char **argv)
         run_requests(prepare_file(argv), argv);
     } else if (strcmp(mode, "streams") == 0 && argc == 8) {
         run_requests(prepare_streams(argv), argv);
-    } else if (strcmp(mode, "live") == 0 && argc == 4) {
-        run_fanout(argv[2], "1", argv[3]);
+    } else if (strcmp(mode, "live") == 0 && argc >= 4 && argc <= 6) {
+        run_fanout(argv[2], "1", argv[3], argv[4], argc == 6 ? argv[5] : NULL);
     } else if (strcmp(mode, "fanout") == 0 && argc == 5) {
-        run_fanout(argv[2], argv[3], argv[4]);
+        run_fanout(argv[2], argv[3], argv[4], NULL, NULL);
     } else {
         fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
                         "       load streams PORT WORK CONNECTIONS STREAMS COUNT PAYLOAD\n"
-                        "       load live PORT COUNT\n"
+                        "       load live PORT COUNT [SUBSCRIPTION [THINK_US]]\n"
                         "       load fanout PORT SUBSCRIBERS COUNT\n");
         return 2;
     }
@@ -515,9 +517,12 @@ static void send_append(struct connection *writer, const char *stream, unsigned 
 
 /* Each event is sent when all subscribers have the one before; a sample is the time until the
  * last one has it. */
-static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text)
+static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text,
+                       const char *subscription, const char *think_text)
 {
     unsigned long port = parse_number(port_text, "port", 65535);
+    unsigned long think_us =
+        think_text ? parse_number(think_text, "time to think", THINK_US_MAX) : 0;
     unsigned long subscribers = parse_number(subscribers_text, "subscribers", CONNECTIONS_MAX);
     unsigned long count = parse_number(count_text, "count", 10000000ul);
     struct samples samples = {allocate(count, sizeof(uint32_t)), 0, count};
@@ -530,7 +535,8 @@ static void run_fanout(const char *port_text, const char *subscribers_text, cons
     connect_to(&writer, port);
     struct connection *connections = connect_all(port, subscribers, &epoll);
     for (unsigned long i = 0; i < subscribers; i++)
-        call(&connections[i], "ESUB %s FROM LATEST WINDOW 10000000\r\n", stream);
+        call(&connections[i], "%s%s FROM LATEST WINDOW 10000000\r\n", subscription ? "" : "ESUB ",
+             subscription ? subscription : stream);
     uint64_t start = now_ns();
     uint64_t got = 0;
     for (unsigned long i = 0; i < count; i++) {
@@ -548,6 +554,8 @@ static void run_fanout(const char *port_text, const char *subscribers_text, cons
         samples_add(&samples, now_ns() - sent);
         while (writer.counter.replies < i + 2) /* HELLO's and the appends' */
             receive(&writer, true);
+        if (think_us > 0)
+            usleep((useconds_t)think_us);
     }
     print_result(&samples, now_ns() - start, count, got);
 }

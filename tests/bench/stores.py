@@ -14,6 +14,7 @@ import socket
 import string
 import subprocess
 import time
+from pathlib import Path
 
 from tests.support.node import Node, process_children, wait_for
 from tests.upgrade import released
@@ -114,6 +115,15 @@ def cpu_seconds(pid, children=True):
         return 0.0  # it has ended just now: its parent's figure has it
     own = sum(map(int, fields[11:15 if children else 13])) / os.sysconf("SC_CLK_TCK")
     return own + sum(cpu_seconds(child, False) for child in process_children(pid))
+
+
+def logs(node):
+    """The files of a node's logs, without the zeros that are written ahead."""
+    return (Path(path).read_bytes().rstrip(b"\0") for paths in node.segments().values() for path in paths)
+
+
+def log_bytes(node):
+    return sum(map(len, logs(node)))
 
 
 def settle(store):
@@ -331,6 +341,10 @@ class SierraDB(RespStore):
 
     def fill(self):
         super().fill()
+        self.fill_partitions()
+
+    def fill_partitions(self):
+        """Stores what read_all reads."""
         before = self.lengths()
         self.append_events(READ_EVENTS)
         # Those events alone, a chunk of each partition in turn.
