@@ -33,6 +33,19 @@ async function checkDeletion(client, stream) {
   assert.strictEqual(await client.del(stream), 1);
 }
 
+async function checkOrder(client, stream) {
+  const [{ id: start }] = await client.xRevRange("$all", "+", "-", { COUNT: 1 });
+  const ids = [];
+  for (let i = 0; i < 8; i++) {
+    const position = BigInt(map(await client.sendCommand(["EAPPEND", `${stream}-${i}`, "Made"])).position);
+    ids.push(`${position / 1000000n}-${position % 1000000n}`);
+  }
+  const entries = await client.xRange("$all", "(" + start, "+");
+  assert.deepStrictEqual(entries.map((entry) => entry.id), ids);
+  const news = await client.xRead({ key: "$all", id: ids[5] }, { BLOCK: 1000 });
+  assert.deepStrictEqual(news, [{ name: "$all", messages: entries.slice(6) }]);
+}
+
 async function main([port, stream]) {
   const tls = process.env.CA ? { tls: true, ca: readFileSync(process.env.CA) } : {};
   const client = createClient({ socket: { host: "localhost", port: Number(port), ...tls } });
@@ -48,6 +61,7 @@ async function main([port, stream]) {
   assert.strictEqual(await client.sendCommand(["ESVER", stream]), 0);
   await checkStreams(client, stream + "-redis");
   await checkDeletion(client, stream + "-deleted");
+  await checkOrder(client, stream + "-all");
   await client.quit();
   console.log("ok");
 }

@@ -47,6 +47,16 @@ def check_streams(client, stream):
     assert client.transaction(add_next, stream) == [b"2-1"] and attempts == [1, 2], attempts
 
 
+def check_order(client, stream):
+    start = client.xrevrange("$all", count=1)[0][0]
+    told = [mapped(client.execute_command("EAPPEND", f"{stream}-{number}", "Made")) for number in range(8)]
+    ids = [b"%d-%d" % divmod(int(one[b"position"]), 10**6) for one in told]
+    entries = client.xrange("$all", b"(" + start)
+    assert [entry[0] for entry in entries] == ids and entries[7][1][b"stream_id"] == f"{stream}-7".encode(), entries
+    news = client.xread({"$all": ids[5]}, block=1000)
+    assert list(news[b"$all"][0] if isinstance(news, dict) else news[0][1]) == entries[6:], news
+
+
 def main(port, stream):
     tls = {"ssl": True, "ssl_ca_certs": os.environ["CA"]} if "CA" in os.environ else {}
     protocols = [{}, {"protocol": 3}] if int(redis.__version__.split(".")[0]) >= 5 else [{}]
@@ -54,6 +64,7 @@ def main(port, stream):
         client = redis.Redis(port=int(port), **protocol, **tls)
         check(client, f"{stream}-{number}")
         check_streams(client, f"{stream}-{number}-redis")
+        check_order(client, f"{stream}-{number}-all")
     print("ok")
 
 

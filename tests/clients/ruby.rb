@@ -35,4 +35,10 @@ counted = [true, false].map do |disturbed|
   end
 end
 check(counted == [nil, ["2-1"]], counted)
+
+start, = redis.xrevrange("$all", count: 1).first
+ids = (0...8).map { |n| Hash[*redis.call("EAPPEND", "#{stream}-#{n}", "Made")]["position"].to_i.divmod(10**6).join("-") }
+entries = redis.xrange("$all", "(#{start}", "+")
+check(entries.map(&:first) == ids, entries)
+check(redis.xread("$all", ids[5], block: 1000) == { "$all" => entries[6..] }, "XREAD of $all")
 puts "ok"

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from .node import ROOT, Node
-from .resp import Client, Error, as_dict
+from .resp import NULL_ARRAY, Client, Error, as_dict
 
 FLOOR = 1 << 57
 PER_MS = 10**6
@@ -65,6 +65,44 @@ def of_event(event: dict[str, Any]) -> Stored:
 def read_all(client: Client, key: str = "$all") -> list[Stored]:
     """By one XRANGE."""
     return of_entries(client.ok("XRANGE", key, "-", "+"))
+
+
+def scan_all(client: Client, key: str, *options: object, reverse: bool = False) -> list[Stored]:
+    """By pages of ESCAN, each from the `next` of the one before."""
+    start, end = ("+", "-") if reverse else ("-", "+")
+    found = []
+    while True:
+        page = as_dict(client.ok("ESCAN", key, start, end, *options))
+        found += [of_event(as_dict(event)) for event in page["events"]]
+        if not page["has_more"]:
+            return found
+        start = page["next"]
+
+
+def of_xread(reply: object, key: str = "$all") -> list[Stored]:
+    """In either protocol. Null gives none."""
+    if not isinstance(reply, list):
+        assert reply in (None, NULL_ARRAY), reply
+        return []
+    [(name, entries)] = reply
+    assert name == key.encode() and entries
+    return of_entries(entries)
+
+
+def pushed(client: Client, count: int, ack: int | None = None) -> list[Stored]:
+    """The next events of a subscription."""
+    return [of_event(event) for _, _, event in client.messages(count, ack=ack)]
+
+
+def shop(count: int) -> list[tuple[str, str]]:
+    """Events of three categories and four types, in all buckets."""
+    categories, names = ("order", "cart", "orders"), ("Placed", "Paid", "Sent", "PaidBack")
+    return [(f"{categories[number % 3]}-{number % 101}", names[number % 4]) for number in range(count)]
+
+
+def of_key(stored: list[Stored], key: str) -> list[Stored]:
+    """Those that `$all`, `$ce-NAME` or `$et-NAME` has."""
+    return [one for one in stored if key in {"$all", "$ce-" + one.stream.partition("-")[0], "$et-" + one.name}]
 
 
 def start_old(start: Callable[..., Node], **config: object) -> Node:
