@@ -31,6 +31,7 @@ struct services {
     uint64_t started_ms;             /* loop time */
     char node_id[UUID_TEXT_LEN + 1]; /* of this start */
     struct buf error;                /* of the command being started */
+    struct buf entry;                /* the payload that its XADD builds from fields */
     struct command_stats stats;
     struct blocked blocked;
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */

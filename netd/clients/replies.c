@@ -10,6 +10,8 @@
 /* What a pooled request keeps of its buffers. */
 #define KEEP_BYTES 2048u
 
+_Static_assert(sizeof(struct request_append) >= sizeof(struct request_range), "see request_new");
+
 static void request_free(struct request *request);
 static void pop(struct replies *replies);
 
@@ -35,7 +37,7 @@ void replies_abandon(struct replies *replies)
     for (struct request *request = replies->first, *next; request != NULL; request = next) {
         next = request->next;
         request->replies = NULL;
-        if (request->appending)
+        if (request->writing)
             continue;
         if (request->cancel != NULL)
             request->cancel(request);
@@ -65,9 +67,9 @@ struct request *request_new(struct replies *replies, enum command_class class, i
     request->done = false;
     request->resume = request->sent = request->cancel = NULL;
     request->command = NULL;
-    request->subscription = NULL;
-    request->given_id = request->given_key = request->whole = request->blocks = false;
-    request->event_count = request->deadline_ms = request->format = 0;
+    memset(&request->append, 0, sizeof request->append); /* the largest of the union */
+    request->blocks = false;
+    request->deadline_ms = 0;
     request->lookup.form = (struct event_form){.proto = (uint8_t)proto};
     request->lookup.new_only = false;
     if (replies->last != NULL)
@@ -85,7 +87,7 @@ struct request *request_new(struct replies *replies, enum command_class class, i
 static void request_free(struct request *request)
 {
     struct request_pool *pool = request->pool;
-    ASSERT(request->call.list == NULL && !request->appending && request->lookups == NULL &&
+    ASSERT(request->call.list == NULL && !request->writing && request->lookups == NULL &&
            !request->asleep && request->exec == NULL && request->group == NULL);
     buf_clear(&request->out, KEEP_BYTES);
     buf_clear(&request->bytes, KEEP_BYTES);

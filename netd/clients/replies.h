@@ -44,6 +44,30 @@ struct lookup {
 };
 #define LOOKUP_BUCKET UINT32_MAX
 
+/* An append: prepared by its command, sent by append.c. Its events are in request->bytes. */
+struct request_append {
+    bool given_id;   /* a client chose an event's id, or a token for it */
+    bool given_key;  /* ... or a partition key */
+    bool must_exist; /* XADD's NOMKSTREAM */
+    uint32_t format; /* that its events need: common/data_format.h; 0: none does */
+    uint32_t partition;
+    uint64_t event_count;
+    struct uuid partition_key;
+    /* Writes the reply. False: the bucket's answer can't be read. */
+    bool (*write)(struct request *request, const struct msg_append_reply *reply);
+    void (*done)(struct request *request, const struct msg *reply);
+};
+
+/* Ranges of events, one for each lookup: netd/commands/range.h. */
+struct request_range {
+    bool whole;           /* a range is answered whole, however long */
+    uint32_t at;          /* the range that is written now */
+    uint64_t found_bytes; /* of all ranges, so far */
+    void (*begin)(struct request *request, struct buf *out, uint32_t found);
+    void (*head)(struct request *request, struct buf *out, const struct lookup *lookup,
+                 uint64_t count);
+};
+
 /* One command of a client. */
 struct request {
     struct request *next; /* in the queue, or in the pool */
@@ -66,20 +90,26 @@ struct request {
     struct buf bytes; /* appends: new_event records, as they travel; reads: what is kept of the
                          arguments */
 
-    /* Appends: prepared by the command, sent by append.c. */
+    /* What only one kind of command has. All zeros at first. */
+    union {
+        struct request_append append;
+        struct request_range range;
+        struct subscription *subscription; /* ESUB, EPSUB */
+        uint64_t info_sections;            /* INFO */
+        uint64_t virtual_keys;             /* EXISTS: those that always do */
+        uint8_t xinfo_subcommand;
+        uint8_t deletion_kind; /* enum deletion_kind */
+        uint8_t find_what;     /* enum find_what */
+    };
+
+    /* What changes a bucket: an append, a deletion, a group's delivery. */
     struct call call;
-    bool appending;  /* `call` is on its way: it goes on if the client leaves */
-    bool given_id;   /* a client chose an event's id, or a token for it */
-    bool given_key;  /* ... or a partition key */
-    uint32_t format; /* that its events need: common/data_format.h; 0: none does */
-    struct buf trims; /* deletion_ask records */
-    uint64_t event_count;
-    struct uuid partition_key;
-    uint32_t partition;
-    /* Writes the reply. False: the bucket's answer can't be read. */
-    bool (*appended)(struct request *request, const struct msg_append_reply *reply);
-    void (*append_done)(struct request *request, const struct msg *reply);
+    bool writing;     /* it is on its way, and goes on if the client leaves */
+    struct buf trims; /* of an append: deletion_ask records */
+
+    /* These run other kinds of commands as their steps. */
     struct exec *exec;
+    struct group_work *group;
 
     /* Reads: most have one lookup (below), others an array of them. */
     struct lookup *lookups;
@@ -88,13 +118,7 @@ struct request {
     uint64_t deadline_ms; /* of each; 0: network.request_timeout_ms after it is sent */
     void (*lookup_done)(struct call *call, const struct msg *reply);
     void (*answered)(struct request *request); /* all lookups are */
-    bool whole;                                /* a range is answered whole, however long */
     struct filter *filter;                     /* of a range, the only one; NULL: all events */
-    uint64_t found_bytes;                      /* of all ranges, so far */
-    uint32_t at;                               /* the range that is written now */
-    void (*begin)(struct request *request, struct buf *out, uint32_t found);
-    void (*head)(struct request *request, struct buf *out, const struct lookup *lookup,
-                 uint64_t count);
 
     /* BLOCK: what it waits for, once there was nothing. */
     bool blocks;         /* range_read counts it in replies->blocked */
@@ -104,10 +128,6 @@ struct request {
     struct request *blocked_prev, *blocked_next;
     void (*again)(struct request *request);
     void (*expired)(struct request *request);
-
-    uint64_t number; /* a detail of the command */
-    struct subscription *subscription;
-    struct group_work *group;
 
     /* Last, because it is large: appends use what is before it, and thousands are under way at a
      * time. */

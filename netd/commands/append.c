@@ -13,6 +13,9 @@
 #include "netd/resp/entry.h"
 #include "netd/resp/events.h"
 
+/* What services->entry keeps between commands. */
+#define ENTRY_KEEP_BYTES (64u << 10)
+
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error);
 static void add_trim(struct request *request, const struct trim_args *trim);
@@ -39,8 +42,8 @@ enum handled cmd_eappend(struct request *request, struct args *args)
     struct append_args event;
     if (!args_append(args, &event) || !check_expectation(request->services, &event, args->error))
         return HANDLED_FAILED;
-    request->appended = answer_event;
-    request->partition_key = event.partition_key;
+    request->append.write = answer_event;
+    request->append.partition_key = event.partition_key;
     return add_event(request, &event, 0, args->error);
 }
 
@@ -50,9 +53,9 @@ enum handled cmd_emappend(struct request *request, struct args *args)
     uint32_t index = 0;
     if (!args_uuid(args, "partition key", &key))
         return HANDLED_FAILED;
-    request->appended = answer_events;
-    request->partition_key = key;
-    request->given_key = true;
+    request->append.write = answer_events;
+    request->append.partition_key = key;
+    request->append.given_key = true;
     do {
         struct append_args event;
         if (!args_multi_event(args, &event) ||
@@ -74,11 +77,12 @@ enum handled cmd_emappend(struct request *request, struct args *args)
 enum handled cmd_xadd(struct request *request, struct args *args)
 {
     struct xadd_args xadd;
-    if (!args_xadd(args, request->services->config->partition.count, &request->lookup.body, &xadd))
+    if (!args_xadd(args, request->services->config->partition.count, &request->services->entry,
+                   &xadd))
         return HANDLED_FAILED;
-    request->appended = answer_entry;
-    request->partition_key = xadd.event.partition_key;
-    request->number = xadd.must_exist;
+    request->append.write = answer_entry;
+    request->append.partition_key = xadd.event.partition_key;
+    request->append.must_exist = xadd.must_exist;
     /* Many programs send ~ with each append. It allows that more events stay: so all may. */
     if (xadd.trim.given && rights_may_trim(request, xadd.event.stream))
         add_trim(request, &xadd.trim);
@@ -86,7 +90,9 @@ enum handled cmd_xadd(struct request *request, struct args *args)
         return rights_refuse_deletion(request, xadd.event.stream);
     else if (xadd.trim.given || xadd.trim.is_time)
         tell_untrimmed(request, xadd.event.stream, xadd.trim.is_time);
-    return add_event(request, &xadd.event, 0, args->error);
+    enum handled handled = add_event(request, &xadd.event, 0, args->error);
+    buf_clear(&request->services->entry, ENTRY_KEEP_BYTES);
+    return handled;
 }
 
 /* For the event that is added next. */
@@ -94,10 +100,10 @@ static void add_trim(struct request *request, const struct trim_args *trim)
 {
     rec_pack_deletion_ask(&request->trims,
                           &(struct rec_deletion_ask){.kind = trim->kind,
-                                                     .event = request->event_count,
+                                                     .event = request->append.event_count,
                                                      .number = trim->number,
                                                      .approximate = trim->approximate});
-    request->format = DATA_FORMAT_DELETION;
+    request->append.format = DATA_FORMAT_DELETION;
 }
 
 /* Once for each reason: a client that does this does it with every append. */
@@ -140,11 +146,11 @@ static enum handled add_event(struct request *request, const struct append_args 
             .payload = event->payload,
             .must_exist = event->must_exist,
         });
-    request->event_count++;
-    if (event->stream.len > STREAM_SHORT_LEN_MAX && request->format == 0)
-        request->format = DATA_FORMAT_LONG_NAMES;
-    request->given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
-    request->given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
+    request->append.event_count++;
+    if (event->stream.len > STREAM_SHORT_LEN_MAX && request->append.format == 0)
+        request->append.format = DATA_FORMAT_LONG_NAMES;
+    request->append.given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
+    request->append.given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
     uint64_t bytes_max = services->config->append.max_transaction_bytes;
     if (request->bytes.len <= bytes_max)
         return HANDLED_LATER;
@@ -221,12 +227,15 @@ static struct uuid event_id(struct services *services, const struct append_args 
 enum handled append_check(struct request *request)
 {
     struct services *services = request->services;
-    request->partition = uuid_hash(&request->partition_key) % services->config->partition.count;
-    if (!append_has_room(services, request->partition))
+    request->append.partition =
+        uuid_hash(&request->append.partition_key) % services->config->partition.count;
+    if (!append_has_room(services, request->append.partition))
         return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
-    if (request->given_id && request->event_count > 1 && !ids_differ(request, &services->error))
+    if (request->append.given_id && request->append.event_count > 1 &&
+        !ids_differ(request, &services->error))
         return HANDLED_FAILED;
-    return request->format == 0 ? HANDLED_LATER : append_check_format(request, request->format);
+    return request->append.format == 0 ? HANDLED_LATER
+                                       : append_check_format(request, request->append.format);
 }
 
 bool append_has_room(struct services *services, uint32_t partition)
@@ -254,27 +263,28 @@ void append_send(struct request *request, struct span guards, struct span acks,
                  void (*done)(struct request *request, const struct msg *reply))
 {
     struct services *services = request->services;
-    request->appending = true;
-    request->append_done = done != NULL ? done : answer;
+    request->writing = true;
+    request->append.done = done != NULL ? done : answer;
     request->call.done = on_append;
     request->call.deadline_ms =
         services_now_ms(services) + services->config->network.request_timeout_ms;
     request->call.bytes = (uint32_t)request->bytes.len;
     request->call.msg.tag = TAG_append_req;
     request->call.msg.u.append_req = (struct msg_append_req){
-        .flags =
-            (request->given_id ? APPEND_GIVEN_ID : 0) | (request->given_key ? 0 : APPEND_NAMES_KEY),
-        .partition = request->partition,
-        .partition_key = request->partition_key,
-        .transaction_id = request->event_count > 1 ? uuid_random(services_random(services, 16))
-                                                   : (struct uuid){{0}},
-        .count = request->event_count,
+        .flags = (request->append.given_id ? APPEND_GIVEN_ID : 0) |
+                 (request->append.given_key ? 0 : APPEND_NAMES_KEY),
+        .partition = request->append.partition,
+        .partition_key = request->append.partition_key,
+        .transaction_id = request->append.event_count > 1
+                              ? uuid_random(services_random(services, 16))
+                              : (struct uuid){{0}},
+        .count = request->append.event_count,
         .events = buf_span(&request->bytes),
         .guards = guards,
         .acks = acks,
         .deletes = buf_span(&request->trims),
     };
-    router_submit(services->router, request->partition % services->config->bucket.count,
+    router_submit(services->router, request->append.partition % services->config->bucket.count,
                   &request->call);
 }
 
@@ -283,10 +293,10 @@ static void on_append(struct call *call, const struct msg *reply)
     struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
     struct services *services = request->services;
     bool stored = reply->tag == TAG_append_reply;
-    request->appending = false;
+    request->writing = false;
     if (stored && !reply->u.append_reply.duplicate) {
         services->stats.appends++;
-        services->stats.events_appended += request->event_count;
+        services->stats.events_appended += request->append.event_count;
     }
     if (request->replies == NULL) { /* the client has left */
         if (request->cancel != NULL)
@@ -295,9 +305,9 @@ static void on_append(struct call *call, const struct msg *reply)
         return;
     }
     if (stored && config_has_others(services->config))
-        session_saw(&request->replies->client->session, request->partition,
-                    reply->u.append_reply.first_sequence + request->event_count);
-    request->append_done(request, reply);
+        session_saw(&request->replies->client->session, request->append.partition,
+                    reply->u.append_reply.first_sequence + request->append.event_count);
+    request->append.done(request, reply);
 }
 
 /* Of a command that stands alone. */
@@ -308,7 +318,7 @@ static void answer(struct request *request, const struct msg *reply)
     if (reply->tag != TAG_append_reply) {
         append_error(request, request->command, reply);
         request_done(request);
-    } else if (request->appended(request, &reply->u.append_reply)) {
+    } else if (request->append.write(request, &reply->u.append_reply)) {
         request_done(request);
     } else {
         out->len = start;
@@ -329,8 +339,8 @@ static bool answer_event(struct request *request, const struct msg_append_reply 
     reply_append(request_out(request), request->proto,
                  &(struct append_result){
                      .event_id = event.event_id,
-                     .partition_key = request->partition_key,
-                     .partition = request->partition,
+                     .partition_key = request->append.partition_key,
+                     .partition = request->append.partition,
                      .sequence = reply->first_sequence,
                      .version = appended.version,
                      .timestamp_ms = appended.timestamp_ms,
@@ -345,9 +355,10 @@ static bool answer_events(struct request *request, const struct msg_append_reply
     struct span sent = buf_span(&request->bytes), list = reply->events;
     struct rec_new_event event;
     struct rec_appended_event appended;
-    reply_multi_append_head(out, request->proto, &request->partition_key, request->partition,
-                            reply->first_sequence, request->event_count);
-    for (uint64_t i = 0; i < request->event_count; i++) {
+    reply_multi_append_head(out, request->proto, &request->append.partition_key,
+                            request->append.partition, reply->first_sequence,
+                            request->append.event_count);
+    for (uint64_t i = 0; i < request->append.event_count; i++) {
         if (rec_next_new_event(&sent, &event) != ERR_OK ||
             rec_next_appended_event(&list, &appended) != ERR_OK)
             return false;
@@ -378,8 +389,8 @@ void append_error(struct request *request, const struct command *command, const 
     for (uint64_t i = 0; i <= fail->event && err == ERR_WRONGVER; i++)
         if (rec_next_new_event(&sent, &event) != ERR_OK)
             err = ERR_READ;
-    if (err == ERR_WRONGVER && in_redis_words && request->exec == NULL && request->number != 0 &&
-        (fail->length == 0 || event.expect == EXPECT_EXISTS)) {
+    if (err == ERR_WRONGVER && in_redis_words && request->exec == NULL &&
+        request->append.must_exist && (fail->length == 0 || event.expect == EXPECT_EXISTS)) {
         resp_null(request_out(request), request->proto); /* XADD NOMKSTREAM */
         return;
     }
@@ -394,7 +405,7 @@ void append_error(struct request *request, const struct command *command, const 
         buf_printf(error, "outcome unknown, retry with EVENT_ID %.*s", UUID_TEXT_LEN, id);
     } else if (err == ERR_CROSSSLOT) {
         buf_printf(error, "%s", APPEND_ACKS_ELSEWHERE);
-    } else if (err == ERR_INVALID && request->given_key && is_of_other_key(fail->text)) {
+    } else if (err == ERR_INVALID && request->append.given_key && is_of_other_key(fail->text)) {
         buf_append_span(error, fail->text);
         buf_printf(error, ". {UUID}name means the stream `name` with that partition key; for a "
                           "stream per UUID, put text before the braces, as in name{UUID}");
@@ -432,10 +443,10 @@ static bool ids_differ(struct request *request, struct buf *error)
 {
     struct span list = buf_span(&request->bytes);
     struct rec_new_event event;
-    struct uuid *ids = calloc(request->event_count, sizeof *ids);
+    struct uuid *ids = calloc(request->append.event_count, sizeof *ids);
     ASSERT(ids != NULL);
     uint64_t count = 0;
-    while (count < request->event_count && rec_next_new_event(&list, &event) == ERR_OK)
+    while (count < request->append.event_count && rec_next_new_event(&list, &event) == ERR_OK)
         ids[count++] = event.event_id;
     qsort(ids, count, sizeof *ids, compare_ids);
     uint64_t i = 1;

@@ -108,7 +108,7 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
         queued ? queue(request, arguments, count) : command_handle(command, request, &args);
     /* A deletion has sent its appends itself. */
     if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
-        !request->appending && (handled = append_check(request)) == HANDLED_LATER)
+        !request->writing && (handled = append_check(request)) == HANDLED_LATER)
         append_send(request, (struct span){0}, (struct span){0}, NULL);
     switch (handled) {
     case HANDLED_DONE:

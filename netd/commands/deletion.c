@@ -95,9 +95,9 @@ static enum handled start(struct request *request, const struct deletion *deleti
         return handled;
     struct args keys = deletion->keys;
     struct key key;
-    request->appending = true;
+    request->writing = true;
     request->read_ns = 0; /* it is neither an append nor a read */
-    request->number = deletion->kind;
+    request->deletion_kind = (uint8_t)deletion->kind;
     request->lookups_left = keys.left;
     print_payload(request, &request->bytes);
     struct lookup *lookup = lookups_new(request, keys.left);
@@ -189,7 +189,7 @@ static void on_answer(struct call *call, const struct msg *reply)
         lookup_saw(lookup, reply->u.append_reply.first_sequence + reply->u.append_reply.count);
     if (--request->lookups_left > 0)
         return;
-    request->appending = false;
+    request->writing = false;
     if (has_client)
         write_reply(request);
     lookups_done(request);
@@ -205,7 +205,7 @@ static void write_reply(struct request *request)
             return;
         }
         const uint64_t deleted = answer->u.append_reply.deleted;
-        sum += request->number == DELETION_STREAM ? deleted > 0 : deleted;
+        sum += request->deletion_kind == DELETION_STREAM ? deleted > 0 : deleted;
     }
     resp_number(request_out(request), (int64_t)sum);
 }

@@ -50,7 +50,7 @@ enum handled cmd_enames(struct request *request, struct args *args)
     return find(request, args, FIND_NAMES);
 }
 
-/* request->number is `what`; request->bytes has the filter, the text and the user's patterns. */
+/* request->bytes has the filter, the text and the user's patterns. */
 static enum handled find(struct request *request, struct args *args, enum find_what what)
 {
     struct services *services = request->services;
@@ -68,7 +68,7 @@ static enum handled find(struct request *request, struct args *args, enum find_w
         request_error(request, "TRYAGAIN", buf_span(&services->error));
         return HANDLED_DONE;
     }
-    request->number = what;
+    request->find_what = (uint8_t)what;
     request->read_ns = 0; /* it takes long on purpose: the figures of reads aren't about that */
     request->lookup.form = asked.form;
     buf_append_span(kept, asked.text);
@@ -166,7 +166,7 @@ static void write_reply(struct request *request, struct page *pages)
     ASSERT(bucket_count > 0);
     struct buf rows = {0};
     struct buf cursor = {0};
-    const uint64_t count = request->number == FIND_NAMES ? merge_names(request, pages, &rows)
+    const uint64_t count = request->find_what == FIND_NAMES ? merge_names(request, pages, &rows)
                                                          : merge_events(request, pages, &rows);
     uint64_t left = 0;
     for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
@@ -183,7 +183,7 @@ static void write_reply(struct request *request, struct page *pages)
     resp_bulk(out, left > 0 ? buf_span(&cursor) : span_str("0"));
     write_number(out, request->proto, "percent",
                  (1000ULL * bucket_count - left) / 10 / bucket_count);
-    resp_text(out, request->proto, span_str(keys[request->number]));
+    resp_text(out, request->proto, span_str(keys[request->find_what]));
     resp_array(out, count);
     buf_append_span(out, buf_span(&rows));
     buf_release(&rows);
@@ -214,7 +214,7 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
             break;
         const struct rec_stored_event *event = &newest->head;
         const size_t before = out->len;
-        if (request->number != FIND_STREAMS)
+        if (request->find_what != FIND_STREAMS)
             reply_event(out, &request->lookup.form, event);
         else if (!is_deletions(&event->partition_key, event->stream)) /* as SCAN leaves it out */
             write_stream(out, request->proto, event);

@@ -58,7 +58,7 @@ bool group_acks_pack(struct group_acks *acks, struct request *request)
         return false;
     }
     for (size_t i = 0; i < count; i++) {
-        if (ids[i].place.partition != request->partition) {
+        if (ids[i].place.partition != request->append.partition) {
             request_error(request, "CROSSSLOT", span_str(APPEND_ACKS_ELSEWHERE));
             return false;
         }

@@ -211,7 +211,7 @@ static void ask_next_bucket(struct group_work *work)
     work->req.flags = reading->flags;
     work->req.count = reading->count;
     work->req.places = (struct span){0};
-    request->appending = true;
+    request->writing = true;
     request->call.done = on_answer;
     request->call.deadline_ms =
         services_now_ms(services) + services->config->network.request_timeout_ms;
@@ -228,7 +228,7 @@ static void on_answer(struct call *call, const struct msg *reply)
     const struct msg_group_reply *said =
         reply->tag == TAG_group_reply ? &reply->u.group_reply : NULL;
     bool gave = said != NULL && said->found.len > 0;
-    request->appending = false;
+    request->writing = false;
     if (gave || (said == NULL && call->sent))
         BUF_PUSH(struct gift, &reading->gifts, ((struct gift){reading->at, call->bucket, false}));
     if (waiter->line != NULL)

@@ -54,16 +54,16 @@ static struct msg_info_reply sum(const struct request *request);
 
 enum handled cmd_info(struct request *request, struct args *args)
 {
-    request->number = args->left == 0 ? SECTION_ALL : 0;
+    request->info_sections = args->left == 0 ? SECTION_ALL : 0;
     while (args->left > 0) {
         struct span name;
         if (!args_text(args, "section", &name))
             return HANDLED_FAILED;
         for (unsigned i = 0; i < sizeof sections / sizeof sections[0]; i++)
             if (text_is(name, sections[i].name))
-                request->number |= sections[i].bits;
+                request->info_sections |= sections[i].bits;
     }
-    if ((request->number & SECTION_GROUPS) == 0 || !group_may_exist(request->services))
+    if ((request->info_sections & SECTION_GROUPS) == 0 || !group_may_exist(request->services))
         return find_sections(request);
     request->deadline_ms = services_now_ms(request->services) + INFO_TIMEOUT_MS;
     group_info_section(request, on_groups);
@@ -79,7 +79,7 @@ static void on_groups(struct request *request)
 /* All but that of groups. */
 static enum handled find_sections(struct request *request)
 {
-    if ((request->number & (SECTION_BUCKETS | SECTION_KEYSPACE | SECTION_CACHE)) == 0) {
+    if ((request->info_sections & (SECTION_BUCKETS | SECTION_KEYSPACE | SECTION_CACHE)) == 0) {
         render_text(request);
         return HANDLED_DONE;
     }
@@ -111,7 +111,7 @@ static enum handled ask_buckets(struct request *request, uint64_t timeout_ms,
 
 static void on_info(struct request *request)
 {
-    if (request->number == SECTION_CACHE)
+    if (request->info_sections == SECTION_CACHE)
         render_cache(request);
     else
         render_text(request);
@@ -155,31 +155,31 @@ static void render_text(struct request *request)
 {
     struct services *services = request->services;
     struct buf text = {0};
-    if ((request->number & SECTION_SERVER) != 0)
+    if ((request->info_sections & SECTION_SERVER) != 0)
         print_server(services, &text);
-    if ((request->number & SECTION_CLIENTS) != 0)
+    if ((request->info_sections & SECTION_CLIENTS) != 0)
         print_clients(services, &text);
-    if ((request->number & SECTION_MEMORY) != 0) {
+    if ((request->info_sections & SECTION_MEMORY) != 0) {
         uint64_t bytes = services_memory_bytes();
         buf_printf(&text, "# Memory\r\nused_memory:%lu\r\nused_memory_rss:%lu\r\n\r\n", bytes,
                    bytes);
     }
-    if ((request->number & SECTION_PERSISTENCE) != 0)
+    if ((request->info_sections & SECTION_PERSISTENCE) != 0)
         buf_printf(&text, "# Persistence\r\nloading:0\r\naof_enabled:1\r\n\r\n");
-    if ((request->number & SECTION_STATS) != 0)
+    if ((request->info_sections & SECTION_STATS) != 0)
         print_statistics(services, &text);
-    if ((request->number & SECTION_REPLICATION) != 0)
+    if ((request->info_sections & SECTION_REPLICATION) != 0)
         buf_printf(&text, "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n");
-    if ((request->number & SECTION_CLUSTER) != 0)
+    if ((request->info_sections & SECTION_CLUSTER) != 0)
         print_cluster(services, &text);
-    if ((request->number & SECTION_BUCKETS) != 0)
+    if ((request->info_sections & SECTION_BUCKETS) != 0)
         print_buckets(request, &text);
-    if ((request->number & SECTION_GROUPS) != 0) {
+    if ((request->info_sections & SECTION_GROUPS) != 0) {
         buf_printf(&text, "# Groups\r\n");
         buf_append_span(&text, buf_span(&request->bytes));
         buf_printf(&text, "\r\n");
     }
-    if ((request->number & SECTION_KEYSPACE) != 0) {
+    if ((request->info_sections & SECTION_KEYSPACE) != 0) {
         uint64_t streams = sum(request).streams;
         buf_printf(&text, "# Keyspace\r\n");
         if (streams > 0)

@@ -67,7 +67,6 @@ static enum handled ask_keys(struct request *request, struct args *args, uint32_
         return HANDLED_TOO_BIG;
     struct lookup *lookups = lookups_new(request, count);
     uint32_t asked = 0;
-    request->number = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct key key;
         if (!args_key(args, request->services->config->partition.count, &key)) {
@@ -77,7 +76,8 @@ static enum handled ask_keys(struct request *request, struct args *args, uint32_
         if (key.kind == KEY_STREAM)
             lookup_last(&lookups[asked++], &key);
         else
-            request->number += key.kind == KEY_PARTITION || span_equal(key.text, span_str("$all"));
+            request->virtual_keys +=
+                key.kind == KEY_PARTITION || span_equal(key.text, span_str("$all"));
     }
     request->lookup_count = asked;
     if (asked > 0)
@@ -89,7 +89,7 @@ static enum handled ask_keys(struct request *request, struct args *args, uint32_
 
 static uint64_t count_existing(struct request *request)
 {
-    uint64_t count = request->number;
+    uint64_t count = request->virtual_keys;
     for (uint32_t i = 0; i < request->lookup_count; i++)
         count += request->lookups[i].answer.u.number_reply.present;
     return count;

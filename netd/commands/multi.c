@@ -222,14 +222,14 @@ static enum handled prepare_append(struct exec *exec, const struct queued *queue
     struct request *request = exec->request;
     struct part *part = &exec->parts[exec->part_count++];
     part->command = queued->command;
-    part->first = request->event_count;
+    part->first = request->append.event_count;
     part->events_at = request->bytes.len;
     struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
     enum handled handled = command_handle(queued->command, request, &args);
-    part->count = request->event_count - part->first;
+    part->count = request->append.event_count - part->first;
     part->events_end = request->bytes.len;
-    part->partition_key = request->partition_key;
-    part->appended = request->appended;
+    part->partition_key = request->append.partition_key;
+    part->appended = request->append.write;
     return handled;
 }
 
@@ -315,7 +315,8 @@ static void on_watched(struct request *request)
 static void on_appended(struct request *request, const struct msg *reply)
 {
     struct exec *exec = request->exec;
-    if (reply->tag == TAG_append_reply && reply->u.append_reply.count == request->event_count) {
+    if (reply->tag == TAG_append_reply &&
+        reply->u.append_reply.count == request->append.event_count) {
         exec->stored = true;
         exec->first_sequence = reply->u.append_reply.first_sequence;
         buf_append_span(&exec->appended, reply->u.append_reply.events);
@@ -346,9 +347,9 @@ static void answer_append(struct exec *exec)
     const struct request *request = exec->request;
     struct request *own =
         command_request(request->services, &exec->replies, part->command, CLASS_LOCAL);
-    own->partition_key = request->partition_key;
-    own->partition = request->partition;
-    own->event_count = part->count;
+    own->append.partition_key = request->append.partition_key;
+    own->append.partition = request->append.partition;
+    own->append.event_count = part->count;
     buf_append(&own->bytes, request->bytes.ptr + part->events_at,
                part->events_end - part->events_at);
     struct msg_append_reply reply = {.first_sequence = exec->first_sequence + part->first,

@@ -46,9 +46,9 @@ static void hang_up(struct request *request);
 
 void range_read(struct request *request, range_begin *begin, range_head *head)
 {
-    request->begin = begin;
-    request->head = head;
-    request->at = 0;
+    request->range.begin = begin;
+    request->range.head = head;
+    request->range.at = 0;
     request->blocks &= request->replies->bytes_max == 0; /* nothing waits within a transaction */
     request->replies->blocked += request->blocks;
     if (request->filter != NULL && !request->blocks)
@@ -91,7 +91,7 @@ static void start(struct request *request)
         if (lookup->new_only)
             ask_last(lookup);
     }
-    request->found_bytes = 0;
+    request->range.found_bytes = 0;
     lookups_send(request, on_chunk, on_all);
 }
 
@@ -222,7 +222,7 @@ static void on_failure(struct lookup *lookup, const struct msg *reply)
     bool damaged = reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_READ;
     if (is_open(request)) {
         hang_up(request);
-    } else if (damaged && lookup->found > 0 && !request->whole) {
+    } else if (damaged && lookup->found > 0 && !request->range.whole) {
         lookup->more = true;
         finish(lookup);
     } else {
@@ -245,9 +245,9 @@ static bool answer_at_once(struct lookup *lookup, const struct msg_events_reply 
     struct buf *out = request_out(request);
     size_t start_len = out->len;
     enum err err;
-    if (request->begin != NULL)
-        request->begin(request, out, 1);
-    request->head(request, out, lookup, count);
+    if (request->range.begin != NULL)
+        request->range.begin(request, out, 1);
+    request->range.head(request, out, lookup, count);
     if (reply_events(out, &lookup->form, chunk->events, count, &err) != count || err != ERR_OK) {
         out->len = start_len;
         return false;
@@ -292,15 +292,15 @@ static void ask_ahead(struct lookup *lookup)
 
 static void ask_again(struct request *request)
 {
-    lookup_send(&request->lookups[request->at], on_chunk);
+    lookup_send(&request->lookups[request->range.at], on_chunk);
 }
 
 /* What may be held of one range. */
 static uint64_t bytes_max(const struct request *request)
 {
-    if (request->replies->bytes_max != 0 && request->whole)
+    if (request->replies->bytes_max != 0 && request->range.whole)
         return request->replies->bytes_max / request->lookup_count;
-    bool long_reply = is_single(request) && request->whole;
+    bool long_reply = is_single(request) && request->range.whole;
     uint64_t most = long_reply ? LONG_REPLY_BYTES : request->services->config->network.reply_bytes;
     return client_share(request->replies->client, most) / request->lookup_count;
 }
@@ -310,8 +310,8 @@ static uint64_t bytes_max(const struct request *request)
 static void finish(struct lookup *lookup)
 {
     struct request *request = lookup->request;
-    request->found_bytes += lookup->body.len;
-    if (request->found_bytes >= request->lookup_count * bytes_max(request)) {
+    request->range.found_bytes += lookup->body.len;
+    if (request->range.found_bytes >= request->lookup_count * bytes_max(request)) {
         for (uint32_t i = request->lookups_sent; i < request->lookup_count; i++)
             request->lookups[i].more = true;
         lookups_stop(request);
@@ -329,7 +329,7 @@ static void on_all(struct request *request)
     }
     if (!found && request->blocks && !is_over(request)) {
         block_wait(request, start, answer);
-    } else if (!cut || !request->whole) {
+    } else if (!cut || !request->range.whole) {
         answer(request);
     } else if (request->replies->bytes_max == 0) {
         ask_lengths(request);
@@ -345,7 +345,7 @@ static void on_all(struct request *request)
  * through. Waiting is no use. */
 static bool is_over(const struct request *request)
 {
-    if (!request->whole && request->lookup.call.msg.tag == TAG_scan_stream_req)
+    if (!request->range.whole && request->lookup.call.msg.tag == TAG_scan_stream_req)
         return request->lookup.first > request->lookup.call.msg.u.scan_stream_req.to;
     const struct msg_scan_partition_req *scan = &request->lookup.call.msg.u.scan_partition_req;
     return request->filter != NULL && scan->from > scan->to;
@@ -363,13 +363,13 @@ static void answer(struct request *request)
     uint32_t found = 0;
     for (uint32_t i = 0; i < request->lookup_count; i++)
         found += request->lookups[i].found > 0;
-    if (request->begin != NULL)
-        request->begin(request, out, found);
+    if (request->range.begin != NULL)
+        request->range.begin(request, out, found);
     for (uint32_t i = 0; i < request->lookup_count; i++) {
         const struct lookup *lookup = &request->lookups[i];
-        if (lookup->found == 0 && request->begin != NULL)
+        if (lookup->found == 0 && request->range.begin != NULL)
             continue;
-        request->head(request, out, lookup, lookup->found);
+        request->range.head(request, out, lookup, lookup->found);
         buf_append_span(out, buf_span(&lookup->body));
     }
     lookups_done(request);
@@ -420,8 +420,8 @@ static void open_reply(struct request *request)
     uint32_t found = 0;
     for (uint32_t i = 0; i < request->lookup_count; i++)
         found += request->lookups[i].found + request->lookups[i].remaining > 0;
-    if (request->begin != NULL)
-        request->begin(request, request_out(request), found);
+    if (request->range.begin != NULL)
+        request->range.begin(request, request_out(request), found);
     request->replies->open = true;
     write_next(request);
 }
@@ -431,12 +431,12 @@ static void write_next(struct request *request)
 {
     struct buf *out = &request->replies->out;
     client_mark(request->replies->client, false);
-    for (; request->at < request->lookup_count; request->at++) {
-        struct lookup *lookup = &request->lookups[request->at];
+    for (; request->range.at < request->lookup_count; request->range.at++) {
+        struct lookup *lookup = &request->lookups[request->range.at];
         uint64_t count = lookup->found + lookup->remaining;
         if (count == 0)
             continue;
-        request->head(request, out, lookup, count);
+        request->range.head(request, out, lookup, count);
         buf_append_span(out, buf_span(&lookup->body));
         buf_clear(&lookup->body, 0);
         if (lookup->remaining > 0) {
@@ -469,7 +469,7 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
     request->services->stats.events_read += count;
     client_mark(client, false);
     if (lookup->remaining == 0) {
-        request->at++;
+        request->range.at++;
         write_next(request);
     } else if (!ahead) {
         request->resume = ask_again;

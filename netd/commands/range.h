@@ -13,8 +13,8 @@ typedef void range_head(struct request *request, struct buf *out, const struct l
 /* Reads the request's lookups, which are ranges, each `remaining` events at most, and answers them.
  * With `begin`, ranges without events are left out; without it there is one range.
  *
- * Where request->whole is set, all events are answered: the reply leaves in parts if it is long.
- * Else it ends at network.reply_bytes.
+ * Where request->range.whole is set, all events are answered: the reply leaves in parts if it is
+ * long. Else it ends at network.reply_bytes.
  *
  * With request->filter the range is one of a partition. Then the answer may end after a second
  * without all that it could have; its lookup's range begins where the next one is to go on. */

@@ -63,7 +63,7 @@ static enum handled read_range(struct request *request, struct args *args, bool 
     }
     count = count < 0 ? 0 : count;
     request->lookup.form.kind = (uint8_t)form_of(&key);
-    request->whole = true;
+    request->range.whole = true;
     lookup_events(lookups_new(request, 1), &key, reverse ? range.to : range.from,
                   reverse ? range.from : range.to, reverse, (uint64_t)count);
     range_read(request, NULL, write_array);
@@ -114,7 +114,7 @@ enum handled cmd_xread(struct request *request, struct args *args)
         return HANDLED_FAILED;
     }
     request->blocks = xread.block;
-    request->whole = true;
+    request->range.whole = true;
     range_read(request, write_keys, write_key);
     return HANDLED_LATER;
 }
@@ -212,7 +212,7 @@ enum handled cmd_xinfo(struct request *request, struct args *args)
         lookups[i].form.kind = (uint8_t)form_of(&key);
     if (has_groups)
         count_groups(request, &lookups[2], &key);
-    request->number = (uint64_t)what;
+    request->xinfo_subcommand = (uint8_t)what;
     lookups_send(request, keep_entry, on_info);
     return HANDLED_LATER;
 }
@@ -257,9 +257,9 @@ static void on_info(struct request *request)
         ; /* the error is written */
     else if ((first->found == 0 || last->found == 0) && groups == 0)
         request_error(request, "ERR", span_str("no such key"));
-    else if (request->number == INFO_STREAM)
+    else if (request->xinfo_subcommand == INFO_STREAM)
         write_info(request, out, groups);
-    else if (request->number == INFO_GROUPS)
+    else if (request->xinfo_subcommand == INFO_GROUPS)
         resp_array(out, 0); /* there are no groups yet */
     else
         request_error(request, "NOGROUP", buf_span(&request->bytes));

@@ -26,6 +26,7 @@ static void teardown(void)
 {
     one_client_release(&client);
     buf_release(&services.error);
+    buf_release(&services.entry);
     config_release(&config);
 }
 

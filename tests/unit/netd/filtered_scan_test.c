@@ -49,6 +49,7 @@ static void teardown(void)
     one_client_release(&client);
     router_free(services.router);
     buf_release(&services.error);
+    buf_release(&services.entry);
     buf_release(&outbox);
     config_release(&config);
     uv_loop_close(&loop);

@@ -145,13 +145,13 @@ START_TEST(appends_go_on_without_their_client)
     struct request *second = request_new(&replies, CLASS_APPEND, 2);
     struct request *local = request_new(&replies, CLASS_LOCAL, 2);
     append->cancel = second->cancel = local->cancel = count_call;
-    append->appending = true;
+    append->writing = true;
     answer(second, "OK");
     replies_abandon(&replies);
     ck_assert_uint_eq(called, 2); /* not for the one that isn't answered yet */
     ck_assert_uint_eq(pool.count, 2);
     moved = waited = 0;
-    append->appending = false;
+    append->writing = false;
     answer(append, "OK");
     ck_assert_uint_eq(pool.count, 3);
     ck_assert(moved == 0 && waited == 0);
