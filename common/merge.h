@@ -1,0 +1,29 @@
+/* A k-way merge: a heap that tells which of several sorted sources comes next. Pure.
+ *
+ * The caller owns the sources, and gives each a key: that of its next item or, while it has none at
+ * hand, a lower bound for what may still come. The lowest key is first; of equal keys, the one of
+ * the lower source. A zeroed struct is an empty merge. */
+#pragma once
+
+#include "common/buf.h"
+
+struct merge_entry {
+    uint64_t key;
+    uint32_t source;
+};
+
+struct merge {
+    struct buf heap; /* struct merge_entry */
+};
+
+void merge_release(struct merge *merge);
+void merge_add(struct merge *merge, uint32_t source, uint64_t key);
+/* The first source has moved on to this key, or has ended. */
+void merge_move_first(struct merge *merge, uint64_t key);
+void merge_remove_first(struct merge *merge);
+
+/* NULL: no source is left. Valid until the merge changes. */
+static inline const struct merge_entry *merge_first(const struct merge *merge)
+{
+    return merge->heap.len > 0 ? BUF_ITEMS(const struct merge_entry, &merge->heap) : NULL;
+}
