@@ -1,0 +1,29 @@
+/* One filter can't say "this category and that pattern", so there are two. */
+#include "netd/order/filters.h"
+
+#include "common/assert.h"
+
+struct order_filters order_filters_new(const struct key *key, struct span words)
+{
+    struct order_filters filters = {0};
+    struct buf of_key = {0};
+    key_pack_filter(key, &of_key);
+    enum err err = filter_new(buf_span(&of_key), &filters.list[0]);
+    ASSERT(err == ERR_OK);
+    err = filter_new(words, &filters.list[of_key.len > 0]);
+    ASSERT(err == ERR_OK);
+    buf_release(&of_key);
+    return filters;
+}
+
+void order_filters_release(struct order_filters *filters)
+{
+    filter_free(filters->list[0]);
+    filter_free(filters->list[1]);
+    *filters = (struct order_filters){0};
+}
+
+size_t order_filters_bytes(const struct order_filters *filters)
+{
+    return filter_bytes(filters->list[0]) + filter_bytes(filters->list[1]);
+}

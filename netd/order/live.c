@@ -1,0 +1,431 @@
+/* Each bucket's new events wait in a queue until all other buckets are known to have none before
+ * them. Then they move to the merged events, which have an index by position. */
+#include "netd/order/live.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/merge.h"
+#include "proto/deletion.h"
+
+/* Of all queues. Beyond it they are dropped, and the readers scan. */
+#define QUEUED_BYTES_MAX (16U << 20)
+#define QUEUE_KEEP_BYTES (64U << 10)
+/* Of merged events, this much stays when there is twice as much. */
+#define MERGED_BYTES (2U << 20)
+/* A client that polls with BLOCK finds the hub still following. */
+#define LINGER_MS 1000U
+#define RETRY_MS  200U
+/* Rounds are spaced so that a netd sends about so many close_req a millisecond at most. */
+#define CLOSES_PER_MS 4U
+/* With so few buckets, the round after one for a single event begins at once. */
+#define UNSPACED_BUCKETS_MAX 8U
+
+enum feed_state {
+    FEED_IDLE,
+    FEED_ASKED,
+    FEED_LIVE,
+    FEED_LOST, /* it is asked again when the bucket is up, or at the next retry */
+};
+
+/* One bucket. */
+struct feed {
+    struct call call; /* first: its answer leads here */
+    struct live *live;
+    enum feed_state state;
+    uint64_t reached; /* its events up to here have arrived, or lie before live->first */
+    uint64_t covered; /* the same, by a promise: it has no further one up to here */
+    struct buf queue;
+    size_t taken; /* of `queue`, during a merge */
+};
+
+struct merged_event {
+    uint64_t position;
+    size_t at; /* in live->merged */
+};
+
+struct live {
+    struct order_base *base;
+    struct promises *promises;
+    uint64_t readers;
+    uint64_t stop_at_ms; /* without readers */
+    uint64_t retry_at_ms;
+    bool is_following;
+    bool has_news;          /* for live_run */
+    struct waiters waiters; /* readers that have all merged events */
+
+    uint64_t first, next;
+    uint64_t deleted; /* the position of the newest event of `$deletions` */
+    struct buf merged, index;
+    struct merge merge;
+    uint64_t queued_bytes;
+    uint64_t newest;     /* of the queued events */
+    uint64_t stalled_ms; /* since then nothing was merged, if any is queued */
+
+    struct {
+        struct waiter waiter;
+        uint64_t target; /* 0: none is under way */
+        uint64_t due_ms;
+        uint64_t events; /* merged since the last one began */
+    } round;
+    struct feed feeds[];
+};
+
+static void follow(struct feed *feed);
+static void on_followed(struct call *call, const struct msg *reply);
+static void skip_to(struct live *live, uint64_t position);
+static void drop_queues(struct live *live);
+static void stop(struct live *live);
+static void on_promise(void *ctx);
+static uint64_t find_covered(struct live *live);
+static void forget_oldest(struct live *live);
+static void merge_up_to(struct live *live, uint64_t last);
+static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last);
+static void run_round(struct live *live);
+
+struct live *live_new(struct order_base *base, struct promises *promises)
+{
+    struct live *live = calloc(1, sizeof *live + (base->bucket_count * sizeof live->feeds[0]));
+    ASSERT(live != NULL);
+    live->base = base;
+    live->promises = promises;
+    live->first = live->next = POSITION_FLOOR;
+    live->round.waiter = (struct waiter){.wake = on_promise, .ctx = live};
+    for (uint32_t bucket = 0; bucket < base->bucket_count; bucket++)
+        live->feeds[bucket].live = live;
+    return live;
+}
+
+void live_free(struct live *live)
+{
+    ASSERT(live->readers == 0);
+    for (uint32_t bucket = 0; bucket < live->base->bucket_count; bucket++) {
+        router_cancel(live->base->router, &live->feeds[bucket].call);
+        live->feeds[bucket].state = FEED_IDLE;
+    }
+    stop(live);
+    free(live);
+}
+
+/* --- readers --- */
+
+void live_attach(struct live *live)
+{
+    if (live->readers++ > 0)
+        return;
+    live->stalled_ms = live->base->now_ms;
+    live->has_news = true;
+    for (uint32_t bucket = 0; !live->is_following && bucket < live->base->bucket_count; bucket++)
+        follow(&live->feeds[bucket]);
+    live->is_following = true;
+}
+
+void live_detach(struct live *live)
+{
+    ASSERT(live->readers > 0);
+    live->readers--;
+    live->stop_at_ms = live->base->now_ms + LINGER_MS;
+}
+
+uint64_t live_first(const struct live *live, bool has_kept_up)
+{
+    return has_kept_up ? live->first : max_u64(live->first, live->deleted);
+}
+
+uint64_t live_next(const struct live *live)
+{
+    return live->next;
+}
+
+bool live_find(const struct live *live, uint64_t position, size_t *place,
+               struct rec_stored_event *ret_event)
+{
+    const struct merged_event *index = BUF_ITEMS(const struct merged_event, &live->index);
+    const size_t count = BUF_COUNT(struct merged_event, &live->index);
+    size_t low = 0;
+    size_t high = count;
+    if (*place < count && index[*place].position < position)
+        low = *place + 1;
+    if (low < count && index[low].position >= position)
+        high = low;
+    while (low < high) {
+        const size_t middle = low + ((high - low) / 2);
+        if (index[middle].position < position)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low == count)
+        return false;
+    *place = low;
+    struct span rest = span_of(live->merged.ptr + index[low].at, live->merged.len - index[low].at);
+    return rec_next_stored_event(&rest, ret_event) == ERR_OK;
+}
+
+void live_wait(struct live *live, struct waiter *waiter)
+{
+    waiter_join(waiter, &live->waiters);
+}
+
+bool live_is_current(const struct live *live)
+{
+    bool is_current = live->queued_bytes == 0;
+    for (uint32_t bucket = 0; is_current && bucket < live->base->bucket_count; bucket++)
+        is_current = live->feeds[bucket].state == FEED_LIVE;
+    return is_current;
+}
+
+uint64_t live_lag_ms(const struct live *live, uint64_t now_ms)
+{
+    const bool lags = live->readers > 0 && live->newest >= live->next;
+    return lags ? now_ms - min_u64(live->stalled_ms, now_ms) : 0;
+}
+
+/* --- following --- */
+
+/* After a change of replica, a message may repeat events. */
+void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tail *tail)
+{
+    struct feed *feed = &live->feeds[bucket];
+    if (feed->state != FEED_LIVE || tail->reached <= feed->reached)
+        return;
+    promises_learn(live->promises, bucket, tail->reached);
+    if (tail->after > feed->reached)
+        skip_to(live, tail->after + 1);
+    if (live->newest < live->next)
+        live->stalled_ms = live->base->now_ms;
+    struct rec_stored_event event;
+    struct span rest = tail->events;
+    for (const uint8_t *at = rest.ptr; rec_next_stored_event(&rest, &event) == ERR_OK;
+         at = rest.ptr) {
+        if (event.position <= feed->reached)
+            continue;
+        buf_append(&feed->queue, at, (size_t)(rest.ptr - at));
+        live->queued_bytes += (size_t)(rest.ptr - at);
+        live->newest = max_u64(live->newest, event.position);
+        if (span_equal(event.stream, span_str(DELETIONS_STREAM)))
+            live->deleted = max_u64(live->deleted, event.position);
+    }
+    feed->reached = tail->reached;
+    live->has_news = true;
+    if (live->queued_bytes > QUEUED_BYTES_MAX) {
+        skip_to(live, live->newest + 1);
+        drop_queues(live);
+    }
+}
+
+void live_on_bucket_lost(struct live *live, uint32_t bucket)
+{
+    if (live->feeds[bucket].state == FEED_LIVE)
+        live->feeds[bucket].state = FEED_LOST;
+}
+
+void live_on_bucket_up(struct live *live, uint32_t bucket)
+{
+    if (live->feeds[bucket].state == FEED_LOST)
+        follow(&live->feeds[bucket]);
+}
+
+void live_tick(struct live *live)
+{
+    const uint64_t now_ms = live->base->now_ms;
+    if (live->is_following && live->readers == 0 && now_ms >= live->stop_at_ms)
+        stop(live);
+    if (!live->is_following || now_ms < live->retry_at_ms)
+        return;
+    live->retry_at_ms = now_ms + RETRY_MS;
+    for (uint32_t bucket = 0; bucket < live->base->bucket_count; bucket++)
+        live_on_bucket_up(live, bucket);
+}
+
+/* It has no deadline: the bucket is followed whenever it comes back. */
+static void follow(struct feed *feed)
+{
+    feed->state = FEED_ASKED;
+    feed->call =
+        (struct call){.done = on_followed,
+                      .msg = {.tag = TAG_follow_req, .u.follow_req = {.partition = FOLLOW_BUCKET}}};
+    router_submit(feed->live->base->router, (uint32_t)(feed - feed->live->feeds), &feed->call);
+}
+
+static void on_followed(struct call *call, const struct msg *reply)
+{
+    struct feed *feed = (struct feed *)call;
+    struct live *live = feed->live;
+    feed->state = reply->tag == TAG_follow_reply ? FEED_LIVE : FEED_LOST;
+    if (feed->state != FEED_LIVE || reply->u.follow_reply.watermark <= feed->reached)
+        return;
+    feed->reached = reply->u.follow_reply.watermark;
+    promises_learn(live->promises, call->bucket, feed->reached);
+    skip_to(live, feed->reached + 1);
+}
+
+/* Events before this position may be missing here. */
+static void skip_to(struct live *live, uint64_t position)
+{
+    live->has_news = true;
+    if (position <= live->next)
+        return;
+    live->first = live->next = position;
+    live->merged.len = live->index.len = 0;
+    waiters_move(&live->waiters, &live->base->ready, NULL);
+}
+
+static void drop_queues(struct live *live)
+{
+    for (uint32_t bucket = 0; bucket < live->base->bucket_count; bucket++)
+        buf_release(&live->feeds[bucket].queue);
+    live->queued_bytes = live->newest = 0;
+}
+
+static void stop(struct live *live)
+{
+    for (uint32_t bucket = 0; bucket < live->base->bucket_count; bucket++) {
+        struct feed *feed = &live->feeds[bucket];
+        router_cancel(live->base->router, &feed->call);
+        if (feed->state != FEED_IDLE)
+            router_unfollow(live->base->router, bucket, FOLLOW_BUCKET);
+        feed->state = FEED_IDLE;
+        feed->reached = feed->covered = 0;
+    }
+    drop_queues(live);
+    buf_release(&live->merged);
+    buf_release(&live->index);
+    merge_release(&live->merge);
+    waiter_leave(&live->round.waiter);
+    live->round.waiter.failure.err = ERR_OK;
+    live->round.target = 0;
+    live->first = live->next;
+    live->is_following = false;
+}
+
+/* --- merging --- */
+
+void live_run(struct live *live)
+{
+    const uint64_t due_ms = live_due_ms(live);
+    if (!live->has_news && (due_ms == 0 || live->base->now_ms < due_ms))
+        return;
+    live->has_news = false;
+    const uint64_t covered = find_covered(live);
+    if (live->queued_bytes > 0)
+        merge_up_to(live, max_u64(covered, live->next - 1));
+    run_round(live);
+}
+
+uint64_t live_due_ms(const struct live *live)
+{
+    if (live->readers == 0 || live->round.target != 0 || live->newest < live->next)
+        return 0;
+    const bool is_light = live->round.events <= 1 &&
+                          live->base->bucket_count <= UNSPACED_BUCKETS_MAX &&
+                          live->round.waiter.failure.err == ERR_OK;
+    return is_light ? 1 : max_u64(live->round.due_ms, 1);
+}
+
+static void on_promise(void *ctx)
+{
+    struct live *live = ctx;
+    live->has_news = true;
+}
+
+/* Up to where all buckets' events have arrived. */
+static uint64_t find_covered(struct live *live)
+{
+    uint64_t covered = POSITION_MAX;
+    for (uint32_t bucket = 0; bucket < live->base->bucket_count; bucket++) {
+        struct feed *feed = &live->feeds[bucket];
+        const struct promise promise = promises_get(live->promises, bucket);
+        feed->covered = max_u64(feed->covered, feed->reached);
+        if (feed->reached >= promise.last)
+            feed->covered = max_u64(feed->covered, promise.closed);
+        covered = min_u64(covered, feed->covered);
+    }
+    return covered;
+}
+
+static void forget_oldest(struct live *live)
+{
+    struct merged_event *index = BUF_ITEMS(struct merged_event, &live->index);
+    const size_t count = BUF_COUNT(struct merged_event, &live->index);
+    size_t gone = 0;
+    while (gone < count && live->merged.len - index[gone].at > MERGED_BYTES)
+        gone++;
+    const size_t bytes = gone < count ? index[gone].at : live->merged.len;
+    live->first = index[gone - 1].position + 1;
+    for (size_t i = gone; i < count; i++)
+        index[i].at -= bytes;
+    buf_consume(&live->index, gone * sizeof *index);
+    buf_consume(&live->merged, bytes);
+}
+
+/* Old events go before new ones come, so that readers that keep up get all. */
+static void merge_up_to(struct live *live, uint64_t last)
+{
+    if (live->merged.len > 2 * (size_t)MERGED_BYTES)
+        forget_oldest(live);
+    for (uint32_t bucket = 0; bucket < live->base->bucket_count; bucket++)
+        add_to_merge(live, bucket, last);
+    for (const struct merge_entry *first; (first = merge_first(&live->merge)) != NULL;) {
+        const struct merge_entry entry = *first;
+        struct feed *feed = &live->feeds[entry.source];
+        struct stored_event_head head;
+        memcpy(&head, feed->queue.ptr + feed->taken, sizeof head);
+        if (entry.key >= live->next) {
+            const struct merged_event merged = {.position = entry.key, .at = live->merged.len};
+            BUF_PUSH(struct merged_event, &live->index, merged);
+            buf_append(&live->merged, feed->queue.ptr + feed->taken, stored_event_len(&head));
+            live->round.events++;
+        }
+        feed->taken += stored_event_len(&head);
+        merge_remove_first(&live->merge);
+        add_to_merge(live, entry.source, last);
+    }
+    if (last < live->next)
+        return;
+    live->next = last + 1;
+    live->stalled_ms = live->base->now_ms;
+    waiters_move(&live->waiters, &live->base->ready, NULL);
+}
+
+/* With its next event, if that is at most `last`. Otherwise its queue drops what was taken. */
+static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last)
+{
+    struct feed *feed = &live->feeds[bucket];
+    struct rec_stored_event event;
+    if (feed->queue.len == 0)
+        return;
+    struct span rest = span_of(feed->queue.ptr + feed->taken, feed->queue.len - feed->taken);
+    if (rec_next_stored_event(&rest, &event) == ERR_OK && event.position <= last) {
+        merge_add(&live->merge, bucket, event.position);
+        return;
+    }
+    live->queued_bytes -= feed->taken;
+    if (feed->taken == feed->queue.len)
+        buf_clear(&feed->queue, QUEUE_KEEP_BYTES);
+    else if (feed->taken > 0)
+        buf_consume(&feed->queue, feed->taken);
+    feed->taken = 0;
+}
+
+/* One at a time. It lasts until its target is merged: a promise may be ahead of the replica that is
+ * followed, whose events then bring the news. */
+static void run_round(struct live *live)
+{
+    const uint64_t now_ms = live->base->now_ms;
+    struct waiter *waiter = &live->round.waiter;
+    if (live->round.target < live->next)
+        live->round.target = 0;
+    const uint64_t due_ms = live_due_ms(live);
+    if (due_ms != 0 && now_ms >= due_ms) {
+        live->round.target = live->newest;
+        live->round.due_ms = now_ms + max_u64(live->base->bucket_count / CLOSES_PER_MS, 1);
+        live->round.events = 0;
+        waiter->failure.err = ERR_OK;
+    }
+    if (live->round.target != 0 &&
+        promises_close_all(live->promises, live->round.target, waiter) == ORDER_FAILED) {
+        live->round.target = 0;
+        live->round.due_ms = now_ms + RETRY_MS;
+    }
+}

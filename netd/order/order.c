@@ -1,0 +1,52 @@
+/* Wakes the waiters, and gives the live hub its turns. */
+#include "netd/order/order.h"
+
+void order_init(struct order *order, struct router *router, const struct config *config,
+                uint64_t now_ms)
+{
+    *order = (struct order){.base = {.router = router,
+                                     .bucket_count = config->bucket.count,
+                                     .timeout_ms = config->network.request_timeout_ms,
+                                     .now_ms = now_ms}};
+    order->promises = promises_new(&order->base);
+    order->live = live_new(&order->base, order->promises);
+}
+
+void order_release(struct order *order)
+{
+    live_free(order->live);
+    promises_free(order->promises);
+}
+
+void order_wake(struct order *order, struct waiter *waiter)
+{
+    waiter_join(waiter, &order->base.ready);
+}
+
+void order_run(struct order *order, uint64_t now_ms)
+{
+    order->base.now_ms = now_ms;
+    for (live_run(order->live); order_has_work(order); live_run(order->live)) {
+        for (struct waiter *waiter; (waiter = LIST_FIRST(&order->base.ready)) != NULL;) {
+            waiter_leave(waiter);
+            waiter->wake(waiter->ctx);
+        }
+    }
+}
+
+bool order_has_work(const struct order *order)
+{
+    return !LIST_EMPTY(&order->base.ready);
+}
+
+uint64_t order_due_ms(const struct order *order)
+{
+    return live_due_ms(order->live);
+}
+
+void order_tick(struct order *order, uint64_t now_ms)
+{
+    order->base.now_ms = now_ms;
+    live_tick(order->live);
+    waiters_move(&order->ticking, &order->base.ready, NULL);
+}

@@ -1,0 +1,234 @@
+/* Sends close_req: one at a time to each bucket for promises, and in rounds to all for heads. */
+#include "netd/order/promises.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+/* A close_req to one bucket. */
+struct question {
+    struct call call; /* first: its answer leads here */
+    struct promises *promises;
+    bool is_open;
+};
+
+struct bucket_end {
+    struct promise promise;
+    uint64_t wanted; /* the highest position that somebody needs closed */
+    struct question close, head;
+    struct waiters waiters; /* for `close` */
+};
+
+struct promises {
+    struct order_base *base;
+    uint64_t highest;
+    struct {
+        uint64_t begun;     /* the number of the last round */
+        uint32_t open;      /* its questions without an answer */
+        bool is_empty;      /* by its answers so far */
+        struct waiters now; /* for it */
+        struct waiters next;
+        uint64_t answered; /* the last round that succeeded */
+        bool was_empty;
+    } heads;
+    struct bucket_end buckets[];
+};
+
+static void ask(struct question *question, uint32_t bucket, uint64_t position,
+                void (*done)(struct call *call, const struct msg *reply));
+static void ask_close(struct promises *promises, uint32_t bucket);
+static void on_closed(struct call *call, const struct msg *reply);
+static void keep(struct promises *promises, uint32_t bucket, struct promise promise);
+static void begin_round(struct promises *promises);
+static void on_head(struct call *call, const struct msg *reply);
+static void end_round(struct promises *promises, const struct order_failure *failure);
+
+struct promises *promises_new(struct order_base *base)
+{
+    struct promises *promises =
+        calloc(1, sizeof *promises + (base->bucket_count * sizeof promises->buckets[0]));
+    ASSERT(promises != NULL);
+    promises->base = base;
+    promises->highest = POSITION_OLD_END;
+    for (uint32_t bucket = 0; bucket < base->bucket_count; bucket++) {
+        promises->buckets[bucket].close.promises = promises;
+        promises->buckets[bucket].head.promises = promises;
+    }
+    return promises;
+}
+
+void promises_free(struct promises *promises)
+{
+    for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++) {
+        router_cancel(promises->base->router, &promises->buckets[bucket].close.call);
+        router_cancel(promises->base->router, &promises->buckets[bucket].head.call);
+    }
+    free(promises);
+}
+
+struct promise promises_get(const struct promises *promises, uint32_t bucket)
+{
+    return promises->buckets[bucket].promise;
+}
+
+uint64_t promises_highest(const struct promises *promises)
+{
+    return promises->highest;
+}
+
+void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached)
+{
+    keep(promises, bucket, (struct promise){.closed = reached, .last = reached});
+}
+
+bool promises_ask(struct promises *promises, uint32_t bucket, uint64_t position)
+{
+    struct bucket_end *end = &promises->buckets[bucket];
+    ASSERT(position <= promises->highest);
+    if (end->promise.closed >= position)
+        return true;
+    end->wanted = max_u64(end->wanted, position);
+    if (!end->close.is_open)
+        ask_close(promises, bucket);
+    return false;
+}
+
+enum order_step promises_close(struct promises *promises, uint32_t bucket, uint64_t position,
+                               struct waiter *waiter)
+{
+    if (waiter->failure.err != ERR_OK)
+        return ORDER_FAILED;
+    if (promises_ask(promises, bucket, position))
+        return ORDER_READY;
+    waiter_join(waiter, &promises->buckets[bucket].waiters);
+    return ORDER_PENDING;
+}
+
+/* The waiter ends up with the last bucket that is open, whose answer is likely to come last. */
+enum order_step promises_close_all(struct promises *promises, uint64_t position,
+                                   struct waiter *waiter)
+{
+    enum order_step all = ORDER_READY;
+    for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++) {
+        const enum order_step step = promises_close(promises, bucket, position, waiter);
+        all = step != ORDER_READY ? step : all;
+    }
+    return all;
+}
+
+/* A round that is under way may have missed an append, so only the next one counts. */
+enum order_step promises_heads(struct promises *promises, struct store_end *end,
+                               struct waiter *waiter)
+{
+    if (waiter->failure.err != ERR_OK)
+        return ORDER_FAILED;
+    if (end->round == 0)
+        end->round = promises->heads.begun + 1;
+    if (end->position == 0 && promises->heads.answered >= end->round) {
+        end->position = promises->highest;
+        end->is_empty = promises->heads.was_empty;
+    }
+    if (end->position != 0)
+        return ORDER_READY;
+    if (promises->heads.open == 0)
+        begin_round(promises);
+    waiter_join(waiter,
+                promises->heads.begun >= end->round ? &promises->heads.now : &promises->heads.next);
+    return ORDER_PENDING;
+}
+
+enum order_step promises_end(struct promises *promises, struct store_end *end,
+                             struct waiter *waiter)
+{
+    const enum order_step step = promises_heads(promises, end, waiter);
+    return step == ORDER_READY ? promises_close_all(promises, end->position, waiter) : step;
+}
+
+/* Position 0 asks for the head. */
+static void ask(struct question *question, uint32_t bucket, uint64_t position,
+                void (*done)(struct call *call, const struct msg *reply))
+{
+    question->is_open = true;
+    question->call.msg = (struct msg){
+        .tag = TAG_close_req, .u.close_req = {.position = position, .strong = position == 0}};
+    order_submit(question->promises->base, bucket, &question->call, done);
+}
+
+static void ask_close(struct promises *promises, uint32_t bucket)
+{
+    ask(&promises->buckets[bucket].close, bucket, promises->highest, on_closed);
+}
+
+static void on_closed(struct call *call, const struct msg *reply)
+{
+    struct promises *promises = ((struct question *)call)->promises;
+    const uint32_t bucket = call->bucket;
+    struct bucket_end *end = &promises->buckets[bucket];
+    end->close.is_open = false;
+    if (reply->tag != TAG_close_reply) {
+        const struct order_failure failure = order_failure_of(bucket, reply);
+        end->wanted = 0;
+        waiters_move(&end->waiters, &promises->base->ready, &failure);
+        return;
+    }
+    const uint64_t last = reply->u.close_reply.last;
+    keep(promises, bucket,
+         (struct promise){.closed = max_u64(call->msg.u.close_req.position, last), .last = last});
+    if (end->promise.closed < end->wanted)
+        ask_close(promises, bucket);
+}
+
+static void keep(struct promises *promises, uint32_t bucket, struct promise promise)
+{
+    struct bucket_end *end = &promises->buckets[bucket];
+    if (promise.closed <= end->promise.closed)
+        return;
+    end->promise = promise;
+    promises->highest = max_u64(promises->highest, promise.last);
+    waiters_move(&end->waiters, &promises->base->ready, NULL);
+}
+
+static void begin_round(struct promises *promises)
+{
+    promises->heads.begun++;
+    promises->heads.open = promises->base->bucket_count;
+    promises->heads.is_empty = true;
+    waiters_move(&promises->heads.next, &promises->heads.now, NULL);
+    for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++)
+        ask(&promises->buckets[bucket].head, bucket, 0, on_head);
+}
+
+static void on_head(struct call *call, const struct msg *reply)
+{
+    struct question *question = (struct question *)call;
+    struct promises *promises = question->promises;
+    question->is_open = false;
+    promises->heads.open--;
+    if (reply->tag != TAG_close_reply) {
+        const struct order_failure failure = order_failure_of(call->bucket, reply);
+        end_round(promises, &failure);
+        return;
+    }
+    promises_learn(promises, call->bucket, reply->u.close_reply.last);
+    promises->heads.is_empty &= reply->u.close_reply.empty;
+    if (promises->heads.open == 0)
+        end_round(promises, NULL);
+}
+
+/* Those that wait for the next round begin it when they are woken. */
+static void end_round(struct promises *promises, const struct order_failure *failure)
+{
+    for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++) {
+        struct question *head = &promises->buckets[bucket].head;
+        if (head->is_open)
+            router_cancel(promises->base->router, &head->call);
+        head->is_open = false;
+    }
+    promises->heads.open = 0;
+    if (failure == NULL) {
+        promises->heads.answered = promises->heads.begun;
+        promises->heads.was_empty = promises->heads.is_empty;
+    }
+    waiters_move(&promises->heads.now, &promises->base->ready, failure);
+    waiters_move(&promises->heads.next, &promises->base->ready, failure);
+}

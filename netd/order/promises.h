@@ -1,0 +1,51 @@
+/* What this netd knows of the ends of all logs (docs/replication.md). Pure.
+ *
+ * A reader may deliver an event only when no bucket can store an earlier one any more. A bucket
+ * says so by a later event, or else its leader promises it when asked. Only positions that some
+ * bucket has reached are ever closed, so an idle store writes nothing. All who wait for the same
+ * bucket share one request. */
+#pragma once
+
+#include "netd/order/base.h"
+
+/* No event of the bucket lies above `last` and at or below `closed`, ever. */
+struct promise {
+    uint64_t closed, last;
+};
+
+struct promises;
+
+struct promises *promises_new(struct order_base *base);
+/* Nobody may wait any more. */
+void promises_free(struct promises *promises);
+
+struct promise promises_get(const struct promises *promises, uint32_t bucket);
+/* The highest position that any bucket is known to have reached; at least POSITION_OLD_END. */
+uint64_t promises_highest(const struct promises *promises);
+/* A replica has told its `reached`. */
+void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached);
+
+/* Asks the bucket to close a position of at most promises_highest. True: it has done so already. */
+bool promises_ask(struct promises *promises, uint32_t bucket, uint64_t position);
+/* The same, and waits for that. */
+enum order_step promises_close(struct promises *promises, uint32_t bucket, uint64_t position,
+                               struct waiter *waiter);
+/* The same for all buckets. */
+enum order_step promises_close_all(struct promises *promises, uint64_t position,
+                                   struct waiter *waiter);
+
+/* A search for the end of the store. It begins zeroed. */
+struct store_end {
+    uint64_t round; /* of heads, that it waits for; 0: none yet */
+    /* Once that is answered: the newest event that was acknowledged anywhere when the search began,
+     * or a later one; at least POSITION_OLD_END. */
+    uint64_t position;
+    bool is_empty; /* no bucket has ever had an event */
+};
+
+/* Asks all leaders for their heads. It writes nothing to any log. */
+enum order_step promises_heads(struct promises *promises, struct store_end *end,
+                               struct waiter *waiter);
+/* Also closes the end in all buckets: each append that begins afterwards comes behind it. */
+enum order_step promises_end(struct promises *promises, struct store_end *end,
+                             struct waiter *waiter);

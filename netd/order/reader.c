@@ -1,0 +1,159 @@
+/* The choice between history and the live hub, and the filters that buckets don't apply. */
+#include "netd/order/reader.h"
+
+#include "common/assert.h"
+
+#define PAUSE_MS_MAX 200U
+
+static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
+                                const struct rec_stored_event **ret_event);
+static enum order_step peek_live(struct order_reader *reader,
+                                 const struct rec_stored_event **ret_event);
+static void open_history(struct order_reader *reader);
+static void close_history(struct order_reader *reader);
+
+void reader_init(struct order_reader *reader, struct order *order,
+                 const struct reader_config *config)
+{
+    const struct waiter waiter = {.wake = config->wake, .ctx = config->ctx};
+    *reader =
+        (struct order_reader){.order = order, .config = *config, .waiter = waiter, .alarm = waiter};
+}
+
+void reader_release(struct order_reader *reader)
+{
+    close_history(reader);
+    waiter_leave(&reader->waiter);
+    waiter_leave(&reader->alarm);
+    if (reader->follows)
+        live_detach(reader->order->live);
+    reader->follows = false;
+}
+
+void reader_follow(struct order_reader *reader)
+{
+    ASSERT(!reader->follows && !reader->config.range.reverse);
+    close_history(reader);
+    live_attach(reader->order->live);
+    reader->follows = true;
+}
+
+bool reader_could_follow(const struct order_reader *reader)
+{
+    const struct live *live = reader->order->live;
+    return reader->config.range.from >= live_first(live, false) && live_is_current(live);
+}
+
+void reader_seek(struct order_reader *reader, struct order_range range)
+{
+    close_history(reader);
+    reader->config.range = range;
+    reader->has_kept_up = false;
+    reader->waiter.failure.err = ERR_OK;
+}
+
+static bool passes(const struct filter *filter, const struct rec_stored_event *event)
+{
+    return filter == NULL || filter_passes(filter, event->stream, event->name);
+}
+
+enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,
+                            const struct rec_stored_event **ret_event)
+{
+    const struct filter *const *filters = reader->config.filters;
+    enum order_step step;
+    reader->paused_ms = 0;
+    while ((step = peek_any(reader, wanted, ret_event)) == ORDER_READY) {
+        if ((reader->history != NULL || passes(filters[0], *ret_event)) &&
+            passes(filters[1], *ret_event))
+            break;
+        reader_pop(reader);
+    }
+    return step;
+}
+
+void reader_pop(struct order_reader *reader)
+{
+    if (reader->history != NULL)
+        history_pop(reader->history);
+    reader->config.range.from =
+        reader->history != NULL ? history_next(reader->history) : reader->event.position + 1;
+}
+
+void reader_pause(struct order_reader *reader)
+{
+    const uint64_t now_ms = reader->order->base.now_ms;
+    if (reader->paused_ms == 0)
+        reader->paused_ms = now_ms;
+    if (now_ms - reader->paused_ms < PAUSE_MS_MAX) {
+        reader_alarm(reader);
+        return;
+    }
+    close_history(reader);
+    waiter_leave(&reader->waiter);
+    reader->has_kept_up = false;
+}
+
+void reader_alarm(struct order_reader *reader)
+{
+    waiter_join(&reader->alarm, &reader->order->ticking);
+}
+
+static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
+                                const struct rec_stored_event **ret_event)
+{
+    struct order_range *range = &reader->config.range;
+    for (;;) {
+        if (reader->history == NULL) {
+            if (!range->reverse && range->from > range->to)
+                return ORDER_END;
+            if (reader->follows &&
+                range->from >= live_first(reader->order->live, reader->has_kept_up))
+                return peek_live(reader, ret_event);
+            open_history(reader);
+        }
+        const enum order_step step = history_peek(reader->history, wanted, ret_event);
+        range->from = history_next(reader->history);
+        if (step != ORDER_END || !reader->follows)
+            return step;
+        close_history(reader);
+    }
+}
+
+static enum order_step peek_live(struct order_reader *reader,
+                                 const struct rec_stored_event **ret_event)
+{
+    struct live *live = reader->order->live;
+    struct order_range *range = &reader->config.range;
+    const bool found = live_find(live, range->from, &reader->place, &reader->event);
+    const uint64_t next = found ? reader->event.position : live_next(live);
+    reader->has_kept_up = true;
+    range->from = max_u64(range->from, min_u64(next, range->to + 1));
+    if (range->from > range->to)
+        return ORDER_END;
+    *ret_event = &reader->event;
+    if (!found)
+        live_wait(live, &reader->waiter);
+    return found ? ORDER_READY : ORDER_PENDING;
+}
+
+static void open_history(struct order_reader *reader)
+{
+    const struct reader_config *config = &reader->config;
+    struct order *order = reader->order;
+    struct order_range range = config->range;
+    if (reader->follows)
+        range.to = min_u64(range.to, live_first(order->live, false) - 1);
+    reader->has_kept_up = false;
+    reader->history = history_new(
+        &order->base, order->promises, range,
+        config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},
+        config->filters[1] != NULL ? config->omit & ~(uint64_t)PART_STREAM : config->omit,
+        &reader->waiter);
+}
+
+static void close_history(struct order_reader *reader)
+{
+    history_free(reader->history);
+    reader->history = NULL;
+}

@@ -1,0 +1,42 @@
+/* Lists of waiters, and the words of a failure. */
+#include "netd/order/waiter.h"
+
+#include <stdio.h>
+
+void waiter_join(struct waiter *waiter, struct waiters *list)
+{
+    waiter_leave(waiter);
+    LIST_INSERT_HEAD(list, waiter, link);
+    waiter->is_listed = true;
+}
+
+void waiter_leave(struct waiter *waiter)
+{
+    if (waiter->is_listed)
+        LIST_REMOVE(waiter, link);
+    waiter->is_listed = false;
+}
+
+void waiters_move(struct waiters *from, struct waiters *to, const struct order_failure *failure)
+{
+    for (struct waiter *waiter; (waiter = LIST_FIRST(from)) != NULL;) {
+        if (failure != NULL)
+            waiter->failure = *failure;
+        waiter_join(waiter, to);
+    }
+}
+
+struct order_failure order_failure_of(uint32_t bucket, const struct msg *reply)
+{
+    struct order_failure failure = {.err = ERR_READ};
+    struct span text = span_str("its reply can't be read");
+    if (reply->tag == TAG_fail_reply) {
+        const uint64_t error = reply->u.fail_reply.error;
+        failure.err = error != ERR_OK && error < ERR_COUNT ? (enum err)error : ERR_IO;
+        text = reply->u.fail_reply.text;
+    }
+    (void)snprintf(failure.text, sizeof failure.text,
+                   "the order of all events needs bucket %u: %.*s", bucket, (int)text.len,
+                   text.len > 0 ? (const char *)text.ptr : "");
+    return failure;
+}
