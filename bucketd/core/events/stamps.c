@@ -119,9 +119,9 @@ static bool answers_early(const struct events *events)
 {
     const struct wal *wal = events->wal;
     const int ignored = PLANTED(events->config, PLANT_BOUND_COMMITTED) ? ENTRY_BOUND
-                            : PLANTED(events->config, PLANT_DRAIN)         ? ENTRY_TX
-                            : PLANTED(events->config, PLANT_SETTLED)       ? ENTRY_NOOP
-                                                                           : 0;
+                        : PLANTED(events->config, PLANT_DRAIN)         ? ENTRY_TX
+                        : PLANTED(events->config, PLANT_SETTLED)       ? ENTRY_NOOP
+                                                                       : 0;
     bool early = ignored != 0 && events->partitions.reached != 0;
     for (uint64_t idx = wal_commit_idx(wal) + 1; early && idx <= wal_last_idx(wal); idx++)
         early = wal_tail_entry(wal, idx)->kind == ignored;
