@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "common/operator_key.h"
@@ -18,6 +19,7 @@
 
 static bool find_node(struct connection *connection);
 static bool connect_within(struct connection *connection, unsigned ms_max);
+static uint64_t now_ms(void);
 static enum err log_in(struct connection *connection, struct buf *why);
 static enum err log_in_here(struct connection *connection, struct buf *why);
 static void take_hello(struct connection *connection, struct span hello);
@@ -78,13 +80,23 @@ static bool connect_within(struct connection *connection, unsigned ms_max)
         if (waited_ms == NOTICE_MS)
             fprintf(stderr, "sierradb: waiting for the node\n");
         buf_clear(&why, SIZE_MAX);
+        /* While netd can't start, each login waits for LOGIN_MS_MAX. */
+        const uint64_t before_ms = now_ms();
         err = log_in(connection, &why);
+        ms_max -= (unsigned)min_u64(ms_max, now_ms() - before_ms);
     }
     if (err != ERR_OK)
         fprintf(stderr, "sierradb: %s: %.*s\n", remote != NULL ? remote : connection->address,
                 (int)why.len, (char *)why.ptr);
     buf_release(&why);
     return err == ERR_OK;
+}
+
+static uint64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
 /* ERR_DOWN: it may work later. */
