@@ -155,7 +155,8 @@ def test_escan(reader: Client, stored: list[Stored]) -> None:
 
 def test_filters_narrow_a_key(reader: Client, stored: list[Stored]) -> None:
     carts, paid = of_key(stored, "$ce-cart"), of_key(stored, "$et-Paid")
-    assert scan_all(reader, "$all", "MATCH", "cart-*", "match", "order-*") == sorted(carts + of_key(stored, "$ce-order"))
+    orders = of_key(stored, "$ce-order")
+    assert scan_all(reader, "$all", "MATCH", "cart-*", "match", "order-*") == sorted(carts + orders)
     assert scan_all(reader, "$all", "EVENT", 2, "Paid", "Sent") == sorted(paid + of_key(stored, "$et-Sent"))
     both = of_key(carts, "$et-Paid")
     assert scan_all(reader, "$ce-cart", "EVENT", 1, "Paid", "COUNT", 7) == both
@@ -256,7 +257,8 @@ def test_a_clients_number_moves_no_position(client: Client) -> None:
 def test_any_number_of_buckets(start: Start, buckets: int) -> None:
     with start({"bucket.count": buckets, "partition.count": 64}).client() as client:
         assert int(client.ok("EPOSITION")) == FLOOR - 1
-        assert read_all(client) == scan_all(client, "$all") == of_xread(client.ok("XREAD", "STREAMS", "$all", "+")) == []
+        assert read_all(client) == scan_all(client, "$all") == []
+        assert client.ok("XREAD", "STREAMS", "$all", "+") is None
         stored = append(client, shop(1000))
         for key in KEYS:
             assert read_all(client, key) == of_key(stored, key)
@@ -293,7 +295,8 @@ def test_old_events_come_first_and_keep_their_positions(start: Start) -> None:
     node = start_old(start)
     data_format = node.data_format()
     with node.client() as client:
-        assert client.ok("HELLO")["positions"] == b"off" and "position" not in as_dict(client.ok("EAPPEND", "a-1", "Paid"))
+        assert client.ok("HELLO")["positions"] == b"off"
+        assert "position" not in as_dict(client.ok("EAPPEND", "a-1", "Paid"))
         old = []
         for partition in range(32):
             page = client.ok("EPSCAN", partition, "-", "+", "COUNT", 10**6, "FIELDS", 2, "stream_id", "event_name")
