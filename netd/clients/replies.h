@@ -7,6 +7,7 @@
 #include "common/limits.h"
 #include "netd/resp/events.h"
 #include "netd/routing/call.h"
+#include "netd/routing/scan_cursor.h"
 
 struct client;
 struct command;
@@ -26,6 +27,7 @@ enum command_class { CLASS_LOCAL, CLASS_APPEND, CLASS_READ, CLASS_BARRIER };
 struct lookup {
     /* Ranges of events: */
     struct event_form form;
+    struct scan_cursor scan;   /* what is left of the range */
     bool new_only;             /* none of those that are there now */
     bool more;                 /* there are further ones in the range */
     struct buf body;           /* the events, written as the command answers them */

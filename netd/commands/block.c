@@ -80,14 +80,11 @@ void block_enter(struct request *request, void (*expired)(struct request *reques
 
 static struct wait_source source_of(const struct lookup *lookup)
 {
-    const struct msg *msg = &lookup->call.msg;
-    struct wait_source source = {
-        .partition = lookup->partition, .seen = lookup->seen, .filter = lookup->request->filter};
-    if (msg->tag == TAG_scan_stream_req) {
-        source.stream = msg->u.scan_stream_req.stream;
-        source.key = msg->u.scan_stream_req.partition_key;
-    }
-    return source;
+    return (struct wait_source){.partition = lookup->partition,
+                                .stream = lookup->scan.stream,
+                                .key = lookup->scan.partition_key,
+                                .seen = lookup->seen,
+                                .filter = lookup->request->filter};
 }
 
 /* Whichever replica is asked now must have what the hub has told of. */

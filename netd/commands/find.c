@@ -3,6 +3,7 @@
 
 #include "common/assert.h"
 #include "common/data_format.h"
+#include "common/merge.h"
 #include "common/stream_name.h"
 #include "netd/commands/args_find.h"
 #include "netd/commands/lookup.h"
@@ -15,8 +16,7 @@
 /* What is left of one bucket's page. */
 struct page {
     struct span found;
-    struct rec_stored_event head; /* the next one of them, if has_head */
-    bool has_head;
+    struct chunk_events events; /* of `found`, unless it has names */
     struct find_place behind; /* where the bucket goes on when all are taken */
     uint64_t reached_ms, left;
 };
@@ -28,7 +28,7 @@ static void on_page(struct call *call, const struct msg *reply);
 static void write_pages(struct request *request);
 static void write_reply(struct request *request, struct page *pages);
 static uint64_t merge_events(struct request *request, struct page *pages, struct buf *out);
-static void advance(struct page *page);
+static void add_page(struct merge *merge, const struct page *pages, uint32_t bucket);
 static void write_stream(struct buf *out, int proto, const struct rec_stored_event *event);
 static uint64_t merge_names(struct request *request, struct page *pages, struct buf *out);
 static int compare_names(const void *a, const void *b);
@@ -172,8 +172,9 @@ static void write_reply(struct request *request, struct page *pages)
     for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
         const struct page *page = &pages[bucket];
         struct find_place place = page->behind;
-        if (page->has_head)
-            place = (struct find_place){page->head.partition, page->head.sequence + 1};
+        const struct rec_stored_event *head = &page->events.head;
+        if (page->events.has_head)
+            place = (struct find_place){head->partition, head->sequence + 1};
         find_cursor_add(&cursor, bucket, place);
         left += place.need > 0 ? max_u64(page->left, 1) : 0;
     }
@@ -197,36 +198,39 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
     const uint32_t bucket_count = request->services->config->bucket.count;
     const uint64_t count_max =
         request->lookup_count > 0 ? request->lookups->call.msg.u.find_req.count : 0;
-    for (uint32_t bucket = 0; bucket < bucket_count; bucket++)
-        advance(&pages[bucket]);
+    struct merge merge = {0};
+    for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
+        chunk_events_begin(&pages[bucket].events, pages[bucket].found);
+        add_page(&merge, pages, bucket);
+    }
     uint64_t count = 0;
-    while (count < count_max) {
-        struct page *newest = NULL;
-        uint64_t unknown_ms = 0;
-        for (struct page *page = pages; page < pages + bucket_count; page++) {
-            if (!page->has_head && page->behind.need > 0)
-                unknown_ms = max_u64(unknown_ms, page->reached_ms);
-            if (page->has_head &&
-                (newest == NULL || page->head.timestamp_ms > newest->head.timestamp_ms))
-                newest = page;
-        }
-        if (newest == NULL || newest->head.timestamp_ms < unknown_ms)
-            break;
-        const struct rec_stored_event *event = &newest->head;
+    const struct merge_entry *first;
+    while (count < count_max && (first = merge_first(&merge)) != NULL &&
+           first->source < BUCKET_COUNT_MAX) {
+        const uint32_t bucket = first->source;
+        const struct rec_stored_event *event = &pages[bucket].events.head;
         const size_t before = out->len;
         if (request->find_what != FIND_STREAMS)
             reply_event(out, &request->lookup.form, event);
         else if (!is_deletions(&event->partition_key, event->stream)) /* as SCAN leaves it out */
             write_stream(out, request->proto, event);
         count += out->len > before;
-        advance(newest);
+        chunk_events_pop(&pages[bucket].events);
+        merge_remove_first(&merge);
+        add_page(&merge, pages, bucket);
     }
+    merge_release(&merge);
     return count;
 }
 
-static void advance(struct page *page)
+/* The latest time first. A bucket that must be asked again comes behind the events of its time. */
+static void add_page(struct merge *merge, const struct page *pages, uint32_t bucket)
 {
-    page->has_head = rec_next_stored_event(&page->found, &page->head) == ERR_OK;
+    const struct page *page = &pages[bucket];
+    if (page->events.has_head)
+        merge_add(merge, bucket, ~page->events.head.timestamp_ms);
+    else if (page->behind.need > 0)
+        merge_add(merge, BUCKET_COUNT_MAX + bucket, ~page->reached_ms);
 }
 
 static void write_stream(struct buf *out, int proto, const struct rec_stored_event *event)

@@ -17,36 +17,25 @@ static void set_need(struct msg *msg, uint64_t need);
 void lookup_events(struct lookup *lookup, const struct key *key, uint64_t from, uint64_t to,
                    bool reverse, uint64_t count)
 {
-    struct msg *msg = &lookup->call.msg;
     lookup->partition = key->partition;
     lookup->remaining = count;
-    count = count == 0 ? 1 : count; /* COUNT 0 asks whether there is anything at all */
-    if (key->kind == KEY_PARTITION) {
-        msg->tag = TAG_scan_partition_req;
-        msg->u.scan_partition_req = (struct msg_scan_partition_req){
-            .partition = key->partition,
-            .from = from,
-            .to = to,
-            .reverse = reverse,
-            .count = count,
-            .bytes = SCAN_CHUNK_BYTES,
-            .watermark = UINT64_MAX,
-        };
-        return;
-    }
-    memcpy(lookup->stream, key->name.ptr, key->name.len);
-    msg->tag = TAG_scan_stream_req;
-    msg->u.scan_stream_req = (struct msg_scan_stream_req){
+    lookup->scan = (struct scan_cursor){
+        .kind = SCAN_OF_PARTITION,
         .partition = key->partition,
-        .partition_key = key->partition_key,
-        .stream = span_of(lookup->stream, key->name.len),
         .from = from,
         .to = to,
         .reverse = reverse,
-        .count = count,
+        .count = max_u64(count, 1), /* COUNT 0 asks whether there is anything at all */
         .bytes = SCAN_CHUNK_BYTES,
         .watermark = UINT64_MAX,
     };
+    if (key->kind != KEY_PARTITION) {
+        memcpy(lookup->stream, key->name.ptr, key->name.len);
+        lookup->scan.kind = SCAN_OF_STREAM;
+        lookup->scan.partition_key = key->partition_key;
+        lookup->scan.stream = span_of(lookup->stream, key->name.len);
+    }
+    scan_cursor_request(&lookup->scan, &lookup->call.msg);
 }
 
 void lookup_last(struct lookup *lookup, const struct key *key)
@@ -58,7 +47,7 @@ void lookup_last(struct lookup *lookup, const struct key *key)
         msg->u.sequence_req = (struct msg_sequence_req){.partition = key->partition};
         return;
     }
-    memcpy(lookup->stream, key->name.ptr, key->name.len);
+    memmove(lookup->stream, key->name.ptr, key->name.len); /* it may be there already */
     msg->tag = TAG_version_req;
     msg->u.version_req = (struct msg_version_req){.partition = key->partition,
                                                   .partition_key = key->partition_key,

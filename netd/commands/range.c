@@ -28,6 +28,7 @@ static void ask_ahead(struct lookup *lookup);
 static void ask(struct lookup *lookup);
 static bool may_ask(const struct request *request);
 static void ask_again(struct request *request);
+static void send_scan(struct lookup *lookup);
 static uint64_t bytes_max(const struct request *request);
 static void finish(struct lookup *lookup);
 static void on_all(struct request *request);
@@ -56,40 +57,24 @@ void range_read(struct request *request, range_begin *begin, range_head *head)
     start(request);
 }
 
-/* What both kinds of ranges have. */
-struct scan {
-    uint64_t *from, *to, *count, *bytes, *watermark, *omit;
-    bool reverse;
-};
-
-static struct scan scan_of(struct msg *msg)
-{
-    struct msg_scan_stream_req *stream = &msg->u.scan_stream_req;
-    struct msg_scan_partition_req *partition = &msg->u.scan_partition_req;
-    if (msg->tag == TAG_scan_stream_req)
-        return (struct scan){&stream->from,      &stream->to,   &stream->count, &stream->bytes,
-                             &stream->watermark, &stream->omit, stream->reverse};
-    return (struct scan){&partition->from,  &partition->to,        &partition->count,
-                         &partition->bytes, &partition->watermark, &partition->omit,
-                         partition->reverse};
-}
-
 /* Again, where it has waited for an event: then from the same place on, up to what is there now. */
 static void start(struct request *request)
 {
     for (uint32_t i = 0; i < request->lookup_count; i++) {
         struct lookup *lookup = &request->lookups[i];
-        struct scan scan = scan_of(&lookup->call.msg);
-        *scan.watermark = UINT64_MAX;
-        *scan.bytes = min_u64(SCAN_CHUNK_BYTES, bytes_max(request));
-        *scan.omit = reply_omits(&lookup->form);
+        struct scan_cursor *scan = &lookup->scan;
+        scan->watermark = UINT64_MAX;
+        scan->bytes = min_u64(SCAN_CHUNK_BYTES, bytes_max(request));
+        scan->omit = reply_omits(&lookup->form);
         if (request->filter != NULL)
-            *scan.omit &= ~(uint64_t)PART_STREAM; /* refuse_unfiltered looks at it */
+            scan->omit &= ~(uint64_t)PART_STREAM; /* refuse_unfiltered looks at it */
         lookup->found = 0;
         lookup->more = false;
         lookup->body.len = 0;
         if (lookup->new_only)
             ask_last(lookup);
+        else
+            scan_cursor_request(scan, &lookup->call.msg);
     }
     request->range.found_bytes = 0;
     lookups_send(request, on_chunk, on_all);
@@ -173,18 +158,16 @@ static bool is_late(const struct request *request)
     return request->expires_ms != 0 && services_now_ms(request->services) >= request->expires_ms;
 }
 
-/* Asks for the last position of what the range is of; the range itself is kept in `answer`. */
+/* Asks for the last position of what the range is of. */
 static void ask_last(struct lookup *lookup)
 {
-    const struct msg *range = &lookup->answer;
-    struct key key = {.kind = KEY_PARTITION, .partition = lookup->partition};
-    lookup->answer = lookup->call.msg;
-    if (range->tag == TAG_scan_stream_req) {
-        key.kind = KEY_STREAM;
-        key.partition_key = range->u.scan_stream_req.partition_key;
-        key.name = range->u.scan_stream_req.stream;
-    }
-    lookup_last(lookup, &key);
+    const struct scan_cursor *scan = &lookup->scan;
+    lookup_last(lookup, &(struct key){
+                            .kind = scan->kind == SCAN_OF_STREAM ? KEY_STREAM : KEY_PARTITION,
+                            .partition = scan->partition,
+                            .partition_key = scan->partition_key,
+                            .name = scan->stream,
+                        });
 }
 
 /* The range begins behind the last event that is there now: so there is nothing yet. */
@@ -195,8 +178,7 @@ static void begin_behind(struct lookup *lookup, const struct msg *reply)
         return;
     }
     const struct msg_number_reply *last = &reply->u.number_reply;
-    lookup->call.msg = lookup->answer;
-    *scan_of(&lookup->call.msg).from = last->present ? last->value + 1 : last->first;
+    lookup->scan.from = last->present ? last->value + 1 : last->first;
     lookup_saw(lookup, last->watermark);
     lookup->seen = last->watermark;
     lookup->new_only = false;
@@ -259,20 +241,20 @@ static bool answer_at_once(struct lookup *lookup, const struct msg_events_reply 
 /* `count` events of the chunk are taken. */
 static void go_on(struct lookup *lookup, const struct msg_events_reply *chunk, uint64_t count)
 {
-    struct scan scan = scan_of(&lookup->call.msg);
+    struct scan_cursor *scan = &lookup->scan;
     lookup->remaining -= count;
     /* COUNT 0 takes no event. Who waits for the last event of a deleted stream looks at its end
      * again. */
-    if (chunk->count == count && (count > 0 || !scan.reverse || chunk->first == 0))
-        *scan.from = chunk->next;
-    *scan.watermark = chunk->watermark;
-    *scan.count = max_u64(lookup->remaining, 1);
+    if (chunk->count == count && (count > 0 || !scan->reverse || chunk->first == 0))
+        scan->from = chunk->next;
+    scan->watermark = chunk->watermark;
+    scan->count = max_u64(lookup->remaining, 1);
 }
 
 static void ask(struct lookup *lookup)
 {
     if (may_ask(lookup->request))
-        lookup_send(lookup, on_chunk);
+        send_scan(lookup);
     else
         lookup->request->resume = ask_again;
 }
@@ -286,13 +268,19 @@ static bool may_ask(const struct request *request)
 /* Before the last chunk is written as a reply: the bucket works at the same time. */
 static void ask_ahead(struct lookup *lookup)
 {
-    lookup_send(lookup, on_chunk);
+    send_scan(lookup);
     router_hurry(lookup->request->services->router, lookup->bucket);
 }
 
 static void ask_again(struct request *request)
 {
-    lookup_send(&request->lookups[request->range.at], on_chunk);
+    send_scan(&request->lookups[request->range.at]);
+}
+
+static void send_scan(struct lookup *lookup)
+{
+    scan_cursor_request(&lookup->scan, &lookup->call.msg);
+    lookup_send(lookup, on_chunk);
 }
 
 /* What may be held of one range. */
@@ -345,9 +333,11 @@ static void on_all(struct request *request)
  * through. Waiting is no use. */
 static bool is_over(const struct request *request)
 {
-    if (!request->range.whole && request->lookup.call.msg.tag == TAG_scan_stream_req)
-        return request->lookup.first > request->lookup.call.msg.u.scan_stream_req.to;
-    const struct msg_scan_partition_req *scan = &request->lookup.call.msg.u.scan_partition_req;
+    if (request->range.whole)
+        return false;
+    const struct scan_cursor *scan = &request->lookup.scan;
+    if (scan->kind == SCAN_OF_STREAM)
+        return request->lookup.first > scan->to;
     return request->filter != NULL && scan->from > scan->to;
 }
 
@@ -396,18 +386,17 @@ static void on_length(struct call *call, const struct msg *reply)
         return;
     }
     const struct msg_number_reply *last = &reply->u.number_reply;
-    call->msg = lookup->answer;
-    struct scan scan = scan_of(&call->msg);
-    uint64_t low = max_u64(scan.reverse ? *scan.to : *scan.from, last->first);
-    uint64_t high = min_u64(scan.reverse ? *scan.from : *scan.to, last->value);
+    struct scan_cursor *scan = &lookup->scan;
+    uint64_t low = max_u64(scan->reverse ? scan->to : scan->from, last->first);
+    uint64_t high = min_u64(scan->reverse ? scan->from : scan->to, last->value);
     uint64_t left = last->present && low <= high ? high - low + 1 : 0;
     if (lookup->new_only || !is_cut(lookup))
         left = 0;
     lookup->remaining = min_u64(lookup->remaining, left);
     lookup_saw(lookup, last->watermark);
-    *scan.from = scan.reverse ? high : low;
-    *scan.watermark = last->watermark;
-    *scan.count = lookup->remaining;
+    scan->from = scan->reverse ? high : low;
+    scan->watermark = last->watermark;
+    scan->count = lookup->remaining;
     lookup_finish(lookup);
 }
 
@@ -455,7 +444,7 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
     uint64_t count = chunk->count, filled = fill_trimmed(lookup, chunk->first);
     enum err err;
     if (filled > 0)
-        count = pass_to(&events, count, *scan_of(&lookup->call.msg).from);
+        count = pass_to(&events, count, lookup->scan.from);
     count = min_u64(count, lookup->remaining);
     move_by(lookup, count);
     bool ahead = lookup->remaining > 0 && count + filled > 0 && client_has_room(client);
@@ -479,11 +468,11 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
 /* Events were trimmed after their number was promised. Returns how many it has written. */
 static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first)
 {
-    struct scan scan = scan_of(&lookup->call.msg);
+    struct scan_cursor *scan = &lookup->scan;
     uint64_t filled = 0;
-    for (; *scan.from < first && lookup->remaining > 0 && filled < FILLED_MAX; filled++) {
+    for (; scan->from < first && lookup->remaining > 0 && filled < FILLED_MAX; filled++) {
         reply_event(&lookup->request->replies->out, &lookup->form,
-                    &(struct rec_stored_event){.version = *scan.from,
+                    &(struct rec_stored_event){.version = scan->from,
                                                .name = span_str(ERASED_NAME)});
         move_by(lookup, 1);
     }
@@ -506,10 +495,10 @@ static uint64_t pass_to(struct span *events, uint64_t count, uint64_t version)
 
 static void move_by(struct lookup *lookup, uint64_t count)
 {
-    struct scan scan = scan_of(&lookup->call.msg);
+    struct scan_cursor *scan = &lookup->scan;
     lookup->remaining -= count;
-    *scan.from = scan.reverse ? *scan.from - count : *scan.from + count;
-    *scan.count = max_u64(lookup->remaining, 1);
+    scan->from = scan->reverse ? scan->from - count : scan->from + count;
+    scan->count = max_u64(lookup->remaining, 1);
 }
 
 /* An error can't stand in the middle of a reply. */

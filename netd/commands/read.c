@@ -109,7 +109,7 @@ static enum handled scan(struct request *request, struct scan_args *scan, const 
     struct lookup *lookup = lookups_new(request, 1);
     lookup_events(lookup, key, range->from, range->to, range->reverse, scan->count);
     if (request->filter != NULL)
-        lookup->call.msg.u.scan_partition_req.filter = request->filter->packed;
+        lookup->scan.filter = request->filter->packed;
     if (!range->reverse && range->from > range->to) {
         lookup->more = false;
         write_head(request, request_out(request), lookup, 0);
@@ -143,7 +143,7 @@ static void write_head(struct request *request, struct buf *out, const struct lo
  * such place at the end. */
 static void write_position(struct request *request, struct buf *out, const struct lookup *lookup)
 {
-    const struct msg_scan_partition_req *scan = &lookup->call.msg.u.scan_partition_req;
+    const struct scan_cursor *scan = &lookup->scan;
     uint64_t next = scan->from;
     if (scan->reverse && !lookup->more) {
         resp_null(out, request->proto);

@@ -5,6 +5,7 @@
 
 #include "common/assert.h"
 #include "netd/resp/events.h"
+#include "netd/routing/scan_cursor.h"
 #include "netd/subscriptions/push.h"
 #include "netd/subscriptions/tail.h"
 #include "proto/filter.h"
@@ -420,44 +421,25 @@ static void pump(struct subscription *s)
 static void read_chunk(struct source *source, uint64_t count)
 {
     const struct subscription *s = source->subscription;
-    uint32_t partition = source->hub->partition;
-    uint64_t omit = reply_omits(&s->form);
-    struct span filter = {0};
+    struct scan_cursor scan = {
+        .kind = source->is_stream ? SCAN_OF_STREAM : SCAN_OF_PARTITION,
+        .partition = source->hub->partition,
+        .partition_key = source->key,
+        .stream = span_of(source->stream, source->stream_len),
+        .from = source->next,
+        .to = UINT64_MAX,
+        .count = count,
+        .bytes = SCAN_CHUNK_BYTES,
+        .omit = reply_omits(&s->form),
+        .watermark = UINT64_MAX,
+        .need = seen(source->hub),
+    };
     if (s->filter != NULL) {
-        omit &= ~(uint64_t)PART_STREAM; /* it is looked at here, too */
-        filter = s->filter->packed;
+        scan.omit &= ~(uint64_t)PART_STREAM; /* it is looked at here, too */
+        scan.filter = s->filter->packed;
     }
     source->call = (struct call){.done = on_chunk};
-    struct msg *msg = &source->call.msg;
-    if (source->is_stream) {
-        msg->tag = TAG_scan_stream_req;
-        msg->u.scan_stream_req = (struct msg_scan_stream_req){
-            .partition = partition,
-            .partition_key = source->key,
-            .stream = span_of(source->stream, source->stream_len),
-            .from = source->next,
-            .to = UINT64_MAX,
-            .count = count,
-            .bytes = SCAN_CHUNK_BYTES,
-            .watermark = UINT64_MAX,
-            .need = seen(source->hub),
-            .omit = omit,
-            .filter = filter,
-        };
-    } else {
-        msg->tag = TAG_scan_partition_req;
-        msg->u.scan_partition_req = (struct msg_scan_partition_req){
-            .partition = partition,
-            .from = source->next,
-            .to = UINT64_MAX,
-            .count = count,
-            .bytes = SCAN_CHUNK_BYTES,
-            .watermark = UINT64_MAX,
-            .need = seen(source->hub),
-            .omit = omit,
-            .filter = filter,
-        };
-    }
+    scan_cursor_request(&scan, &source->call.msg);
     source->subscription->reading++;
     submit(source);
 }
