@@ -24,6 +24,7 @@ static void find_faults(struct netd *netd);
 static void find_certificate_faults(struct netd *netd);
 static void ask_for_rules(struct netd *netd, uint64_t now_ms);
 static void end_turn(void *ctx);
+static void wake_for_order(struct netd *netd);
 static void stay_awake(uv_idle_t *awake);
 static void give_back_memory(struct netd *netd, uint64_t now_ms);
 static void send_calls(struct netd *netd);
@@ -35,12 +36,14 @@ static void on_bucket_up(void *ctx, uint32_t bucket)
 {
     struct netd *netd = ctx;
     hubs_on_bucket_up(netd->services.hubs, bucket, netd->services.config->bucket.count);
+    live_on_bucket_up(netd->services.order.live, bucket);
 }
 
 static void on_bucket_lost(void *ctx, uint32_t bucket)
 {
     struct netd *netd = ctx;
     hubs_on_bucket_lost(netd->services.hubs, bucket, netd->services.config->bucket.count);
+    live_on_bucket_lost(netd->services.order.live, bucket);
 }
 
 static bool send_remote(void *ctx, uint32_t node, uint32_t bucket, struct span bytes)
@@ -81,6 +84,12 @@ static void on_tail(void *ctx, const struct msg_tail *tail)
 {
     struct netd *netd = ctx;
     hubs_on_tail(netd->services.hubs, tail);
+}
+
+static void on_order_tail(void *ctx, uint32_t bucket, const struct msg_order_tail *tail)
+{
+    struct netd *netd = ctx;
+    live_on_tail(netd->services.order.live, bucket, tail);
 }
 
 static struct clock_reading read_clocks(void *ctx)
@@ -137,10 +146,24 @@ static void tail_damaged(void *ctx, uint32_t partition, struct span text)
              text.len > 0 ? (const char *)text.ptr : "");
 }
 
+static void on_heads(void *ctx)
+{
+    struct netd *netd = ctx;
+    struct services *services = &netd->services;
+    enum order_step step =
+        promises_heads(services->order.promises, &netd->heads.end, &netd->heads.waiter);
+    enum heads_found found = netd->heads.end.is_empty ? HEADS_EMPTY : HEADS_EVENTS;
+    if (step != ORDER_PENDING)
+        positions_on_heads(&services->positions, step == ORDER_FAILED ? HEADS_FAILED : found,
+                           services_now_ms(services));
+}
+
 static void ask_heads(void *ctx)
 {
     struct netd *netd = ctx;
-    positions_on_heads(&netd->services.positions, HEADS_EVENTS, services_now_ms(&netd->services));
+    netd->heads.waiter = (struct order_waiter){.wake = on_heads, .ctx = netd};
+    netd->heads.end = (struct store_end){0};
+    order_wake(&netd->services.order, &netd->heads.waiter);
 }
 
 static struct buf *supervisor_outbox(void *ctx)
@@ -229,10 +252,13 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
                                       .on_bucket_lost = on_bucket_lost,
                                       .send = send_remote,
                                       .on_tail = on_tail,
+                                      .on_order_tail = on_order_tail,
                                       .read_clocks = read_clocks,
                                   });
+    order_init(&services->order, services->router, config, services->started_ms);
     services->hubs = hubs_new(config->partition.count, &(struct tail_ops){
                                                            .ctx = netd,
+                                                           .order = &services->order,
                                                            .submit = tail_submit,
                                                            .cancel = tail_cancel,
                                                            .unfollow = tail_unfollow,
@@ -303,6 +329,8 @@ void netd_print_stats(struct netd *netd, struct buf *out)
     buf_printf(out, "certificate_expiry_s %lu\n", clients->tls.expires_s);
     buf_printf(out, "position_ahead_us %lu\n",
                node_clock_ahead_ns(router_clock(netd->services.router), read_clocks(netd)) / 1000);
+    buf_printf(out, "order_lag_ms %lu\n",
+               live_lag_ms(netd->services.order.live, services_now_ms(&netd->services)));
     print_times_and_refusals(clients, out);
     accounts_print_stats(&clients->accounts, out);
     faults_print(&netd->faults, out);
@@ -323,6 +351,7 @@ static void on_tick(uv_timer_t *timer)
     positions_tick(&netd->services.positions, now);
     subscriptions_tick(services->hubs, now);
     hubs_tick(services->hubs, now);
+    order_tick(&netd->services.order, now);
     clients_tick(&netd->clients);
     block_tick(&netd->services, now);
     lines_tick(&netd->services.lines, now, config_has_others(services->config));
@@ -402,15 +431,18 @@ static void end_turn(void *ctx)
 {
     struct netd *netd = ctx;
     struct clients *clients = &netd->clients;
+    struct order *order = &netd->services.order;
     do {
+        order_run(order, services_now_ms(&netd->services));
         bool room = router_take_room_made(netd->services.router);
         room |= formats_take_news(&netd->services.formats);
         room |= positions_take_news(&netd->services.positions);
         struct client *dirty = clients_process(clients, room);
         send_calls(netd);
         clients_write(clients, dirty);
-    } while (clients->dirty != NULL);
+    } while (clients->dirty != NULL || order_has_work(order));
     send_calls(netd);
+    wake_for_order(netd);
     leave_if_quiet(netd);
     uint64_t format = netd->child != NULL ? formats_take_question(&netd->services.formats) : 0;
     if (format != 0)
@@ -423,6 +455,16 @@ static void end_turn(void *ctx)
     } else {
         uv_idle_stop(&netd->awake);
     }
+}
+
+/* A round of promises may be due before anything else happens. */
+static void wake_for_order(struct netd *netd)
+{
+    const struct order *order = &netd->services.order;
+    const uint64_t now_ms = services_now_ms(&netd->services);
+    const uint64_t due_ms = order_has_work(order) ? now_ms : order_due_ms(order);
+    if (due_ms != 0)
+        turns_set_wait(&netd->turns, max_u64(due_ms, now_ms) - now_ms);
 }
 
 /* While this is started, the loop looks for events, but doesn't sleep: its timers count

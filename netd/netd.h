@@ -17,6 +17,10 @@ struct netd {
     struct faults faults; /* as of the last tick */
     struct turns turns;
     uv_timer_t tick;
+    struct {
+        struct order_waiter waiter;
+        struct store_end end;
+    } heads; /* that show whether the store is new */
     uv_idle_t awake; /* while the router gathers appends */
     uint64_t trim_at_ms;
     uint64_t spare_min; /* memory that isn't in use and can't be given back */

@@ -4,6 +4,7 @@
 #include "netd/clients/clients.h"
 #include "netd/cluster/positions.h"
 #include "netd/cluster/relay.h"
+#include "netd/order/order.h"
 #include "netd/routing/router.h"
 #include "netd/subscriptions/line.h"
 
@@ -26,6 +27,7 @@ struct services {
     struct cluster *cluster;
     struct formats formats;
     struct positions positions;
+    struct order order;
     struct hubs *hubs;
     struct lines lines;
     uint64_t started_ms;             /* loop time */

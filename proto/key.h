@@ -8,7 +8,7 @@
 enum key_kind {
     KEY_STREAM,    /* also $deletions-7: the stream `$deletions` of that partition */
     KEY_PARTITION, /* $partition-7: all its events, by sequence */
-    KEY_OF_GROUPS, /* $all, $ce-order, $et-OrderPaid: read by groups only */
+    KEY_OF_GROUPS, /* $all, $ce-order, $et-OrderPaid: events of all partitions */
     KEY_NONE,      /* any other name with $ */
 };
 

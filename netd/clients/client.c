@@ -358,6 +358,13 @@ struct buf *client_push_room(struct client *client)
     return &client->replies.out;
 }
 
+void client_break_reply(struct client *client)
+{
+    log_warn(client->clients->log, "client.reply_broken",
+             "address=%s error=\"stored events can't be read\" effect=\"closed\"", client->address);
+    client_close(client);
+}
+
 bool client_has_room(const struct client *client)
 {
     return unsent(client) < client_share(client, PUSH_BYTES_MAX);

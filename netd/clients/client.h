@@ -108,5 +108,7 @@ void client_end_subscriptions(struct client *client);
 struct buf *client_push_room(struct client *client);
 /* How much of `wanted` bytes of answers it may leave unread: less, the more all clients do. */
 uint64_t client_share(const struct client *client, uint64_t wanted);
+/* A long reply can't be finished, and an error can't stand in the middle of one: closes. */
+void client_break_reply(struct client *client);
 /* A long reply may go on. If not, its request's `resume` is called when there is room again. */
 bool client_has_room(const struct client *client);

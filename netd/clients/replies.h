@@ -14,6 +14,7 @@ struct command;
 struct exec;
 struct filter;
 struct group_work;
+struct ordered_read;
 struct replies;
 struct services;
 struct subscription;
@@ -97,6 +98,7 @@ struct request {
         struct request_append append;
         struct request_range range;
         struct subscription *subscription; /* ESUB, EPSUB */
+        struct ordered_read *ordered;      /* in the order of all events */
         uint64_t info_sections;            /* INFO */
         uint64_t virtual_keys;             /* EXISTS: those that always do */
         uint8_t xinfo_subcommand;

@@ -98,6 +98,8 @@ struct entry_id {
 
 /* Decimal digits, optionally after one '+'. */
 bool text_parse_u64(struct span text, uint64_t *ret_value);
+/* N or N-M. sub: where M is missing. */
+bool text_parse_id(struct span text, uint64_t sub, struct entry_id *ret_id);
 /* NULL, or what the number seems to be in place of milliseconds since 1970. */
 const char *text_wrong_unit(uint64_t timestamp_ms);
 /* Upper-case ASCII `keyword` against text of any case. */
@@ -149,7 +151,7 @@ void subscribe_args_release(struct subscribe_args *subscribe);
 
 /* --- args_streams.c: Redis's own commands, with errors in its words where it has them --- */
 bool args_key(struct args *args, uint32_t partition_count, struct key *ret_key);
-/* A key whose events can be read without a group. */
+/* A stream or a partition. */
 bool args_readable_key(struct args *args, uint32_t partition_count, struct key *ret_key);
 /* Writes which keys with $ there are; false. */
 bool args_no_virtual_key(struct args *args, uint32_t partition_count);
@@ -164,10 +166,17 @@ bool args_entry_id(struct args *args, struct entry_id *ret_id);
 bool args_is_entry_id(const struct args *args);
 /* One end of a range: -, +, an id, or an id that is left out: (5-1. */
 bool args_range_end(struct args *args, bool last, struct entry_id *ret_id);
+/* The same. is_sound: judges an id's first part, and writes the error. */
+bool args_range_end_by(struct args *args, bool last, bool (*is_sound)(struct args *, uint64_t),
+                       struct entry_id *ret_id);
 /* An integer as Redis takes it. what: the error's text, NULL: the usual one. */
 bool args_integer(struct args *args, const char *what, int64_t *ret_value);
 /* XRANGE's start and end, or (reverse) XREVRANGE's end and start. */
 bool args_entry_range(struct args *args, bool reverse, struct entry_range *ret_range);
+/* What stands behind the range: COUNT, or nothing. */
+bool args_range_count(struct args *args, uint64_t *ret_count);
+/* XREAD's next id isn't XREADGROUP's >. */
+bool args_lack_group_id(struct args *args);
 /* XREAD's id: the first event behind it; *ret_range->empty: there can be none. */
 bool args_entries_after(struct args *args, struct entry_range *ret_range);
 /* XREAD's arguments up to the keys: as many ids stand behind them. */

@@ -7,7 +7,6 @@
 #include "netd/resp/entry.h"
 
 static bool take_id(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id);
-static bool parse_id(struct span text, uint64_t sub, struct entry_id *ret_id);
 static bool parse_number(struct span text, uint64_t *ret_value);
 static bool xread_options(struct args *args, bool of_group, struct xread_args *xread);
 static bool xadd_options(struct args *args, struct xadd_args *xadd);
@@ -45,8 +44,8 @@ bool args_readable_key(struct args *args, uint32_t partition_count, struct key *
         return false;
     if (ret_key->kind == KEY_OF_GROUPS)
         buf_printf(args->error,
-                   "%.*s is read by groups: XGROUP CREATE, XREADGROUP; or XREAD every "
-                   "$partition-N",
+                   "%.*s is read by groups, by XRANGE, XREVRANGE, ESCAN and ESUB, and as the only "
+                   "key of XREAD",
                    (int)ret_key->text.len, (const char *)ret_key->text.ptr);
     else if (ret_key->kind == KEY_NONE)
         return args_no_virtual_key(args, partition_count);
@@ -112,6 +111,12 @@ bool args_entry_range(struct args *args, bool reverse, struct entry_range *ret_r
 
 bool args_range_end(struct args *args, bool last, struct entry_id *ret_id)
 {
+    return args_range_end_by(args, last, args_position_is_sound, ret_id);
+}
+
+bool args_range_end_by(struct args *args, bool last, bool (*is_sound)(struct args *, uint64_t),
+                       struct entry_id *ret_id)
+{
     if (args->left == 0)
         return args_fail(args, bad_id);
     struct span text = args->at->value;
@@ -122,7 +127,9 @@ bool args_range_end(struct args *args, bool last, struct entry_id *ret_id)
         *ret_id = (struct entry_id){0};
     else if (!left_out && span_equal(text, span_str("+")))
         *ret_id = (struct entry_id){.number = UINT64_MAX, .sub = UINT64_MAX};
-    else if (!take_id(args, text, last ? UINT64_MAX : 0, ret_id))
+    else if (!text_parse_id(text, last ? UINT64_MAX : 0, ret_id))
+        return args_fail(args, bad_id);
+    else if (!is_sound(args, ret_id->number))
         return false;
     args->at++;
     args->left--;
@@ -153,7 +160,27 @@ bool args_entry_id(struct args *args, struct entry_id *ret_id)
 bool args_is_entry_id(const struct args *args)
 {
     struct entry_id id;
-    return args->left > 0 && parse_id(args->at->value, 0, &id);
+    return args->left > 0 && text_parse_id(args->at->value, 0, &id);
+}
+
+bool args_range_count(struct args *args, uint64_t *ret_count)
+{
+    int64_t count = INT64_MAX;
+    while (args->left > 0) {
+        if (args->left < 2 || !args_take_word(args, "COUNT"))
+            return args_fail(args, "syntax error");
+        if (!args_integer(args, NULL, &count))
+            return false;
+    }
+    *ret_count = count < 0 ? 0 : (uint64_t)count;
+    return true;
+}
+
+bool args_lack_group_id(struct args *args)
+{
+    return !span_equal(args->at->value, span_str(">")) ||
+           args_fail(args, "The > ID can be specified only when calling XREADGROUP using the GROUP "
+                           "<group> <consumer> option.");
 }
 
 bool args_entries_after(struct args *args, struct entry_range *ret_range)
@@ -170,13 +197,12 @@ bool args_entries_after(struct args *args, struct entry_range *ret_range)
 /* Clients that had a Redis bring ids that are times: they would find nothing. */
 static bool take_id(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id)
 {
-    if (!parse_id(text, sub, ret_id))
+    if (!text_parse_id(text, sub, ret_id))
         return args_fail(args, bad_id);
     return args_position_is_sound(args, ret_id->number);
 }
 
-/* N or N-M. sub: where M is missing. */
-static bool parse_id(struct span text, uint64_t sub, struct entry_id *ret_id)
+bool text_parse_id(struct span text, uint64_t sub, struct entry_id *ret_id)
 {
     const uint8_t *dash = text.len > 0 ? memchr(text.ptr, '-', text.len) : NULL;
     size_t len = dash != NULL ? (size_t)(dash - text.ptr) : text.len;
@@ -496,7 +522,7 @@ static bool trim_option(struct args *args, struct trim_args *trim)
         return number >= 0 || args_fail(args, "The MAXLEN argument must be >= 0.");
     }
     struct entry_id id;
-    if (!parse_id(args->at->value, 0, &id))
+    if (!text_parse_id(args->at->value, 0, &id))
         return args_fail(args, bad_id);
     args->at++;
     args->left--;

@@ -4,10 +4,11 @@
 #include "common/assert.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
-#include "netd/commands/args.h"
+#include "netd/commands/args_order.h"
 
 /* The options, which both commands share. */
 struct tail_args {
+    bool by_position; /* of all events; then there is no MAP */
     bool from_given, window_given;
     uint64_t window;
     struct start_args start; /* of all that no MAP entry names */
@@ -17,6 +18,7 @@ struct tail_args {
     uint32_t map_count;
 };
 
+static bool parse_ordered(struct args *args, struct subscribe_args *subscribe);
 static bool is_option(struct span word);
 static bool parse_tail(struct args *args, struct tail_args *tail, const char *map_what);
 static bool parse_from(struct args *args, struct tail_args *tail, const char *map_what);
@@ -38,6 +40,8 @@ static const char selector_what[] = "*, partition id or comma-separated partitio
 bool args_esub(struct args *args, struct subscribe_args *ret_subscribe)
 {
     *ret_subscribe = (struct subscribe_args){0};
+    if (args_is_ordered_key(args))
+        return parse_ordered(args, ret_subscribe);
     uint32_t cap = 0;
     if (!add_stream(args, ret_subscribe, &cap))
         return false;
@@ -120,10 +124,25 @@ void subscribe_args_release(struct subscribe_args *subscribe)
     *subscribe = (struct subscribe_args){0};
 }
 
+static bool parse_ordered(struct args *args, struct subscribe_args *subscribe)
+{
+    struct tail_args tail = {
+        .by_position = true, .form.kind = FORM_ORDER_MAP, .filter = &subscribe->filter};
+    if (!args_ordered_key(args, &subscribe->key) || !parse_tail(args, &tail, NULL))
+        return false;
+    subscribe->start = tail.start;
+    subscribe->window = tail.window;
+    subscribe->form = tail.form;
+    return true;
+}
+
 static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint32_t *cap)
 {
     struct stream_source_args source = {0};
-    if (!args_stream(args, &source.key, &source.stream))
+    if (args_is_ordered_key(args))
+        return args_fail(args, "$all, $ce- and $et- stand alone: subscribe to $all, with a MATCH "
+                               "for each stream or category");
+    if (!args_lack_partition(args, "EPSUB") || !args_stream(args, &source.key, &source.stream))
         return false;
     if (subscribe->count == *cap) {
         *cap = *cap == 0 ? 4 : *cap * 2;
@@ -245,6 +264,10 @@ static bool parse_from(struct args *args, struct tail_args *tail, const char *ma
 {
     if (args_take_word(args, "LATEST"))
         return true;
+    if (tail->by_position) {
+        tail->start.latest = false;
+        return args_event_position(args, "LATEST or a position", &tail->start.position);
+    }
     if (args_take_word(args, "MAP"))
         return parse_map(args, tail, map_what);
     tail->start.latest = false;

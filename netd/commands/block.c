@@ -9,7 +9,6 @@
 /* A read that takes no more than this may always block: a connection costs as much. */
 #define SMALL_BYTES (16u << 10)
 
-static bool may_block(const struct request *request);
 static void begin(struct request *request, void (*expired)(struct request *request));
 static struct wait_source source_of(const struct lookup *lookup);
 static void woken(void *ctx);
@@ -22,15 +21,9 @@ static uint64_t bytes_of(const struct request *request)
 void block_wait(struct request *request, void (*again)(struct request *request),
                 void (*expired)(struct request *request))
 {
-    if (request->wait == NULL && !may_block(request)) {
-        struct buf text = {0};
-        buf_printf(&text,
-                   "the subscriptions and blocked reads of a node may use %u MiB in all: block on "
-                   "fewer keys, use a smaller filter, or connect to another node",
-                   HUBS_MIB_MAX);
-        request->cancel(request);
-        request_fail(request, "MAXSIZE", buf_span(&text));
-        buf_release(&text);
+    if (request->wait == NULL &&
+        !block_has_room(request, bytes_of(request) + wait_bytes(request->lookup_count))) {
+        block_refuse(request);
         return;
     }
     request->again = again;
@@ -43,10 +36,21 @@ void block_wait(struct request *request, void (*again)(struct request *request),
         woken(request);
 }
 
-static bool may_block(const struct request *request)
+bool block_has_room(const struct request *request, uint64_t bytes)
 {
-    const uint64_t bytes = bytes_of(request) + wait_bytes(request->lookup_count);
     return bytes <= SMALL_BYTES || hubs_have_room(request->services->hubs, bytes);
+}
+
+void block_refuse(struct request *request)
+{
+    struct buf text = {0};
+    buf_printf(&text,
+               "the subscriptions and blocked reads of a node may use %u MiB in all: block on "
+               "fewer keys, use a smaller filter, or connect to another node",
+               HUBS_MIB_MAX);
+    request->cancel(request);
+    request_fail(request, "MAXSIZE", buf_span(&text));
+    buf_release(&text);
 }
 
 static void begin(struct request *request, void (*expired)(struct request *request))

@@ -11,6 +11,9 @@ void block_wait(struct request *request, void (*again)(struct request *request),
                 void (*expired)(struct request *request));
 /* The same for a request that is woken by something else, which calls block_end first. */
 void block_enter(struct request *request, void (*expired)(struct request *request));
+/* A read that takes so much memory may block. If not, block_refuse cancels and answers it. */
+bool block_has_room(const struct request *request, uint64_t bytes);
+void block_refuse(struct request *request);
 /* request->expires_ms for BLOCK ms. The loop's time is that of the turn's begin, so a part of the
  * first millisecond has passed. */
 static inline uint64_t block_until(const struct services *services, uint64_t ms)

@@ -2,6 +2,7 @@
 #include "netd/commands/append.h"
 
 #include "netd/clients/login.h"
+#include "netd/commands/ordered.h"
 #include "netd/resp/resp.h"
 
 /* Commands of a client that hasn't logged in; then it is closed. */
@@ -141,10 +142,11 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
     struct args args = {.at = arguments + 1, .left = count - 1, .error = &request->services->error};
     bool refused = transaction->refused;
     transaction->refused = true; /* until it is kept */
-    if ((command->flags & COMMAND_NO_MULTI) != 0) {
+    const bool is_ordered = ordered_is_asked(command, args);
+    if ((command->flags & COMMAND_NO_MULTI) != 0 || is_ordered) {
         buf_printf(args.error,
-                   "Command not allowed inside a transaction: send %s before MULTI or after EXEC",
-                   command->name);
+                   "Command not allowed inside a transaction: send %s%s before MULTI or after EXEC",
+                   command->name, is_ordered ? " of $all, $ce- or $et-" : "");
         request_error(request, "ERR", buf_span(args.error));
         return HANDLED_DONE;
     }

@@ -7,6 +7,7 @@
 #include "common/stream_name.h"
 #include "netd/commands/args_find.h"
 #include "netd/commands/lookup.h"
+#include "netd/commands/ordered.h"
 #include "netd/users/user.h"
 
 /* All buckets together are asked for so much, and each for at least so much. */
@@ -68,6 +69,9 @@ static enum handled find(struct request *request, struct args *args, enum find_w
         request_error(request, "TRYAGAIN", buf_span(&services->error));
         return HANDLED_DONE;
     }
+    enum handled handled = ordered_admit_form(request, &asked.form);
+    if (handled != HANDLED_LATER)
+        return handled;
     request->find_what = (uint8_t)what;
     request->read_ns = 0; /* it takes long on purpose: the figures of reads aren't about that */
     request->lookup.form = asked.form;

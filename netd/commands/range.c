@@ -43,7 +43,6 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
 static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first);
 static uint64_t pass_to(struct span *events, uint64_t count, uint64_t version);
 static void move_by(struct lookup *lookup, uint64_t count);
-static void hang_up(struct request *request);
 
 void range_read(struct request *request, range_begin *begin, range_head *head)
 {
@@ -203,7 +202,7 @@ static void on_failure(struct lookup *lookup, const struct msg *reply)
     struct request *request = lookup->request;
     bool damaged = reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_READ;
     if (is_open(request)) {
-        hang_up(request);
+        client_break_reply(request->replies->client);
     } else if (damaged && lookup->found > 0 && !request->range.whole) {
         lookup->more = true;
         finish(lookup);
@@ -452,7 +451,7 @@ static void add_part(struct lookup *lookup, const struct msg_events_reply *chunk
         ask_ahead(lookup);
     if (count + filled == 0 ||
         reply_events(&request->replies->out, &lookup->form, events, count, &err) != count) {
-        hang_up(request);
+        client_break_reply(request->replies->client);
         return;
     }
     request->services->stats.events_read += count;
@@ -499,13 +498,4 @@ static void move_by(struct lookup *lookup, uint64_t count)
     lookup->remaining -= count;
     scan->from = scan->reverse ? scan->from - count : scan->from + count;
     scan->count = max_u64(lookup->remaining, 1);
-}
-
-/* An error can't stand in the middle of a reply. */
-static void hang_up(struct request *request)
-{
-    struct client *client = request->replies->client;
-    log_warn(client->clients->log, "client.reply_broken",
-             "address=%s error=\"stored events can't be read\" effect=\"closed\"", client->address);
-    client_close(client);
 }

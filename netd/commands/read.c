@@ -3,6 +3,7 @@
 #include "common/data_format.h"
 #include "common/limits.h"
 #include "netd/commands/block.h"
+#include "netd/commands/ordered.h"
 #include "netd/commands/range.h"
 #include "netd/resp/events.h"
 #include "netd/subscriptions/wait.h"
@@ -68,7 +69,9 @@ enum handled cmd_escan(struct request *request, struct args *args)
 {
     struct key key = {.kind = KEY_STREAM};
     struct scan_args options = {.form = request->lookup.form};
-    if (!args_stream(args, &options.key, &key.name) ||
+    if (args_is_ordered_key(args))
+        return ordered_escan(request, args);
+    if (!args_lack_partition(args, "EPSCAN") || !args_stream(args, &options.key, &key.name) ||
         !args_range(args, "version", &options.range) || !args_scan_options(args, true, &options))
         return HANDLED_FAILED;
     key.partition_key = options.key;
@@ -106,6 +109,11 @@ static bool set_filter(struct request *request, struct span list)
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key)
 {
     const struct range_args *range = &scan->range;
+    enum handled handled = ordered_admit_form(request, &scan->form);
+    if (handled != HANDLED_LATER) {
+        lookups_end(request);
+        return handled;
+    }
     struct lookup *lookup = lookups_new(request, 1);
     lookup_events(lookup, key, range->from, range->to, range->reverse, scan->count);
     if (request->filter != NULL)
@@ -130,13 +138,9 @@ static void write_head(struct request *request, struct buf *out, const struct lo
         reply_scan_head(out, request->proto, lookup->more, count);
         return;
     }
-    resp_map(out, request->proto, 3);
-    resp_text(out, request->proto, span_str("has_more"));
-    resp_boolean(out, request->proto, lookup->more);
-    resp_text(out, request->proto, span_str("next"));
+    reply_scan_next(out, request->proto, lookup->more);
     write_position(request, out, lookup);
-    resp_text(out, request->proto, span_str("events"));
-    resp_array(out, count);
+    reply_scan_events(out, request->proto, count);
 }
 
 /* Where the next scan is to go on: behind the last event that was looked at. Backwards there is no

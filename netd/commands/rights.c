@@ -3,6 +3,7 @@
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
+#include "netd/commands/args_order.h"
 #include "netd/commands/command.h"
 
 /* The keys of one command, as they are found. */
@@ -195,7 +196,8 @@ static bool keys_xread(struct args *args, struct keys *keys)
         return false;
     for (uint32_t left = args->left / 2; left > 0 && !keys->denied; left--) {
         struct key key;
-        if (!args_readable_key(args, keys->partition_count, &key))
+        if (args_is_ordered_key(args) ? !args_ordered_key(args, &key)
+                                      : !args_readable_key(args, keys->partition_count, &key))
             return false;
         ask_key(keys, &key);
     }
@@ -239,6 +241,8 @@ static bool keys_esub(struct args *args, struct keys *keys)
 {
     struct subscribe_args subscribe;
     bool parsed = args_esub(args, &subscribe);
+    if (parsed && subscribe.count == 0)
+        ask_key(keys, &subscribe.key);
     for (uint32_t i = 0; parsed && i < subscribe.count && !keys->denied; i++)
         ask_stream(keys, subscribe.streams[i].stream);
     subscribe_args_release(&subscribe);

@@ -1,6 +1,7 @@
 /* XRANGE, XREVRANGE, XREAD, XLEN, XINFO: events as Redis's streams. */
 #include "netd/commands/block.h"
 #include "netd/commands/group_work.h"
+#include "netd/commands/ordered.h"
 #include "netd/commands/range.h"
 #include "netd/commands/stream_report.h"
 #include "netd/resp/entry.h"
@@ -47,25 +48,20 @@ static enum handled read_range(struct request *request, struct args *args, bool 
 {
     struct key key;
     struct entry_range range;
-    int64_t count = INT64_MAX;
+    uint64_t count;
+    if (args_is_ordered_key(args))
+        return ordered_xrange(request, args, reverse);
     if (!args_readable_key(args, partitions(request), &key) ||
-        !args_entry_range(args, reverse, &range))
+        !args_entry_range(args, reverse, &range) || !args_range_count(args, &count))
         return HANDLED_FAILED;
-    while (args->left > 0) {
-        if (args->left < 2 || !args_take_word(args, "COUNT"))
-            return command_refuse(request, "ERR", "syntax error");
-        if (!args_integer(args, NULL, &count))
-            return HANDLED_FAILED;
-    }
     if (range.empty) {
         resp_array(request_out(request), 0);
         return HANDLED_DONE;
     }
-    count = count < 0 ? 0 : count;
     request->lookup.form.kind = (uint8_t)form_of(&key);
     request->range.whole = true;
     lookup_events(lookups_new(request, 1), &key, reverse ? range.to : range.from,
-                  reverse ? range.from : range.to, reverse, (uint64_t)count);
+                  reverse ? range.from : range.to, reverse, count);
     range_read(request, NULL, write_array);
     return HANDLED_LATER;
 }
@@ -106,6 +102,8 @@ enum handled cmd_xread(struct request *request, struct args *args)
     struct xread_args xread;
     if (!args_xread(args, &xread))
         return HANDLED_FAILED;
+    if (args->left == 2 && args_is_ordered_key(args))
+        return ordered_xread(request, args, &xread);
     if (!lookups_fit(args->left / 2, args->error))
         return HANDLED_TOO_BIG;
     request->expires_ms = block_until(request->services, (uint64_t)xread.block_ms);
@@ -133,12 +131,8 @@ static bool take_sources(struct request *request, struct args *args, uint64_t co
             return false;
         bool last = args_take_word(&ids, "+"); /* the last event, or the first one that comes */
         lookups[i].new_only = !last && args_take_word(&ids, "$");
-        if (!last && !lookups[i].new_only && span_equal(ids.at->value, span_str(">"))) {
-            buf_printf(args->error, "The > ID can be specified only when calling XREADGROUP using "
-                                    "the GROUP <group> <consumer> option.");
-            return false;
-        }
-        if (!last && !lookups[i].new_only && !args_entries_after(&ids, &range))
+        if (!last && !lookups[i].new_only &&
+            (!args_lack_group_id(&ids) || !args_entries_after(&ids, &range)))
             return false;
         lookup_events(&lookups[i], &key, last || range.empty ? UINT64_MAX : range.from,
                       last || range.empty ? 0 : range.to, last, last ? 1 : count);
@@ -151,24 +145,16 @@ static bool take_sources(struct request *request, struct args *args, uint64_t co
     return true;
 }
 
-/* RESP2 has pairs in an array, where it has all other maps flat. */
 static void write_keys(struct request *request, struct buf *out, uint32_t found)
 {
-    if (found == 0)
-        resp_null_array(out, request->proto);
-    else if (request->proto == 3)
-        resp_map(out, 3, found);
-    else
-        resp_array(out, found);
+    reply_xread_keys(out, request->proto, found);
 }
 
 static void write_key(struct request *request, struct buf *out, const struct lookup *lookup,
                       uint64_t count)
 {
     const uint8_t *key = request->bytes.ptr + lookup->key_at;
-    if (request->proto != 3)
-        resp_array(out, 2);
-    resp_bulk(out, span_of(key + 4, load_u32(key)));
+    reply_xread_key(out, request->proto, span_of(key + 4, load_u32(key)));
     resp_array(out, count);
 }
 

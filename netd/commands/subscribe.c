@@ -1,6 +1,6 @@
 /* ESUB, EPSUB, EACK, EUNSUB. */
 #include "common/data_format.h"
-#include "netd/commands/command.h"
+#include "netd/commands/ordered.h"
 
 /* Of one connection: each subscription costs some hundred bytes, and as much again for each stream
  * or partition that it follows. */
@@ -80,7 +80,9 @@ void subscribe_created(void *ctx, struct subscription *subscription, enum err er
     request->subscription = NULL;
     subscription->request = NULL;
     struct buf text = {0};
-    if (err == ERR_INVALID)
+    if (subscription->refusal != NULL)
+        buf_printf(&text, "%s", subscription->refusal);
+    else if (err == ERR_INVALID)
         print_ahead(subscription, &text);
     else
         buf_printf(&text, "%s", err_text(err));
@@ -113,6 +115,10 @@ static enum handled subscribe(struct client *client, struct request *request, st
         request_error(request, "TRYAGAIN", buf_span(&services->error));
         return HANDLED_DONE;
     }
+    enum handled handled = parsed->count == 0 ? ordered_admit(request)
+                                              : ordered_admit_form(request, &parsed->form);
+    if (handled != HANDLED_LATER)
+        return handled;
     struct uuid id = uuid_random(services_random(services, 16));
     struct subscription *subscription = subscription_new(
         services->hubs, client, &id, request->proto, parsed,

@@ -9,8 +9,8 @@ struct order_base {
     uint32_t bucket_count;
     uint64_t timeout_ms; /* of each call */
     uint64_t now_ms;
-    struct waiters ready; /* order_run wakes them */
-    uint64_t histories;   /* they share HISTORIES_BYTES */
+    struct order_waiters ready; /* order_run wakes them */
+    uint64_t histories;         /* they share HISTORIES_BYTES */
 };
 
 /* call->msg is set. */

@@ -37,11 +37,10 @@ struct source {
 struct history {
     struct order_base *base;
     struct promises *promises;
-    struct waiter *waiter;
-    struct order_range range; /* what is left */
-    uint64_t wanted, held;    /* events */
+    struct order_waiter *waiter;
+    struct order_range range;      /* what is left */
+    uint64_t wanted, held, coming; /* events */
     bool has_begun;
-    uint32_t asked; /* sources */
     /* The newest event that was known when a log first ended; 0: none has. Beyond it the end of the
      * store is looked for, so that a read doesn't chase the writers. */
     uint64_t horizon;
@@ -63,7 +62,7 @@ static void take_chunk(struct source *source, const struct msg_events_reply *chu
 
 struct history *history_new(struct order_base *base, struct promises *promises,
                             struct order_range range, struct span filter, uint64_t omit,
-                            struct waiter *waiter)
+                            struct order_waiter *waiter)
 {
     struct history *history =
         calloc(1, sizeof *history + (base->bucket_count * sizeof history->sources[0]));
@@ -196,7 +195,7 @@ static void take_ahead(struct source *source)
     source->ahead = used;
     buf_clear(&source->ahead, source->scan.bytes);
     chunk_events_begin(&source->events, buf_span(&source->chunk));
-    if (source->state == SOURCE_MORE && history->asked == 0 && history->held < history->wanted &&
+    if (source->state == SOURCE_MORE && history->held + history->coming < history->wanted &&
         is_in_range(&history->range, source->scan.from))
         ask(source);
 }
@@ -219,7 +218,7 @@ static enum order_step advance(struct source *source)
     }
     if (source->state == SOURCE_MORE)
         ask(source);
-    if (source->state == SOURCE_ASKED || (history->horizon == 0 && history->asked > 0))
+    if (source->state == SOURCE_ASKED || (history->horizon == 0 && history->coming > 0))
         return ORDER_PENDING;
     const uint64_t highest = promises_highest(history->promises);
     const uint64_t upper = history->range.reverse ? history->range.from : history->range.to;
@@ -294,7 +293,7 @@ static void ask(struct source *source)
     scan->bytes = min_u64(history_share_bytes(history->base) / 2 / bucket_count, SCAN_CHUNK_BYTES);
     scan_cursor_request(scan, &source->call.msg);
     source->state = SOURCE_ASKED;
-    history->asked++;
+    history->coming += scan->count;
     order_submit(history->base, bucket_of(source), &source->call, on_chunk);
 }
 
@@ -302,14 +301,14 @@ static void on_chunk(struct call *call, const struct msg *reply)
 {
     struct source *source = (struct source *)call;
     struct history *history = source->history;
-    history->asked--;
+    history->coming -= source->scan.count;
     if (reply->tag == TAG_events_reply) {
         take_chunk(source, &reply->u.events_reply);
     } else {
         history->failure = order_failure_of(bucket_of(source), reply);
         source->state = SOURCE_FAILED;
     }
-    waiter_join(history->waiter, &history->base->ready);
+    order_waiter_join(history->waiter, &history->base->ready);
 }
 
 /* Backwards, a chunk counts only if nothing can come between its first event and the start. */

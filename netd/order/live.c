@@ -51,8 +51,8 @@ struct live {
     uint64_t stop_at_ms; /* without readers */
     uint64_t retry_at_ms;
     bool is_following;
-    bool has_news;          /* for live_run */
-    struct waiters waiters; /* readers that have all merged events */
+    bool has_news;                /* for live_run */
+    struct order_waiters waiters; /* readers that have all merged events */
 
     uint64_t first, next;
     uint64_t deleted; /* the position of the newest event of `$deletions` */
@@ -63,7 +63,7 @@ struct live {
     uint64_t stalled_ms; /* since then nothing was merged, if any is queued */
 
     struct {
-        struct waiter waiter;
+        struct order_waiter waiter;
         uint64_t target; /* 0: none is under way */
         uint64_t due_ms;
         uint64_t events; /* merged since the last one began */
@@ -90,7 +90,7 @@ struct live *live_new(struct order_base *base, struct promises *promises)
     live->base = base;
     live->promises = promises;
     live->first = live->next = POSITION_FLOOR;
-    live->round.waiter = (struct waiter){.wake = on_promise, .ctx = live};
+    live->round.waiter = (struct order_waiter){.wake = on_promise, .ctx = live};
     for (uint32_t bucket = 0; bucket < base->bucket_count; bucket++)
         live->feeds[bucket].live = live;
     return live;
@@ -162,9 +162,9 @@ bool live_find(const struct live *live, uint64_t position, size_t *place,
     return rec_next_stored_event(&rest, ret_event) == ERR_OK;
 }
 
-void live_wait(struct live *live, struct waiter *waiter)
+void live_wait(struct live *live, struct order_waiter *waiter)
 {
-    waiter_join(waiter, &live->waiters);
+    order_waiter_join(waiter, &live->waiters);
 }
 
 bool live_is_current(const struct live *live)
@@ -268,7 +268,7 @@ static void skip_to(struct live *live, uint64_t position)
         return;
     live->first = live->next = position;
     live->merged.len = live->index.len = 0;
-    waiters_move(&live->waiters, &live->base->ready, NULL);
+    order_waiters_move(&live->waiters, &live->base->ready, NULL);
 }
 
 static void drop_queues(struct live *live)
@@ -292,7 +292,7 @@ static void stop(struct live *live)
     buf_release(&live->merged);
     buf_release(&live->index);
     merge_release(&live->merge);
-    waiter_leave(&live->round.waiter);
+    order_waiter_leave(&live->round.waiter);
     live->round.waiter.failure.err = ERR_OK;
     live->round.target = 0;
     live->first = live->next;
@@ -385,7 +385,7 @@ static void merge_up_to(struct live *live, uint64_t last)
         return;
     live->next = last + 1;
     live->stalled_ms = live->base->now_ms;
-    waiters_move(&live->waiters, &live->base->ready, NULL);
+    order_waiters_move(&live->waiters, &live->base->ready, NULL);
 }
 
 /* With its next event, if that is at most `last`. Otherwise its queue drops what was taken. */
@@ -413,7 +413,7 @@ static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last)
 static void run_round(struct live *live)
 {
     const uint64_t now_ms = live->base->now_ms;
-    struct waiter *waiter = &live->round.waiter;
+    struct order_waiter *waiter = &live->round.waiter;
     if (live->round.target < live->next)
         live->round.target = 0;
     const uint64_t due_ms = live_due_ms(live);

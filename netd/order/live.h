@@ -26,7 +26,7 @@ uint64_t live_next(const struct live *live);
 bool live_find(const struct live *live, uint64_t position, size_t *place,
                struct rec_stored_event *ret_event);
 /* Until live_next moves. */
-void live_wait(struct live *live, struct waiter *waiter);
+void live_wait(struct live *live, struct order_waiter *waiter);
 /* It follows all buckets, and has no event that it can't merge yet. */
 bool live_is_current(const struct live *live);
 /* For how long readers have been kept from an event that has arrived. */

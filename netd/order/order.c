@@ -18,17 +18,17 @@ void order_release(struct order *order)
     promises_free(order->promises);
 }
 
-void order_wake(struct order *order, struct waiter *waiter)
+void order_wake(struct order *order, struct order_waiter *waiter)
 {
-    waiter_join(waiter, &order->base.ready);
+    order_waiter_join(waiter, &order->base.ready);
 }
 
 void order_run(struct order *order, uint64_t now_ms)
 {
     order->base.now_ms = now_ms;
     for (live_run(order->live); order_has_work(order); live_run(order->live)) {
-        for (struct waiter *waiter; (waiter = LIST_FIRST(&order->base.ready)) != NULL;) {
-            waiter_leave(waiter);
+        for (struct order_waiter *waiter; (waiter = LIST_FIRST(&order->base.ready)) != NULL;) {
+            order_waiter_leave(waiter);
             waiter->wake(waiter->ctx);
         }
     }
@@ -48,5 +48,5 @@ void order_tick(struct order *order, uint64_t now_ms)
 {
     order->base.now_ms = now_ms;
     live_tick(order->live);
-    waiters_move(&order->ticking, &order->base.ready, NULL);
+    order_waiters_move(&order->ticking, &order->base.ready, NULL);
 }

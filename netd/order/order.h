@@ -9,7 +9,7 @@ struct order {
     struct order_base base;
     struct promises *promises;
     struct live *live;
-    struct waiters ticking; /* the next order_tick wakes them */
+    struct order_waiters ticking; /* the next order_tick wakes them */
 };
 
 void order_init(struct order *order, struct router *router, const struct config *config,
@@ -18,7 +18,7 @@ void order_init(struct order *order, struct router *router, const struct config 
 void order_release(struct order *order);
 
 /* The waiter is woken by the next order_run. */
-void order_wake(struct order *order, struct waiter *waiter);
+void order_wake(struct order *order, struct order_waiter *waiter);
 /* Before the router's flush: wakes the waiters that can go on. */
 void order_run(struct order *order, uint64_t now_ms);
 bool order_has_work(const struct order *order);

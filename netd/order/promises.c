@@ -16,18 +16,18 @@ struct bucket_end {
     struct promise promise;
     uint64_t wanted; /* the highest position that somebody needs closed */
     struct question close, head;
-    struct waiters waiters; /* for `close` */
+    struct order_waiters waiters; /* for `close` */
 };
 
 struct promises {
     struct order_base *base;
     uint64_t highest;
     struct {
-        uint64_t begun;     /* the number of the last round */
-        uint32_t open;      /* its questions without an answer */
-        bool is_empty;      /* by its answers so far */
-        struct waiters now; /* for it */
-        struct waiters next;
+        uint64_t begun;           /* the number of the last round */
+        uint32_t open;            /* its questions without an answer */
+        bool is_empty;            /* by its answers so far */
+        struct order_waiters now; /* for it */
+        struct order_waiters next;
         uint64_t answered; /* the last round that succeeded */
         bool was_empty;
     } heads;
@@ -94,19 +94,19 @@ bool promises_ask(struct promises *promises, uint32_t bucket, uint64_t position)
 }
 
 enum order_step promises_close(struct promises *promises, uint32_t bucket, uint64_t position,
-                               struct waiter *waiter)
+                               struct order_waiter *waiter)
 {
     if (waiter->failure.err != ERR_OK)
         return ORDER_FAILED;
     if (promises_ask(promises, bucket, position))
         return ORDER_READY;
-    waiter_join(waiter, &promises->buckets[bucket].waiters);
+    order_waiter_join(waiter, &promises->buckets[bucket].waiters);
     return ORDER_PENDING;
 }
 
 /* The waiter ends up with the last bucket that is open, whose answer is likely to come last. */
 enum order_step promises_close_all(struct promises *promises, uint64_t position,
-                                   struct waiter *waiter)
+                                   struct order_waiter *waiter)
 {
     enum order_step all = ORDER_READY;
     for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++) {
@@ -118,7 +118,7 @@ enum order_step promises_close_all(struct promises *promises, uint64_t position,
 
 /* A round that is under way may have missed an append, so only the next one counts. */
 enum order_step promises_heads(struct promises *promises, struct store_end *end,
-                               struct waiter *waiter)
+                               struct order_waiter *waiter)
 {
     if (waiter->failure.err != ERR_OK)
         return ORDER_FAILED;
@@ -132,13 +132,13 @@ enum order_step promises_heads(struct promises *promises, struct store_end *end,
         return ORDER_READY;
     if (promises->heads.open == 0)
         begin_round(promises);
-    waiter_join(waiter,
-                promises->heads.begun >= end->round ? &promises->heads.now : &promises->heads.next);
+    order_waiter_join(waiter, promises->heads.begun >= end->round ? &promises->heads.now
+                                                                  : &promises->heads.next);
     return ORDER_PENDING;
 }
 
 enum order_step promises_end(struct promises *promises, struct store_end *end,
-                             struct waiter *waiter)
+                             struct order_waiter *waiter)
 {
     const enum order_step step = promises_heads(promises, end, waiter);
     return step == ORDER_READY ? promises_close_all(promises, end->position, waiter) : step;
@@ -168,7 +168,7 @@ static void on_closed(struct call *call, const struct msg *reply)
     if (reply->tag != TAG_close_reply) {
         const struct order_failure failure = order_failure_of(bucket, reply);
         end->wanted = 0;
-        waiters_move(&end->waiters, &promises->base->ready, &failure);
+        order_waiters_move(&end->waiters, &promises->base->ready, &failure);
         return;
     }
     const uint64_t last = reply->u.close_reply.last;
@@ -185,7 +185,7 @@ static void keep(struct promises *promises, uint32_t bucket, struct promise prom
         return;
     end->promise = promise;
     promises->highest = max_u64(promises->highest, promise.last);
-    waiters_move(&end->waiters, &promises->base->ready, NULL);
+    order_waiters_move(&end->waiters, &promises->base->ready, NULL);
 }
 
 static void begin_round(struct promises *promises)
@@ -193,7 +193,7 @@ static void begin_round(struct promises *promises)
     promises->heads.begun++;
     promises->heads.open = promises->base->bucket_count;
     promises->heads.is_empty = true;
-    waiters_move(&promises->heads.next, &promises->heads.now, NULL);
+    order_waiters_move(&promises->heads.next, &promises->heads.now, NULL);
     for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++)
         ask(&promises->buckets[bucket].head, bucket, 0, on_head);
 }
@@ -229,6 +229,6 @@ static void end_round(struct promises *promises, const struct order_failure *fai
         promises->heads.answered = promises->heads.begun;
         promises->heads.was_empty = promises->heads.is_empty;
     }
-    waiters_move(&promises->heads.now, &promises->base->ready, failure);
-    waiters_move(&promises->heads.next, &promises->base->ready, failure);
+    order_waiters_move(&promises->heads.now, &promises->base->ready, failure);
+    order_waiters_move(&promises->heads.next, &promises->base->ready, failure);
 }

@@ -29,10 +29,10 @@ void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached
 bool promises_ask(struct promises *promises, uint32_t bucket, uint64_t position);
 /* The same, and waits for that. */
 enum order_step promises_close(struct promises *promises, uint32_t bucket, uint64_t position,
-                               struct waiter *waiter);
+                               struct order_waiter *waiter);
 /* The same for all buckets. */
 enum order_step promises_close_all(struct promises *promises, uint64_t position,
-                                   struct waiter *waiter);
+                                   struct order_waiter *waiter);
 
 /* A search for the end of the store. It begins zeroed. */
 struct store_end {
@@ -45,7 +45,7 @@ struct store_end {
 
 /* Asks all leaders for their heads. It writes nothing to any log. */
 enum order_step promises_heads(struct promises *promises, struct store_end *end,
-                               struct waiter *waiter);
+                               struct order_waiter *waiter);
 /* Also closes the end in all buckets: each append that begins afterwards comes behind it. */
 enum order_step promises_end(struct promises *promises, struct store_end *end,
-                             struct waiter *waiter);
+                             struct order_waiter *waiter);

@@ -15,7 +15,7 @@ static void close_history(struct order_reader *reader);
 void reader_init(struct order_reader *reader, struct order *order,
                  const struct reader_config *config)
 {
-    const struct waiter waiter = {.wake = config->wake, .ctx = config->ctx};
+    const struct order_waiter waiter = {.wake = config->wake, .ctx = config->ctx};
     *reader =
         (struct order_reader){.order = order, .config = *config, .waiter = waiter, .alarm = waiter};
 }
@@ -23,8 +23,8 @@ void reader_init(struct order_reader *reader, struct order *order,
 void reader_release(struct order_reader *reader)
 {
     close_history(reader);
-    waiter_leave(&reader->waiter);
-    waiter_leave(&reader->alarm);
+    order_waiter_leave(&reader->waiter);
+    order_waiter_leave(&reader->alarm);
     if (reader->follows)
         live_detach(reader->order->live);
     reader->follows = false;
@@ -90,13 +90,13 @@ void reader_pause(struct order_reader *reader)
         return;
     }
     close_history(reader);
-    waiter_leave(&reader->waiter);
+    order_waiter_leave(&reader->waiter);
     reader->has_kept_up = false;
 }
 
 void reader_alarm(struct order_reader *reader)
 {
-    waiter_join(&reader->alarm, &reader->order->ticking);
+    order_waiter_join(&reader->alarm, &reader->order->ticking);
 }
 
 static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,

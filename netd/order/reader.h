@@ -23,7 +23,7 @@ struct reader_config {
 struct order_reader {
     struct order *order;
     struct reader_config config; /* its range: what is left */
-    struct waiter waiter, alarm;
+    struct order_waiter waiter, alarm;
     struct history *history;
     bool follows;
     bool has_kept_up; /* with the hub */

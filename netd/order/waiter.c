@@ -3,26 +3,27 @@
 
 #include <stdio.h>
 
-void waiter_join(struct waiter *waiter, struct waiters *list)
+void order_waiter_join(struct order_waiter *waiter, struct order_waiters *list)
 {
-    waiter_leave(waiter);
+    order_waiter_leave(waiter);
     LIST_INSERT_HEAD(list, waiter, link);
     waiter->is_listed = true;
 }
 
-void waiter_leave(struct waiter *waiter)
+void order_waiter_leave(struct order_waiter *waiter)
 {
     if (waiter->is_listed)
         LIST_REMOVE(waiter, link);
     waiter->is_listed = false;
 }
 
-void waiters_move(struct waiters *from, struct waiters *to, const struct order_failure *failure)
+void order_waiters_move(struct order_waiters *from, struct order_waiters *to,
+                        const struct order_failure *failure)
 {
-    for (struct waiter *waiter; (waiter = LIST_FIRST(from)) != NULL;) {
+    for (struct order_waiter *waiter; (waiter = LIST_FIRST(from)) != NULL;) {
         if (failure != NULL)
             waiter->failure = *failure;
-        waiter_join(waiter, to);
+        order_waiter_join(waiter, to);
     }
 }
 

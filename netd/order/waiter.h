@@ -24,20 +24,21 @@ struct order_failure {
 };
 
 /* A zeroed one waits for nothing. */
-struct waiter {
-    LIST_ENTRY(waiter) link;
+struct order_waiter {
+    LIST_ENTRY(order_waiter) link;
     bool is_listed;
     void (*wake)(void *ctx);
     void *ctx;
     struct order_failure failure;
 };
 
-LIST_HEAD(waiters, waiter);
+LIST_HEAD(order_waiters, order_waiter);
 
 /* From now on it waits for nothing else. */
-void waiter_join(struct waiter *waiter, struct waiters *list);
-void waiter_leave(struct waiter *waiter);
+void order_waiter_join(struct order_waiter *waiter, struct order_waiters *list);
+void order_waiter_leave(struct order_waiter *waiter);
 /* failure: NULL, or what each of them is told. */
-void waiters_move(struct waiters *from, struct waiters *to, const struct order_failure *failure);
+void order_waiters_move(struct order_waiters *from, struct order_waiters *to,
+                        const struct order_failure *failure);
 /* Of a bucket's answer that isn't the expected one. */
 struct order_failure order_failure_of(uint32_t bucket, const struct msg *reply);

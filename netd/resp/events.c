@@ -209,6 +209,38 @@ void reply_multi_append_event(struct buf *out, int proto, const struct uuid *eve
     out->len += (size_t)(p - start);
 }
 
+void reply_scan_next(struct buf *out, int proto, bool has_more)
+{
+    resp_map(out, proto, 3);
+    resp_text(out, proto, span_str("has_more"));
+    resp_boolean(out, proto, has_more);
+    resp_text(out, proto, span_str("next"));
+}
+
+void reply_scan_events(struct buf *out, int proto, uint64_t count)
+{
+    resp_text(out, proto, span_str("events"));
+    resp_array(out, count);
+}
+
+/* RESP2 has pairs in an array, where it has all other maps flat. */
+void reply_xread_keys(struct buf *out, int proto, uint32_t count)
+{
+    if (count == 0)
+        resp_null_array(out, proto);
+    else if (proto == 3)
+        resp_map(out, 3, count);
+    else
+        resp_array(out, count);
+}
+
+void reply_xread_key(struct buf *out, int proto, struct span key)
+{
+    if (proto != 3)
+        resp_array(out, 2);
+    resp_bulk(out, key);
+}
+
 void reply_scan_head(struct buf *out, int proto, bool has_more, uint64_t count)
 {
     resp_map(out, proto, 2);

@@ -102,6 +102,11 @@ bool hubs_have_room(const struct hubs *hubs, uint64_t bytes)
     return hubs->bytes + bytes <= (uint64_t)HUBS_MIB_MAX << 20;
 }
 
+void hubs_charge(struct hubs *hubs, int64_t bytes)
+{
+    hubs->bytes += (uint64_t)bytes;
+}
+
 void hub_attach(struct hub *hub, struct follower *follower)
 {
     follower->prev = NULL;

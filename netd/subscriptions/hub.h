@@ -16,11 +16,13 @@
 
 struct hub;
 struct hubs;
+struct order;
 struct subscription;
 
 /* What tails need from the daemon, or from a test. */
 struct tail_ops {
     void *ctx;
+    struct order *order; /* for subscriptions to all events */
     void (*submit)(void *ctx, uint32_t partition, struct call *call);
     void (*cancel)(void *ctx, struct call *call);
     void (*unfollow)(void *ctx, uint32_t partition);
@@ -51,3 +53,5 @@ uint64_t hubs_pushed(const struct hubs *hubs);
 uint64_t hubs_subscriptions(const struct hubs *hubs);
 /* Subscriptions and waits may take so many bytes more. */
 bool hubs_have_room(const struct hubs *hubs, uint64_t bytes);
+/* A blocked read that has no wait takes so many, or (negative) gives them back. */
+void hubs_charge(struct hubs *hubs, int64_t bytes);

@@ -29,17 +29,36 @@ void push_subscribed(const struct subscription *s, struct buf *out, uint64_t cou
     resp_number(out, (int64_t)count);
 }
 
-bool push_position(const struct subscription *s, const struct span *stream, uint32_t partition,
-                   uint64_t next)
+/* Up to the source. NULL: there is no room. */
+static struct buf *begin_position(const struct subscription *s)
 {
     struct buf *out = s->active ? s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) : NULL;
     char id[UUID_TEXT_LEN];
     if (out == NULL)
-        return false;
+        return NULL;
     uuid_format(&s->id, id);
     resp_push(out, s->proto, 4);
     resp_text(out, s->proto, span_str("position"));
     resp_text(out, s->proto, span_of(id, sizeof id));
+    return out;
+}
+
+bool push_ordered_position(const struct subscription *s, struct span key, uint64_t next)
+{
+    struct buf *out = begin_position(s);
+    if (out == NULL)
+        return false;
+    resp_bulk(out, key);
+    reply_position(out, next);
+    return true;
+}
+
+bool push_position(const struct subscription *s, const struct span *stream, uint32_t partition,
+                   uint64_t next)
+{
+    struct buf *out = begin_position(s);
+    if (out == NULL)
+        return false;
     if (stream != NULL)
         resp_bulk(out, *stream);
     else

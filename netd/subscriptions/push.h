@@ -10,5 +10,7 @@ void push_subscribed(const struct subscription *subscription, struct buf *out, u
 /* Where a source goes on: a stream, or the partition if that is NULL. False: there is no room. */
 bool push_position(const struct subscription *subscription, const struct span *stream,
                    uint32_t partition, uint64_t next);
+/* The same in the order of all events. */
+bool push_ordered_position(const struct subscription *subscription, struct span key, uint64_t next);
 /* Takes the next cursor. False: the window or the client's buffer has no room. */
 bool push_event(struct subscription *subscription, struct live_event *event);

@@ -4,6 +4,7 @@
 #include "common/buf.h"
 #include "common/uuid.h"
 #include "netd/resp/events.h"
+#include "proto/key.h"
 
 /* Where a subscription's source starts. */
 struct start_args {
@@ -31,4 +32,7 @@ struct subscribe_args {
     uint32_t count;
     struct stream_source_args *streams;       /* ESUB */
     struct partition_source_args *partitions; /* EPSUB, ascending, each once */
+    /* Without either, and `count` 0: ESUB of $all, $ce- or $et-. */
+    struct key key;
+    struct start_args start;
 };

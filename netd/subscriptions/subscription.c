@@ -6,6 +6,7 @@
 #include "common/assert.h"
 #include "netd/resp/events.h"
 #include "netd/routing/scan_cursor.h"
+#include "netd/subscriptions/ordered.h"
 #include "netd/subscriptions/push.h"
 #include "netd/subscriptions/tail.h"
 #include "proto/filter.h"
@@ -67,6 +68,8 @@ static void submit(struct source *source);
 
 uint64_t subscription_bytes(const struct subscribe_args *args)
 {
+    if (args->count == 0)
+        return sizeof(struct subscription) + ordered_source_bytes(args);
     struct filter *filter;
     enum err err = filter_new(buf_span(&args->filter), &filter);
     ASSERT(err == ERR_OK);
@@ -87,17 +90,21 @@ struct subscription *subscription_new(struct hubs *hubs, void *owner, const stru
     s->owner = owner;
     s->id = *id;
     s->form = args->form;
-    enum err err = filter_new(buf_span(&args->filter), &s->filter);
-    ASSERT(err == ERR_OK);
     s->window = args->window != 0 ? args->window : window_default;
     s->deadline_ms = deadline_ms;
-    s->source_count = s->waiting = args->count;
-    s->sources = calloc(1, sources_bytes(args));
-    ASSERT(s->sources != NULL && args->count > 0);
     subscription_set_proto(s, proto);
     hubs->subscriptions++;
     s->bytes = subscription_bytes(args);
     hubs->bytes += s->bytes;
+    if (args->count == 0) {
+        s->ordered = ordered_source_new(s, args);
+        return s;
+    }
+    enum err err = filter_new(buf_span(&args->filter), &s->filter);
+    ASSERT(err == ERR_OK);
+    s->source_count = s->waiting = args->count;
+    s->sources = calloc(1, sources_bytes(args));
+    ASSERT(s->sources != NULL);
     clues_add(&hubs->clues, &s->clues, s->filter);
     uint8_t *names = (uint8_t *)(s->sources + args->count);
     for (uint32_t i = 0; i < args->count; i++)
@@ -124,6 +131,7 @@ void subscription_free(struct subscription *s)
     s->hubs->bytes -= s->bytes;
     clues_remove(&s->hubs->clues, &s->clues);
     filter_free(s->filter);
+    ordered_source_free(s->ordered);
     free(s->sources);
     free(s);
 }
@@ -404,6 +412,8 @@ static void on_version(struct call *call, const struct msg *reply)
 /* Asks for history while window and buffer have room: from a few sources at once, in turn. */
 static void pump(struct subscription *s)
 {
+    if (s->ordered != NULL)
+        ordered_source_pump(s->ordered);
     if (!s->active || s->reading >= SUBSCRIPTION_READS_MAX || s->history <= s->reading)
         return;
     uint64_t credit = s->window - (s->cursor - s->acknowledged);

@@ -19,6 +19,7 @@ struct subscription {
         uint32_t partition;
         uint64_t position, end;
     } ahead; /* why it was refused with ERR_INVALID */
+    const char *refusal; /* NULL, or why it was refused otherwise */
     /* The rest is the state machine's own. */
     struct hubs *hubs;
     struct subscription *creating_prev, *creating_next;
@@ -39,6 +40,7 @@ struct subscription {
     uint32_t prefix_len;
     char prefix[64]; /* of each push, up to the cursor */
     struct source *sources;
+    struct ordered_source *ordered; /* in place of sources, filter and clues */
 };
 
 /* The memory that one with these arguments takes. */

@@ -1,0 +1,123 @@
+/* An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
+ * no event can have. */
+#include "netd/commands/args_order.h"
+
+#include "common/limits.h"
+#include "netd/commands/args_groups.h"
+
+static const struct order_range no_events = {.from = POSITION_MAX, .to = 0};
+
+static bool is_no_group_id(struct args *args, uint64_t first_part);
+static uint64_t first_from(struct entry_id id);
+static uint64_t last_up_to(struct entry_id id);
+
+bool args_is_ordered_key(const struct args *args)
+{
+    return args->left > 0 && args->at->type == RESP_STRING && args->at->value.len > 0 &&
+           args->at->value.ptr[0] == '$' && key_parse(args->at->value, 1).kind == KEY_OF_GROUPS;
+}
+
+bool args_ordered_key(struct args *args, struct key *ret_key)
+{
+    return args_group_key(args, 1, ret_key);
+}
+
+bool args_lack_partition(struct args *args, const char *instead)
+{
+    if (args->left == 0 || args->at->value.len == 0 || args->at->value.ptr[0] != '$')
+        return true;
+    const struct key key = key_parse(args->at->value, PARTITION_COUNT_MAX);
+    if (key.kind == KEY_PARTITION)
+        buf_printf(args->error, "$partition-%u is not a stream: read it with %s %u", key.partition,
+                   instead, key.partition);
+    return key.kind != KEY_PARTITION;
+}
+
+bool args_event_position(struct args *args, const char *what, uint64_t *ret_position)
+{
+    struct entry_id id;
+    if (args->left == 0 || !text_parse_id(args->at->value, 0, &id))
+        return args_unexpected(args, what);
+    const bool is_id = memchr(args->at->value.ptr, '-', args->at->value.len) != NULL;
+    if (is_id && !is_no_group_id(args, id.number))
+        return false;
+    *ret_position = is_id ? first_from(id) : min_u64(id.number, POSITION_MAX);
+    args->at++;
+    args->left--;
+    return true;
+}
+
+bool args_position_range(struct args *args, struct order_range *ret_range)
+{
+    static const char what[] = "range value (-, +, or position)";
+    struct order_range range = {.to = POSITION_MAX};
+    const bool from_last = args_take_word(args, "+");
+    if (!from_last && !args_take_word(args, "-") && !args_event_position(args, what, &range.from))
+        return false;
+    const bool to_last = args_take_word(args, "+");
+    const bool to_first = !to_last && args_take_word(args, "-");
+    if (!to_last && !to_first && !args_event_position(args, what, &range.to))
+        return false;
+    if (from_last && to_last)
+        return args_fail(args, "start position cannot be '+' when the end is '+'");
+    *ret_range = (struct order_range){.from = from_last ? POSITION_MAX : range.from,
+                                      .to = to_first ? 0 : range.to,
+                                      .reverse = from_last || to_first};
+    return true;
+}
+
+bool args_id_range(struct args *args, bool reverse, struct order_range *ret_range)
+{
+    struct entry_id low;
+    struct entry_id high;
+    if (!args_range_end_by(args, reverse, is_no_group_id, reverse ? &high : &low) ||
+        !args_range_end_by(args, !reverse, is_no_group_id, reverse ? &low : &high))
+        return false;
+    const uint64_t first = first_from(low);
+    const uint64_t last = last_up_to(high);
+    if (first > last)
+        *ret_range = no_events;
+    else
+        *ret_range = (struct order_range){
+            .from = reverse ? last : first, .to = reverse ? first : last, .reverse = reverse};
+    return true;
+}
+
+bool args_ids_after(struct args *args, struct order_range *ret_range)
+{
+    struct entry_id id;
+    if (!text_parse_id(args->at->value, 0, &id))
+        return args_entry_id(args, &id); /* for its error */
+    if (!is_no_group_id(args, id.number))
+        return false;
+    args->at++;
+    args->left--;
+    *ret_range =
+        (struct order_range){.from = min_u64(last_up_to(id) + 1, POSITION_MAX), .to = POSITION_MAX};
+    return true;
+}
+
+/* A group of these keys has ids of its own. Taken for a position, one would mean the start. */
+static bool is_no_group_id(struct args *args, uint64_t first_part)
+{
+    if (first_part == 0 || first_part > PARTITION_COUNT_MAX)
+        return true;
+    buf_printf(args->error,
+               "an ID that begins with %lu is one of a consumer group: expected 0, a time in "
+               "milliseconds, or an ID from XRANGE or XREAD of this key",
+               first_part);
+    return false;
+}
+
+static uint64_t first_from(struct entry_id id)
+{
+    if (id.number >= POSITION_MAX / POSITIONS_PER_MS)
+        return POSITION_MAX;
+    return (id.number * POSITIONS_PER_MS) + min_u64(id.sub, POSITIONS_PER_MS);
+}
+
+static uint64_t last_up_to(struct entry_id id)
+{
+    id.sub = min_u64(id.sub, POSITIONS_PER_MS - 1);
+    return first_from(id);
+}

@@ -1,0 +1,22 @@
+/* The grammar of reads in the order of all events: their keys, ids and positions. Pure, and with
+ * the conventions of args.h. */
+#pragma once
+
+#include "netd/commands/args.h"
+#include "netd/order/history.h"
+
+/* The next argument is $all, $ce-NAME or $et-NAME. Never an error. */
+bool args_is_ordered_key(const struct args *args);
+/* Takes such a key. */
+bool args_ordered_key(struct args *args, struct key *ret_key);
+/* For ESCAN and ESUB, which read streams: refuses $partition-N and names `instead`. */
+bool args_lack_partition(struct args *args, const char *instead);
+
+/* An event's position, or its id. what: for the error's text. */
+bool args_event_position(struct args *args, const char *what, uint64_t *ret_position);
+/* ESCAN's start and end. */
+bool args_position_range(struct args *args, struct order_range *ret_range);
+/* XRANGE's start and end, or (reverse) XREVRANGE's end and start. */
+bool args_id_range(struct args *args, bool reverse, struct order_range *ret_range);
+/* XREAD's id: all events behind it. */
+bool args_ids_after(struct args *args, struct order_range *ret_range);

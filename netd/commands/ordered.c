@@ -1,0 +1,100 @@
+/* EPOSITION, and the arguments of XRANGE, XREVRANGE, XREAD and ESCAN with an ordered key. */
+#include "netd/commands/ordered.h"
+
+#include "common/data_format.h"
+#include "netd/commands/append.h"
+#include "netd/commands/block.h"
+#include "netd/commands/ordered_read.h"
+
+static enum handled start(struct request *request, const struct ordered_args *asked);
+
+enum handled ordered_admit(struct request *request)
+{
+    return append_check_format(request, DATA_FORMAT_ORDER);
+}
+
+/* A command within EXEC can't wait. It shows the positions that its events have and will keep. */
+enum handled ordered_admit_form(struct request *request, const struct event_form *form)
+{
+    const bool in_exec = request->replies->bytes_max != 0;
+    return reply_shows_position(form) && !in_exec ? ordered_admit(request) : HANDLED_LATER;
+}
+
+bool ordered_is_asked(const struct command *command, struct args args)
+{
+    if (strcmp(command->name, "XREAD") == 0) {
+        while (args.left > 0 && !args_take_word(&args, "STREAMS"))
+            args = (struct args){.at = args.at + 1, .left = args.left - 1};
+        return args_is_ordered_key(&args);
+    }
+    return args_is_ordered_key(&args) &&
+           (strcmp(command->name, "XRANGE") == 0 || strcmp(command->name, "XREVRANGE") == 0 ||
+            strcmp(command->name, "ESCAN") == 0);
+}
+
+enum handled cmd_eposition(struct request *request, struct args *args)
+{
+    if (!args_end(args))
+        return HANDLED_FAILED;
+    return start(request, &(struct ordered_args){.reply = ORDERED_POSITION, .after_end = true});
+}
+
+enum handled ordered_xrange(struct request *request, struct args *args, bool reverse)
+{
+    struct ordered_args asked = {.reply = ORDERED_XRANGE, .form = request->lookup.form};
+    if (!args_ordered_key(args, &asked.key) || !args_id_range(args, reverse, &asked.range) ||
+        !args_range_count(args, &asked.count))
+        return HANDLED_FAILED;
+    asked.form.kind = FORM_ORDER_ENTRY;
+    return start(request, &asked);
+}
+
+enum handled ordered_xread(struct request *request, struct args *args,
+                           const struct xread_args *xread)
+{
+    struct ordered_args asked = {.reply = ORDERED_XREAD,
+                                 .range = {.to = POSITION_MAX},
+                                 .count = xread->count <= 0 ? INT64_MAX : (uint64_t)xread->count,
+                                 .form = request->lookup.form,
+                                 .block = xread->block,
+                                 .block_ms = (uint64_t)xread->block_ms};
+    asked.form.kind = FORM_ORDER_ENTRY;
+    if (!args_ordered_key(args, &asked.key))
+        return HANDLED_FAILED;
+    if (args_take_word(args, "+")) {
+        asked.range = (struct order_range){.from = POSITION_MAX, .reverse = true};
+        asked.count = 1;
+    } else if (args_take_word(args, "$")) {
+        asked.after_end = true;
+    } else if (!args_lack_group_id(args) || !args_ids_after(args, &asked.range)) {
+        return HANDLED_FAILED;
+    }
+    return start(request, &asked);
+}
+
+enum handled ordered_escan(struct request *request, struct args *args)
+{
+    struct ordered_args asked = {.reply = ORDERED_ESCAN};
+    struct scan_args options = {.form = request->lookup.form};
+    enum handled handled = HANDLED_FAILED;
+    options.form.kind = FORM_ORDER_MAP;
+    if (args_ordered_key(args, &asked.key) && args_position_range(args, &asked.range) &&
+        args_scan_options(args, false, &options)) {
+        asked.filter = buf_span(&options.filter);
+        asked.count = options.count;
+        asked.form = options.form;
+        asked.block = options.block && !asked.range.reverse;
+        asked.block_ms = options.block_ms;
+        handled = start(request, &asked);
+    }
+    buf_release(&options.filter);
+    return handled;
+}
+
+static enum handled start(struct request *request, const struct ordered_args *asked)
+{
+    const enum handled handled = ordered_admit(request);
+    if (handled == HANDLED_LATER)
+        ordered_read_start(request, asked);
+    return handled;
+}

@@ -1,0 +1,18 @@
+/* Commands that read in the order of all events: the keys $all, $ce-NAME and $et-NAME. */
+#pragma once
+
+#include "netd/commands/args_order.h"
+#include "netd/commands/command.h"
+
+/* Switches positions on. HANDLED_LATER: they are. */
+enum handled ordered_admit(struct request *request);
+/* The same if events written in this form show their positions. */
+enum handled ordered_admit_form(struct request *request, const struct event_form *form);
+/* The command reads such a key, which a transaction can't. args: behind its name. */
+bool ordered_is_asked(const struct command *command, struct args args);
+
+/* The next argument is such a key; of XREAD, the only one. */
+enum handled ordered_xrange(struct request *request, struct args *args, bool reverse);
+enum handled ordered_xread(struct request *request, struct args *args,
+                           const struct xread_args *xread);
+enum handled ordered_escan(struct request *request, struct args *args);

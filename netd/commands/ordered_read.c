@@ -1,0 +1,335 @@
+/* A read begins when its reply is the next one of its connection, so a pipeline holds one merge at
+ * a time. It gathers its events, and writes them behind their number.
+ *
+ * That number isn't known in advance, since positions have gaps. So the part of an XRANGE that is
+ * too long to be held is read twice: first without contents, to count it. */
+#include "netd/commands/ordered_read.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "netd/commands/block.h"
+#include "netd/order/filters.h"
+#include "netd/order/reader.h"
+
+/* XREAD and ESCAN answer after this time with what they have. */
+#define GATHER_MS_MAX 1000U
+#define OMIT_ALL                                                                                   \
+    (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD)
+
+struct ordered_read {
+    struct request *request;
+    struct ordered_args asked; /* its views are not valid; request->bytes has the key */
+    void (*step)(struct ordered_read *read);
+    struct order_filters filters;
+    struct order_reader reader;
+    struct store_end end;
+    uint64_t late_ms;
+    uint64_t found; /* events in `body` */
+    struct buf body;
+    struct order_range rest; /* of a long reply, behind `body` */
+    uint64_t counted;        /* its events that aren't written yet */
+    uint64_t charged;        /* among the memory of blocked reads */
+};
+
+static void on_turn(struct request *request);
+static void on_wake(void *ctx);
+static void find_end(struct ordered_read *read);
+static void gather(struct ordered_read *read);
+static void on_pending(struct ordered_read *read);
+static void on_end(struct ordered_read *read);
+static void begin_blocking(struct ordered_read *read);
+static void on_expired(struct request *request);
+static void answer(struct ordered_read *read, bool has_more);
+static void write_scan_head(const struct ordered_read *read, struct buf *out, bool has_more);
+static void count_rest(struct ordered_read *read);
+static void write_rest(struct ordered_read *read);
+static void fail(struct ordered_read *read);
+static void finish(struct ordered_read *read);
+static void release(struct request *request);
+
+void ordered_read_start(struct request *request, const struct ordered_args *asked)
+{
+    struct services *services = request->services;
+    struct ordered_read *read = calloc(1, sizeof *read);
+    ASSERT(read != NULL);
+    read->request = request;
+    read->asked = *asked;
+    read->step = asked->after_end ? find_end : gather;
+    read->filters = order_filters_new(&asked->key, asked->filter);
+    reader_init(&read->reader, &services->order,
+                &(struct reader_config){
+                    .range = asked->range,
+                    .filters = {read->filters.list[0], read->filters.list[1]},
+                    .omit = reply_omits(&asked->form),
+                    .wake = on_wake,
+                    .ctx = read,
+                });
+    buf_append_span(&request->bytes, asked->key.text);
+    request->ordered = read;
+    request->cancel = release;
+    request->blocks = asked->block;
+    request->replies->blocked += asked->block;
+    request->expires_ms = block_until(services, asked->block_ms);
+    if (request->replies->first == request)
+        on_turn(request);
+    else
+        request->resume = on_turn;
+}
+
+/* Its reply is the next one, or its client has room again. */
+static void on_turn(struct request *request)
+{
+    struct ordered_read *read = request->ordered;
+    if (read->late_ms == 0)
+        read->late_ms = services_now_ms(request->services) + GATHER_MS_MAX;
+    order_wake(&request->services->order, &read->reader.alarm);
+}
+
+static void on_wake(void *ctx)
+{
+    struct ordered_read *read = ctx;
+    read->step(read);
+}
+
+static void find_end(struct ordered_read *read)
+{
+    struct order_reader *reader = &read->reader;
+    const enum order_step step = promises_end(reader->order->promises, &read->end, &reader->waiter);
+    if (step == ORDER_FAILED)
+        fail(read);
+    if (step != ORDER_READY)
+        return;
+    if (read->asked.reply == ORDERED_POSITION) {
+        reply_position(request_out(read->request), read->end.position);
+        finish(read);
+        return;
+    }
+    reader_seek(reader, (struct order_range){.from = read->end.position + 1, .to = POSITION_MAX});
+    if (read->asked.block)
+        begin_blocking(read);
+    else
+        answer(read, false);
+}
+
+/* --- gathering --- */
+
+/* What may be held of the reply: less, the more is held for others. */
+static uint64_t body_bytes_max(const struct ordered_read *read)
+{
+    const struct request *request = read->request;
+    const struct services *services = request->services;
+    return client_share(request->replies->client,
+                        min_u64(services->config->network.reply_bytes,
+                                2 * history_share_bytes(&services->order.base)));
+}
+
+/* ESCAN tells whether there are more events, and COUNT 0 whether there is any: they look at one
+ * more than they answer. */
+static void gather(struct ordered_read *read)
+{
+    const struct ordered_args *asked = &read->asked;
+    struct order_reader *reader = &read->reader;
+    const bool looks_on = asked->reply == ORDERED_ESCAN || asked->count == 0;
+    const uint64_t bytes_max = body_bytes_max(read);
+    if (asked->block && !reader->follows && !asked->range.reverse && read->found == 0 &&
+        reader->history == NULL && reader_could_follow(reader)) {
+        begin_blocking(read);
+        return;
+    }
+    enum order_step step = ORDER_READY;
+    while (read->found < asked->count || looks_on) {
+        const struct rec_stored_event *event;
+        step =
+            reader_peek(reader, min_u64(asked->count - read->found, UINT32_MAX) + looks_on, &event);
+        if (step != ORDER_READY || read->found == asked->count || read->body.len >= bytes_max)
+            break;
+        reply_event(&read->body, &asked->form, event);
+        reader_pop(reader);
+        read->found++;
+    }
+    if (step == ORDER_END) {
+        on_end(read);
+    } else if (step != ORDER_READY) {
+        on_pending(read);
+    } else if (asked->reply == ORDERED_XRANGE && read->found < asked->count) {
+        read->rest = reader->config.range;
+        reader->config.omit = OMIT_ALL;
+        read->step = count_rest;
+        reader_seek(reader, read->rest);
+        count_rest(read);
+    } else {
+        answer(read, true);
+    }
+}
+
+/* The reader waits, or has failed. A client that can go on from a part of the reply gets that. */
+static void on_pending(struct ordered_read *read)
+{
+    struct order_reader *reader = &read->reader;
+    const struct ordered_args *asked = &read->asked;
+    const bool has_failed = reader->waiter.failure.err != ERR_OK;
+    const bool has_moved = asked->reply == ORDERED_ESCAN && !asked->block &&
+                           reader->config.range.from != asked->range.from;
+    const bool has_part = asked->reply != ORDERED_XRANGE && (read->found > 0 || has_moved);
+    const bool is_late = services_now_ms(read->request->services) >= read->late_ms;
+    if (has_part && (has_failed || is_late || reader_is_caught_up(reader)))
+        answer(read, !reader_is_caught_up(reader));
+    else if (has_failed)
+        fail(read);
+    else if (has_part)
+        reader_alarm(reader);
+}
+
+/* Of the range, or of the store. */
+static void on_end(struct ordered_read *read)
+{
+    struct order_reader *reader = &read->reader;
+    const struct order_range *left = &reader->config.range;
+    if (read->found > 0 || !read->asked.block || (!left->reverse && left->from > left->to)) {
+        answer(read, false);
+        return;
+    }
+    if (left->reverse) /* XREAD's + has found no last event */
+        reader_seek(reader, (struct order_range){.from = 0, .to = POSITION_MAX});
+    begin_blocking(read);
+}
+
+static void begin_blocking(struct ordered_read *read)
+{
+    struct request *request = read->request;
+    const uint64_t bytes = sizeof *read + order_filters_bytes(&read->filters);
+    if (!block_has_room(request, bytes)) {
+        block_refuse(request);
+        return;
+    }
+    read->charged = bytes;
+    hubs_charge(request->services->hubs, (int64_t)bytes);
+    block_enter(request, on_expired);
+    reader_follow(&read->reader);
+    read->step = gather;
+    order_wake(&request->services->order, &read->reader.alarm);
+}
+
+static void on_expired(struct request *request)
+{
+    struct ordered_read *read = request->ordered;
+    answer(read, !reader_is_caught_up(&read->reader));
+}
+
+/* --- replies --- */
+
+static void answer(struct ordered_read *read, bool has_more)
+{
+    struct request *request = read->request;
+    struct buf *out = request_out(request);
+    const enum ordered_reply reply = read->asked.reply;
+    if (reply == ORDERED_ESCAN) {
+        write_scan_head(read, out, has_more);
+    } else if (read->found == 0 && (reply == ORDERED_XREAD || has_more)) {
+        resp_null_array(out, request->proto);
+    } else {
+        if (reply == ORDERED_XREAD) {
+            reply_xread_keys(out, request->proto, 1);
+            reply_xread_key(out, request->proto, buf_span(&request->bytes));
+        }
+        resp_array(out, read->found);
+    }
+    buf_append_span(out, buf_span(&read->body));
+    request->services->stats.events_read += read->found;
+    finish(read);
+}
+
+/* Backwards there is no place to go on from at the end. */
+static void write_scan_head(const struct ordered_read *read, struct buf *out, bool has_more)
+{
+    const int proto = read->request->proto;
+    const struct order_range *left = &read->reader.config.range;
+    reply_scan_next(out, proto, has_more);
+    if (left->reverse && !has_more)
+        resp_null(out, proto);
+    else
+        reply_position(out, left->from);
+    reply_scan_events(out, proto, read->found);
+}
+
+static void count_rest(struct ordered_read *read)
+{
+    struct order_reader *reader = &read->reader;
+    struct request *request = read->request;
+    const uint64_t wanted = read->asked.count - read->found;
+    const struct rec_stored_event *event;
+    enum order_step step = ORDER_READY;
+    while (read->counted < wanted &&
+           (step = reader_peek(reader, wanted - read->counted, &event)) == ORDER_READY) {
+        read->rest.to = stored_event_position(event);
+        read->counted++;
+        reader_pop(reader);
+    }
+    if (step == ORDER_FAILED)
+        fail(read);
+    if (step == ORDER_FAILED || step == ORDER_PENDING)
+        return;
+    resp_array(request_out(request), read->found + read->counted);
+    buf_append_span(&request->replies->out, buf_span(&read->body));
+    buf_release(&read->body);
+    request->services->stats.events_read += read->found + read->counted;
+    request->replies->open = true;
+    reader->config.omit = reply_omits(&read->asked.form);
+    reader_seek(reader, read->rest);
+    read->step = write_rest;
+    write_rest(read);
+}
+
+/* An erasure can take a counted event out of an event type. Then, as after a failure, the reply
+ * can't be finished. */
+static void write_rest(struct ordered_read *read)
+{
+    struct request *request = read->request;
+    struct client *client = request->replies->client;
+    client_mark(client, false);
+    for (; read->counted > 0 && client_has_room(client); read->counted--) {
+        const struct rec_stored_event *event;
+        const enum order_step step = reader_peek(&read->reader, read->counted, &event);
+        if (step != ORDER_READY) {
+            if (step != ORDER_PENDING)
+                client_break_reply(client);
+            return;
+        }
+        reply_event(&request->replies->out, &read->asked.form, event);
+        reader_pop(&read->reader);
+    }
+    if (read->counted == 0) {
+        finish(read);
+        return;
+    }
+    request->resume = on_turn;
+    reader_pause(&read->reader);
+}
+
+static void fail(struct ordered_read *read)
+{
+    const struct order_failure *failure = &read->reader.waiter.failure;
+    request_error(read->request, err_code(failure->err), span_str(failure->text));
+    finish(read);
+}
+
+static void finish(struct ordered_read *read)
+{
+    struct request *request = read->request;
+    release(request);
+    request_done(request);
+}
+
+static void release(struct request *request)
+{
+    struct ordered_read *read = request->ordered;
+    block_end(request);
+    hubs_charge(request->services->hubs, -(int64_t)read->charged);
+    reader_release(&read->reader);
+    order_filters_release(&read->filters);
+    buf_release(&read->body);
+    free(read);
+    request->ordered = NULL;
+    request->resume = request->cancel = NULL;
+}

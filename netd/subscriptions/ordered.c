@@ -1,0 +1,156 @@
+/* Finds the start, pushes events and positions, and tries again what has failed. */
+#include "netd/subscriptions/ordered.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "netd/order/filters.h"
+#include "netd/order/reader.h"
+#include "netd/subscriptions/push.h"
+#include "netd/subscriptions/tail.h"
+
+#define POSITION_INTERVAL_MS 1000U
+#define RETRY_MS             250U
+
+struct ordered_source {
+    struct subscription *subscription;
+    struct order_filters filters;
+    struct order_reader reader;
+    struct store_end end; /* of LATEST */
+    bool owes_start;      /* the subscriber doesn't know where it begins */
+    uint64_t told;        /* the next position, as far as the subscriber knows */
+    uint64_t tell_at_ms, retry_at_ms;
+    size_t key_len;
+    uint8_t key[];
+};
+
+static void on_wake(void *ctx);
+static void find_start(struct ordered_source *source);
+static enum order_step push_events(struct ordered_source *source);
+static void tell_position(struct ordered_source *source);
+
+uint64_t ordered_source_bytes(const struct subscribe_args *args)
+{
+    struct order_filters filters = order_filters_new(&args->key, buf_span(&args->filter));
+    const uint64_t bytes = order_filters_bytes(&filters);
+    order_filters_release(&filters);
+    return sizeof(struct ordered_source) + args->key.text.len + bytes;
+}
+
+struct ordered_source *ordered_source_new(struct subscription *subscription,
+                                          const struct subscribe_args *args)
+{
+    struct order *order = subscription->hubs->ops.order;
+    struct ordered_source *source = calloc(1, sizeof *source + args->key.text.len);
+    ASSERT(source != NULL);
+    source->subscription = subscription;
+    source->filters = order_filters_new(&args->key, buf_span(&args->filter));
+    source->told = args->start.position;
+    source->owes_start = args->start.latest;
+    source->key_len = args->key.text.len;
+    memcpy(source->key, args->key.text.ptr, source->key_len);
+    reader_init(&source->reader, order,
+                &(struct reader_config){
+                    .range = {.from = args->start.position, .to = POSITION_MAX},
+                    .filters = {source->filters.list[0], source->filters.list[1]},
+                    .omit = reply_omits(&args->form),
+                    .wake = on_wake,
+                    .ctx = source,
+                });
+    reader_follow(&source->reader);
+    subscription->waiting = args->start.latest;
+    order_wake(order, &source->reader.waiter);
+    return source;
+}
+
+void ordered_source_free(struct ordered_source *source)
+{
+    if (source == NULL)
+        return;
+    reader_release(&source->reader);
+    order_filters_release(&source->filters);
+    free(source);
+}
+
+/* After a failure it goes on from the same position, for as long as it takes. */
+void ordered_source_pump(struct ordered_source *source)
+{
+    struct order_reader *reader = &source->reader;
+    const uint64_t now_ms = reader->order->base.now_ms;
+    if (!source->subscription->active)
+        return;
+    if (source->owes_start)
+        tell_position(source);
+    if (!source->owes_start && now_ms >= source->retry_at_ms &&
+        push_events(source) == ORDER_FAILED) {
+        reader_seek(reader, reader->config.range);
+        source->retry_at_ms = now_ms + RETRY_MS;
+    }
+    if (now_ms < source->retry_at_ms)
+        reader_alarm(reader);
+    if (source->filters.list[0] == NULL || reader->config.range.from == source->told)
+        return;
+    if (now_ms >= source->tell_at_ms)
+        tell_position(source);
+    else
+        reader_alarm(reader);
+}
+
+static void on_wake(void *ctx)
+{
+    struct ordered_source *source = ctx;
+    if (source->subscription->waiting > 0)
+        find_start(source);
+    else
+        ordered_source_pump(source);
+}
+
+/* LATEST begins behind the end of the store. */
+static void find_start(struct ordered_source *source)
+{
+    struct subscription *subscription = source->subscription;
+    struct order_reader *reader = &source->reader;
+    const struct tail_ops *ops = &subscription->hubs->ops;
+    const enum order_step step =
+        promises_end(reader->order->promises, &source->end, &reader->waiter);
+    if (step == ORDER_PENDING)
+        return;
+    subscription->waiting = 0;
+    subscription->refusal = reader->waiter.failure.text;
+    reader->config.range.from = source->end.position + 1;
+    ops->created(ops->ctx, subscription, reader->waiter.failure.err);
+}
+
+/* ORDER_READY: there is no room for the next event. */
+static enum order_step push_events(struct ordered_source *source)
+{
+    struct subscription *subscription = source->subscription;
+    struct hubs *hubs = subscription->hubs;
+    for (;;) {
+        const uint64_t credit =
+            subscription->window - (subscription->cursor - subscription->acknowledged);
+        const struct rec_stored_event *event;
+        if (credit == 0 || (source->reader.paused_ms != 0 &&
+                            hubs->ops.push_room(hubs->ops.ctx, subscription->owner) == NULL))
+            break;
+        const enum order_step step = reader_peek(&source->reader, credit, &event);
+        if (step != ORDER_READY)
+            return step;
+        if (!push_event(subscription, &(struct live_event){.record = *event}))
+            break;
+        reader_pop(&source->reader);
+        source->told = source->reader.config.range.from;
+    }
+    reader_pause(&source->reader);
+    return ORDER_READY;
+}
+
+static void tell_position(struct ordered_source *source)
+{
+    const uint64_t next = source->reader.config.range.from;
+    if (!push_ordered_position(source->subscription, span_of(source->key, source->key_len), next))
+        return;
+    source->told = next;
+    source->owes_start = false;
+    source->tell_at_ms = source->reader.order->base.now_ms + POSITION_INTERVAL_MS;
+}

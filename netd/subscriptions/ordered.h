@@ -1,0 +1,14 @@
+/* The source of a subscription to $all, $ce- or $et-: a reader in the order of all events. Pure. */
+#pragma once
+
+#include "netd/subscriptions/subscription.h"
+
+/* The memory that one with these arguments takes, without the events that it holds. */
+uint64_t ordered_source_bytes(const struct subscribe_args *args);
+/* Sets subscription->waiting while its start isn't known; then tail_ops.created follows. */
+struct ordered_source *ordered_source_new(struct subscription *subscription,
+                                          const struct subscribe_args *args);
+/* NULL: nothing. */
+void ordered_source_free(struct ordered_source *source);
+/* Pushes as many events as window and output take. */
+void ordered_source_pump(struct ordered_source *source);
