@@ -18,7 +18,7 @@
 struct page {
     struct span found;
     struct chunk_events events; /* of `found`, unless it has names */
-    struct find_place behind; /* where the bucket goes on when all are taken */
+    struct find_place behind;   /* where the bucket goes on when all are taken */
     uint64_t reached_ms, left;
 };
 
@@ -171,7 +171,7 @@ static void write_reply(struct request *request, struct page *pages)
     struct buf rows = {0};
     struct buf cursor = {0};
     const uint64_t count = request->find_what == FIND_NAMES ? merge_names(request, pages, &rows)
-                                                         : merge_events(request, pages, &rows);
+                                                            : merge_events(request, pages, &rows);
     uint64_t left = 0;
     for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
         const struct page *page = &pages[bucket];

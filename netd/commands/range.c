@@ -470,9 +470,9 @@ static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first)
     struct scan_cursor *scan = &lookup->scan;
     uint64_t filled = 0;
     for (; scan->from < first && lookup->remaining > 0 && filled < FILLED_MAX; filled++) {
-        reply_event(&lookup->request->replies->out, &lookup->form,
-                    &(struct rec_stored_event){.version = scan->from,
-                                               .name = span_str(ERASED_NAME)});
+        reply_event(
+            &lookup->request->replies->out, &lookup->form,
+            &(struct rec_stored_event){.version = scan->from, .name = span_str(ERASED_NAME)});
         move_by(lookup, 1);
     }
     return filled;

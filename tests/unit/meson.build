@@ -44,6 +44,7 @@ unit_tests = [
   ['cluster_view', 'netd/cluster_view_test.c', [cluster_view_lib, proto_lib, common_lib]],
   ['address', 'common/address_test.c', [common_lib]],
   ['histogram', 'common/histogram_test.c', [common_lib]],
+  ['merge', 'common/merge_test.c', [common_lib]],
   ['uuid', 'common/uuid_test.c', [common_lib]],
   ['glob', 'common/glob_test.c', [common_lib]],
   ['retention', 'common/retention_test.c', [common_lib]],
