@@ -204,7 +204,8 @@ void bucket_run_send(struct bucket_run *run, uint32_t partition, const char *str
                                        .partition = partition,
                                        .partition_key = key,
                                        .count = 1,
-                                       .events = buf_span(&events)}};
+                                       .events = buf_span(&events),
+                                       .proposal = run->proposal}};
     bucket_on_message(run->bucket, 1, &msg);
     buf_release(&events);
     free(payload);
@@ -264,7 +265,9 @@ struct bucket_chunk bucket_run_scan(struct bucket_run *run, uint32_t partition, 
     bucket_on_message(run->bucket, 1, &msg);
     bucket_run_settle(run);
     struct span frame = buf_span(&run->out);
-    ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+    do
+        ck_assert_int_eq(msg_unpack(&frame, &msg), ERR_OK);
+    while (msg.tag == TAG_reached);
     if (msg.tag == TAG_fail_reply)
         return (struct bucket_chunk){.err = (enum err)msg.u.fail_reply.error};
     struct bucket_chunk chunk = {.count = msg.u.events_reply.count};

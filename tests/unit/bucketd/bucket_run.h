@@ -19,6 +19,7 @@ struct bucket_run {
     uint32_t appended;
     const char *event_name; /* of what is appended, and when it says that it happened */
     uint64_t event_ms;
+    uint64_t proposal;       /* of its position */
     uint64_t index_opens;    /* of index files and summaries, to read them */
     struct buf index_files;  /* struct file *: those that are open */
     struct buf data_files;   /* the same for data.evts */

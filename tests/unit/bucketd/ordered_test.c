@@ -2,8 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bucketd/core/bucket_internal.h"
-#include "proto/filter.h"
+#include "bucketd/core/index/index.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
@@ -37,7 +36,7 @@ static void open_bucket(uint32_t partitions, uint64_t segment_bytes)
     known_count = 0;
     memset(sequences, 0, sizeof sequences);
     rec_pack_filter_word(&rare_filter,
-                         &(struct rec_filter_word){.kind = FILTER_EVENT, .text = span_str("Rare")});
+                         &(struct rec_filter_word){.is_name = true, .text = span_str("Rare")});
 }
 
 static void teardown(void)
@@ -310,7 +309,7 @@ START_TEST(segments_without_a_wanted_name_are_hardly_read)
     bucket_run_settle(run);
     rare_filter.len = 0;
     rec_pack_filter_word(&rare_filter,
-                         &(struct rec_filter_word){.kind = FILTER_EVENT, .text = span_str("None")});
+                         &(struct rec_filter_word){.is_name = true, .text = span_str("None")});
     run->mem->reads = (struct mem_reads){0};
     const struct msg_events_reply reply =
         scan((struct msg_scan_order_req){
@@ -329,7 +328,7 @@ START_TEST(a_gentle_scan_that_finds_nothing_rests_and_gets_on)
     struct msg msg = {.tag = TAG_scan_order_req,
                       .u.scan_order_req = {.to = UINT64_MAX,
                                            .count = 400,
-                                           .bytes = 8000,
+                                           .bytes = 30000,
                                            .filter = buf_span(&rare_filter),
                                            .gentle = true}};
     size_t rests = 0, missing = 0;
@@ -342,12 +341,14 @@ START_TEST(a_gentle_scan_that_finds_nothing_rests_and_gets_on)
         rests += run->out.len == 0;
         let_pass(run, 60 * NS_PER_MS);
         struct span frame = buf_span(&run->out);
-        ck_assert_int_eq(msg_unpack(&frame, &reply), ERR_OK);
+        while (frame.len > 0)
+            ck_assert_int_eq(msg_unpack(&frame, &reply), ERR_OK);
         ck_assert_uint_gt(reply.u.events_reply.next, msg.u.scan_order_req.from);
         msg.u.scan_order_req.from = reply.u.events_reply.next;
         missing -= reply.u.events_reply.count;
     }
-    ck_assert(rests > 0 && missing == 0);
+    ck_assert_uint_gt(rests, 0);
+    ck_assert_uint_eq(missing, 0);
 }
 END_TEST
 
@@ -368,7 +369,7 @@ static void harm_segment(unsigned segment, enum harm harm)
 }
 
 /* The events that partition scans can't read. */
-static void find_lost(bool lost[static EVENTS_MAX], const uint64_t (*positions)[EVENTS_MAX])
+static void find_lost(bool lost[static EVENTS_MAX], uint64_t (*positions)[EVENTS_MAX])
 {
     for (uint32_t partition = 0; partition < run->config.partition_count; partition++) {
         for (uint64_t sequence = 0; sequence < sequences[partition]; sequence++) {
@@ -400,8 +401,8 @@ START_TEST(damage_is_an_error_only_where_the_range_needs_it)
         for (size_t i = from; i <= from + 4; i++)
             needed |= lost[i];
         const size_t missing =
-            read_range((struct msg_scan_order_req){.from = known[from + 4 * reverse].position,
-                                                   .to = known[from + 4 * !reverse].position,
+            read_range((struct msg_scan_order_req){.from = known[reverse ? from + 4 : from].position,
+                                                   .to = known[reverse ? from : from + 4].position,
                                                    .reverse = reverse,
                                                    .count = 3},
                        &failed);
