@@ -12,6 +12,7 @@ import scenarios_groups  # noqa: F401
 import scenarios_grow  # noqa: F401
 import scenarios_lost  # noqa: F401
 import scenarios_network  # noqa: F401
+import scenarios_order  # noqa: F401
 import scenarios_power  # noqa: F401
 import scenarios_process  # noqa: F401
 import scenarios_subscribe  # noqa: F401

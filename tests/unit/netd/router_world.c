@@ -47,6 +47,18 @@ static void on_tail(void *ctx, const struct msg_tail *tail)
     world.tails++;
 }
 
+static void on_order_tail(void *ctx, uint32_t bucket, const struct msg_order_tail *tail)
+{
+    (void)ctx, (void)bucket, (void)tail;
+    world.tails++;
+}
+
+static struct clock_reading read_clocks(void *ctx)
+{
+    (void)ctx;
+    return (struct clock_reading){.wall_ns = WORLD_WALL_NS};
+}
+
 void world_setup(void)
 {
     world_setup_young(3);
@@ -68,7 +80,9 @@ void world_setup_young(unsigned up)
     struct router_callbacks callbacks = {.on_bucket_up = on_bucket_up,
                                          .on_bucket_lost = on_bucket_lost,
                                          .send = on_send,
-                                         .on_tail = on_tail};
+                                         .on_tail = on_tail,
+                                         .on_order_tail = on_order_tail,
+                                         .read_clocks = read_clocks};
     world.router = router_new(&world.config, &world.log, 7, 2, &callbacks);
     world_flush();
     for (unsigned i = 0; i < up; i++)
@@ -132,7 +146,9 @@ void world_submit(struct test_call *test, enum msg_tag tag, uint64_t partition)
     } else if (tag == TAG_follow_req) {
         msg->u.follow_req.partition = partition;
         test->call.deadline_ms = 0;
-    } else {
+    } else if (tag == TAG_close_req) {
+        msg->u.close_req.position = partition;
+    } else if (tag == TAG_sequence_req) {
         msg->u.sequence_req.partition = partition;
     }
     router_submit(world.router, 0, &test->call);

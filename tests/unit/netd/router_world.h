@@ -6,6 +6,8 @@
 #include "netd/routing/router.h"
 
 enum { WORLD_NODES = 4, WORLD_SENT_MAX = 256 };
+/* This node's wall clock. It stands still, and the monotonic one stays 0. */
+#define WORLD_WALL_NS UINT64_C(1797501025000000000)
 
 struct sent {
     uint32_t node;
@@ -49,7 +51,8 @@ void world_pass(uint64_t ms);
 /* Nothing was sent until now. */
 void world_forget(void);
 
-/* tag: TAG_append_req, TAG_follow_req, TAG_sequence_req. */
+/* tag: TAG_append_req, TAG_follow_req, TAG_sequence_req, TAG_scan_order_req, or TAG_close_req with
+ * a position for the partition. */
 void world_submit(struct test_call *test, enum msg_tag tag, uint64_t partition);
 /* The next message that left; NULL: none. */
 struct sent *world_next(void);

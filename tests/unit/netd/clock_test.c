@@ -1,0 +1,150 @@
+/* The clock by which netd proposes positions, and the median of the nodes' wall clocks. */
+#include "netd/routing/clock.h"
+
+#include "tests/unit/run.h"
+
+#define SECOND    UINT64_C(1000000000)
+#define YEAR      (UINT64_C(31536000) * SECOND)
+#define TRUE_TIME (UINT64_C(1797501025) * SECOND)
+#define UPTIME    (50 * SECOND)
+
+static struct config config;
+static struct node_clock own; /* of node 0 */
+
+static void setup(void)
+{
+    config_init(&config);
+    config.node.count = 1;
+    node_clock_init(&own, &config);
+}
+
+static void teardown(void)
+{
+    config_release(&config);
+}
+
+static struct clock_reading at(uint64_t wall_ns)
+{
+    return (struct clock_reading){.wall_ns = wall_ns, .monotonic_ns = UPTIME};
+}
+
+START_TEST(proposals_ascend_across_lanes_whatever_the_time_does)
+{
+    static const uint64_t times[] = {TRUE_TIME, TRUE_TIME, TRUE_TIME - YEAR, TRUE_TIME + YEAR, 0};
+    uint64_t last = 0;
+    for (uint32_t i = 0; i < 200; i++) {
+        const struct lane lane = position_lane(i * 7 % 16, 16);
+        const uint64_t count = 1 + (i * 37 % 600);
+        const uint64_t first = node_clock_propose(&own, lane, count, at(times[i / 40]));
+        ck_assert_uint_gt(first, last);
+        ck_assert_uint_ge(first, times[i / 40]);
+        ck_assert_uint_lt(first, max_u64(last, times[i / 40]) + (2 * (uint64_t)POSITION_TICK));
+        ck_assert_uint_eq(first, position_place(lane, first, count));
+        last = position_in_transaction(lane, first, count - 1);
+        ck_assert_uint_eq(own.position, last);
+    }
+    ck_assert_uint_eq(node_clock_ahead_ns(&own, at(TRUE_TIME)), last - TRUE_TIME);
+    ck_assert_uint_eq(node_clock_ahead_ns(&own, at(last + 1)), 0);
+}
+END_TEST
+
+START_TEST(it_learns_only_what_is_higher_and_possible)
+{
+    node_clock_learn(&own, TRUE_TIME + YEAR);
+    node_clock_learn(&own, TRUE_TIME);
+    node_clock_learn(&own, POSITION_MAX + 1);
+    ck_assert_uint_eq(node_clock_propose(&own, position_lane(0, 1), 1, at(TRUE_TIME)),
+                      TRUE_TIME + YEAR + 1);
+}
+END_TEST
+
+/* The definition: the latest of the clocks that a majority has reached. */
+static uint64_t median_of(const uint64_t *clocks, uint32_t count)
+{
+    uint64_t best = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t reached = 0;
+        for (uint32_t k = 0; k < count; k++)
+            reached += clocks[k] >= clocks[i];
+        if (2 * reached > count)
+            best = max_u64(best, clocks[i]);
+    }
+    return best;
+}
+
+/* Each of _i nodes is unheard, behind, right, ahead, or beyond the year 2200. */
+START_TEST(the_time_is_the_median)
+{
+    static const uint64_t walls[] = {0, TRUE_TIME - (3 * SECOND), TRUE_TIME, TRUE_TIME + YEAR,
+                                     UINT64_MAX};
+    const uint32_t count = config.node.count = (uint32_t)_i;
+    uint32_t cases = 1;
+    for (uint32_t node = 0; node < count; node++)
+        cases *= 5;
+    for (uint32_t number = 0; number < cases; number++) {
+        uint64_t counted[4];
+        node_clock_init(&own, &config);
+        for (uint32_t node = 0, rest = number; node < count; node++, rest /= 5) {
+            counted[node] = rest % 5 == 4 ? 0 : walls[rest % 5];
+            if (node > 0)
+                node_clock_hear(&own, node, walls[rest % 5], UPTIME);
+        }
+        ck_assert_uint_eq(node_clock_time_ns(&own, at(walls[number % 5])),
+                          median_of(counted, count));
+    }
+}
+END_TEST
+
+START_TEST(a_late_gossip_is_ignored_but_a_corrected_clock_is_believed)
+{
+    config.node.count = 2;
+    node_clock_hear(&own, 1, TRUE_TIME, UPTIME - SECOND);
+    for (unsigned i = 0; i < NODE_CLOCK_SAMPLES; i++) {
+        ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME + YEAR)), TRUE_TIME + SECOND);
+        node_clock_hear(&own, 1, TRUE_TIME, UPTIME);
+    }
+    ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME + YEAR)), TRUE_TIME);
+}
+END_TEST
+
+START_TEST(removed_nodes_do_not_count)
+{
+    struct roster roster = {0};
+    for (uint32_t node = 0; node < 3; node++)
+        roster_change(&roster, node, (struct roster_entry){.listed = true});
+    node_clock_set_roster(&own, &roster);
+    ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), 0);
+    for (uint32_t node = 1; node < 3; node++)
+        roster_change(&roster, node, (struct roster_entry){.listed = true, .removed = true});
+    node_clock_set_roster(&own, &roster);
+    ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), TRUE_TIME);
+    roster_release(&roster);
+}
+END_TEST
+
+START_TEST(skews_are_measured_against_the_time)
+{
+    const struct clock_reading now = at(TRUE_TIME + YEAR);
+    config.node.count = 3;
+    ck_assert_int_eq(node_clock_skew_ns(&own, 0, now), 0);
+    node_clock_hear(&own, 1, TRUE_TIME, UPTIME);
+    ck_assert_int_eq(node_clock_skew_ns(&own, 2, now), 0);
+    node_clock_hear(&own, 2, TRUE_TIME - (3 * SECOND), UPTIME);
+    ck_assert_int_eq(node_clock_skew_ns(&own, 0, now), (int64_t)YEAR);
+    ck_assert_int_eq(node_clock_skew_ns(&own, 1, now), 0);
+    ck_assert_int_eq(node_clock_skew_ns(&own, 2, now), -3 * (int64_t)SECOND);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("clock");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_test(tcase, proposals_ascend_across_lanes_whatever_the_time_does);
+    tcase_add_test(tcase, it_learns_only_what_is_higher_and_possible);
+    tcase_add_loop_test(tcase, the_time_is_the_median, 1, 5);
+    tcase_add_test(tcase, a_late_gossip_is_ignored_but_a_corrected_clock_is_believed);
+    tcase_add_test(tcase, removed_nodes_do_not_count);
+    tcase_add_test(tcase, skews_are_measured_against_the_time);
+    return run_case(tcase);
+}

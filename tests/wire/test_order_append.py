@@ -1,0 +1,207 @@
+"""Appends get positions: what replies say, in which order they come, and when a store begins with them."""
+
+import json
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
+
+import pytest
+from support import ids
+from support.node import Node, wait_for
+from support.ordered import FLOOR, PER_MS, append, shop, start_old
+from support.resp import Client, Error, as_dict, encode
+from support.timing import DEADLINE_S
+from test_cluster import Cluster
+
+ORDER_FORMAT = 9
+LANE = 1024  # of 4 buckets
+Start = Callable[..., Node]
+
+
+def position(reply: object) -> int:
+    """The last field of a reply, which is a bulk string."""
+    name, value = list(as_dict(reply).items())[-1]
+    assert name == "position" and type(value) is bytes, reply
+    return int(value)
+
+
+def is_ascending(positions: list[int]) -> bool:
+    """Strictly."""
+    return all(first < second for first, second in pairwise(positions))
+
+
+def state(client: Client) -> str:
+    """Whether positions are on. INFO and HELLO agree."""
+    name, value = list(as_dict(client.ok("HELLO")).items())[-1]
+    assert name == "positions" and b"\r\npositions:%b\r\n" % value in client.ok("INFO", "server")
+    return value.decode()
+
+
+def transaction(client: Client, stream: str, count: int) -> list[int]:
+    """The positions of so many events in one EMAPPEND."""
+    reply = client.ok("EMAPPEND", ids.default_key(stream), *[stream, "Counted"] * count)
+    return [position(event) for event in as_dict(reply)["events"]]
+
+
+@pytest.mark.parametrize("hello", [2, 3])
+def test_a_reply_ends_with_the_position_that_reads_show(node: Node, name: str, hello: int) -> None:
+    with node.client(hello) as client:
+        before = time.time_ns()
+        reply = client.ok("EAPPEND", name, "Placed", "TIMESTAMP", 5)
+        assert before <= position(reply) < time.time_ns() + 300 * PER_MS
+        event, fields, shown = as_dict(reply), ("FIELDS", 1, "position"), [b"%d" % position(reply)]
+        sequence = event["partition_sequence"]
+        page = client.ok("EPSCAN", event["partition_id"], sequence, sequence, *fields)
+        assert as_dict(page)["events"] == [shown]
+        for _ in range(2):  # from the bucket, then from the read cache
+            assert as_dict(client.ok("ESCAN", name, "-", "+", *fields))["events"] == [shown]
+        assert "position" not in as_dict(client.ok("EGET", event["event_id"]))
+
+
+def test_a_repeated_append_is_told_its_first_position(client: Client, name: str) -> None:
+    single = ("EAPPEND", name, "Paid", "IDEMPOTENCY_KEY", "one")
+    double = ("EMAPPEND", ids.default_key(name), name, "A", "IDEMPOTENCY_KEY", "a", name, "B", "IDEMPOTENCY_KEY", "b")
+    first = client.pipeline([single, double])
+    append(client, shop(8))
+    assert position(first[0]) < position(first[1]["events"][0])
+    assert client.pipeline([single, double]) == first
+
+
+def test_a_transaction_that_fits_a_lane_has_consecutive_positions(client: Client, name: str) -> None:
+    positions = []
+    for count in 2, LANE - 1, LANE, LANE + 1:
+        got = transaction(client, name, count)
+        assert (got[-1] - got[0] == count - 1) == (count <= LANE)
+        positions += got
+    assert is_ascending(positions)
+
+
+@pytest.mark.parametrize("count", [500, pytest.param(100_000, marks=pytest.mark.slow)])
+def test_a_pipeline_keeps_its_order_across_buckets(client: Client, count: int) -> None:
+    commands = b"".join(encode("EAPPEND", stream, name) for stream, name in shop(count))
+    with ThreadPoolExecutor() as pool:  # more than the sockets hold
+        pool.submit(client.send_raw, commands)
+        replies = [client.reply() for _ in range(count)]
+    assert len({reply["partition_id"] % 4 for reply in replies}) == 4
+    assert is_ascending([position(reply) for reply in replies])
+
+
+@pytest.mark.slow
+def test_an_import_keeps_its_order_beside_a_reader(start: Start) -> None:
+    """The reader's promises could push appends that are on their way behind later ones."""
+    node, count = start(), 100_000
+    lines = (
+        json.dumps({"stream_id": stream, "event_name": name, "payload": number}) + "\n"
+        for number, (stream, name) in enumerate(shop(count))
+    )
+    path = node.dir + ".ndjson"
+    with open(path, "w", encoding="ascii") as file:
+        file.writelines(lines)
+    with open(path, "rb") as file, node.client() as client:
+        with subprocess.Popen([node.binary, "append", "-d", node.dir], stdin=file, env=node.environment()) as importer:
+            while importer.poll() is None:
+                client.ok("EPOSITION")
+        assert importer.returncode == 0
+        page = client.ok("ESCAN", "$all", "-", "+", "COUNT", 10_000, "FIELDS", 1, "payload")
+        numbers = list(page["events"])
+        while page["has_more"]:
+            page = client.ok("ESCAN", "$all", page["next"], "+", "COUNT", 10_000, "FIELDS", 1, "payload")
+            numbers += page["events"]
+    assert [int(number) for (number,) in numbers] == list(range(count))
+
+
+@pytest.mark.slow
+def test_positions_and_duplicates_outlive_restarts(start: Start) -> None:
+    node, positions = start({"segment.size_bytes": 131072}), []
+    once = ("EAPPEND", "order-1", "Paid", "IDEMPOTENCY_KEY", "once")
+    with node.client() as client:
+        first = client.ok(*once)
+    for victim in "netd", 0, 3, "all":
+        if victim == "all":
+            node.kill()
+            node.start()
+        else:
+            node.wait_child_replaced(victim, node.kill_child(victim))
+            node.wait_ready()
+        with node.client() as client:
+            positions += [stored.position for stored in append(client, shop(200), "p" * 2000)]
+            assert client.ok(*once) == first
+    assert is_ascending([position(first), *positions])
+
+
+@pytest.mark.slow
+def test_a_new_netd_does_not_wait_for_a_silent_bucket_for_ever(start: Start) -> None:
+    node = start()
+    with node.client() as client:
+        earlier = client.ok("EAPPEND", "order-1", "Placed")
+    node.kill_child((earlier["partition_id"] + 1) % 4, signal.SIGSTOP)
+    node.wait_child_replaced("netd", node.kill_child("netd"))
+    with node.client() as client:
+        assert position(client.ok("EAPPEND", "order-1", "Paid")) > position(earlier)
+
+
+def test_a_new_store_has_positions_from_its_first_event(start: Start) -> None:
+    node = start()
+    with node.client() as client:
+        assert position(client.ok("EAPPEND", "order-1", "Placed")) >= FLOOR
+        assert state(client) == "on" and node.data_format() == ORDER_FORMAT
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", [("EPOSITION",), ("ESCAN", "fresh-1", "-", "+", "FIELDS", 1, "position")])
+def test_an_upgraded_store_begins_when_a_position_is_asked_for(start: Start, command: tuple[object, ...]) -> None:
+    node = start_old(start)
+    old_format = node.data_format()
+    early = ("EAPPEND", "fresh-1", "Early", "EXPECTED_VERSION", "empty", "IDEMPOTENCY_KEY", "early")
+    with node.client() as client:
+        reply = client.ok(*early)
+        assert "position" not in as_dict(reply)
+        assert state(client) == "off" and node.data_format() == old_format < ORDER_FORMAT
+        client.ok(*command)
+        assert state(client) == "on" and node.data_format() == ORDER_FORMAT
+        assert position(client.ok("EAPPEND", "fresh-1", "Late", "EXPECTED_VERSION", 0)) >= FLOOR
+        assert client.ok(*early) == reply
+        computed = (1 << 40) + (reply["partition_sequence"] << 16) + reply["partition_id"]
+        assert client.ok("ESCAN", "fresh-1", 0, 0, "FIELDS", 1, "position")["events"] == [[b"%d" % computed]]
+
+
+@pytest.fixture
+def cluster(tmp_path: str, next_port: Callable[[], int]) -> Iterator[Cluster]:
+    """Not started yet."""
+    ports = [next_port() for _ in range(6)]
+    made = Cluster(str(tmp_path), ports[:3], ports[3:])
+    yield made
+    made.close()
+
+
+@pytest.mark.slow
+def test_a_new_cluster_begins_by_itself(cluster: Cluster) -> None:
+    cluster.start()
+    for node in cluster.nodes:
+        with node.client() as client:
+            assert is_ascending([append(client, [event])[0].position for event in shop(8)])
+            assert state(client) == "on" and node.data_format() == ORDER_FORMAT
+
+
+@pytest.mark.slow
+def test_a_new_cluster_that_lacks_a_node_works_without_positions(cluster: Cluster) -> None:
+    """That node may be of any version. When it comes, its empty disk raises nothing."""
+    for node in cluster.nodes[:2]:
+        node.start(wait=False)
+    cluster.nodes[0].wait_ready(DEADLINE_S)
+    with cluster.nodes[0].client() as client:
+        assert "position" not in as_dict(client.ok("EAPPEND", "order-1", "Placed"))
+        refusal = client.cmd("EPOSITION")
+        assert isinstance(refusal, Error) and refusal.text.startswith("TRYAGAIN node 2 hasn't been reachable")
+        cluster.nodes[2].start(wait=False)
+        cluster.wait_ok()
+        with cluster.nodes[2].client() as late:
+            assert "position" not in as_dict(late.ok("EAPPEND", "order-1", "Paid"))
+            assert [node.data_format() for node in cluster.nodes] == [1, 1, 1]
+            client.ok("EPOSITION")
+            assert position(late.ok("EAPPEND", "order-1", "Sent")) >= FLOOR
+    with cluster.nodes[1].client() as idle:
+        wait_for("a node that nobody has asked", lambda: b"positions:on" in idle.ok("INFO", "server"))
