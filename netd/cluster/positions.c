@@ -8,6 +8,8 @@
 /* Between two rounds of heads that fail. */
 #define ASK_AGAIN_MS 250U
 
+static bool has_format(const struct positions *positions);
+static bool has_held_enough(const struct positions *positions, uint64_t now_ms);
 static void advance(struct positions *positions, uint64_t now_ms);
 static void find_out(struct positions *positions, uint64_t now_ms);
 static void raise_format(struct positions *positions, uint64_t now_ms);
@@ -29,18 +31,18 @@ bool positions_admit_append(struct positions *positions, uint64_t now_ms)
 {
     if (positions->state == POSITIONS_ON)
         return true;
+    /* The append may well fail while nodes are missing, so the store may still turn out new. */
+    if (positions->state == POSITIONS_UNDECIDED && !has_format(positions) &&
+        has_held_enough(positions, now_ms))
+        return true;
     advance(positions, now_ms);
-    if (positions->state == POSITIONS_ON || positions->state == POSITIONS_OFF)
+    if (positions->state == POSITIONS_ON || positions->state == POSITIONS_OFF ||
+        has_held_enough(positions, now_ms))
         return true;
     if (positions->hold_until_ms == 0)
         positions->hold_until_ms = now_ms + HOLD_MS_MAX;
-    if (now_ms < positions->hold_until_ms) {
-        positions->holds = true;
-        return false;
-    }
-    if (positions->state == POSITIONS_UNDECIDED)
-        enter(positions, POSITIONS_OFF);
-    return true;
+    positions->holds = true;
+    return false;
 }
 
 void positions_on_heads(struct positions *positions, enum heads_found found, uint64_t now_ms)
@@ -63,7 +65,7 @@ void positions_tick(struct positions *positions, uint64_t now_ms)
     positions->news |= positions->holds;
     /* An upgrade alone raises nothing, not even in an empty store. */
     if (positions->state != POSITIONS_UNDECIDED || !positions->config.had_log ||
-        positions->config.formats->own >= DATA_FORMAT_ORDER)
+        has_format(positions))
         advance(positions, now_ms);
 }
 
@@ -81,9 +83,20 @@ bool positions_are_on(const struct positions *positions)
            positions->config.formats->ready >= DATA_FORMAT_ORDER;
 }
 
+/* This node's directory has; others may not yet. */
+static bool has_format(const struct positions *positions)
+{
+    return positions->config.formats->own >= DATA_FORMAT_ORDER;
+}
+
+static bool has_held_enough(const struct positions *positions, uint64_t now_ms)
+{
+    return positions->hold_until_ms != 0 && now_ms >= positions->hold_until_ms;
+}
+
 static void advance(struct positions *positions, uint64_t now_ms)
 {
-    if (positions->state < POSITIONS_RAISING && positions->config.formats->own >= DATA_FORMAT_ORDER)
+    if (positions->state < POSITIONS_RAISING && has_format(positions))
         enter(positions, POSITIONS_RAISING);
     if (positions->state == POSITIONS_UNDECIDED)
         find_out(positions, now_ms);
@@ -99,6 +112,8 @@ static void find_out(struct positions *positions, uint64_t now_ms)
     if (known == KNOWN_NOT_BY_ALL || (known == KNOWN_BY_THOSE_HEARD && config->had_log)) {
         enter(positions, POSITIONS_OFF);
     } else if (known == KNOWN_BY_ALL && !positions->asking && now_ms >= positions->ask_at_ms) {
+        if (positions->ask_at_ms == 0)
+            positions->hold_until_ms = 0; /* the elections of a new cluster begin only now */
         positions->asking = true;
         config->ask_heads(config->ctx);
     }
@@ -110,7 +125,7 @@ static void raise_format(struct positions *positions, uint64_t now_ms)
     const struct positions_config *config = &positions->config;
     struct buf why = {0};
     if (formats_ask(config->formats, DATA_FORMAT_ORDER, now_ms, &why) == FORMAT_READY ||
-        (config->formats->own >= DATA_FORMAT_ORDER && router_clock(config->router)->position != 0))
+        (has_format(positions) && router_clock(config->router)->position != 0))
         enter(positions, POSITIONS_ON);
     buf_release(&why);
 }

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Self
 from nodes import BUCKETS, Cluster, ClusterNode, wait_for
 from support import ids
 from support.ordered import id_of, position_of
+from support.report import Result
 from support.resp import Client, Closed, Error, as_dict
 from support.timing import DEADLINE_S
 
@@ -31,6 +32,8 @@ KINDS = ("netd", "bucketd", "supervisor")
 CLOCKS = ("+1y", "+0", "-1y", "+0")
 # Longer than an election timeout, and than netd's patience with a silent replica.
 LONG_PAUSE_S = 2.0
+# The configuration for `shake`, which may kill a process before it is ready.
+RESTLESS = {"supervisor.crash_limit": 1000, "supervisor.restart_backoff_ms_max": 100}
 Event = tuple[int, bytes]  # its position and its type
 
 
@@ -160,6 +163,7 @@ class OrderedLoad:
             number, netds = number + 1, []
             return False
 
+        wait_for("positions are on", lambda: self.ends or self.over.is_set())
         self.roam(f"writer {writer}", send)
 
     def find_ends(self) -> None:
@@ -222,8 +226,8 @@ class OrderedLoad:
         )
         assert not self.failures, self.failures
 
-    def finish(self) -> list[str]:
-        """Ends the load; returns the violations. All nodes must run."""
+    def finish(self, result: Result) -> str:
+        """Ends the load and checks it; returns a summary. All nodes must run."""
         self.enough.set()
         for writer in self.writers:
             writer.join(DEADLINE_S)
@@ -236,7 +240,9 @@ class OrderedLoad:
         )
         self.__exit__()
         stores = {f"node {node.index}": stored_until(node, end) for node in self.nodes}
-        return [*self.failures, *self.check_lists(stores, end), *self.check_causes(), *self.check_ends()]
+        violations = [*self.failures, *self.check_lists(stores, end), *self.check_causes(), *self.check_ends()]
+        result.expect(not violations, f"{len(violations)} violations: {violations[:5]}")
+        return self.summary()
 
     def check_lists(self, stores: dict[str, list[Event]], end: int) -> Iterator[str]:
         """G1, G2 and G5."""

@@ -6,15 +6,13 @@ import re
 import time
 
 from nodes import BUCKETS, ClusterNode, wait_for
-from ordered_load import OrderedLoad, shake
+from ordered_load import RESTLESS, OrderedLoad, shake
 from scenario import scenario
 from support import ids
 from support.ordered import id_of, of_entries, pushed
 from support.resp import Client, Error
 from trial import Trial
 
-# Kills come faster than a supervisor otherwise puts up with.
-RESTLESS = {"supervisor.crash_limit": 1000}
 # Beside the ordered load.
 LIGHT = {"writers": 4, "readers": 1, "subscribers": 1, "probers": 0}
 
@@ -34,11 +32,8 @@ def metric(node: ClusterNode, name: str) -> float:
 def order_faults(trial: Trial) -> None:
     """One order for all readers, while each kind of process is killed or paused and clocks jump by a year"""
     with OrderedLoad(trial.cluster.nodes, trial.seed) as load:
-        done = shake(trial.cluster, load, trial.rounds(6, 200), trial.seed)
-        violations = load.finish()
-    trial.say(done)
-    trial.say(load.summary())
-    trial.expect(not violations, f"{len(violations)} violations: {violations[:5]}")
+        trial.say(shake(trial.cluster, load, trial.rounds(6, 200), trial.seed))
+        trial.say(load.finish(trial.result))
     trial.healed()
     trial.finish()
 

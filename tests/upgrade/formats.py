@@ -99,7 +99,7 @@ def upgrade_the_last(cluster: Cluster, old: str, result: Result) -> None:
 
 
 class Story:
-    """Three nodes of today's version, and what becomes of them."""
+    """Three nodes that were upgraded to today's version, and what becomes of them."""
 
     def __init__(self, cluster: Cluster, old: str, result: Result) -> None:
         self.cluster, self.old, self.new, self.result = cluster, old, cluster.build, result
@@ -113,8 +113,7 @@ class Story:
             self.result.expect(not isinstance(reply, Error), f"an append at node {index}: {reply!r}")
 
     def run(self) -> None:
-        self.cluster.start()
-        self.append(0, "short")
+        self.begin_old()
         away = self.cluster.nodes[2]
         away.stop()
         self.append(0, LONG)
@@ -124,6 +123,15 @@ class Story:
         self.start_too_old(self.cluster.nodes[1])
         self.start_too_old(away)
         self.read_from_the_future(away)
+
+    def begin_old(self) -> None:
+        """A store that today's version begins has the newest format at once."""
+        for build in self.old, self.new:
+            self.cluster.stop()
+            for node in self.cluster.nodes:
+                node.build = build
+            self.cluster.start()
+            self.append(0, "short")
 
     def join_too_old(self, node: ClusterNode) -> None:
         """Its own directory is old enough for 0.1.0, but the cluster's data isn't."""

@@ -13,14 +13,16 @@ import growth
 import interface
 import make_directories
 import mixed
+import positions
 import rolling
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, Release
 from support.node import build_dir, first_port
 from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PARTS = ["interface", "directories", "access", "rolling", "formats", "growth", "mixed"]
+PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "mixed"]
 QUICK_PARTS = PARTS[:2]
+BEFORE_ORDER = BY_VERSION["0.2.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -47,6 +49,13 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield from (case(f"{each.version}/rolling", each, rolling.run, each, options.seed) for each in RELEASES)
         case "formats":
             yield from (case(f"{FIRST.version}/{name}", FIRST, formats.run, name) for name in formats.STORIES)
+        case "positions":
+            for release in RELEASES:
+                for name, path in directories.archives(release):
+                    if directories.about(path)["format"] < positions.ORDER_FORMAT:
+                        yield case(name + "-positions", None, positions.begin_in, path)
+            yield case(f"{BEFORE_ORDER.version}/positions", BEFORE_ORDER, positions.begin_under_load, BEFORE_ORDER,
+                       options.seed)
         case "growth":
             yield case(f"{FIRST.version}/growth", FIRST, growth.run, options.seed)
         case "mixed":

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 from support.node import Node, wait_for
+from support.ordered import start_old
 from support.resp import Error
 from test_cluster import Cluster
 
@@ -19,7 +20,7 @@ def format_of(node: Node) -> int:
 
 
 def test_the_first_long_name_raises_the_format(start: Callable[..., Node]) -> None:
-    node = start({"segment.size_bytes": 131072})
+    node = start_old(start)
     with node.client() as client:
         assert client.cmd("XADD", "s" * 64, "*", "event_name", "Short") == b"0-1"
         assert format_of(node) == 1
@@ -56,7 +57,7 @@ def test_long_names_work_everywhere(start: Callable[..., Node]) -> None:
 
 @pytest.mark.slow
 def test_a_backup_keeps_its_format(start: Callable[..., Node], tmp_path: str) -> None:
-    node = start()
+    node = start_old(start)
     with node.client() as client:
         assert client.cmd("XADD", LONG, "*", "event_name", "E") == b"0-1"
     node.cli("backup", "-d", node.dir, str(tmp_path))
@@ -82,7 +83,7 @@ def cluster(tmp_path: str, next_port: Callable[[], int]) -> Cluster:
 @pytest.mark.slow
 def test_all_nodes_must_know_long_names(cluster: Cluster) -> None:
     """One that hasn't been heard may be of any version."""
-    cluster.start()
+    cluster.start_as_upgraded()
     cluster.nodes[2].kill()
     cluster.nodes[0].kill_child("netd")
     cluster.nodes[0].wait_ready()

@@ -10,6 +10,7 @@ from support.node import process_rss, process_stat, wait_for
 from support.resp import EVENT_KEYS, Error, Map, Push, Simple, encode
 
 UUID = rb"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
+POSITION = rb"\+position\r\n\$19\r\n\d{19}\r\n"
 
 
 def raw_reply(client, *args):
@@ -29,9 +30,9 @@ def test_append_reply_bytes(client, name):
     key = str(ids.default_key(name)).encode()
     partition = ids.partition_of(ids.default_key(name))
     assert re.fullmatch(
-        rb"%%6\r\n\+event_id\r\n\+%s\r\n\+partition_key\r\n\+%s\r\n\+partition_id\r\n:%d\r\n"
+        rb"%%7\r\n\+event_id\r\n\+%s\r\n\+partition_key\r\n\+%s\r\n\+partition_id\r\n:%d\r\n"
         rb"\+partition_sequence\r\n:\d+\r\n\+stream_version\r\n:0\r\n\+timestamp\r\n:1234\r\n"
-        % (UUID, key, partition), data), data
+        % (UUID, key, partition) + POSITION, data), data
 
 
 def in_resp2(pattern):
@@ -47,17 +48,17 @@ def test_append_reply_bytes_resp2(node, name, hello):
     with node.client(hello) as client:
         data = raw_reply(client, "EAPPEND", name, "E", "EXPECTED_VERSION", "empty", "TIMESTAMP", 7)
     assert re.fullmatch(in_resp2(
-        rb"%%6\r\n\+event_id\r\n\+%s\r\n\+partition_key\r\n\+%s\r\n\+partition_id\r\n:\d+\r\n"
+        rb"%%7\r\n\+event_id\r\n\+%s\r\n\+partition_key\r\n\+%s\r\n\+partition_id\r\n:\d+\r\n"
         rb"\+partition_sequence\r\n:\d+\r\n\+stream_version\r\n:0\r\n\+timestamp\r\n:7\r\n"
-        % (UUID, UUID)), data), data
+        % (UUID, UUID) + POSITION), data), data
 
 
 def test_emappend_reply_bytes(client, name):
     key = ids.default_key(name)
     data = raw_reply(client, "EMAPPEND", key, name, "A", "EXPECTED_VERSION", "empty", "TIMESTAMP", 1,
                      name, "B", "EXPECTED_VERSION", 0, "TIMESTAMP", 2)
-    one = (rb"%%4\r\n\+event_id\r\n\+%s\r\n\+stream_id\r\n\$%d\r\n%s\r\n\+stream_version\r\n:%d\r\n"
-           rb"\+timestamp\r\n:%d\r\n")
+    one = (rb"%%5\r\n\+event_id\r\n\+%s\r\n\+stream_id\r\n\$%d\r\n%s\r\n\+stream_version\r\n:%d\r\n"
+           rb"\+timestamp\r\n:%d\r\n" + POSITION)
     size, text = len(name), name.encode()
     assert re.fullmatch(
         rb"%%5\r\n\+partition_key\r\n\+%s\r\n\+partition_id\r\n:\d+\r\n\+first_partition_sequence\r\n:\d+\r\n"

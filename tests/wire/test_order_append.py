@@ -10,10 +10,9 @@ from itertools import pairwise
 
 import pytest
 from support import ids
-from support.node import Node, wait_for
+from support.node import Node, port_free, wait_for
 from support.ordered import FLOOR, PER_MS, append, shop, start_old
 from support.resp import Client, Error, as_dict, encode
-from support.timing import DEADLINE_S
 from test_cluster import Cluster
 
 ORDER_FORMAT = 9
@@ -94,7 +93,7 @@ def test_an_import_keeps_its_order_beside_a_reader(start: Start) -> None:
     """The reader's promises could push appends that are on their way behind later ones."""
     node, count = start(), 100_000
     lines = (
-        json.dumps({"stream_id": stream, "event_name": name, "payload": number}) + "\n"
+        json.dumps({"stream": stream, "name": name, "payload": str(number)}) + "\n"
         for number, (stream, name) in enumerate(shop(count))
     )
     path = node.dir + ".ndjson"
@@ -187,21 +186,30 @@ def test_a_new_cluster_begins_by_itself(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_a_new_cluster_that_lacks_a_node_works_without_positions(cluster: Cluster) -> None:
-    """That node may be of any version. When it comes, its empty disk raises nothing."""
-    for node in cluster.nodes[:2]:
-        node.start(wait=False)
-    cluster.nodes[0].wait_ready(DEADLINE_S)
-    with cluster.nodes[0].client() as client:
-        assert "position" not in as_dict(client.ok("EAPPEND", "order-1", "Placed"))
-        refusal = client.cmd("EPOSITION")
-        assert isinstance(refusal, Error) and refusal.text.startswith("TRYAGAIN node 2 hasn't been reachable")
-        cluster.nodes[2].start(wait=False)
-        cluster.wait_ok()
-        with cluster.nodes[2].client() as late:
-            assert "position" not in as_dict(late.ok("EAPPEND", "order-1", "Paid"))
-            assert [node.data_format() for node in cluster.nodes] == [1, 1, 1]
-            client.ok("EPOSITION")
-            assert position(late.ok("EAPPEND", "order-1", "Sent")) >= FLOOR
+def test_appends_that_come_before_a_new_cluster_is_complete_get_positions(cluster: Cluster) -> None:
+    first = cluster.nodes[0].start(wait=False)
+    wait_for("the first node listens", lambda: not port_free(first.port))
+    append_once = ("EAPPEND", "order-1", "Placed", "IDEMPOTENCY_KEY", "once")
+    with first.client() as client:
+        assert client.cmd(*append_once).code == "READONLY"
+        for node in cluster.nodes[1:]:
+            node.start(wait=False)
+        reply = wait_for("an append", lambda: not isinstance(got := client.cmd(*append_once), Error) and got, every=0)
+        assert position(reply) >= FLOOR
+
+
+@pytest.mark.slow
+def test_an_empty_disk_in_an_upgraded_cluster_raises_nothing(cluster: Cluster) -> None:
+    cluster.start_as_upgraded()
+    emptied = cluster.nodes[2]
+    emptied.kill()
+    emptied.dir += "-new"
+    emptied.start(wait=False)
+    cluster.wait_ok()
+    with cluster.nodes[0].client() as client, emptied.client() as other:
+        assert "position" not in as_dict(other.ok("EAPPEND", "order-1", "Placed"))
+        assert [node.data_format() for node in cluster.nodes] == [1, 1, 1]
+        client.ok("EPOSITION")
+        assert position(other.ok("EAPPEND", "order-1", "Paid")) >= FLOOR
     with cluster.nodes[1].client() as idle:
         wait_for("a node that nobody has asked", lambda: b"positions:on" in idle.ok("INFO", "server"))

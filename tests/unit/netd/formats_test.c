@@ -1,6 +1,6 @@
 /* When something that older programs can't read may be stored, and what a command is told until
- * then. The other nodes are numbers here. */
-#include "netd/cluster/formats.h"
+ * then; when positions begin. The other nodes are numbers here. */
+#include "netd/cluster/positions.h"
 
 #include "common/data_format.h"
 #include "tests/unit/run.h"
@@ -156,6 +156,151 @@ START_TEST(what_travels_must_be_known)
 }
 END_TEST
 
+/* --- When positions begin --- */
+
+static struct config config;
+static struct log logger;
+static struct router *router;
+static struct positions positions;
+static unsigned rounds;
+
+static void ask_heads(void *ctx)
+{
+    (void)ctx;
+    rounds++;
+}
+
+static struct clock_reading read_clocks(void *ctx)
+{
+    (void)ctx;
+    return (struct clock_reading){.wall_ns = POSITION_FLOOR};
+}
+
+static void begin(bool had_log)
+{
+    config_init(&config);
+    config.node.count = config.replication.factor = 1;
+    router =
+        router_new(&config, &logger, 7, 2, &(struct router_callbacks){.read_clocks = read_clocks});
+    positions_init(&positions,
+                   &(struct positions_config){.formats = &formats,
+                                              .router = router,
+                                              .had_log = had_log,
+                                              .ask_heads = ask_heads},
+                   1);
+}
+
+static void end(void)
+{
+    router_free(router);
+    config_release(&config);
+}
+
+static bool proposes(void)
+{
+    struct call call = {.msg = {.tag = TAG_append_req, .u.append_req.count = 1}};
+    router_submit(router, 0, &call);
+    router_cancel(router, &call);
+    return call.msg.u.append_req.proposal != 0;
+}
+
+static void check_off(uint64_t now_ms)
+{
+    ck_assert(positions_admit_append(&positions, now_ms));
+    ck_assert(!positions_are_on(&positions) && !proposes());
+    ck_assert_uint_eq(formats_take_question(&formats), 0);
+}
+
+static void check_raises(uint64_t now_ms)
+{
+    ck_assert_uint_eq(formats_take_question(&formats), DATA_FORMAT_ORDER);
+    ck_assert(!positions_admit_append(&positions, now_ms));
+    formats_on_raised(&formats, DATA_FORMAT_ORDER);
+    nodes[1].format = nodes[2].format = DATA_FORMAT_ORDER;
+    ck_assert(positions_admit_append(&positions, now_ms));
+    ck_assert(positions_are_on(&positions) && proposes());
+}
+
+START_TEST(a_new_single_node_asks_no_bucket)
+{
+    formats.peers = NULL;
+    begin(false);
+    check_raises(1);
+    ck_assert_uint_eq(rounds, 0);
+    end();
+}
+END_TEST
+
+/* Appends that wait in vain for a node or a leader don't make it an old one. */
+START_TEST(a_new_cluster_begins_when_it_is_complete)
+{
+    nodes[2].boot = 0;
+    begin(false);
+    ck_assert(!positions_admit_append(&positions, 1));
+    positions_tick(&positions, 3000);
+    ck_assert(positions_take_news(&positions) && !positions_admit_append(&positions, 3000));
+    check_off(3001);
+    ck_assert_uint_eq(rounds, 0);
+    nodes[2].boot = 5;
+    positions_tick(&positions, 4000);
+    ck_assert(!positions_admit_append(&positions, 4050));
+    positions_on_heads(&positions, HEADS_FAILED, 4060);
+    positions_tick(&positions, 4100);
+    ck_assert_uint_eq(rounds, 1);
+    positions_tick(&positions, 5000);
+    ck_assert_uint_eq(rounds, 2);
+    positions_on_heads(&positions, HEADS_EMPTY, 5001);
+    check_raises(5001);
+    end();
+}
+END_TEST
+
+/* _i: what the round finds. */
+START_TEST(a_disk_with_logs_finds_out_at_its_first_append)
+{
+    begin(true);
+    positions_tick(&positions, 1);
+    ck_assert_uint_eq(rounds, 0);
+    ck_assert(!positions_admit_append(&positions, 2));
+    ck_assert_uint_eq(rounds, 1);
+    positions_on_heads(&positions, (enum heads_found)_i, 3);
+    ck_assert(positions_take_news(&positions));
+    if (_i == HEADS_EMPTY)
+        check_raises(3);
+    else
+        check_off(3);
+    end();
+}
+END_TEST
+
+/* _i: an empty disk beside an older node, or a disk with logs while a node is away. */
+START_TEST(nothing_waits_for_a_store_that_is_likely_old)
+{
+    if (_i == 0)
+        nodes[2].knows = DATA_FORMAT_ORDER - 1;
+    else
+        nodes[2].boot = 0;
+    begin(_i == 1);
+    check_off(1);
+    ck_assert_uint_eq(rounds, 0);
+    end();
+}
+END_TEST
+
+/* Node 2 never notes it. */
+START_TEST(a_format_that_another_node_has_raised_holds_appends_briefly)
+{
+    begin(true);
+    nodes[1].format = DATA_FORMAT_ORDER;
+    formats_on_raised(&formats, DATA_FORMAT_ORDER);
+    ck_assert(!positions_admit_append(&positions, 1));
+    ck_assert(positions_admit_append(&positions, 3001) && !proposes());
+    node_clock_learn(router_clock(router), POSITION_FLOOR);
+    ck_assert(positions_admit_append(&positions, 3002) && proposes());
+    end();
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("formats");
@@ -165,5 +310,11 @@ int main(void)
     tcase_add_test(tcase, a_wait_that_was_given_up_does_not_count);
     tcase_add_test(tcase, only_known_formats_are_asked_for);
     tcase_add_test(tcase, what_travels_must_be_known);
+    tcase_add_test(tcase, a_new_single_node_asks_no_bucket);
+    tcase_add_test(tcase, a_new_cluster_begins_when_it_is_complete);
+    tcase_add_loop_test(tcase, a_disk_with_logs_finds_out_at_its_first_append, HEADS_EMPTY,
+                        HEADS_FAILED + 1);
+    tcase_add_loop_test(tcase, nothing_waits_for_a_store_that_is_likely_old, 0, 2);
+    tcase_add_test(tcase, a_format_that_another_node_has_raised_holds_appends_briefly);
     return run_case(tcase);
 }

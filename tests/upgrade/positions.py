@@ -1,0 +1,91 @@
+"""Positions in a store of a released version. They begin when a command asks for one, and not before. Old events get
+computed ones, which are the same on all replicas."""
+
+from answers import Answer
+from directories import Directory
+from loaded import RETRIED, SMALL, trial_of
+from nodes import ClusterNode, wait_for
+from ordered_load import OrderedLoad, stored_until
+from released import Release
+from support.ordered import FLOOR
+from support.report import Result
+from support.resp import Error
+from trial import Trial
+
+ORDER_FORMAT = 9
+
+
+def computed(answers: list[Answer]) -> list[int]:
+    """The positions of the events that the old version has shown, ascending."""
+    events = [event for words, old in answers if words[0] == "EPSCAN" for event in old["events"]]
+    return sorted((1 << 40) + (event["partition_sequence"] << 16) + event["partition_id"] for event in events)
+
+
+def begin_in(archive: str, build: str, port: int, result: Result) -> None:
+    """An old directory: its answers stay, its events come first, and new ones follow."""
+    with Directory(archive, [build], port, result) as directory:
+        directory.restore()
+        directory.start()
+        nodes, answers = directory.cluster.nodes, directory.lines("answers")
+        old = computed(answers)
+        with nodes[-1].client() as client:
+            result.expect(int(client.ok("EPOSITION")) == FLOOR - 1, "no position is stored")
+        for node in nodes:
+            result.expect(node.data_format() == ORDER_FORMAT, f"node {node.index} has the format of positions")
+            found = [position for position, _ in stored_until(node, FLOOR)]
+            result.expect(found == old, f"node {node.index} has {len(found)} old events, of {len(old)}")
+            directory.compare(node, answers, "the old version")
+            directory.send_again(node)
+        directory.go_on()
+        lists = [stored_until(node, (1 << 63) - 1) for node in nodes]
+        found = [position for position, _ in lists[0]]
+        result.expect(found[: len(old)] == old and found[len(old)] >= FLOOR, "new events follow the old ones")
+        directory.stop("with positions")
+        directory.start()
+        lists += [stored_until(node, found[-1]) for node in nodes]
+        result.expect(all(each == lists[0] for each in lists), "all nodes have one order, also after a restart")
+
+
+def is_on(node: ClusterNode) -> bool:
+    """As INFO says it."""
+    with node.client() as client:
+        return b"positions:on" in client.ok("INFO", "server")
+
+
+def upgrade(trial: Trial, release: Release, build: str) -> None:
+    """Node by node. The second one has lost its disk."""
+    first = trial.cluster.nodes[0]
+    for node in trial.cluster.nodes:
+        if first.build == build:
+            with first.client() as client:
+                for words in ("EPOSITION",), ("XRANGE", "$all", "-", "+"), ("EPSCAN", 0, 0, 0, "FIELDS", 1, "position"):
+                    reply, why = client.cmd(*words), f"TRYAGAIN node {node.index} runs {release.version}"
+                    trial.expect(isinstance(reply, Error) and reply.text.startswith(why), f"{words}: {reply!r}")
+        trial.fault(f"node {node.index} becomes today's version")
+        node.stop()
+        node.build = build
+        if node.index == 1:
+            node.wipe()
+        node.start()
+        trial.cluster.wait_settled()
+        trial.wait_progress(f"with node {node.index} upgraded")
+
+
+def begin_under_load(release: Release, seed: int, build: str, port: int, result: Result) -> None:
+    """The first ordered reads race with each other, and with the Trial's writers and subscribers."""
+    with trial_of(port, seed, result, config=SMALL, build=release.build(), writers=8) as trial:
+        nodes = trial.begin().cluster.nodes
+        formats = [node.data_format() for node in nodes]
+        upgrade(trial, release, build)
+        result.expect([node.data_format() for node in nodes] == formats, "the upgrade leaves the format as it was")
+        result.expect(not any(map(is_on, nodes)), "positions are off")
+        trial.fault("positions begin")
+        with OrderedLoad(nodes, seed) as load:
+            wait_for("positions are on", lambda: all(map(is_on, nodes)))
+            trial.wait_progress("with positions", least=100)
+            load.wait_progress("with positions")
+            trial.say(load.finish(result))
+        result.expect(all(node.data_format() == ORDER_FORMAT for node in nodes), "all nodes have the new format")
+        trial.healed()
+        trial.finish()
+        result.expect(set(trial.refusals()) <= RETRIED, f"clients were told {trial.refusals()}")
