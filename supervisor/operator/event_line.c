@@ -78,6 +78,8 @@ void event_line_print_json(const struct event_line *event, struct buf *out)
     buf_printf(out, ",\"id\":");
     json_text_quote(event->id, out);
     buf_printf(out, ",\"timestamp\":%lu", event->timestamp_ms);
+    if (event->position != 0) /* a string: JavaScript and jq would round the number */
+        buf_printf(out, ",\"position\":\"%lu\"", event->position);
     print_content(event, out);
     print_bytes("metadata", event->metadata, out);
     buf_printf(out, "}\n");
@@ -354,6 +356,8 @@ static bool take_member(struct span name, struct span value, struct event_memory
         return take_hex(name, value, memory, &event->metadata, error);
     if (span_equal(name, span_str("fields")))
         return parse_fields(name, value, memory, &event->payload, error);
+    if (span_equal(name, span_str("position")))
+        return true; /* the store that takes the event gives it a new one */
     buf_printf(error, "unknown: '");
     utf8_put_visible(error, name);
     buf_printf(error,

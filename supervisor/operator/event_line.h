@@ -18,6 +18,7 @@ struct event_line {
     struct span id;     /* of this store, or any other text that names the event */
     struct span payload, metadata;
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
+    uint64_t position;              /* only printed; 0: the line has none */
 };
 
 /* Appends a stream's name as lines have it. The deletions of a partition are $deletions-7. */

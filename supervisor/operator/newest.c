@@ -139,14 +139,13 @@ static bool is_used_up(const struct page *page)
     return page->at == page->count && page->end > 0;
 }
 
-/* ESCAN has no filter: the names of a stream's events are compared here. */
+/* A stream's scan has no filter: the names of its events are compared here. */
 static void ask_page(const struct search *search, uint32_t source, struct buf *commands)
 {
-    static const char *const of_partition[] = {"partition_sequence", "timestamp"};
-    static const char *const of_stream[] = {"stream_version", "timestamp", "event_name"};
-    bool by_partition = search->sources->selection->by_partition;
-    ask(search->sources, source, search->pages[source].end - 1, "-", search->page_events,
-        by_partition ? of_partition : of_stream, by_partition ? 2 : 3, commands);
+    const struct sources *sources = search->sources;
+    const char *const fields[] = {sources->words->number, "timestamp", "event_name"};
+    ask(sources, source, search->pages[source].end - 1, "-", search->page_events, fields,
+        sources->selection->of_all ? 2 : 3, commands);
 }
 
 /* to NULL: only the event at `from`. */
@@ -155,13 +154,13 @@ static void ask(const struct sources *sources, uint32_t source, uint64_t from, c
                 struct buf *commands)
 {
     const struct selection *selection = sources->selection;
-    unsigned filter_words = selection->by_partition ? selection->filter_words : 0;
+    unsigned filter_words = selection->of_all ? selection->filter_words : 0;
     char numbers[3][24];
     snprintf(numbers[0], sizeof numbers[0], "%lu", from);
     snprintf(numbers[1], sizeof numbers[1], "%u", count);
     snprintf(numbers[2], sizeof numbers[2], "%u", fields_count);
     resp_command_head(commands, 8 + fields_count + filter_words);
-    resp_command_add(commands, span_str(selection->by_partition ? "EPSCAN" : "ESCAN"));
+    resp_command_add(commands, span_str(sources->words->scan));
     resp_command_add(commands, span_str(sources->list[source].text));
     resp_command_add(commands, span_str(numbers[0]));
     resp_command_add(commands, span_str(to != NULL ? to : numbers[0]));
@@ -189,13 +188,13 @@ static enum err take_page(const struct search *search, struct page *page, struct
     uint64_t end = scan.next + 1; /* without a filter: of the last event that comes */
     while (err == ERR_OK && scan.count > 0 && page->count < search->page_events) {
         struct span values[3];
-        err = scan_reply_next(&scan, values, selection->by_partition ? 2 : 3, search->why);
+        err = scan_reply_next(&scan, values, selection->of_all ? 2 : 3, search->why);
         if (err != ERR_OK)
             break;
         struct entry entry = {resp_text_number(values[0]), resp_text_number(values[1])};
-        if (selection->by_partition || selection_has_event(selection, values[2]))
+        if (selection->of_all || selection_has_event(selection, values[2]))
             page->entries[page->count++] = entry;
-        if (!selection->by_partition || selection->filter_words == 0)
+        if (!selection->of_all || selection->filter_words == 0)
             end = entry.position;
     }
     page->end = scan.more ? end : 0;
@@ -258,6 +257,12 @@ static enum err read_next(struct newest *newest, struct resp_client *client, uns
         take(ctx, values);
     newest->read++;
     return ERR_OK;
+}
+
+uint64_t newest_first(const struct newest *newest)
+{
+    ASSERT(newest->count > 0);
+    return newest->events[0].position;
 }
 
 void newest_release(struct newest *newest)

@@ -24,4 +24,6 @@ enum err newest_read(struct newest *newest, struct resp_client *client,
                      const struct sources *sources, const char *const fields[],
                      unsigned fields_count, void (*take)(void *ctx, const struct span values[]),
                      void *ctx, struct buf *why) MUST_CHECK;
+/* The number that the oldest of them has in its source. There is at least one. */
+uint64_t newest_first(const struct newest *newest);
 void newest_release(struct newest *newest);

@@ -13,7 +13,7 @@ struct push {
     enum push_kind kind;
     struct span subscription;
     uint64_t cursor;
-    struct span source; /* the partition's number, or the stream's name */
+    struct span source; /* the partition's number, the stream's name, or the key */
     uint64_t next;
 };
 

@@ -5,14 +5,19 @@
 
 static enum err fail(struct buf *why);
 
+enum err scan_reply_refusal(struct span reply, struct buf *why)
+{
+    struct span text = span_of(reply.ptr + 1, reply.len - 3); /* -text\r\n */
+    utf8_put_visible(why, text);
+    return memmem(text.ptr, text.len, "NOPERM", 6) == text.ptr ? ERR_DENIED : ERR_INVALID;
+}
+
 enum err scan_reply_begin(struct span reply, struct scan_reply *ret_scan, struct buf *why)
 {
     struct resp_item map, key = {0}, value = {0};
     struct scan_reply scan = {0};
-    if (reply.ptr[0] == '-') {
-        utf8_put_visible(why, span_of(reply.ptr + 1, reply.len - 3)); /* -text\r\n */
-        return ERR_INVALID;
-    }
+    if (reply.ptr[0] == '-')
+        return scan_reply_refusal(reply, why);
     if (resp_item_next(&reply, &map) != ERR_OK || map.type != '%')
         return fail(why);
     for (uint64_t i = 0; i < map.parts / 2 && !span_equal(key.text, span_str("events")); i++) {

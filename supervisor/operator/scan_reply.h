@@ -11,6 +11,8 @@ struct scan_reply {
     struct span events; /* of each its values */
 };
 
+/* An error reply, to any command: *why gets its text. ERR_DENIED for NOPERM, else ERR_INVALID. */
+enum err scan_reply_refusal(struct span reply, struct buf *why) MUST_CHECK;
 /* Of any error, *why says what it is. */
 enum err scan_reply_begin(struct span reply, struct scan_reply *ret_scan,
                           struct buf *why) MUST_CHECK;

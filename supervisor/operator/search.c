@@ -60,13 +60,8 @@ static bool add_time(struct search *search, const char *option, const char *keyw
     char digits[24];
     if (text == NULL)
         return true;
-    if (!time_text_parse_moment(text, search->begun_ms, &ms)) {
-        fprintf(stderr,
-                "sierradb: --%s: expected how long ago (30s, 10m, 2h, 7d, 1w) or a time\n"
-                "(2026-12-24, '2026-12-24 18:30', 2026-12-24T18:30:00Z), got '%s'\n",
-                option, text);
+    if (!time_text_parse_option(option, text, search->begun_ms, &ms))
         return false;
-    }
     snprintf(digits, sizeof digits, "%lu", ms);
     search_add(search, keyword, digits);
     return true;

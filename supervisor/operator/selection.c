@@ -22,22 +22,25 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
 {
     bool all = options_get(options, "all") != NULL;
     uint32_t named = options->words_count - 1;
-    *ret_selection = (struct selection){.by_partition = all, .options = options};
+    bool needs_order =
+        options_get(options, "after") != NULL || options_get(options, "since") != NULL;
+    *ret_selection = (struct selection){
+        .of_all = all || needs_order, .needs_order = needs_order, .options = options};
     if (all == (named > 0)) {
         fprintf(stderr,
                 "sierradb: expected names of streams, patterns such as 'cart-*', or --all\n");
         return false;
     }
     for (uint32_t i = 1; i <= named; i++)
-        ret_selection->by_partition |=
+        ret_selection->of_all |=
             is_pattern(options->words[i]) || strcmp(options->words[i], DELETIONS_STREAM) == 0;
-    if (!ret_selection->by_partition) {
+    if (!ret_selection->of_all) {
         ret_selection->streams = (char **)calloc(named, sizeof *ret_selection->streams);
         ASSERT(ret_selection->streams != NULL);
         for (uint32_t i = 1; i <= named; i++)
             ret_selection->streams[ret_selection->streams_count++] = name_of(options->words[i]);
     }
-    for (uint32_t i = 1; ret_selection->by_partition && i <= named; i++) {
+    for (uint32_t i = 1; ret_selection->of_all && i <= named; i++) {
         if (!add_match(ret_selection, options->words[i]))
             return false;
     }
@@ -133,8 +136,8 @@ static bool add_match(struct selection *selection, const char *text)
     stream_name_parse(span_str(text), &key, &rest);
     if (rest.len < strlen(text)) {
         fprintf(stderr,
-                "sierradb: '%s' names a partition key, which doesn't go together with "
-                "patterns: follow its streams by their names alone\n",
+                "sierradb: '%s' names a partition key, which doesn't go together with patterns, "
+                "--after or --since: follow its streams by their names alone\n",
                 text);
         return false;
     }

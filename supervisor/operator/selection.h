@@ -10,7 +10,8 @@ struct selection {
     /* No pattern is given: the streams, as commands name them. Else the filter names them. */
     char **streams;
     uint32_t streams_count;
-    bool by_partition; /* all partitions are looked at */
+    bool of_all;      /* all events are looked at */
+    bool needs_order; /* it begins at a position: --after, --since */
     /* MATCH and EVENT as they stand at the end of a command; filter_words: how many arguments. */
     struct buf filter;
     unsigned filter_words;

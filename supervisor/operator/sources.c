@@ -1,4 +1,4 @@
-/* The positions of streams and partitions. */
+/* The checkpoints of streams, partitions and `$all`. */
 #include "supervisor/operator/sources.h"
 
 #include <stdio.h>
@@ -6,25 +6,37 @@
 
 #include "common/assert.h"
 #include "common/stream_name.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/push.h"
+#include "supervisor/operator/scan_reply.h"
 
 /* Of an end. */
 #define UNKNOWN UINT64_MAX
 
+static const struct source_words words_of[] = {
+    [SOURCE_STREAM] = {"ESCAN", "ESUB", "stream_version"},
+    [SOURCE_PARTITION] = {"EPSCAN", "EPSUB", "partition_sequence"},
+    [SOURCE_ORDER] = {"ESCAN", "ESUB", "position"},
+};
+
+static enum err ask_newest(struct source *source, struct resp_client *client, struct buf *why);
 static enum err ask_ends(struct sources *sources, struct resp_client *client, struct buf *why);
 static enum err watch_ends(struct sources *sources, struct resp_client *client, struct buf *why);
+static uint32_t add_map(const struct sources *sources, struct buf *command);
 static uint64_t start_of(const struct sources *sources, const struct source *source);
 
-void sources_init(struct sources *sources, const struct selection *selection,
+void sources_init(struct sources *sources, const struct selection *selection, enum source_kind kind,
                   uint32_t partition_count)
 {
-    uint32_t partitions = selection->by_partition ? partition_count : 0;
+    uint32_t partitions = kind == SOURCE_PARTITION ? partition_count : 0;
     *sources = (struct sources){
         .selection = selection,
-        .list = calloc(max_u64(partitions, selection->streams_count), sizeof *sources->list),
+        .kind = kind,
+        .words = &words_of[kind],
+        .list = calloc(1 + max_u64(partitions, selection->streams_count), sizeof *sources->list),
         .numbers = calloc(max_u64(partitions, 1), sizeof *sources->numbers)};
     ASSERT(sources->list != NULL && sources->numbers != NULL);
+    if (kind == SOURCE_ORDER)
+        sources->list[sources->count++].text = "$all";
     for (uint32_t i = 0; i < partitions; i++) {
         snprintf(sources->numbers[i], sizeof sources->numbers[i], "%u", i);
         sources->list[sources->count++].text = sources->numbers[i];
@@ -55,13 +67,15 @@ void sources_release(struct sources *sources)
 enum err sources_begin(struct sources *sources, struct resp_client *client, struct start start,
                        struct buf *why)
 {
-    enum err err = ask_ends(sources, client, why);
-    if (err == ERR_DENIED && sources->selection->filter_words > 0) {
+    enum err err = sources->kind == SOURCE_ORDER ? ask_newest(sources->list, client, why)
+                                                 : ask_ends(sources, client, why);
+    if (err == ERR_DENIED && sources->kind != SOURCE_ORDER &&
+        sources->selection->filter_words > 0) {
         buf_clear(why, SIZE_MAX);
         err = watch_ends(sources, client, why);
     }
     sources->unfinished = 0;
-    sources->common_start = sources->selection->by_partition && !start.from_end ? start.count : 0;
+    sources->common_start = sources->kind == SOURCE_PARTITION && !start.from_end ? start.count : 0;
     for (uint32_t i = 0; err == ERR_OK && i < sources->count; i++) {
         struct source *source = &sources->list[i];
         source->next =
@@ -71,11 +85,36 @@ enum err sources_begin(struct sources *sources, struct resp_client *client, stru
     return err;
 }
 
-/* ERR_DENIED: this user may not ask. */
+/* Unlike EPOSITION, this names an event that will come, also where none stores its position. */
+static enum err ask_newest(struct source *source, struct resp_client *client, struct buf *why)
+{
+    const char *const words[] = {"ESCAN", source->text, "+", "-",       "COUNT",
+                                 "1",     "FIELDS",     "1", "position"};
+    const size_t count = sizeof words / sizeof *words;
+    struct buf command = {0};
+    struct span reply, position = {0};
+    struct scan_reply scan = {.more = true};
+    enum err err = ERR_OK;
+    resp_command_head(&command, count);
+    for (size_t i = 0; i < count; i++)
+        resp_command_add(&command, span_str(words[i]));
+    while (err == ERR_OK && scan.count == 0 && scan.more) { /* a slow scan answers in between */
+        err = resp_client_send(client, buf_span(&command)) ? resp_client_read(client, &reply)
+                                                           : ERR_DOWN;
+        if (err == ERR_OK)
+            err = scan_reply_begin(reply, &scan, why);
+    }
+    buf_release(&command);
+    if (err == ERR_OK && scan.count > 0)
+        err = scan_reply_next(&scan, &position, 1, why);
+    source->end = position.len > 0 ? resp_text_number(position) + 1 : 0;
+    return err;
+}
+
 static enum err ask_ends(struct sources *sources, struct resp_client *client, struct buf *why)
 {
     struct buf commands = {0};
-    const char *command = sources->selection->by_partition ? "EPSEQ" : "ESVER";
+    const char *command = sources->kind == SOURCE_PARTITION ? "EPSEQ" : "ESVER";
     for (uint32_t i = 0; i < sources->count; i++)
         resp_command(&commands, (struct span[]){span_str(command), span_str(sources->list[i].text)},
                      2);
@@ -87,10 +126,8 @@ static enum err ask_ends(struct sources *sources, struct resp_client *client, st
         if (read != ERR_OK)
             return read;
         struct span text = span_of(reply.ptr + 1, reply.len - 3); /* :12\r\n */
-        if (reply.ptr[0] == '-' && err == ERR_OK) {
-            utf8_put_visible(why, text);
-            err = memmem(text.ptr, text.len, "NOPERM", 6) == text.ptr ? ERR_DENIED : ERR_INVALID;
-        }
+        if (reply.ptr[0] == '-' && err == ERR_OK)
+            err = scan_reply_refusal(reply, why);
         sources->list[i].end = reply.ptr[0] == ':' ? resp_text_number(text) + 1 : 0;
     }
     return err;
@@ -116,10 +153,8 @@ static enum err watch_ends(struct sources *sources, struct resp_client *client, 
     for (uint32_t missing = sources->count; err == ERR_OK && missing > 0;) {
         struct span event[2];
         err = resp_client_read(client, &reply);
-        if (err == ERR_OK && reply.ptr[0] == '-') {
-            utf8_put_visible(why, span_of(reply.ptr + 1, reply.len - 3));
-            err = ERR_INVALID;
-        }
+        if (err == ERR_OK && reply.ptr[0] == '-')
+            err = scan_reply_refusal(reply, why);
         struct push push = err == ERR_OK ? push_read(reply, event, 2) : (struct push){0};
         if (push.kind == PUSH_OTHER)
             continue;
@@ -144,7 +179,9 @@ static enum err watch_ends(struct sources *sources, struct resp_client *client, 
 struct source *sources_find(const struct sources *sources, uint64_t partition,
                             const struct uuid *key, struct span stream)
 {
-    if (sources->selection->by_partition)
+    if (sources->kind == SOURCE_ORDER)
+        return sources->list;
+    if (sources->kind == SOURCE_PARTITION)
         return partition < sources->count ? &sources->list[partition] : NULL;
     for (uint32_t i = 0; i < sources->count; i++) {
         if (span_equal(sources->list[i].stream, stream) && uuid_equal(&sources->list[i].key, key))
@@ -155,10 +192,10 @@ struct source *sources_find(const struct sources *sources, uint64_t partition,
 
 struct source *sources_find_named(const struct sources *sources, struct span name)
 {
-    bool by_partition = sources->selection->by_partition;
+    bool is_stream = sources->kind == SOURCE_STREAM;
     for (uint32_t i = 0; i < sources->count; i++) {
         struct source *source = &sources->list[i];
-        if (span_equal(by_partition ? span_str(source->text) : source->stream, name))
+        if (span_equal(is_stream ? source->stream : span_str(source->text), name))
             return source;
     }
     return NULL;
@@ -173,12 +210,28 @@ bool sources_move(struct sources *sources, struct source *source, uint64_t next)
     return true;
 }
 
+void sources_rewind(struct sources *sources, struct source *source, uint64_t next)
+{
+    sources->unfinished += source->next >= source->end;
+    source->next = next;
+}
+
+uint32_t sources_add_from(const struct sources *sources, struct buf *command)
+{
+    char next[24];
+    resp_command_add(command, span_str("FROM"));
+    if (sources->kind != SOURCE_ORDER)
+        return 1 + add_map(sources, command);
+    snprintf(next, sizeof next, "%lu", sources->list->next);
+    resp_command_add(command, span_str(next));
+    return 2;
+}
+
 /* The server refuses a partition that is named with a position beyond its end. */
-uint32_t sources_add_map(const struct sources *sources, struct buf *command)
+static uint32_t add_map(const struct sources *sources, struct buf *command)
 {
     struct buf start = {0};
     uint32_t named = 0;
-    resp_command_add(command, span_str("FROM"));
     resp_command_add(command, span_str("MAP"));
     for (uint32_t i = 0; i < sources->count; i++) {
         const struct source *source = &sources->list[i];
@@ -197,7 +250,7 @@ uint32_t sources_add_map(const struct sources *sources, struct buf *command)
         named += 2;
     }
     buf_release(&start);
-    return 2 + named;
+    return 1 + named;
 }
 
 /* The server knows a start for each name of a stream. Where two streams have one name, and only
@@ -206,7 +259,7 @@ uint32_t sources_add_map(const struct sources *sources, struct buf *command)
 static uint64_t start_of(const struct sources *sources, const struct source *source)
 {
     uint64_t start = source->next;
-    for (uint32_t i = 0; !sources->selection->by_partition && i < sources->count; i++) {
+    for (uint32_t i = 0; sources->kind == SOURCE_STREAM && i < sources->count; i++) {
         if (span_equal(sources->list[i].stream, source->stream))
             start = min_u64(start, sources->list[i].next);
     }

@@ -1,16 +1,28 @@
-/* What `sierradb tail` prints events of: streams, or all partitions. Each has a position. So a lost
- * connection costs no event, and repeats none. */
+/* What `sierradb tail` prints events of: streams, all partitions, or `$all`. Each has a checkpoint.
+ * So a lost connection costs no event, and repeats none. */
 #pragma once
 
 #include "common/uuid.h"
 #include "proto/resp_client.h"
 #include "supervisor/operator/selection.h"
 
+enum source_kind {
+    SOURCE_STREAM,    /* its events are numbered by their versions */
+    SOURCE_PARTITION, /* by their sequences */
+    SOURCE_ORDER      /* by their positions: `$all`, which is the only source then */
+};
+
+/* What commands call things, for a kind of source. */
+struct source_words {
+    const char *scan, *subscribe;
+    const char *number; /* the field that numbers its events */
+};
+
 struct source {
     const char *text; /* as commands name it */
     struct uuid key;  /* of the stream */
     struct span stream;
-    uint64_t next; /* the position of the event that is to be printed next */
+    uint64_t next; /* events are printed from this number on */
     uint64_t end;  /* behind the last event that was stored when we began */
 };
 
@@ -22,6 +34,8 @@ struct start {
 
 struct sources {
     const struct selection *selection;
+    enum source_kind kind;
+    const struct source_words *words;
     struct source *list;
     uint32_t count, unfinished; /* unfinished: those with `next` before `end` */
     char (*numbers)[12];        /* of partitions, as texts */
@@ -30,19 +44,22 @@ struct sources {
 };
 
 /* Keeps pointers into the selection. */
-void sources_init(struct sources *sources, const struct selection *selection,
+void sources_init(struct sources *sources, const struct selection *selection, enum source_kind kind,
                   uint32_t partition_count);
 void sources_release(struct sources *sources);
-/* Asks where the sources end. ERR_DOWN: the connection has ended. Any other error: *why says it. */
+/* Asks where the sources end. ERR_DOWN: the connection has ended. Any other error: *why says it;
+ * ERR_DENIED: this user lacks a permission. */
 enum err sources_begin(struct sources *sources, struct resp_client *client, struct start start,
                        struct buf *why) MUST_CHECK;
 /* NULL: it is none of them. key: as events have it. */
 struct source *sources_find(const struct sources *sources, uint64_t partition,
                             const struct uuid *key, struct span stream);
-/* The same by what a push with a position names: the partition, or the stream. Not where streams
- * share names. */
+/* The same by what a push with a position names: the partition, the stream or the key. Not where
+ * streams share names. */
 struct source *sources_find_named(const struct sources *sources, struct span name);
 /* All before this position is done. False: it was so before. */
 bool sources_move(struct sources *sources, struct source *source, uint64_t next);
-/* Appends the arguments FROM MAP ... of a subscription; returns how many. */
-uint32_t sources_add_map(const struct sources *sources, struct buf *command);
+/* Goes back to an event that stands before the end. */
+void sources_rewind(struct sources *sources, struct source *source, uint64_t next);
+/* Appends the arguments FROM ... of a subscription; returns how many. */
+uint32_t sources_add_from(const struct sources *sources, struct buf *command);

@@ -9,12 +9,16 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/config_keys.h"
+#include "common/position.h"
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/newest.h"
 #include "supervisor/operator/push.h"
+#include "supervisor/operator/scan_reply.h"
+#include "supervisor/operator/time_text.h"
 
 /* Events on their way without an acknowledgement. */
 #define WINDOW             1000u
@@ -28,20 +32,19 @@
 /* With --no-follow: after such a silence, a stream that is waited for may have been deleted. */
 #define SILENCE_MS 200
 
-/* What is asked of each event, in this order. */
-enum { PARTITION, SEQUENCE, KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
-static const char *const fields[FIELDS] = {
-    "partition_id", "partition_sequence", "partition_key", "stream_id", "stream_version",
-    "event_name",   "event_id",           "timestamp",     "metadata",  "payload"};
+/* What is asked of each event, in this order. NUMBER: its position, or else its sequence. */
+enum { PARTITION, NUMBER, KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
 
 struct tail {
     struct connection connection;
     struct selection selection;
     struct sources sources;
+    const char *fields[FIELDS];
     struct start start;
     uint64_t last; /* so many events of all sources together come before that */
     unsigned last_seconds_max;
     bool json, follow, in_terminal, in_colours;
+    bool has_subscribed;
     size_t payload_max;
     struct newest newest;
     unsigned steps_done;  /* of print_all() */
@@ -52,13 +55,18 @@ struct tail {
 
 static bool choose_start(struct tail *tail, const struct options *options);
 static bool parse_from(const char *from, struct start *ret_start);
+static bool parse_after(const char *after, struct start *ret_start);
+static bool parse_since(const char *since, struct start *ret_start);
+static enum err print_selection(struct tail *tail);
+static enum err print_sources(struct tail *tail, enum source_kind kind);
 static enum err print_all(struct tail *tail);
 static enum err begin(struct tail *tail);
 static enum err explain_names(struct tail *tail);
 static bool needs_search(const struct tail *tail);
 static enum err find_last(struct tail *tail);
 static enum err print_last(struct tail *tail);
-static enum err report(enum err err, struct buf *why);
+static enum err report(const struct tail *tail, enum err err, struct buf *why);
+static bool may_fall_back(const struct tail *tail);
 static enum err announce(struct tail *tail);
 static enum err follow(struct tail *tail);
 static enum err subscribe(struct tail *tail);
@@ -82,11 +90,7 @@ int tail_run(const struct options *options)
     if (selection_make(options, &tail.selection) && choose_start(&tail, options)) {
         status = EXIT_FAILURE;
         if (connection_open(options, &tail.connection)) {
-            sources_init(&tail.sources, &tail.selection, tail.connection.partition_count);
-            enum err err;
-            while ((err = print_all(&tail)) == ERR_DOWN && connection_renew(&tail.connection))
-                ;
-            status = err == ERR_OK ? EXIT_SUCCESS : EXIT_FAILURE;
+            status = print_selection(&tail) == ERR_OK ? EXIT_SUCCESS : EXIT_FAILURE;
             connection_close(&tail.connection);
         }
     }
@@ -101,11 +105,23 @@ int tail_run(const struct options *options)
 static bool choose_start(struct tail *tail, const struct options *options)
 {
     const char *from = options_get(options, "from"), *last = options_get(options, "last");
-    tail->start.from_end = true;
-    if (from != NULL && last != NULL) {
-        fprintf(stderr, "sierradb: --from and -n exclude each other: both say where to begin\n");
-        return false;
+    const char *after = options_get(options, "after"), *since = options_get(options, "since");
+    const char *const names[] = {"--from", "-n", "--after", "--since"};
+    const char *const values[] = {from, last, after, since};
+    const char *given = NULL;
+    for (unsigned i = 0; i < sizeof names / sizeof *names; i++) {
+        if (values[i] != NULL && given != NULL) {
+            fprintf(stderr, "sierradb: %s and %s exclude each other: both say where to begin\n",
+                    given, names[i]);
+            return false;
+        }
+        given = values[i] != NULL ? names[i] : given;
     }
+    if (after != NULL)
+        return parse_after(after, &tail->start);
+    if (since != NULL)
+        return parse_since(since, &tail->start);
+    tail->start.from_end = true;
     if (from != NULL && !parse_from(from, &tail->start)) {
         fprintf(stderr,
                 "sierradb: --from: expected a version, start, or -N for the last N events, got "
@@ -118,7 +134,7 @@ static bool choose_start(struct tail *tail, const struct options *options)
                 last);
         return false;
     }
-    if (from == NULL && last == NULL && tail->in_terminal) {
+    if (given == NULL && tail->in_terminal) {
         tail->last = TERMINAL_LAST;
         tail->last_seconds_max = TERMINAL_SECONDS;
     }
@@ -136,6 +152,71 @@ static bool parse_from(const char *from, struct start *ret_start)
            strlen(digits) < 20;
 }
 
+static bool parse_after(const char *after, struct start *ret_start)
+{
+    uint64_t position;
+    if (!config_parse_u64(after, &position) || position >= POSITION_MAX) {
+        fprintf(stderr,
+                "sierradb: --after: expected a position such as 1797501025919000123, or 0 for all "
+                "events, got '%s'\n",
+                after);
+        return false;
+    }
+    *ret_start = (struct start){.count = position + 1};
+    return true;
+}
+
+static bool parse_since(const char *since, struct start *ret_start)
+{
+    uint64_t ms;
+    if (!time_text_parse_option("since", since, clock_wall_ms(), &ms))
+        return false;
+    uint64_t position = min_u64(ms, POSITION_MAX / POSITIONS_PER_MS) * POSITIONS_PER_MS;
+    /* The computed positions of older events aren't times. */
+    *ret_start = (struct start){.count = position < POSITION_FLOOR ? 0 : position};
+    return true;
+}
+
+/* In the global order, if the node has one and the user may read it. Asking for positions where
+ * they are off would raise the data format. */
+static enum err print_selection(struct tail *tail)
+{
+    const struct selection *selection = &tail->selection;
+    bool counts_in_partitions = !selection->needs_order && tail->start.count > 0; /* --from N */
+    if (!selection->of_all)
+        return print_sources(tail, SOURCE_STREAM);
+    if (tail->connection.has_positions && !counts_in_partitions) {
+        enum err err = print_sources(tail, SOURCE_ORDER);
+        if (err != ERR_DENIED || !may_fall_back(tail))
+            return err;
+    } else if (selection->needs_order) {
+        fprintf(stderr,
+                "sierradb: --after and --since need positions, which are off in this store. "
+                "`sierradb run EPOSITION` turns them on; older versions can't open its data "
+                "afterwards\n");
+        return ERR_INVALID;
+    }
+    return print_sources(tail, SOURCE_PARTITION);
+}
+
+static enum err print_sources(struct tail *tail, enum source_kind kind)
+{
+    static const char *const fields[FIELDS] = {
+        [PARTITION] = "partition_id", [KEY] = "partition_key", [STREAM] = "stream_id",
+        [VERSION] = "stream_version", [NAME] = "event_name",   [ID] = "event_id",
+        [TIMESTAMP] = "timestamp",    [METADATA] = "metadata", [PAYLOAD] = "payload"};
+    enum err err;
+    sources_release(&tail->sources);
+    newest_release(&tail->newest);
+    sources_init(&tail->sources, &tail->selection, kind, tail->connection.partition_count);
+    memcpy((void *)tail->fields, (const void *)fields, sizeof fields);
+    tail->fields[NUMBER] = kind == SOURCE_ORDER ? "position" : "partition_sequence";
+    tail->steps_done = 0;
+    while ((err = print_all(tail)) == ERR_DOWN && connection_renew(&tail->connection))
+        ;
+    return err;
+}
+
 /* Goes on behind the last step that was done. ERR_DOWN: the connection has ended. Of any other
  * error, a message went to stderr. */
 static enum err print_all(struct tail *tail)
@@ -150,18 +231,20 @@ static enum err print_all(struct tail *tail)
     return err;
 }
 
-/* Finds where the sources end. The last events of a single one need no search. */
+/* Finds where the sources end. The last events of a single one without gaps need no search. */
 static enum err begin(struct tail *tail)
 {
     struct buf why = {0};
     struct start start = tail->start;
     start.count += needs_search(tail) ? 0 : tail->last;
-    return report(sources_begin(&tail->sources, &tail->connection.client, start, &why), &why);
+    enum err err = sources_begin(&tail->sources, &tail->connection.client, start, &why);
+    return report(tail, err, &why);
 }
 
 static bool needs_search(const struct tail *tail)
 {
-    return tail->last > 0 && (tail->sources.count > 1 || tail->selection.filter_words > 0);
+    return tail->last > 0 && (tail->sources.count > 1 || tail->selection.filter_words > 0 ||
+                              tail->sources.kind == SOURCE_ORDER);
 }
 
 /* Whoever means the stream sensor[3] would wait for it in vain. */
@@ -200,22 +283,28 @@ static enum err find_last(struct tail *tail)
         return ERR_OK;
     enum err err = newest_find(&tail->newest, &tail->connection.client, &tail->sources, tail->last,
                                tail->last_seconds_max, &why);
-    return report(err, &why);
+    return report(tail, err, &why);
 }
 
+/* In the global order they are one range, and the subscription begins with it. */
 static enum err print_last(struct tail *tail)
 {
+    struct sources *sources = &tail->sources;
     struct buf why = {0};
-    enum err err = newest_read(&tail->newest, &tail->connection.client, &tail->sources, fields,
-                               FIELDS, print, tail, &why);
+    enum err err = ERR_OK;
+    if (sources->kind != SOURCE_ORDER)
+        err = newest_read(&tail->newest, &tail->connection.client, sources, tail->fields, FIELDS,
+                          print, tail, &why);
+    else if (tail->newest.count > 0)
+        sources_rewind(sources, sources->list, newest_first(&tail->newest));
     flush(tail);
     if (err == ERR_OK && tail->newest.is_cut)
         fprintf(stderr, "Only the newest part was looked at for these; -n %lu looks at all.\n",
                 tail->last);
-    return report(err, &why);
+    return report(tail, err, &why);
 }
 
-static enum err report(enum err err, struct buf *why)
+static enum err report(const struct tail *tail, enum err err, struct buf *why)
 {
     bool is_old =
         why->len > 0 && (memmem(why->ptr, why->len, "unexpected string 'MATCH'", 25) != NULL ||
@@ -224,10 +313,17 @@ static enum err report(enum err err, struct buf *why)
         fprintf(stderr,
                 "sierradb: this node is of an older version, which supports neither patterns nor "
                 "--event: upgrade it, or name the streams\n");
-    else if (err != ERR_OK && err != ERR_DOWN)
+    else if (err != ERR_OK && err != ERR_DOWN && !(err == ERR_DENIED && may_fall_back(tail)))
         fprintf(stderr, "sierradb: %.*s\n", (int)why->len, (const char *)why->ptr);
     buf_release(why);
     return err;
+}
+
+/* A user without access to `$all` may still read the partitions, as long as nothing is printed. */
+static bool may_fall_back(const struct tail *tail)
+{
+    return tail->sources.kind == SOURCE_ORDER && !tail->selection.needs_order &&
+           !tail->has_subscribed;
 }
 
 /* Somebody who sees nothing learns what is waited for. */
@@ -272,24 +368,25 @@ static enum err subscribe(struct tail *tail)
     struct buf command = {0}, arguments = {0}, why = {0};
     struct span reply;
     char window[16], fields_count[16];
+    bool by_partition = tail->sources.kind == SOURCE_PARTITION;
     /* Positions name only the stream: where streams share a name, the filter is applied here. */
     unsigned filter_words = tail->sources.share_names ? 0 : selection->filter_words;
     unsigned count = 5 + FIELDS + filter_words;
     snprintf(window, sizeof window, "%u", WINDOW);
     snprintf(fields_count, sizeof fields_count, "%u", FIELDS);
-    resp_command_add(&arguments, span_str(selection->by_partition ? "EPSUB" : "ESUB"));
-    if (selection->by_partition)
+    resp_command_add(&arguments, span_str(tail->sources.words->subscribe));
+    if (by_partition)
         resp_command_add(&arguments, span_str("*"));
-    for (uint32_t i = 0; !selection->by_partition && i < tail->sources.count; i++)
+    for (uint32_t i = 0; !by_partition && i < tail->sources.count; i++)
         resp_command_add(&arguments, span_str(tail->sources.list[i].text));
-    count += selection->by_partition ? 1 : tail->sources.count;
-    count += sources_add_map(&tail->sources, &arguments);
+    count += by_partition ? 1 : tail->sources.count;
+    count += sources_add_from(&tail->sources, &arguments);
     resp_command_add(&arguments, span_str("WINDOW"));
     resp_command_add(&arguments, span_str(window));
     resp_command_add(&arguments, span_str("FIELDS"));
     resp_command_add(&arguments, span_str(fields_count));
     for (unsigned i = 0; i < FIELDS; i++)
-        resp_command_add(&arguments, span_str(fields[i]));
+        resp_command_add(&arguments, span_str(tail->fields[i]));
     if (filter_words > 0)
         buf_append_span(&arguments, buf_span(&selection->filter));
     resp_command_head(&command, count);
@@ -299,11 +396,10 @@ static enum err subscribe(struct tail *tail)
     buf_release(&command);
     if (err == ERR_OK)
         err = resp_client_read(client, &reply);
-    if (err == ERR_OK && reply.ptr[0] == '-') {
-        utf8_put_visible(&why, span_of(reply.ptr + 1, reply.len - 3)); /* -text\r\n */
-        err = ERR_INVALID;
-    }
-    return report(err, &why);
+    if (err == ERR_OK && reply.ptr[0] == '-')
+        err = scan_reply_refusal(reply, &why);
+    tail->has_subscribed |= err == ERR_OK;
+    return report(tail, err, &why);
 }
 
 /* Whoever reads the output may leave before the next event comes. */
@@ -311,7 +407,7 @@ static void wait_for_events(struct tail *tail)
 {
     struct pollfd fds[] = {{.fd = tail->connection.client.fd, .events = POLLIN},
                            {.fd = STDOUT_FILENO}};
-    bool may_ask = !tail->follow && !tail->selection.by_partition && tail->asked == NULL;
+    bool may_ask = !tail->follow && tail->sources.kind == SOURCE_STREAM && tail->asked == NULL;
     int ready;
     while ((ready = poll(fds, 2, may_ask ? SILENCE_MS : -1)) < 0 && errno == EINTR)
         ;
@@ -370,13 +466,13 @@ static void take(struct tail *tail, struct span reply)
 static void take_event(struct tail *tail, const struct span event[FIELDS])
 {
     struct uuid key;
-    bool by_partition = tail->selection.by_partition;
+    bool is_stream = tail->sources.kind == SOURCE_STREAM;
     if (!uuid_parse(event[KEY], &key))
         return;
     struct source *source =
         sources_find(&tail->sources, resp_text_number(event[PARTITION]), &key, event[STREAM]);
-    uint64_t position = resp_text_number(event[by_partition ? SEQUENCE : VERSION]);
-    if (source != NULL && sources_move(&tail->sources, source, position + 1) &&
+    uint64_t number = resp_text_number(event[is_stream ? VERSION : NUMBER]);
+    if (source != NULL && sources_move(&tail->sources, source, number + 1) &&
         selection_has_event(&tail->selection, event[NAME]))
         print(tail, event);
 }
@@ -395,6 +491,8 @@ static void print(void *ctx, const struct span event[])
                               .metadata = event[METADATA],
                               .version = resp_text_number(event[VERSION]),
                               .timestamp_ms = resp_text_number(event[TIMESTAMP])};
+    if (tail->selection.needs_order)
+        line.position = resp_text_number(event[NUMBER]);
     if (tail->json)
         event_line_print_json(&line, &tail->out);
     else

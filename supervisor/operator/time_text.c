@@ -65,6 +65,17 @@ bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms)
     return time_text_parse(span_str(text), ret_ms);
 }
 
+bool time_text_parse_option(const char *option, const char *text, uint64_t now_ms, uint64_t *ret_ms)
+{
+    if (time_text_parse_moment(text, now_ms, ret_ms))
+        return true;
+    fprintf(stderr,
+            "sierradb: --%s: expected how long ago (30s, 10m, 2h, 7d, 1w) or a time\n"
+            "(2026-12-24, '2026-12-24 18:30', 2026-12-24T18:30:00Z), got '%s'\n",
+            option, text);
+    return false;
+}
+
 static bool has_shape(struct span text)
 {
     bool ok = text.len > SHAPE_LEN;

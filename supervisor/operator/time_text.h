@@ -1,4 +1,4 @@
-/* Points in time as other programs write them. Pure, but for the time zone. */
+/* Points in time as other programs write them. Pure, but for the time zone and one message. */
 #pragma once
 
 #include <stdbool.h>
@@ -16,3 +16,6 @@ const char *time_text_print(uint64_t ms, char text[static TIME_TEXT_LEN]);
 /* A moment as people type it: the same, or so long before now (90s, 10m, 2h, 7d, 1w), or a day,
  * with or without a time, in this machine's zone (2024-01-02 03:04). */
 bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms);
+/* The same for the value of an option. False: a message went to stderr. */
+bool time_text_parse_option(const char *option, const char *text, uint64_t now_ms,
+                            uint64_t *ret_ms);
