@@ -1,15 +1,17 @@
 // The newest events, and then those that come. The node sends only those of the streams and names that are asked for;
-// the page looks for the text in them.
+// the page looks for the text in them. They are in the global order, if the node has one and the user may read it.
 
 import {brief, eventRow, words} from "./events.js";
-import {follow, glob, run, sierradb} from "./node.js";
+import {follow, glob, pairs, run, sierradb} from "./node.js";
 import {clockSeconds, count, decoded, make, show, some, visible} from "./parts.js";
-import {progress, Search} from "./search.js";
+import {progress, ScanOfAll, Search} from "./search.js";
 
 export const title = "Live";
 // So many stored events come first.
 const EARLIER = 50;
 const ROWS = 500, ROWS_AT_ONCE = 60, DRAW_MS = 200;  // nobody reads more in that time
+// From the floor on, a position is a time (common/position.h).
+const POSITION_FLOOR = 2n ** 57n, POSITIONS_PER_MS = 1000000n;
 
 // --- what is asked for: #live/cart-*?events=Paid,Shipped&text=tea ---
 
@@ -45,6 +47,22 @@ function like(wanted) {
 
 // --- one subscription ---
 
+// The position after the newest event, as a BigInt. null: the user may not read $all, or positions are off. Asking for
+// one would then raise the data format.
+async function endOfAll() {
+  if (pairs(await run("HELLO")).positions !== "on") return null;
+  try {
+    await run("ESUB", "$all");
+    for (;;) {
+      const {events, has_more} = pairs(await run("ESCAN", "$all", "+", "-", "COUNT", 1, "FIELDS", 1, "position"));
+      if (events.length > 0 || !has_more) return events.length > 0 ? BigInt(events[0][0]) + 1n : 0n;
+    }
+  } catch (error) {
+    if (error.message.startsWith("This user")) return null;
+    throw error;
+  }
+}
+
 // What has come, and how many events the node has passed over.
 class Following {
   // begun(): it is known from where on events come, or that none will.
@@ -53,20 +71,25 @@ class Following {
     Object.assign(this, {fresh: [], seen: 0, first: 0, next: null, connected: null, why: ""});
     // Of each source {from, next}, since the connection was made, and how many events came of these; others before.
     Object.assign(this, {places: new Map(), received: 0, others: 0});
-    this.close = follow(() => this.command(), events => this.take(events),
-      (connected, why) => {
-        const isFirst = this.connected === null;
-        Object.assign(this, {connected, why});
-        if (isFirst) begun();
-      }, places => this.reach(places));
+    // In the global order: the position to go on at, and the time up to which the node has skipped events.
+    Object.assign(this, {position: null, skippedTo: null});
+    this.close = follow(() => this.command(), events => this.take(events), (connected, why) => {
+      const isFirst = this.connected === null;
+      Object.assign(this, {connected, why});
+      if (isFirst) begun();
+    }, places => (this.isOrdered() ? this.skip(BigInt(places.stream)) : this.reach(places)));
   }
 
-  // One stream goes on at the version behind the last one seen, so none is missed and none comes twice.
+  // One stream, and $all, go on after the last event seen, so none is missed and none comes twice.
   async command() {
     const names = sent(this.events), only = names.length ? ["EVENT", names.length, ...names] : [];
     Object.assign(this, {others: this.passed(), places: new Map(), received: 0});
-    if (!isName(this.stream))
-      return ["EPSUB", "*", "FROM", "LATEST", ...(this.stream ? ["MATCH", glob(this.stream)] : []), ...only];
+    if (!isName(this.stream)) {
+      const filter = [...(this.stream ? ["MATCH", glob(this.stream)] : []), ...only];
+      this.position ??= await endOfAll();
+      return this.isOrdered() ? ["ESUB", "$all", "FROM", this.position, ...filter] :
+                                ["EPSUB", "*", "FROM", "LATEST", ...filter];
+    }
     if (this.next === null) {
       const last = await run("ESVER", this.stream);
       this.first = last === null ? 0 : Number(last) + 1;
@@ -74,6 +97,10 @@ class Following {
     }
     this.places.set("stream", {from: this.next, next: this.next});
     return ["ESUB", this.stream, "FROM", this.next, ...only];
+  }
+
+  isOrdered() {
+    return this.position !== null;
   }
 
   isNew(e) {
@@ -84,7 +111,8 @@ class Following {
     this.seen += events.filter(e => this.isNew(e)).length;
     this.received += events.length;
     for (const e of events) {
-      if (isName(this.stream)) this.reach({stream: e.stream_version + 1});
+      if (this.isOrdered()) this.position = BigInt(e.position) + 1n;
+      else if (isName(this.stream)) this.reach({stream: e.stream_version + 1});
       else this.reach({[e.partition_id]: e.partition_sequence + 1}, e.partition_sequence);
     }
     this.fresh.push(...events);
@@ -99,9 +127,21 @@ class Following {
     if (isName(this.stream)) this.next = this.places.get("stream").next;
   }
 
+  skip(next) {
+    if (next <= this.position) return;
+    if (next > POSITION_FLOOR) this.skippedTo = Number(next / POSITIONS_PER_MS);
+    this.position = next;
+  }
+
   passed() {
     const looked = [...this.places.values()].reduce((sum, place) => sum + place.next - place.from, 0);
     return this.others + looked - this.received;
+  }
+
+  // Positions have gaps: they don't tell how many events were skipped, but up to when.
+  skipped() {
+    if (this.isOrdered()) return this.skippedTo ? ` Others skipped up to ${clockSeconds(this.skippedTo)}.` : "";
+    return this.passed() > 0 ? ` ${some(this.passed(), "other")} skipped.` : "";
   }
 }
 
@@ -110,28 +150,37 @@ class Following {
 // The search begins after the subscription, so no event lies between them; one may come by both.
 class Earlier {
   // passes(e): the page's own tests. add(e): shows one.
-  constructor({stream, events, text}, passes, add) {
+  constructor({stream, events, text}, isOrdered, passes, add) {
     // The node looks for a word of the text: an entry's fields are stored without blanks and quotes between them.
     const word = text.split(/[*\s"\\]/).sort((a, b) => b.length - a.length)[0], names = sent(events);
-    const args = [
-      stream ? ["MATCH", glob(stream)] : [], names.length ? ["EVENT", names.length, ...names] : [],
-      /^[ -~]{1,255}$/.test(word) ? ["TEXT", word] : []
-    ];
-    Object.assign(this, {ids: new Set(), firstLive: new Map()});
+    const filter =
+      [stream ? ["MATCH", glob(stream)] : [], names.length ? ["EVENT", names.length, ...names] : []].flat();
+    const wanted = /^[ -~]{1,255}$/.test(word) ? ["TEXT", word] : [];
+    // Only EFIND looks for a text.
+    this.isOrdered = isOrdered && wanted.length === 0;
+    Object.assign(this, {ids: new Set(), firstLive: new Map(), newest: -1});
     const take = e => {
-      const cameLive = this.firstLive.get(e.partition_id) <= e.partition_sequence;
-      if (this.ids.size === EARLIER || cameLive || !passes(e)) return;
+      const [source, number] = this.placeOf(e);
+      if (this.ids.size === EARLIER || this.firstLive.get(source) <= number || !passes(e)) return;
+      if (this.isOrdered && this.ids.size === 0) this.newest = number;
       this.ids.add(e.event_id);
       add(e);
     };
-    this.search = new Search(["EFIND", ...args.flat(), "COUNT", EARLIER], page => page.forEach(take), () => {});
+    const args = [...filter, ...wanted, "COUNT", EARLIER], takePage = page => page.forEach(take);
+    this.search =
+      this.isOrdered ? new ScanOfAll(args, takePage, () => {}) : new Search(["EFIND", ...args], takePage, () => {});
     this.search.go(() => this.ids.size === EARLIER);
   }
 
-  // Of an event that comes live. False: it is shown already.
+  placeOf(e) {
+    return this.isOrdered ? ["$all", BigInt(e.position)] : [e.partition_id, e.partition_sequence];
+  }
+
+  // Of an event that comes live. False: it is shown already, or a later one is.
   admits(e) {
-    if (this.ids.has(e.event_id)) return false;
-    if (!this.firstLive.has(e.partition_id)) this.firstLive.set(e.partition_id, e.partition_sequence);
+    const [source, number] = this.placeOf(e);
+    if (this.ids.has(e.event_id) || number <= this.newest) return false;
+    if (!this.firstLive.has(source)) this.firstLive.set(source, number);
     return true;
   }
 }
@@ -167,7 +216,8 @@ export function open(main) {
     if (isName(following.stream)) return;
     earlier?.search.close();
     rows.replaceChildren();
-    earlier = new Earlier(asked(), e => tests.every(test => test(e)), e => rows.append(eventRow(e, true)));
+    earlier = new Earlier(
+      asked(), following.isOrdered(), e => tests.every(test => test(e)), e => rows.append(eventRow(e, true)));
   };
 
   restart = () => {
@@ -185,16 +235,14 @@ export function open(main) {
     const {stream, events, since} = following;
     const which = [stream && ` of ${stream}`, events && `, of type ${namesOf(events).join(" or ")}`];
     nothing.replaceChildren(make("span.pulse", {"aria-hidden": "true"}),
-      make("p", visible("Waiting for events" + which.filter(Boolean).join(""))),
-      make("small", `since ${since}`));
+      make("p", visible("Waiting for events" + which.filter(Boolean).join(""))), make("small", `since ${since}`));
     draw();
   };
 
   const told = () => {
-    const {connected, why, seen, since} = following, passed = following.passed();
+    const {connected, why, seen, since} = following, others = following.skipped();
     if (connected === false) return refusal(why) ?? "The connection was lost. Trying again …";
     if (paused) return `Paused. ${some(seen - pausedAt, "event")} arrived meanwhile.`;
-    const others = passed > 0 ? ` ${some(passed, "other")} skipped.` : "";
     if (seen) return `${count(shown)} shown of ${count(seen)} since ${since}.${others}`;
     if (rows.childElementCount) return `These were stored earlier. Waiting for the next one since ${since}.${others}`;
     return others.trim();
@@ -245,8 +293,8 @@ export function open(main) {
     draw();
   };
   const form = {role: "search", "aria-label": "Live events", onsubmit: event => event.preventDefault()};
-  main.append(make("h1", title), make("form", form, Object.values(inputs), pause), state, nothing,
-    make("div.of-all", rows), how);
+  main.append(
+    make("h1", title), make("form", form, Object.values(inputs), pause), state, nothing, make("div.of-all", rows), how);
   restart();
   timer = setTimeout(turn);
   return () => {

@@ -33,9 +33,8 @@ export class Search {
 
   async page() {
     try {
-      const reply = await run(this.name, this.cursor, ...this.args);
-      const isScan = this.name === "SCAN", {cursor = reply[0], percent} = isScan ? {} : pairs(reply);
-      const rows = await this.complete(isScan ? reply[1].map(stream => ({stream})) : reply.at(-1).map(pairs));
+      const {cursor, percent, found} = await this.fetch();
+      const rows = await this.complete(found);
       if (this.closed) return;
       Object.assign(this, {cursor, percent: Math.max(percent, this.percent), done: cursor === "0", error: null});
       this.take(rows);
@@ -43,6 +42,13 @@ export class Search {
       this.error = error.message;
       this.running &&= !FINAL.test(error.message);
     }
+  }
+
+  // The next page. The cursor "0" says that it is the last.
+  async fetch() {
+    const reply = await run(this.name, this.cursor, ...this.args);
+    if (this.name === "SCAN") return {cursor: reply[0], found: reply[1].map(stream => ({stream}))};
+    return {...pairs(reply), found: reply.at(-1).map(pairs)};
   }
 
   stop() {
@@ -55,6 +61,18 @@ export class Search {
   close() {
     this.running = false;
     this.closed = true;
+  }
+}
+
+// The events of $all, newest first. Its cursor is the position to go on at.
+export class ScanOfAll extends Search {
+  constructor(args, take, changed) {
+    super(["ESCAN", ...args], take, changed);
+  }
+
+  async fetch() {
+    const reply = pairs(await run(this.name, "$all", this.cursor === "0" ? "+" : this.cursor, "-", ...this.args));
+    return {cursor: reply.has_more ? reply.next : "0", found: reply.events.map(pairs)};
   }
 }
 

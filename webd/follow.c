@@ -118,9 +118,9 @@ static bool take(struct follower *follower, const redisReply *push, json_t *even
     }
     char partition[24];
     snprintf(partition, sizeof partition, "%lld", source->integer);
-    /* A stream has only one: the page knows its name. */
+    /* A stream or `$all` has only one: the page knows its name. */
     json_object_set_new(positions, source->type == REDIS_REPLY_INTEGER ? partition : "stream",
-                        json_integer(last->integer));
+                        netd_reply_json(last, LIVE_BYTES_MAX));
     return true;
 }
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 import pytest
 from conftest import Console
 from support.node import wait_for
+from support.ordered import start_old
 from support.resp import Client
 from test_console import go
 
@@ -47,9 +48,9 @@ def test_the_node_chooses(shop: Console, open_page: Callable[..., object]) -> No
         subscribed(client)
         append(client)
         wanted = [f"number {i}" for i in range(58, -1, -2) if i % 3]
-        wait_for("all that is wanted", lambda: sorted(rows(page)) == sorted(wanted))
+        wait_for("all that is wanted", lambda: rows(page) == wanted)
         page.wait_for_selector(f"text={len(wanted)} shown of {len(wanted)} since")
-        page.wait_for_selector(f"text={60 - len(wanted)} others skipped.")
+        page.wait_for_selector("text=Others skipped up to")
         page.fill("[placeholder=Text]", "number 4")
         assert page.evaluate("location.hash").endswith("&text=number+4")
         page.reload()
@@ -81,6 +82,41 @@ def test_begins_with_the_newest_of_all_streams(start: Callable[..., Console], op
         wait_for("the last one", lambda: len(rows(page)) >= 50 and rows(page)[0] == f"number {end - 1}")
     shown = rows(page)
     assert shown == [f"number {end - 1 - i}" for i in range(len(shown))]
+
+
+def test_in_the_global_order(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
+    """The timestamps run against it. What is stored while the page has no connection isn't missed."""
+    def store(numbers: range) -> None:
+        with node.client() as client:
+            client.pipeline([("EAPPEND", f"s-{i}", "E", "TIMESTAMP", 1000 - i, "PAYLOAD", i) for i in numbers])
+        wait_for("the newest first", lambda: rows(page) == [str(i) for i in range(numbers[-1], 9, -1)])
+
+    node = start()
+    with node.client() as client:
+        replies = client.pipeline([("EAPPEND", f"s-{i}", "E", "TIMESTAMP", 1000 - i, "PAYLOAD", i) for i in range(60)])
+    page = open_page(node.url)
+    go(page, "live")
+    wait_for("the stored ones", lambda: rows(page) == [str(i) for i in range(59, 9, -1)])
+    page.click(".event summary")
+    page.wait_for_selector(f"dd:text-is('{replies[-1][b'position'].decode()}')")
+    store(range(60, 100))
+    node.wait_child_replaced("netd", node.kill_child("netd"))
+    node.wait_ready()
+    store(range(100, 140))
+
+
+def test_looking_does_not_turn_positions_on(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
+    node = start_old(start)
+    data_format = node.data_format()
+    page = open_page(node.url)
+    go(page, "live/cart-*?events=Paid")
+    with node.client() as client:
+        subscribed(client)
+        append(client)
+        page.wait_for_selector("text=10 shown of 10 since")
+        page.wait_for_selector("text=50 others skipped.")
+        assert client.ok("HELLO", 3)[b"positions"] == b"off"
+    assert node.data_format() == data_format
 
 
 def test_events_of_one_stream(shop: Console, open_page: Callable[..., object]) -> None:
