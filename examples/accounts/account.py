@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 # The form of the events' data. It is stored with each event; `as_today` knows the earlier ones.
-EVENT_FORM = 2
+EVENT_FORM = 3
 # The form of an Account in a snapshot. Add one when its fields or `apply` change: older snapshots are then passed over.
 STATE_FORM = 1
 
@@ -34,6 +34,8 @@ def as_today(name: str, data: dict[str, Any], form: int) -> Event:
     """Events are never changed. What was stored in an earlier form is brought into today's when it is read."""
     if form < 2 and "euros" in data:  # form 1 had amounts such as 12.5
         data = {"cents": round(data["euros"] * 100)}
+    if form < 3 and name == "Opened":  # there were no customers yet
+        data = {"customer": None} | data
     return Event(name, data)
 
 
@@ -54,10 +56,10 @@ def apply(account: Account, event: Event) -> Account:
 # Commands: each looks at the account and returns what happens, or refuses.
 
 
-def open_for(account: Account, owner: str) -> Event:
+def open_for(account: Account, customer: str) -> Event:
     if account.is_open:
         raise Refused("the account is open already")
-    return Event("Opened", {"owner": owner})
+    return Event("Opened", {"customer": customer})
 
 
 def deposit(account: Account, cents: int) -> Event:

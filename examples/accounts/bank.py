@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A small bank at the command line: its accounts are streams of events in SierraDB."""
+"""A small bank at the command line: its customers and accounts are streams of events in SierraDB."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from decimal import Decimal, InvalidOperation
 import account
 import redis
 from overview import Overview
-from store import Accounts, connect
+from store import Accounts, Customers, connect
 
 
 def cents(text: str) -> int:
@@ -32,11 +32,13 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--cause", default=str(uuid.uuid4()), help="a command that is sent again with the same cause is"
                                                                    " carried out once")
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    for name in "open", "deposit", "withdraw", "close", "show":
+    for name in "register", "open", "deposit", "withdraw", "close", "show":
         command = commands.add_parser(name)
         command.add_argument("number")
-        if name == "open":
-            command.add_argument("owner")
+        if name == "register":
+            command.add_argument("name")
+        elif name == "open":
+            command.add_argument("customer", type="customer-{}".format)
         elif name in ("deposit", "withdraw"):
             command.add_argument("amount", type=cents)
     commands.add_parser("richest").add_argument("--file", default="overview.db")
@@ -46,7 +48,7 @@ def arguments() -> argparse.Namespace:
 def decision(options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
     match options.command:
         case "open":
-            return lambda state: account.open_for(state, options.owner)
+            return lambda state: account.open_for(state, options.customer)
         case "deposit":
             return lambda state: account.deposit(state, options.amount)
         case "withdraw":
@@ -60,9 +62,15 @@ def run(options: argparse.Namespace) -> None:
         overview = Overview(db, options.file)
         while overview.update():
             pass
-        for stream, owner, amount in overview.richest():
-            print(f"{amount / 100:10.2f}  {owner}, {stream}")
+        for stream, name, amount in overview.richest():
+            print(f"{amount / 100:10.2f}  {name or 'unknown'}, {stream}")
         return
+    if options.command == "register":
+        Customers(db).register(f"customer-{options.number}", options.name)
+        print(f"customer-{options.number}: {options.name}")
+        return
+    if options.command == "open":
+        Customers(db).require(options.customer)
     accounts, stream = Accounts(db), f"account-{options.number}"
     if options.command != "show":
         accounts.handle(stream, options.cause, decision(options))

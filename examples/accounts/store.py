@@ -1,4 +1,5 @@
-"""Accounts in SierraDB: each is a stream of events, and is made of them whenever a command needs it."""
+"""Customers and accounts in SierraDB: each is a stream of events. An account is made of them whenever a command needs
+it."""
 
 from __future__ import annotations
 
@@ -9,7 +10,7 @@ from dataclasses import asdict
 from typing import Any
 
 import redis
-from account import EVENT_FORM, STATE_FORM, Account, Event, apply, as_today
+from account import EVENT_FORM, STATE_FORM, Account, Event, Refused, apply, as_today
 
 SNAPSHOT_EVERY = 100
 # SierraDB makes the partition key of a stream from its name with this; an event's id has 16 bits of the key.
@@ -36,6 +37,21 @@ def event_of(entry: dict[str, str]) -> Event:
     """An event as Redis's commands for streams return it."""
     form = json.loads(entry["metadata"] or "{}").get("form", 1)
     return as_today(entry["event_name"], json.loads(entry["payload"] or "{}"), form)
+
+
+class Customers:
+    """Personal data has streams of its own, so that it can be erased while the accounts stay."""
+
+    def __init__(self, db: redis.Redis) -> None:
+        self.db = db
+
+    def register(self, stream: str, name: str) -> None:
+        self.db.xadd(stream, {"event_name": "Registered", "payload": json.dumps({"name": name})})
+
+    def require(self, stream: str) -> None:
+        """What is appended through this node afterwards comes after the customer in `$all`."""
+        if not self.db.exists(stream):
+            raise Refused(f"there is no {stream}")
 
 
 class Accounts:

@@ -1,9 +1,10 @@
 """The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has.
-Those about erasure need `account-*` in its `deletion.streams`."""
+Those about erasure need `account-*` and `customer-*` in its `deletion.streams`."""
 
 from __future__ import annotations
 
 import os
+import sqlite3
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -14,9 +15,9 @@ import pytest
 import redis
 from account import Account, Event, Refused, apply, as_today, close, deposit, open_for, withdraw
 from overview import Overview
-from store import SNAPSHOT_EVERY, Accounts, connect
+from store import SNAPSHOT_EVERY, Accounts, Customers, connect
 
-OPENED = Event("Opened", {"owner": "Ann"})
+OPENED = Event("Opened", {"customer": "customer-7"})
 
 
 def given(*events: Event) -> Account:
@@ -51,9 +52,22 @@ def stream() -> str:
     return f"account-{uuid.uuid4()}"
 
 
+def registered(db: redis.Redis, name: str) -> str:
+    customer = f"customer-{uuid.uuid4()}"
+    Customers(db).register(customer, name)
+    return customer
+
+
+def rows(overview: Overview) -> dict[str, tuple[str | None, int]]:
+    """Name and cents by account, once all events are taken in."""
+    while overview.update():
+        pass
+    return {stream: (name, cents) for stream, name, cents in overview.richest(1_000_000)}
+
+
 def test_a_command_is_carried_out_once(db: redis.Redis, stream: str) -> None:
     accounts = Accounts(db)
-    accounts.handle(stream, "form 1", lambda account: open_for(account, "Ann"))
+    accounts.handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     accounts.handle(stream, "payment 1", lambda account: deposit(account, 1000))
     for _ in range(2):  # the second time there wouldn't be enough
         accounts.handle(stream, "payment 2", lambda account: withdraw(account, 600))
@@ -62,7 +76,7 @@ def test_a_command_is_carried_out_once(db: redis.Redis, stream: str) -> None:
 
 def test_rules_hold_beside_others(db: redis.Redis, stream: str) -> None:
     """Ten programs want 3.00 each, and there are 10.00."""
-    Accounts(db).handle(stream, "form 1", lambda account: open_for(account, "Ann"))
+    Accounts(db).handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     Accounts(db).handle(stream, "payment 0", lambda account: deposit(account, 1000))
 
     def spend(number: int) -> bool:
@@ -79,7 +93,7 @@ def test_rules_hold_beside_others(db: redis.Redis, stream: str) -> None:
 
 def test_snapshots_change_nothing(db: redis.Redis, stream: str) -> None:
     accounts = Accounts(db)
-    accounts.handle(stream, "form 1", lambda account: open_for(account, "Ann"))
+    accounts.handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     for number in range(SNAPSHOT_EVERY):
         accounts.handle(stream, f"payment {number}", lambda account: deposit(account, 1))
     expected = Account(is_open=True, cents=SNAPSHOT_EVERY), SNAPSHOT_EVERY + 1
@@ -94,14 +108,32 @@ def test_the_overview_counts_each_event_once(db: redis.Redis, stream: str, tmp_p
     db.xadd(stream, {"event_name": "Deposited", "payload": '{"euros": 1e9}'})  # as the first version stored it
 
     def cents() -> int:
-        overview = Overview(db, str(tmp_path / "overview.db"))  # it goes on where the one before has ended
-        while overview.update():
-            pass
-        return {found: cents for found, _, cents in overview.richest(1_000_000)}[stream]
+        return rows(Overview(db, str(tmp_path / "overview.db")))[stream][1]  # it goes on where the one before ended
 
     assert cents() == 10**11
     db.xadd(stream, {"event_name": "Withdrawn", "payload": '{"cents": 99999999995}', "metadata": '{"form": 2}'})
     assert [cents(), cents()] == [5, 5]
+
+
+def test_customers_come_before_their_accounts(db: redis.Redis, tmp_path: Path) -> None:
+    """They are in different partitions. SQLite would refuse an account without its customer, live or in a rebuild."""
+    def open_one(number: int) -> str:
+        stream, customer = f"account-{uuid.uuid4()}", registered(db, f"Ann {number}")
+        Accounts(db).handle(stream, "form 1", lambda account: open_for(account, customer))
+        return stream
+
+    live = Overview(db, str(tmp_path / "live.db"))
+    with ThreadPoolExecutor(4) as programs:
+        opened = [programs.submit(open_one, number) for number in range(40)]
+        while not all(one.done() for one in opened):
+            live.update(wait_ms=10)
+    for overview in live, Overview(db, str(tmp_path / "rebuilt.db")):
+        found = rows(overview)
+        assert [found[one.result()] for one in opened] == [(f"Ann {number}", 0) for number in range(40)]
+    with pytest.raises(sqlite3.IntegrityError):
+        live.apply("account-0", {"event_name": "Opened", "payload": '{"customer": "customer-0"}', "metadata": ""})
+    with pytest.raises(Refused, match="there is no customer-0"):
+        Customers(db).require("customer-0")
 
 
 @pytest.fixture
@@ -116,13 +148,13 @@ def erasable(db: redis.Redis, stream: str) -> str:
 @pytest.mark.parametrize("deposits", [1, SNAPSHOT_EVERY])
 def test_a_deleted_account_begins_anew(db: redis.Redis, erasable: str, deposits: int) -> None:
     accounts = Accounts(db)
-    accounts.handle(erasable, "form 1", lambda account: open_for(account, "Ann"))
+    accounts.handle(erasable, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     for _ in range(deposits):
         db.xadd(erasable, {"event_name": "Deposited", "payload": '{"cents": 1}'})
     assert accounts.load(erasable)[0].cents == deposits
     db.delete(erasable)
     assert accounts.load(erasable) == (Account(), 0)
-    accounts.handle(erasable, "form 2", lambda account: open_for(account, "Bob"))
+    accounts.handle(erasable, "form 2", lambda account: open_for(account, registered(db, "Bob")))
     accounts.handle(erasable, "payment 1", lambda account: deposit(account, 500))
     assert accounts.load(erasable) == (Account(is_open=True, cents=500), deposits + 3)
 
@@ -132,17 +164,20 @@ def test_the_overview_forgets(db: redis.Redis, erasable: str, tmp_path: Path, co
     overview = Overview(db, str(tmp_path / "overview.db"))
 
     def open_with(owner: str, cents: int) -> None:
-        Accounts(db).handle(erasable, f"form of {owner}", lambda account: open_for(account, owner))
+        Accounts(db).handle(erasable, f"form of {owner}", lambda account: open_for(account, registered(db, owner)))
         Accounts(db).handle(erasable, f"payment of {owner}", lambda account: deposit(account, cents))
 
-    def rows() -> list[tuple[str, int]]:
-        while overview.update():
-            pass
-        return [(owner, cents) for found, owner, cents in overview.richest(1_000_000) if found == erasable]
-
     open_with("Annabel", 2000)
-    assert rows() == [("Annabel", 2000)]
+    assert rows(overview)[erasable] == ("Annabel", 2000)
     db.execute_command(command[0], erasable, *command[1:])
     open_with("Bob", 500)
-    assert rows() == [("Bob", 500)]
-    assert b"Annabel" not in (tmp_path / "overview.db").read_bytes()
+    assert rows(overview)[erasable] == ("Bob", 500)
+
+
+def test_an_erased_customer_leaves_the_account(db: redis.Redis, erasable: str, tmp_path: Path) -> None:
+    customer, overview = registered(db, "Erasmus"), Overview(db, str(tmp_path / "overview.db"))
+    Accounts(db).handle(erasable, "form 1", lambda account: open_for(account, customer))
+    assert rows(overview)[erasable] == ("Erasmus", 0)
+    db.delete(customer)
+    assert rows(overview)[erasable] == rows(Overview(db, str(tmp_path / "rebuilt.db")))[erasable] == (None, 0)
+    assert b"Erasmus" not in (tmp_path / "overview.db").read_bytes()

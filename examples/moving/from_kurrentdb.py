@@ -5,7 +5,9 @@
     python3 from_kurrentdb.py 'kurrentdb://admin:changeit@127.0.0.1:2113?tls=false' | sierradb append
 
 $all keeps deleted, truncated and expired events until a scavenge. So it is read twice: first to learn what readers of
-each stream see, then to print that. Run it again whenever you like: what is stored already is recognised by its id."""
+each stream see, then to print that. Run it again whenever you like: what is stored already is recognised by its id.
+
+The order of $all is kept if the target is a single node: docs/moving.md."""
 
 import json
 import sys

@@ -15,7 +15,7 @@ ACCOUNTS = Path(ROOT, "examples", "accounts")
 
 
 def test_accounts(start: Callable[..., Node]) -> None:
-    node = start({"deletion.streams": "account-*"})  # the overview reads everything
+    node = start({"deletion.streams": "account-* customer-*"})  # the overview reads everything
     done = subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=ACCOUNTS, check=False,
                           env={**os.environ, "ACCOUNTS_URL": f"redis://127.0.0.1:{node.port}"}, capture_output=True,
                           text=True)
@@ -49,7 +49,7 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
     users.chmod(0o600)
     node = start({"network.users_file": str(users), "deletion.streams": "person-*"})
     programs = [snippet.body.replace("port=9090", f"port={node.port}") for page in ("redis", "modelling")
-                for snippet in doc_tables.snippets(f"docs/{page}.md") if 'f"$partition-' in snippet.body]
+                for snippet in doc_tables.snippets(f"docs/{page}.md") if '"$all"' in snippet.body]
     assert len(programs) == 2
     for words in *(["-c", program] for program in programs), \
             [str(ACCOUNTS / "bank.py"), "--url", f"redis://127.0.0.1:{node.port}", "richest"]:
