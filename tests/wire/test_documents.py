@@ -43,8 +43,9 @@ OWN_NODES = "<!-- test: this page starts its own nodes -->"
 
 
 def plain(text, roughly=False):
-    """What may differ from run to run is made equal: ids and times; roughly: all numbers, spaces and paths."""
+    """What may differ from run to run is made equal: ids, positions, times; roughly: all numbers, spaces and paths."""
     text = re.sub(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "ID", text)
+    text = re.sub(r"\b\d{19}\b", "POSITION", text)
     text = re.sub(r"\b\d{13}\b", "MS", text)
     text = re.sub(r"\b\d\d:\d\d:\d\d\.\d{3}\b", "TIME", text)
     text = re.sub(r"^\(\d+\.\d\ds\)$", "", text, flags=re.M)  # redis-cli tells when an answer took over 0.5 s
