@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/merge.h"
 #include "supervisor/operator/scan_reply.h"
 
 #define PAGE_EVENTS_MAX 1000u
@@ -50,7 +51,7 @@ static void ask(const struct sources *sources, uint32_t source, uint64_t from, c
                 uint32_t count, const char *const fields[], unsigned fields_count,
                 struct buf *commands);
 static enum err take_page(const struct search *search, struct page *page, struct span reply);
-static struct page *latest(const struct search *search);
+static uint64_t key_of(const struct page *page);
 static enum err read_next(struct newest *newest, struct resp_client *client, unsigned fields_count,
                           void (*take)(void *ctx, const struct span values[]), void *ctx,
                           struct buf *why);
@@ -75,12 +76,23 @@ enum err newest_find(struct newest *newest, struct resp_client *client,
         search.pages[i].end = sources->list[i].end;
     uint64_t first = wanted; /* the array is filled from its end on */
     enum err err = load_pages(&search);
-    for (struct page *page; err == ERR_OK && first > 0 && (page = latest(&search)) != NULL;) {
-        events[--first] = (struct newest_event){(uint32_t)(page - search.pages),
-                                                page->entries[page->at++].position};
-        if (is_used_up(page))
-            err = load_pages(&search);
+    struct merge merge = {0};
+    for (uint32_t i = 0; i < search.count; i++) {
+        if (search.pages[i].count > 0)
+            merge_add(&merge, i, key_of(&search.pages[i]));
     }
+    while (err == ERR_OK && first > 0 && merge_first(&merge) != NULL) {
+        uint32_t source = merge_first(&merge)->source;
+        struct page *page = &search.pages[source];
+        events[--first] = (struct newest_event){source, page->entries[page->at++].position};
+        if (first > 0 && is_used_up(page))
+            err = load_pages(&search);
+        if (page->at < page->count)
+            merge_move_first(&merge, key_of(page));
+        else
+            merge_remove_first(&merge);
+    }
+    merge_release(&merge);
     for (uint32_t i = 0; i < search.count; i++)
         free(search.pages[i].entries);
     free(search.pages);
@@ -201,17 +213,10 @@ static enum err take_page(const struct search *search, struct page *page, struct
     return err;
 }
 
-/* The page whose next event has the latest time; NULL: there is no further event. */
-static struct page *latest(const struct search *search)
+/* The page with the latest next event comes first. */
+static uint64_t key_of(const struct page *page)
 {
-    struct page *found = NULL;
-    for (uint32_t i = 0; i < search->count; i++) {
-        struct page *page = &search->pages[i];
-        if (page->at < page->count && (found == NULL || page->entries[page->at].timestamp_ms >
-                                                            found->entries[found->at].timestamp_ms))
-            found = page;
-    }
-    return found;
+    return UINT64_MAX - page->entries[page->at].timestamp_ms;
 }
 
 /* --- What they are --- */
