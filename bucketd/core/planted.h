@@ -73,6 +73,14 @@ enum planted {
     PLANT_DUPLICATE_STAMPED,      /* a repeated append is told a new position */
     PLANT_SHELF_WITHOUT_REACHED,  /* the shelf doesn't tell how far positions have come */
     /* Of netd, as what it sends and is told shows them. */
+    PLANT_CHAIN,              /* a proposal doesn't raise the clock */
+    PLANT_LEARN_ACKS,         /* nor does the answer to an append */
+    PLANT_LEARN_READS,        /* nor does that to a read */
+    PLANT_LEARN_AT_START,     /* a new netd doesn't wait for its buckets' positions */
+    PLANT_CLOSE_BEHIND_OWN,   /* a close_req overtakes its own netd's appends */
+    PLANT_NO_CLOCK,           /* readers close up to the time */
+    PLANT_REACH_LAST,         /* a promise is used with a replica that lacks `last` */
+    PLANT_GAP_AT_HUB,         /* history ends one position before the live hub begins */
     PLANT_RETRY_UNMARKED,     /* an append that is sent again isn't marked as such */
     PLANT_ORDER_LOST,         /* ... changes places with the next one */
     PLANT_ANSWERED_TWICE,     /* an append's answer is given to another one, too */

@@ -4,7 +4,8 @@ csim = executable('csim',
   'cluster/cl_faults.c', 'cluster/cl_filter.c', 'cluster/cl_finish.c', 'cluster/cl_gone.c', 'cluster/cl_grow.c',
   'cluster/cl_delete.c', 'cluster/cl_harm.c', 'cluster/cl_oracle_delete.c', 'cluster/model_delete.c',
   'cluster/cl_links.c', 'cluster/cl_lose.c', 'cluster/cl_main.c', 'cluster/cl_net.c', 'cluster/cl_netd.c',
-  'cluster/cl_node.c',
+  'cluster/cl_node.c', 'cluster/cl_neighbour.c', 'cluster/cl_oracle_order.c', 'cluster/cl_positions.c',
+  'cluster/cl_readers.c',
   'cluster/cl_groups.c', 'cluster/cl_oracle_groups.c', 'cluster/cl_worker.c',
   'cluster/cl_oracle.c', 'cluster/cl_oracle_append.c', 'cluster/cl_oracle_image.c', 'cluster/cl_oracle_log.c',
   'cluster/cl_oracle_read.c', 'cluster/cl_oracle_rewind.c', 'cluster/cl_oracle_voters.c', 'cluster/cl_planted.c',
@@ -21,7 +22,7 @@ test('cluster sim determinism', csim, args: ['--seeds', '10', '--check-determini
 
 # A large cluster without faults, for what it costs (tests/sim/scale).
 scale = executable('scale-sim',
-  'large/sc_calls.c', 'large/sc_main.c', 'large/sc_netd.c', 'large/sc_world.c',
+  'large/sc_calls.c', 'large/sc_main.c', 'large/sc_netd.c', 'large/sc_reader.c', 'large/sc_world.c',
   'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
   include_directories: root,
   link_with: [bucket_core_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],

@@ -291,7 +291,7 @@ uint64_t node_now(const struct node *node)
 void node_set_clock(struct node *node, uint64_t local_ns, int64_t drift_ppm)
 {
     ASSERT(node->bucket == NULL || local_ns >= node_now(node));
-    node->clock = (struct node_clock){
+    node->clock = (struct drifting_clock){
         .at_ns = node->sched->now_ns, .local_ns = local_ns, .drift_ppm = drift_ppm};
     if (node->bucket != NULL && node->wake_ns != UINT64_MAX)
         wake_at(node, node->wake_ns);

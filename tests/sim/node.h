@@ -43,7 +43,7 @@ struct node_counters {
 };
 
 /* A clock that shows local_ns at the true time at_ns and runs fast by drift_ppm millionths. */
-struct node_clock {
+struct drifting_clock {
     uint64_t at_ns, local_ns;
     int64_t drift_ppm;
 };
@@ -69,7 +69,7 @@ struct node {
     uint64_t crash_in_turns; /* ... at this turn's end, when some of what it sends has left */
     enum node_end crash_end;
     uint64_t power_keep; /* chance of an unsynced piece to survive a power cut */
-    struct node_clock clock;
+    struct drifting_clock clock;
     uint64_t wake_ns;         /* by its clock */
     uint64_t paused_until_ns; /* stands still until then */
     uint64_t recovery_ns;     /* virtual time that recovery took so far */

@@ -55,7 +55,7 @@ void append_release(struct events *events)
     buf_release(&scratch->deletes);
     buf_release(&scratch->versions);
     buf_release(&scratch->description);
-    reader_release(&scratch->reader);
+    reader_release_memory(&scratch->reader);
     *scratch = (struct append_scratch){0};
 }
 

@@ -280,7 +280,7 @@ static void query_end(struct events *events, struct query *query)
 
 static void query_free(struct query *query)
 {
-    reader_release(&query->reader);
+    reader_release_memory(&query->reader);
     filter_free(query->filter);
     buf_release(&query->records);
     free(query);

@@ -25,7 +25,7 @@ void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, ui
         pace_begin(scans, reader, gentle);
 }
 
-void reader_release(struct reader *reader)
+void reader_release_memory(struct reader *reader)
 {
     fetcher_release(&reader->fetcher);
     pager_wait_release(&reader->wait);

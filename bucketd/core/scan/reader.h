@@ -40,7 +40,7 @@ struct reader {
  * before. gentle: appends arrive at the asker's node, perhaps for other buckets. */
 void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, uint64_t bytes,
                   bool gentle);
-void reader_release(struct reader *reader);
+void reader_release_memory(struct reader *reader);
 
 void reader_enter(struct scans *scans, struct reader *reader);
 /* err: how the step has ended. */

@@ -5,6 +5,7 @@
 
 #include "bucketd/core/planted.h"
 #include "common/assert.h"
+#include "tests/sim/cluster/cl_internal.h"
 
 static void on_turn(void *ctx, uint64_t number);
 static void work(struct cl_client *client);
@@ -29,6 +30,8 @@ struct cl_client *cl_client_new(struct cluster *cluster, uint32_t index)
     client->filter_prng = (struct prng){.state = ~client->prng.state};
     netd_init(client);
     subscriptions_init(client);
+    if (cl_has(cluster, CL_ORDER))
+        positions_init(client);
     client_plan_turn(client, prng_range(&client->prng, 1, 100) * MS);
     return client;
 }
@@ -43,6 +46,19 @@ void cl_client_free(struct cl_client *client)
     for (uint32_t s = 0; s < CL_SESSIONS_MAX; s++)
         session_release(&client->sessions[s]);
     free(client);
+}
+
+void client_restart_netd(struct cl_client *client)
+{
+    trace_line(&client->cluster->trace, "c%u: its netd starts again", client->index);
+    subscriptions_release(client);
+    netd_release(client);
+    for (uint32_t node = 0; node < client->cluster->swarm.nodes; node++)
+        cluster_drop_link(client->cluster, client->index, node);
+    client->netd = (struct cl_netd){.boots = client->netd.boots, .polls = client->netd.polls};
+    memset(client->subscriptions, 0, sizeof client->subscriptions);
+    netd_init(client);
+    subscriptions_init(client);
 }
 
 /* --- turns --- */
@@ -73,6 +89,10 @@ static void on_turn(void *ctx, uint64_t number)
         work(client);
     else
         finish_turn(client);
+    if (cl_has(client->cluster, CL_ORDER))
+        positions_turn(client);
+    if (client->positions.are_on)
+        readers_turn(client);
     netd_flush(client);
     client_plan_turn(client, pause + 1);
 }
@@ -117,7 +137,12 @@ void client_send(struct cl_client *client, struct cl_request *request)
 static void submit(struct cl_request *request)
 {
     struct cl_client *client = request->client;
-    request->waits = false;
+    const bool is_stamped = request->tx != NO_TX && cl_has(client->cluster, CL_ORDER);
+    request->waits = is_stamped && !positions_have_room(client);
+    if (request->waits)
+        return;
+    if (is_stamped && !request->unknown && !client->model->txs[request->tx]->acked)
+        client->model->txs[request->tx]->causes = positions_causes(client);
     request->call.done = on_answer;
     request->call.deadline_ms = netd_now_ms(client) + client->workload->patience_ns / MS;
     netd_submit(client, &request->call);
@@ -128,6 +153,7 @@ static void on_answer(struct call *call, const struct msg *reply)
     struct cl_request *request = (struct cl_request *)call;
     struct cl_client *client = request->client;
     oracle_on_told(client->cluster->oracle, client->index, &call->msg, reply, request->least);
+    positions_on_answer(client, reply);
     bool again =
         request->tx != NO_TX ? on_append_answer(request, reply) : on_read_answer(request, reply);
     request->waits = again && reply->tag == TAG_fail_reply;
@@ -154,6 +180,7 @@ static bool on_append_answer(struct cl_request *request, const struct msg *reply
         return false;
     if (err_class(err) == ERR_CLASS_UNKNOWN) {
         request->unknown = true;
+        client->model->txs[request->tx]->causes.number = 0;
         req->flags = APPEND_GIVEN_ID | (req->flags & APPEND_DELETES);
         oracle_on_resend(client->cluster->oracle, request->tx);
     }

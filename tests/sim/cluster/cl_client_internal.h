@@ -6,11 +6,14 @@
  *   cl_delete.c     what these delete
  *   cl_subscribe.c  their subscriptions
  *   cl_worker.c     their consumer
+ *   cl_positions.c  its clock, and what their appends must come behind
+ *   cl_readers.c    their reads in the order of positions
  *   cl_finish.c     what they do when faults have ended */
 #pragma once
 
 #include "common/config.h"
 #include "netd/clients/seen.h"
+#include "netd/order/reader.h"
 #include "netd/routing/router.h"
 #include "netd/subscriptions/subscription.h"
 #include "tests/sim/cluster/cl_client.h"
@@ -21,6 +24,8 @@
 #define CL_REQUESTS_MAX 64u
 #define CL_SESSIONS_MAX 3u
 #define CL_NO_NODE      UINT32_MAX
+#define CL_READERS      3u
+#define CL_NEIGHBOUR_CALLS 8u
 
 /* What netd/netd.c joins, and the nodes that it reaches. */
 struct cl_netd {
@@ -28,6 +33,9 @@ struct cl_netd {
     struct log log;
     struct router *router;
     struct hubs *hubs;
+    struct order order;
+    uint64_t boots;
+    struct buf to_neighbour;
     uint32_t bucket;            /* the one that is simulated */
     struct buf local;           /* for the bucket of its own node */
     bool polls;                 /* its loop doesn't sleep: the router gathers appends */
@@ -86,6 +94,41 @@ struct cl_worker {
     uint32_t drained; /* groups that have nothing left */
 };
 
+/* An append to the second bucket. */
+struct cl_neighbour_call {
+    struct call call; /* first */
+    struct cl_client *client;
+    struct order_causes causes;
+    bool is_open;
+};
+
+struct cl_positions {
+    struct prng prng;
+    bool are_on;
+    uint64_t begin_ns;   /* at the latest */
+    uint64_t started_ns; /* of its netd; 0: it is the first one */
+    bool heard_home;     /* since then, the real bucket has told its `reached` */
+    uint64_t told;       /* the highest position that its users were shown or acknowledged */
+    uint64_t submitted;  /* see struct order_causes */
+    struct cl_neighbour_call calls[CL_NEIGHBOUR_CALLS];
+};
+
+struct cl_reader {
+    struct cl_client *client;
+    struct order_reader reader;
+    bool is_open;
+    uint64_t next, left; /* the position at which it stands; the events that it still wants */
+    uint64_t covered;    /* the store doesn't end before this position */
+};
+
+struct cl_readers {
+    struct cl_reader list[CL_READERS];
+    /* The search for the end of the store. */
+    struct store_end end;
+    struct order_waiter waiter;
+    uint64_t acked; /* when it began; 0: there is none */
+};
+
 enum cl_finish {
     FINISH_NOT,
     FINISH_OUTCOMES,
@@ -109,6 +152,8 @@ struct cl_client {
     struct session sessions[CL_SESSIONS_MAX];
     struct cl_subscription subscriptions[2]; /* to partitions, to streams */
     struct cl_worker worker;
+    struct cl_positions positions;
+    struct cl_readers readers;
     enum cl_finish finish;
     uint32_t finish_reads;                     /* made so far */
     uint32_t finish_replica, finish_partition; /* whose log is read next */
@@ -126,6 +171,8 @@ void netd_release(struct cl_client *client);
 /* As a loop's time: never 0. */
 uint64_t netd_now_ms(const struct cl_client *client);
 void netd_submit(struct cl_client *client, struct call *call);
+void netd_submit_to(struct cl_client *client, uint32_t bucket, struct call *call);
+void netd_on_neighbour_frame(struct cl_client *client, struct span frame);
 /* The end of a turn: what was submitted leaves. */
 void netd_flush(struct cl_client *client);
 /* From now on it reaches this node alone, as far as there is a link; CL_NO_NODE: all of them. */
@@ -134,6 +181,8 @@ void netd_reach(struct cl_client *client, uint32_t node);
 /* --- cl_client.c --- */
 /* The next turn, in place of the one that was planned. */
 void client_plan_turn(struct cl_client *client, uint64_t delay_ns);
+/* Another netd takes its netd's place. No request may be under way. */
+void client_restart_netd(struct cl_client *client);
 /* Takes the request and sends it. */
 void client_send(struct cl_client *client, struct cl_request *request);
 
@@ -172,7 +221,32 @@ void worker_release(struct cl_client *client);
 void worker_turn(struct cl_client *client);
 bool worker_is_idle(const struct cl_client *client);
 
+/* --- cl_positions.c --- */
+void positions_init(struct cl_client *client);
+void positions_cancel(struct cl_client *client);
+void positions_turn(struct cl_client *client);
+bool positions_are_idle(const struct cl_client *client);
+/* For struct router_callbacks. */
+struct clock_reading positions_read_clocks(void *ctx);
+/* False: appends have to wait. */
+bool positions_have_room(struct cl_client *client);
+/* Of an append that is submitted now. */
+struct order_causes positions_causes(struct cl_client *client);
+/* A user gets this answer. */
+void positions_on_answer(struct cl_client *client, const struct msg *reply);
+
+/* --- cl_readers.c --- */
+void readers_release(struct cl_client *client);
+void readers_turn(struct cl_client *client);
+bool readers_are_idle(const struct cl_client *client);
+
 /* --- cl_planted.c --- */
+/* Bugs of the order of all events: where an append was just submitted (clock: the position before
+ * that), in requests to both buckets, and in their answers. Frames are changed as below. */
+void plant_in_proposal(struct cl_client *client, struct call *call, uint64_t clock);
+void plant_in_order_requests(struct cl_client *client, struct span *frame, struct buf *room);
+void plant_in_order_answers(const struct cl_client *client, uint32_t bucket, struct span *frame,
+                            struct buf *room);
 /* An append's answer is given to others, too. The frame may be another one afterwards, in `room`.
  */
 void plant_in_netd(const struct cl_client *client, struct span *frame, struct buf *room);

@@ -103,7 +103,9 @@ bool cl_client_idle(const struct cl_client *client)
 {
     return client->finish == FINISH_DONE && client->request_count == 0 &&
            client->finish_events == count_committed(client) &&
-           subscriptions_find_behind(client) == NULL && worker_is_idle(client);
+           subscriptions_find_behind(client) == NULL && worker_is_idle(client) &&
+           (!client->cluster->swarm.faults[CL_ORDER] ||
+            (positions_are_idle(client) && readers_are_idle(client)));
 }
 
 void cl_client_describe(const struct cl_client *client, struct buf *out)
@@ -117,6 +119,9 @@ void cl_client_describe(const struct cl_client *client, struct buf *out)
                    msg_name(client->requests[0]->call.msg.tag), client->requests[0]->tx);
     if (!worker_is_idle(client))
         buf_printf(out, ", group %u", client->worker.drained);
+    if (client->positions.are_on && !readers_are_idle(client))
+        buf_printf(out, ", ordered readers (the one that follows is at %lu of %lu)",
+                   client->readers.list[0].next, oracle_last_position(client->cluster->oracle));
     if (behind != NULL)
         buf_printf(out, ", event %lu of p%u in a subscription (stream %d)", behind->next,
                    behind->partition, (int)behind->stream);

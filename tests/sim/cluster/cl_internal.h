@@ -70,6 +70,17 @@ void cl_links_break(struct cluster *cluster, uint32_t client, uint32_t node);
 void cl_links_on_cut(struct cluster *cluster);
 void cl_links_on_heal(struct cluster *cluster);
 
+/* --- cl_neighbour.c --- */
+struct cl_neighbour *cl_neighbour_new(struct cluster *cluster);
+void cl_neighbour_free(struct cl_neighbour *neighbour);
+/* The client's netd has started. The neighbour is a local bucket of each. */
+void cl_neighbour_link(struct cl_neighbour *neighbour, uint32_t client);
+void cl_neighbour_send(struct cl_neighbour *neighbour, uint32_t client, struct span frame);
+static inline uint32_t cl_neighbour_bucket(const struct cluster *cluster)
+{
+    return 1 - cluster->swarm.config.bucket;
+}
+
 /* --- cl_faults.c --- */
 void cl_faults_begin_storm(struct cluster *cluster);
 void cl_faults_end_storm(struct cluster *cluster);

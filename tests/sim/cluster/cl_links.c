@@ -131,6 +131,10 @@ static void on_retry(void *ctx, uint64_t number)
     link->out.last_ns = link->in.last_ns = 0;
     trace_line(&cluster->trace, "c%u - n%u: link %u is up", link->client, link->node, link->id);
     node_add_link(&node->node, link->id);
+    if (cl_has(cluster, CL_ORDER) && link->client % cluster->swarm.nodes == link->node) {
+        bucket_on_link_up(node->node.bucket, link->id);
+        cl_node_take(node, INPUT_LINK, link->id, link->client, &(struct buf){0}); /* for a turn */
+    }
     cl_client_on_link_up(cluster->clients[link->client], link->node);
 }
 

@@ -17,13 +17,13 @@ struct flight {
     struct buf bytes;
 };
 
-struct lane {
+struct wire {
     uint64_t last_ns; /* when the last one arrives that keeps the order */
     uint64_t free_ns; /* when the last one has left */
 };
 
 struct direction {
-    struct lane small, entries; /* entries only where links are narrow */
+    struct wire small, entries; /* entries only where links are narrow */
     uint64_t session;           /* messages of an older one are lost */
     bool cut, hold;
     struct flight *held, *held_last; /* arrived during a cut that holds */
@@ -73,7 +73,7 @@ void cl_net_send(struct cluster *cluster, uint32_t from, uint32_t to, struct spa
     struct cl_net *net = cluster->net;
     bool split = prng_chance(&net->prng, cluster->swarm.split);
     bool narrow = cl_has(cluster, CL_NARROW);
-    struct buf lanes[2] = {{0}}; /* small ones, entries */
+    struct buf wires[2] = {{0}}; /* small ones, entries */
     struct span rest = frame;
     while (rest.len > 0) {
         struct span at = rest;
@@ -94,12 +94,12 @@ void cl_net_send(struct cluster *cluster, uint32_t from, uint32_t to, struct spa
         if (split)
             send_part(net, from, to, one, entries);
         else
-            buf_append_span(&lanes[entries], one);
+            buf_append_span(&wires[entries], one);
     }
     for (int i = 0; i < 2; i++) {
-        if (lanes[i].len > 0)
-            send_part(net, from, to, buf_span(&lanes[i]), i == 1);
-        buf_release(&lanes[i]);
+        if (wires[i].len > 0)
+            send_part(net, from, to, buf_span(&wires[i]), i == 1);
+        buf_release(&wires[i]);
     }
 }
 
@@ -131,7 +131,7 @@ static void launch(struct cl_net *net, uint32_t from, uint32_t to, struct span b
     struct cluster *cluster = net->cluster;
     const struct cl_swarm *swarm = &cluster->swarm;
     struct direction *direction = &net->directions[from][to];
-    struct lane *lane = entries ? &direction->entries : &direction->small;
+    struct wire *wire = entries ? &direction->entries : &direction->small;
     uint64_t now = cluster->sched.now_ns;
     uint64_t delay = prng_range(&net->prng, swarm->delay_ns_min, swarm->delay_ns_max);
     if (!orderly)
@@ -142,12 +142,12 @@ static void launch(struct cl_net *net, uint32_t from, uint32_t to, struct span b
             delay += prng_below(prng, swarm->long_delay_ns_max);
     }
     if (entries) {
-        lane->free_ns = max_u64(lane->free_ns, now) + bytes.len * SECOND / swarm->bytes_per_s;
-        delay += lane->free_ns - now;
+        wire->free_ns = max_u64(wire->free_ns, now) + bytes.len * SECOND / swarm->bytes_per_s;
+        delay += wire->free_ns - now;
     }
     if (orderly) {
-        lane->last_ns = max_u64(lane->last_ns, now + delay);
-        delay = lane->last_ns - now;
+        wire->last_ns = max_u64(wire->last_ns, now + delay);
+        delay = wire->last_ns - now;
     }
     struct flight *flight = new_flight(net, from, to);
     buf_append_span(&flight->bytes, bytes);
@@ -300,9 +300,9 @@ static void release_held(struct cl_net *net, uint32_t from, uint32_t to)
         if (net->flights != NULL)
             net->flights->previous = flight;
         net->flights = flight;
-        struct lane *lane = &direction->small;
-        lane->last_ns = max_u64(lane->last_ns, now + prng_below(&net->prng, 100 * US));
-        sched_after(&net->cluster->sched, lane->last_ns - now, on_arrival, flight, 0);
+        struct wire *wire = &direction->small;
+        wire->last_ns = max_u64(wire->last_ns, now + prng_below(&net->prng, 100 * US));
+        sched_after(&net->cluster->sched, wire->last_ns - now, on_arrival, flight, 0);
         flight = next;
     }
 }

@@ -1,5 +1,6 @@
-/* A client's netd: the real router (netd/routing) and the real subscriptions (netd/subscriptions),
- * joined as netd/netd.c joins them. Around them are the links to the nodes, and time. */
+/* A client's netd: the real router (netd/routing), subscriptions (netd/subscriptions) and order
+ * (netd/order), joined as netd/netd.c joins them. Around them are the links to the nodes, and
+ * time. */
 #include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "tests/sim/cluster/cl_client_internal.h"
@@ -12,6 +13,7 @@
 #define POLL_NS 10000u
 
 static struct hubs *new_hubs(struct cl_client *client);
+static void link_neighbour(struct cl_client *client);
 static void log_line(void *ctx, enum log_level level, const char *line);
 static void plan_tick(struct cl_client *client);
 static void on_tick(void *ctx, uint64_t unused);
@@ -25,25 +27,29 @@ static bool is_home(const struct cl_client *client, uint32_t node);
 static struct buf *on_outbox(void *ctx, uint32_t bucket)
 {
     struct cl_client *client = ctx;
-    (void)bucket;
-    return &client->netd.local;
+    return bucket == client->netd.bucket ? &client->netd.local : &client->netd.to_neighbour;
 }
 
 static bool on_send(void *ctx, uint32_t node, uint32_t bucket, struct span bytes)
 {
     struct cl_client *client = ctx;
-    struct buf room = {0};
-    (void)bucket;
-    plant_in_requests(&client->cluster->swarm.config, &bytes, &room);
-    bool sent = cluster_send(client->cluster, client->index, node, bytes);
-    buf_release(&room);
+    struct buf rooms[2] = {{0}, {0}};
+    bool sent = true;
+    plant_in_requests(&client->cluster->swarm.config, &bytes, &rooms[0]);
+    plant_in_order_requests(client, &bytes, &rooms[1]);
+    if (bucket == client->netd.bucket)
+        sent = cluster_send(client->cluster, client->index, node, bytes);
+    else
+        cl_neighbour_send(client->cluster->neighbour, client->index, bytes);
+    buf_release(&rooms[0]);
+    buf_release(&rooms[1]);
     return sent;
 }
 
 static void on_flush(void *ctx, uint32_t bucket)
 {
     struct cl_client *client = ctx;
-    struct buf *local = &client->netd.local;
+    struct buf *local = on_outbox(ctx, bucket);
     if (local->len > 0)
         (void)on_send(ctx, client->netd.config.node.index, bucket, buf_span(local));
     local->len = 0;
@@ -53,18 +59,26 @@ static void on_bucket_up(void *ctx, uint32_t bucket)
 {
     struct cl_client *client = ctx;
     hubs_on_bucket_up(client->netd.hubs, bucket, client->netd.config.bucket.count);
+    live_on_bucket_up(client->netd.order.live, bucket);
 }
 
 static void on_bucket_lost(void *ctx, uint32_t bucket)
 {
     struct cl_client *client = ctx;
     hubs_on_bucket_lost(client->netd.hubs, bucket, client->netd.config.bucket.count);
+    live_on_bucket_lost(client->netd.order.live, bucket);
 }
 
 static void on_tail(void *ctx, const struct msg_tail *tail)
 {
     struct cl_client *client = ctx;
     hubs_on_tail(client->netd.hubs, tail);
+}
+
+static void on_order_tail(void *ctx, uint32_t bucket, const struct msg_order_tail *tail)
+{
+    struct cl_client *client = ctx;
+    live_on_tail(client->netd.order.live, bucket, tail);
 }
 
 /* --- what subscriptions call --- */
@@ -127,19 +141,35 @@ void netd_init(struct cl_client *client)
                              .sink = log_line,
                              .sink_ctx = client};
     /* Several clients may live on one node: each is another process to the buckets. */
-    netd->router = router_new(config, &netd->log, (uint64_t)client->index + 1, PROCESSORS,
+    const uint64_t boot = netd->boots++ * CL_CLIENTS_MAX + client->index + 1;
+    netd->router = router_new(config, &netd->log, boot, PROCESSORS,
                               &(struct router_callbacks){.ctx = client,
                                                          .outbox = on_outbox,
                                                          .flush = on_flush,
                                                          .on_bucket_up = on_bucket_up,
                                                          .on_bucket_lost = on_bucket_lost,
                                                          .send = on_send,
-                                                         .on_tail = on_tail});
+                                                         .on_tail = on_tail,
+                                                         .on_order_tail = on_order_tail,
+                                                         .read_clocks = positions_read_clocks});
     netd->hubs = new_hubs(client);
+    order_init(&netd->order, netd->router, config, netd_now_ms(client));
+    if (cl_has(cluster, CL_ORDER))
+        link_neighbour(client);
     const struct cl_node *home = &cluster->nodes[config->node.index];
     if (home->replica || cl_has(cluster, CL_GROW))
         router_set_shelf(netd->router, netd->bucket, &home->shelf);
-    plan_tick(client);
+    if (netd->boots == 1)
+        plan_tick(client);
+}
+
+static void link_neighbour(struct cl_client *client)
+{
+    const uint32_t bucket = cl_neighbour_bucket(client->cluster);
+    const struct router_nodes here = {1, {{client->netd.config.node.index, true}}};
+    router_set_nodes(client->netd.router, bucket, &here);
+    router_local_state(client->netd.router, bucket, true);
+    cl_neighbour_link(client->cluster->neighbour, client->index);
 }
 
 static struct hubs *new_hubs(struct cl_client *client)
@@ -158,9 +188,13 @@ static struct hubs *new_hubs(struct cl_client *client)
 void netd_release(struct cl_client *client)
 {
     struct cl_netd *netd = &client->netd;
+    readers_release(client);
+    positions_cancel(client);
+    order_release(&netd->order);
     hubs_free(netd->hubs);
     router_free(netd->router);
     buf_release(&netd->local);
+    buf_release(&netd->to_neighbour);
     config_release(&netd->config);
 }
 
@@ -189,13 +223,22 @@ static void on_tick(void *ctx, uint64_t unused)
     router_tick(client->netd.router, now_ms);
     subscriptions_tick(client->netd.hubs, now_ms);
     hubs_tick(client->netd.hubs, now_ms);
+    order_tick(&client->netd.order, now_ms);
     netd_flush(client);
     plan_tick(client);
 }
 
 void netd_submit(struct cl_client *client, struct call *call)
 {
-    router_submit(client->netd.router, client->netd.bucket, call);
+    netd_submit_to(client, client->netd.bucket, call);
+}
+
+void netd_submit_to(struct cl_client *client, uint32_t bucket, struct call *call)
+{
+    const uint64_t clock = router_clock(client->netd.router)->position;
+    router_submit(client->netd.router, bucket, call);
+    if (call->msg.tag == TAG_append_req)
+        plant_in_proposal(client, call, clock);
 }
 
 /* What the home node's process shows, as long as it runs. */
@@ -234,7 +277,10 @@ void netd_flush(struct cl_client *client)
 {
     struct cl_netd *netd = &client->netd;
     answer_shown(client);
-    router_flush(netd->router, netd_now_ms(client), client_now(client));
+    do {
+        order_run(&netd->order, netd_now_ms(client));
+        router_flush(netd->router, netd_now_ms(client), client_now(client));
+    } while (order_has_work(&netd->order));
     if (!router_is_gathering(netd->router) || netd->polls)
         return;
     netd->polls = true;
@@ -307,16 +353,31 @@ static bool is_home(const struct cl_client *client, uint32_t node)
 void cl_client_on_frame(struct cl_client *client, uint32_t node, struct span frame)
 {
     struct cl_netd *netd = &client->netd;
-    struct buf room = {0};
+    struct buf rooms[2] = {{0}, {0}};
     struct msg msg;
     if (!netd->reaches[node])
         return;
-    plant_in_netd(client, &frame, &room);
+    plant_in_netd(client, &frame, &rooms[0]);
+    plant_in_order_answers(client, netd->bucket, &frame, &rooms[1]);
+    client->positions.heard_home |= is_home(client, node);
     if (!is_home(client, node))
         router_on_remote(netd->router, node, netd->bucket, frame);
     else
         while (msg_unpack(&frame, &msg) == ERR_OK)
             router_on_local(netd->router, netd->bucket, &msg);
+    buf_release(&rooms[0]);
+    buf_release(&rooms[1]);
+    netd_flush(client);
+}
+
+void netd_on_neighbour_frame(struct cl_client *client, struct span frame)
+{
+    const uint32_t bucket = cl_neighbour_bucket(client->cluster);
+    struct buf room = {0};
+    struct msg msg;
+    plant_in_order_answers(client, bucket, &frame, &room);
+    while (msg_unpack(&frame, &msg) == ERR_OK)
+        router_on_local(client->netd.router, bucket, &msg);
     buf_release(&room);
     netd_flush(client);
 }

@@ -11,6 +11,7 @@ static void unfollow(struct oracle *oracle, struct oracle_link *link, uint32_t n
                      uint64_t partition);
 static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t node,
                                 const struct msg *msg);
+static void set_request(struct oracle *oracle, struct oracle_op *op, const struct msg *msg);
 static void set_scan(struct oracle_op *op, uint64_t from, uint64_t to, bool reverse, uint64_t count,
                      uint64_t bytes, uint64_t watermark);
 static struct oracle_op *take_op(struct oracle_link *link, uint64_t id);
@@ -48,6 +49,7 @@ struct oracle *oracle_new(struct cluster *cluster)
 void oracle_free(struct oracle *oracle)
 {
     oracle_groups_release(oracle);
+    oracle_order_release(oracle);
     for (uint32_t n = 0; n < CL_NODES_MAX; n++) {
         for (uint32_t c = 0; c < CL_CLIENTS_MAX; c++) {
             drop_link(oracle, &oracle->links[c][n]);
@@ -146,6 +148,8 @@ void oracle_after_step(struct oracle *oracle, uint32_t node)
         oracle_log_step(oracle, node);
     if (!oracle_failed(oracle) && has_deletions(oracle) && self->runs)
         oracle_delete_step(oracle, node);
+    if (!oracle_failed(oracle) && has_positions(oracle) && self->runs)
+        oracle_order_step(oracle, node);
 }
 
 void oracle_on_peer_message(struct oracle *oracle, uint32_t from, uint32_t to,
@@ -185,7 +189,8 @@ void oracle_on_request(struct oracle *oracle, uint32_t client, uint32_t node, st
     struct msg msg;
     while (frame.len > 0 && msg_unpack(&frame, &msg) == ERR_OK && !oracle_failed(oracle)) {
         if (msg.tag == TAG_unfollow_req) {
-            unfollow(oracle, link, node, msg.u.unfollow_req.partition);
+            if (msg.u.unfollow_req.partition != FOLLOW_BUCKET)
+                unfollow(oracle, link, node, msg.u.unfollow_req.partition);
             continue;
         }
         if (msg.tag == TAG_shown) /* a count: it asks for nothing */
@@ -219,6 +224,19 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
     ASSERT(op != NULL);
     *op = (struct oracle_op){
         .tag = msg->tag, .client = client, .node = node, .tx = NO_TX, .watermark = UINT64_MAX};
+    if (!oracle_order_arrives(oracle, op, msg))
+        set_request(oracle, op, msg);
+    const struct replica_state *state = &oracle->nodes[node].state;
+    op->arrived_ns = oracle_now(oracle);
+    op->low = oracle->partitions[op->partition].committed;
+    op->node_low = oracle->nodes[node].marks[op->partition];
+    op->last_idx = state->last_idx;
+    op->term = state->role == ROLE_LEADER ? state->term : 0;
+    return op;
+}
+
+static void set_request(struct oracle *oracle, struct oracle_op *op, const struct msg *msg)
+{
 #define COMMON(name)                                                                               \
     op->id = msg->u.name.req_id;                                                                   \
     op->partition = (uint32_t)msg->u.name.partition
@@ -267,7 +285,7 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
         op->from = msg->u.streams_req.from;
         op->stream = (uint32_t)prng_below(&oracle->prng, oracle->model.stream_count);
         op->partition = oracle->model.streams[op->stream].partition;
-        op->need = oracle->nodes[node].marks[op->partition];
+        op->need = oracle->nodes[op->node].marks[op->partition];
         break;
     default:
         ASSERT(false);
@@ -276,13 +294,6 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
 #undef DEMAND
 #undef SCAN
 #undef STREAM
-    const struct replica_state *state = &oracle->nodes[node].state;
-    op->arrived_ns = oracle_now(oracle);
-    op->low = oracle->partitions[op->partition].committed;
-    op->node_low = oracle->nodes[node].marks[op->partition];
-    op->last_idx = state->last_idx;
-    op->term = state->role == ROLE_LEADER ? state->term : 0;
-    return op;
 }
 
 static void set_scan(struct oracle_op *op, uint64_t from, uint64_t to, bool reverse, uint64_t count,
@@ -311,6 +322,10 @@ void oracle_on_reply(struct oracle *oracle, uint32_t client, uint32_t node, stru
             oracle_on_tail(oracle, client, node, &msg.u.tail);
             continue;
         }
+        if (msg.tag == TAG_order_tail)
+            oracle_order_on_tail(oracle, node, &msg.u.order_tail);
+        if (msg.tag == TAG_order_tail || msg.tag == TAG_reached)
+            continue;
         struct oracle_op *op = take_op(link, answered_id(&msg));
         if (op == NULL) {
             oracle_fail(oracle, "answers",
@@ -330,7 +345,9 @@ static void on_answer(struct oracle *oracle, const struct oracle_op *op, const s
     bool events = op->tag == TAG_get_req || op->tag == TAG_scan_partition_req ||
                   op->tag == TAG_scan_stream_req;
     bool number = op->tag == TAG_version_req || op->tag == TAG_sequence_req;
-    if (msg->tag == TAG_fail_reply && op->tag == TAG_append_req)
+    if (op->of_order)
+        oracle_order_answered(oracle, op, msg);
+    else if (msg->tag == TAG_fail_reply && op->tag == TAG_append_req)
         oracle_append_failed(oracle, op, &msg->u.fail_reply);
     else if (msg->tag == TAG_fail_reply && op->tag == TAG_group_req)
         oracle_group_failed(oracle, op, &msg->u.fail_reply);
@@ -385,6 +402,8 @@ static uint64_t answered_id(const struct msg *msg)
         return msg->u.follow_reply.req_id;
     case TAG_group_reply:
         return msg->u.group_reply.req_id;
+    case TAG_close_reply:
+        return msg->u.close_reply.req_id;
     case TAG_streams_reply:
         return msg->u.streams_reply.req_id;
     default:
@@ -406,4 +425,6 @@ void oracle_at_rest(struct oracle *oracle)
         oracle_groups_at_rest(oracle);
     if (!oracle_failed(oracle) && has_deletions(oracle))
         oracle_delete_at_rest(oracle);
+    if (!oracle_failed(oracle) && has_positions(oracle))
+        oracle_order_at_rest(oracle);
 }

@@ -8,6 +8,7 @@
  *   cl_oracle_read.c    reads, watermarks, followers
  *   cl_oracle_groups.c  consumer groups
  *   cl_oracle_delete.c  what is shown of deleted events, and what is left of them on disks
+ *   cl_oracle_order.c   positions, promises, and what ordered readers get
  *   cl_oracle_rewind.c  old copies of all disks are put back
  *
  * `committed` of a partition is the number of its events that some replica has committed; it is
@@ -39,6 +40,7 @@ struct oracle_op {
     uint64_t term;     /* in which the node led when it came; 0: it didn't */
     bool tx_was_acked; /* before it came */
     bool unwanted;     /* a follow_req that was taken back */
+    bool of_order;     /* a close_req, a scan_order_req, or a follow_req for the whole bucket */
     /* Of a request about a group, whose `mode` is an enum group_op; of an append that `acks`: */
     enum cl_group group;
     struct group_place place; /* the last one that it names */
@@ -97,6 +99,7 @@ struct oracle_entry {
     uint64_t commit_term; /* of the node that committed it first, at that time */
     uint64_t marks;       /* hash of all watermarks behind this entry; 0: not seen */
     uint64_t groups;      /* ... of the consumer groups */
+    uint64_t high;        /* the log's `high` behind it + 1; 0: not seen */
     uint32_t node;        /* that committed it first */
 };
 
@@ -163,6 +166,14 @@ struct oracle_partition {
     uint64_t deletions_judged;   /* versions of its `$deletions` */
 };
 
+struct oracle_order {
+    struct buf events; /* all that were seen, by position */
+    struct buf gaps;   /* struct order_gap */
+    uint64_t gaps_end; /* none reaches further */
+    uint64_t reached;  /* the highest that a replica has committed */
+    uint64_t highest;  /* position that any log has had */
+};
+
 struct oracle {
     struct cluster *cluster;
     struct model model;
@@ -190,6 +201,7 @@ struct oracle {
     uint64_t going_idx, going_ns; /* the same since then, but for messages on their way */
     uint64_t resting_ns;          /* since when only erasures are waited for; 0: not yet */
     uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
+    struct oracle_order order;
     struct prng prng;
     struct oracle_totals totals;
 };
@@ -273,6 +285,26 @@ bool oracle_may_be_deleted(const struct oracle *oracle, uint32_t partition, uint
 void oracle_delete_step(struct oracle *oracle, uint32_t node);
 void oracle_delete_rewind(struct oracle *oracle);
 void oracle_delete_at_rest(struct oracle *oracle);
+
+/* --- cl_oracle_order.c --- */
+static inline bool has_positions(const struct oracle *oracle)
+{
+    return oracle->cluster->swarm.faults[CL_ORDER];
+}
+void oracle_order_release(struct oracle *oracle);
+void oracle_order_rewind(struct oracle *oracle);
+/* As oracle_delete_see. */
+void oracle_order_see(struct oracle *oracle, struct tx *tx, uint32_t i,
+                      const struct rec_stored_event *event);
+/* events: of the append_reply. */
+void oracle_order_appended(struct oracle *oracle, struct tx *tx, struct span events);
+/* False: the request isn't about the order. */
+bool oracle_order_arrives(struct oracle *oracle, struct oracle_op *op, const struct msg *msg);
+void oracle_order_answered(struct oracle *oracle, const struct oracle_op *op, const struct msg *msg);
+void oracle_order_on_tail(struct oracle *oracle, uint32_t node, const struct msg_order_tail *tail);
+/* After a turn of the node. */
+void oracle_order_step(struct oracle *oracle, uint32_t node);
+void oracle_order_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_groups.c --- */
 void oracle_groups_release(struct oracle *oracle);

@@ -72,6 +72,8 @@ void oracle_append_answered(struct oracle *oracle, const struct oracle_op *op,
         return;
     }
     on_stored(oracle, op, reply);
+    if (has_positions(oracle) && !oracle_failed(oracle))
+        oracle_order_appended(oracle, oracle->model.txs[op->tx], reply->events);
     if (deletes && !oracle_failed(oracle))
         oracle_delete_answered(oracle, op, reply);
 }
@@ -321,6 +323,8 @@ void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_sto
     if (oracle_failed(oracle) || !model_match(&oracle->model, event, &tx, &i))
         return;
     check_place(oracle, node, tx);
+    if (has_positions(oracle))
+        oracle_order_see(oracle, tx, i, event);
     if (has_deletions(oracle))
         oracle_delete_see(oracle, node, event, tx, i, low);
 }

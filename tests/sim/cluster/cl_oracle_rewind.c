@@ -28,6 +28,7 @@ void oracle_on_restore(struct oracle *oracle)
     for (uint32_t n = 0; n < CL_NODES_MAX; n++)
         rewind_node(oracle, n);
     oracle_delete_rewind(oracle);
+    oracle_order_rewind(oracle);
     for (uint32_t i = 0; i < oracle->model.tx_count; i++) {
         struct tx *tx = oracle->model.txs[i];
         struct oracle_tx *own = oracle_tx_of(oracle, i);

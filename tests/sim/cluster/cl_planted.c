@@ -4,6 +4,9 @@
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 
+/* While the router has an append, its proposal is so much higher: no close_req waits for it. */
+#define PROPOSAL_DISGUISE (UINT64_C(1) << 62)
+
 static void spoil_append(const struct bucket_config *config, struct msg *msg, struct span *rest,
                          struct buf *out);
 static void spoil_answer(const struct bucket_config *config, const struct msg *msg,
@@ -84,6 +87,78 @@ void plant_in_netd(const struct cl_client *client, struct span *frame, struct bu
             msg.u.append_reply.req_id = call->msg.u.append_req.req_id;
             msg_pack(room, &msg);
         }
+    }
+    *frame = buf_span(room);
+}
+
+/* --- the order of all events --- */
+
+static bool is_of_netd_order(const struct bucket_config *config)
+{
+    return config->planted >= PLANT_CHAIN && config->planted <= PLANT_GAP_AT_HUB;
+}
+
+void plant_in_proposal(struct cl_client *client, struct call *call, uint64_t clock)
+{
+    const struct bucket_config *config = &client->cluster->swarm.config;
+    if (PLANTED(config, PLANT_CHAIN))
+        router_clock(client->netd.router)->position = clock;
+    if (PLANTED(config, PLANT_CLOSE_BEHIND_OWN) && client->positions.are_on)
+        call->msg.u.append_req.proposal |= PROPOSAL_DISGUISE;
+}
+
+void plant_in_order_requests(struct cl_client *client, struct span *frame, struct buf *room)
+{
+    const struct bucket_config *config = &client->cluster->swarm.config;
+    const struct order_reader *follower = &client->readers.list[0].reader;
+    struct msg msg;
+    if (!is_of_netd_order(config))
+        return;
+    while (msg_unpack(frame, &msg) == ERR_OK) {
+        struct msg_scan_order_req *scan = &msg.u.scan_order_req;
+        uint64_t *closed = &msg.u.close_req.position;
+        if (msg.tag == TAG_append_req)
+            msg.u.append_req.proposal &= ~PROPOSAL_DISGUISE;
+        if (msg.tag == TAG_close_req && *closed != 0 && PLANTED(config, PLANT_NO_CLOCK))
+            *closed = max_u64(*closed, positions_read_clocks(client).wall_ns);
+        if (msg.tag == TAG_scan_order_req && PLANTED(config, PLANT_REACH_LAST))
+            scan->reach = 0;
+        if (msg.tag == TAG_scan_order_req && PLANTED(config, PLANT_GAP_AT_HUB) &&
+            follower->follows && scan->to + 1 == live_first(client->netd.order.live, false))
+            scan->to--;
+        msg_pack(room, &msg);
+    }
+    *frame = buf_span(room);
+}
+
+static bool has_message(struct span frame, enum msg_tag tag)
+{
+    struct msg msg;
+    while (msg_unpack(&frame, &msg) == ERR_OK) {
+        if (msg.tag == tag)
+            return true;
+    }
+    return false;
+}
+
+void plant_in_order_answers(const struct cl_client *client, uint32_t bucket, struct span *frame,
+                            struct buf *room)
+{
+    const struct bucket_config *config = &client->cluster->swarm.config;
+    struct msg msg;
+    if (!is_of_netd_order(config))
+        return;
+    const bool has_acks = has_message(*frame, TAG_append_reply);
+    const bool is_deaf =
+        (PLANTED(config, PLANT_LEARN_ACKS) && has_acks) ||
+        (PLANTED(config, PLANT_LEARN_READS) && !has_acks && has_message(*frame, TAG_events_reply));
+    while (msg_unpack(frame, &msg) == ERR_OK) {
+        uint64_t *reached = &msg.u.events_reply.watermark;
+        if (msg.tag == TAG_events_reply && *reached >= POSITION_OLD_END &&
+            PLANTED(config, PLANT_REACH_LAST))
+            *reached = max_u64(*reached, promises_get(client->netd.order.promises, bucket).last);
+        if (msg.tag != TAG_reached || !is_deaf)
+            msg_pack(room, &msg);
     }
     *frame = buf_span(room);
 }

@@ -38,6 +38,7 @@ const char *const cl_fault_names[CL_FAULT_COUNT] = {
     [CL_GONE] = "gone",
     [CL_GROW] = "grow",
     [CL_DELETE] = "delete",
+    [CL_ORDER] = "order",
 };
 
 /* Chance in a million that a seed has the class at all. */
@@ -53,6 +54,7 @@ static const uint64_t fault_chances[CL_FAULT_COUNT] = {
     [CL_JUMP] = 250000,      [CL_NARROW] = 300000,     [CL_LOSE] = 250000,
     [CL_FRONT] = 150000,     [CL_RESTORE] = 200000,    [CL_RETURN] = 200000,
     [CL_GONE] = 100000,      [CL_GROW] = 200000,       [CL_DELETE] = 200000,
+    [CL_ORDER] = 400000,
 };
 
 static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
@@ -72,6 +74,7 @@ static void draw_processes(struct cl_swarm *swarm, struct prng *prng);
 static void draw_disks(struct cl_swarm *swarm, struct prng *prng);
 static void draw_classes(struct cl_swarm *swarm, struct prng *prng);
 static void suit_plant(struct cl_swarm *swarm, int plant);
+static void prepare_order(struct cl_swarm *swarm, int plant, struct prng *prng);
 static void prepare_gone(struct cl_swarm *swarm);
 static void prepare_grow(struct cl_swarm *swarm, struct prng *prng);
 
@@ -111,6 +114,8 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
         swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
     if (swarm->faults[CL_DELETE]) /* files that are written anew take the time of the others */
         swarm->ops = min_u64(swarm->ops, 500);
+    if (swarm->faults[CL_ORDER])
+        prepare_order(swarm, options->plant, &parts[5]);
     if (swarm->faults[CL_GONE])
         prepare_gone(swarm);
     swarm->birth.count = swarm->config.replica_count;
@@ -295,6 +300,8 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
 {
     swarm->faults[CL_GROW] = plant >= PLANT_CHANGE_UNSETTLED && plant <= PLANT_NEWCOMER_FOUNDS;
     swarm->faults[CL_DELETE] = plant >= PLANT_RISE_EARLY && plant <= PLANT_IDLE_SEGMENT_STAYS;
+    swarm->faults[CL_DELETE] |= plant == PLANT_EMPTIED_UNSTAMPED;
+    swarm->faults[CL_ORDER] = plant >= PLANT_LANES && plant <= PLANT_GAP_AT_HUB;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */
         swarm->faults[CL_GONE] = false;
@@ -304,6 +311,24 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
         swarm->faults[CL_RESTORE] = true;
         swarm->faults[CL_GONE] = false; /* it goes without old copies */
     }
+}
+
+/* What only a single node guarantees gets seeds of its own. */
+static void prepare_order(struct cl_swarm *swarm, int plant, struct prng *prng)
+{
+    struct bucket_config *config = &swarm->config;
+    config->bucket_count = 2;
+    config->partition_count = (uint32_t)max_u64(config->partition_count, 2);
+    swarm->wrong_clocks = prng_chance(prng, 700000);
+    swarm->old_ns_max = PICK(prng, 0, 0, 3, 10) * SECOND;
+    swarm->neighbour_chance = PICK(prng, 20000, 200000, 700000);
+    swarm->faults[CL_NETD] |= plant == PLANT_LEARN_AT_START;
+    if (!prng_chance(prng, 100000) && plant != PLANT_CHAIN && plant != PLANT_LEARN_AT_START &&
+        plant != PLANT_CLOSE_BEHIND_OWN)
+        return;
+    swarm->nodes = swarm->clients = config->replica_count = 1;
+    config->replicas[0] = 0;
+    swarm->faults[CL_WIPE] = swarm->faults[CL_RETURN] = false;
 }
 
 /* Of four voters three must agree. So one that is gone and one that refuses are enough to stop the
@@ -376,6 +401,9 @@ void cl_swarm_print(const struct cl_swarm *swarm, struct buf *out)
         buf_printf(out, "  within_ms=%lu erase_bytes_per_s=%lu erasures<=%lu rules=%u\n",
                    config->erase_within_ns / MS, config->erase_bytes_per_s, config->erasures_max,
                    config->rules.count);
+    if (swarm->faults[CL_ORDER])
+        buf_printf(out, "  wrong_clocks=%d old_ms<=%lu neighbour=%lu\n", swarm->wrong_clocks,
+                   swarm->old_ns_max / MS, swarm->neighbour_chance);
     cl_workload_print(&swarm->workload, out);
     buf_printf(out, "  faults:");
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++) {

@@ -49,6 +49,7 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
     cluster->prng.state = options->seed * 0x2545f4914f6cdd1dull + 1;
     for (unsigned i = 0; i < CL_DELETE; i++) /* clients draw the deletions */
         cluster->fault_prng[i] = prng_fork(&cluster->prng);
+    cluster->fault_prng[CL_ORDER].state = ~cluster->prng.state;
     cl_swarm_draw(&cluster->swarm, options);
     cluster->trace = (struct trace){
         .hash = options->seed, .now_ns = &cluster->sched.now_ns, .print = options->trace};
@@ -67,6 +68,8 @@ static void begin(struct cluster *cluster)
     cluster->returning = false;
     cluster->net = cl_net_new(cluster);
     cluster->links = cl_links_new(cluster);
+    cluster->neighbour = cl_neighbour_new(cluster);
+    cluster->positions = (struct cl_store_positions){0};
     cl_faults_end_storm(cluster);
     for (uint32_t i = 0; i < cluster->swarm.clients; i++)
         cluster->clients[i] = cl_client_new(cluster, i);
@@ -85,6 +88,7 @@ void cl_begin_anew(struct cluster *cluster)
 {
     for (uint32_t i = 0; i < cluster->swarm.clients; i++)
         cl_client_free(cluster->clients[i]);
+    cl_neighbour_free(cluster->neighbour);
     cl_links_free(cluster->links);
     cl_net_free(cluster->net);
     cluster->sched.count = 0; /* nothing that was planned happens */
@@ -105,6 +109,7 @@ static void cluster_release(struct cluster *cluster)
         cl_client_free(cluster->clients[i]);
     cl_copies_forget(cluster);
     oracle_free(cluster->oracle);
+    cl_neighbour_free(cluster->neighbour);
     cl_links_free(cluster->links);
     cl_net_free(cluster->net);
     sched_release(&cluster->sched);

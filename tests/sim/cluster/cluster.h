@@ -14,6 +14,7 @@
  *   cl_harm.c        how much harm the replicas must stand at a time
  *   cl_gone.c        one of them is gone for good, at the worst moment
  *   cl_grow.c        other nodes are wanted: copies come and go
+ *   cl_neighbour.c   a second bucket, for the order of all events
  *   cl_planted.c     bugs that are planted to see whether the oracle finds them
  *   cl_main.c        the command line; cl_run.c: a process for each seed, and shrinking
  *
@@ -70,6 +71,7 @@ enum cl_fault {
     CL_GONE,    /* a node ends at the worst moment, and isn't there until others lead */
     CL_GROW,    /* the wanted nodes change; with CL_GONE a node may never come back */
     CL_DELETE,  /* clients trim and erase, and replicas write their files anew */
+    CL_ORDER,   /* events get positions, and clients read by them */
     CL_FAULT_COUNT
 };
 extern const char *const cl_fault_names[CL_FAULT_COUNT];
@@ -122,6 +124,10 @@ struct cl_swarm {
         restore_mean_ns;
     /* Clocks. */
     uint64_t drift_ppm_max, jump_mean_ns, jump_ns_max;
+    /* Positions. */
+    bool wrong_clocks;         /* wall clocks are off by up to decades, and jump */
+    uint64_t old_ns_max;       /* until a netd begins to propose */
+    uint64_t neighbour_chance; /* of a client's turn, to append to the second bucket */
     struct bucket_config config; /* .node and .boot are each node's own */
     struct cl_workload workload; /* what clients do: drawn by cl_workload_draw */
 };
@@ -232,6 +238,14 @@ struct cl_grow {
     uint32_t lost;  /* node + 1 that never comes back; 0: none */
 };
 
+/* What the netds of a store with positions have in common. */
+struct cl_store_positions {
+    uint64_t ahead_ns[CL_NODES_MAX]; /* of the wall clocks, modulo 2^64 */
+    uint64_t acked;                  /* the highest position that any has acknowledged */
+    uint64_t barrier;                /* the highest end of the store that any has told */
+};
+
+struct cl_neighbour;
 struct cl_net;
 struct cl_links;
 
@@ -244,6 +258,8 @@ struct cluster {
     struct cl_node nodes[CL_NODES_MAX];
     struct cl_net *net;
     struct cl_links *links;
+    struct cl_neighbour *neighbour;
+    struct cl_store_positions positions;
     struct cl_client *clients[CL_CLIENTS_MAX];
     struct oracle *oracle;
     uint64_t ops;        /* sent so far; clients count */

@@ -70,6 +70,12 @@ struct tx_guard {
     bool gone; /* none of them can be read */
 };
 
+/* What is known of an append's position when it is first sent. */
+struct order_causes {
+    uint64_t behind; /* it must be above this one */
+    uint64_t number; /* among the appends that must keep the order sent; 0: it isn't one */
+};
+
 struct tx {
     uint32_t index, partition, count;
     struct uuid key, id;
@@ -84,6 +90,8 @@ struct tx {
     bool refused;  /* finally */
     bool placed, acked;
     uint64_t first_seq; /* where placed */
+    uint64_t position;  /* see cl_oracle_order.c; 0: not seen */
+    struct order_causes causes;
     struct buf asks;    /* struct tx_ask, in the order of their events */
     bool deletes;       /* its one event is of `$deletions` */
     bool by_rule;       /* ... and a leader has made it up */

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "proto/messages.h"
+#include "tests/sim/cluster/model.h"
 #include "tests/sim/node.h"
 
 struct cluster;
@@ -11,6 +12,7 @@ struct oracle;
 struct model;
 
 struct oracle_totals {
+    uint64_t promises, ordered; /* close_reply; events that ordered readers got */
     uint64_t ops, acked_txs, acked_events, refusals, unknown, reads, stale_reads, tails, elections,
         entries, durable_checks, recoveries, group_answers, changes, one_to_three, released,
         deletions, emptied, searches;
@@ -87,3 +89,25 @@ void oracle_on_resend(struct oracle *oracle, uint32_t tx);
 uint64_t oracle_committed(const struct oracle *oracle, uint32_t partition);
 /* The highest idx that is committed. */
 uint64_t oracle_commit_idx(const struct oracle *oracle);
+
+/* --- the order of all events --- */
+
+/* Of all events of the second bucket. */
+#define NEIGHBOUR_STREAM "neighbour"
+#define NEIGHBOUR_NAME   "e"
+
+/* Positions, both included, that have no event. */
+struct order_gap {
+    uint64_t from, to;
+    const struct filter *filter; /* none that passes it; may be NULL */
+    bool is_promise;             /* none in the real bucket */
+    uint32_t whose;              /* the node that promises, or the reader's client */
+};
+
+void oracle_on_neighbour_event(struct oracle *oracle, uint64_t position, struct order_causes causes);
+/* An ordered reader has got this event; it has got none in this range. */
+void oracle_on_delivered(struct oracle *oracle, uint32_t client,
+                         const struct rec_stored_event *event);
+void oracle_on_gap(struct oracle *oracle, struct order_gap gap);
+/* Of all that is committed, in both buckets. */
+uint64_t oracle_last_position(const struct oracle *oracle);

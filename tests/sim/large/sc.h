@@ -76,6 +76,7 @@ struct sc_node {
     struct router *router; /* NULL: it isn't alive */
     struct buf local;      /* for one of the own buckets */
     struct sc_call *calls; /* of its clients */
+    struct sc_reader *reader; /* NULL: none */
     bool turn_planned, patient;
     struct sc_replica **replicas;
     uint32_t replica_count;
@@ -107,7 +108,7 @@ struct scale {
     uint32_t probes_open;
     bool loaded;
     unsigned passed; /* checks */
-    struct sc_samples latency, failover;
+    struct sc_samples latency, failover, delivery;
     uint64_t acked;
 };
 
@@ -135,6 +136,17 @@ void netd_release(struct sc_node *node);
 void netd_start(struct sc_node *node);
 void netd_end(struct sc_node *node);
 void netd_submit(struct sc_node *node, uint32_t partition, struct call *call);
+void netd_plan_turn(struct sc_node *node);
+/* As a loop's time: never 0. */
+static inline uint64_t netd_now_ms(const struct sc_node *node)
+{
+    return node->scale->sched.now_ns / MS + 1;
+}
+/* All wall clocks are right. */
+static inline uint64_t netd_wall_ns(const struct sc_node *node)
+{
+    return UINT64_C(1795000000000) * MS + node->scale->sched.now_ns;
+}
 /* Each netd, of each start of a node, is another link to the buckets. */
 static inline uint32_t netd_link(const struct sc_node *node)
 {
@@ -149,6 +161,18 @@ void netd_pass_to_local(struct sc_node *node, struct sc_replica *replica, enum r
                         uint32_t from, struct span bytes);
 void netd_note_state(struct sc_node *node, struct sc_replica *replica);
 struct sc_replica *scale_replica(struct scale *scale, uint32_t bucket, uint32_t node);
+
+/* --- sc_reader.c --- */
+/* Its node must not be killed in between. */
+void live_reader_begin(struct sc_node *node);
+void live_reader_end(struct sc_node *node);
+/* Before the router's flush; with its tick. */
+void live_reader_turn(struct sc_reader *reader);
+void live_reader_tick(struct sc_reader *reader);
+/* For struct router_callbacks. */
+void live_reader_on_tail(void *ctx, uint32_t bucket, const struct msg_order_tail *tail);
+void live_reader_on_bucket_up(void *ctx, uint32_t bucket);
+void live_reader_on_bucket_lost(void *ctx, uint32_t bucket);
 
 /* --- sc_calls.c --- */
 void calls_begin_load(struct scale *scale);

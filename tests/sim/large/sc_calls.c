@@ -78,7 +78,7 @@ static void fill_request(struct sc_call *call, uint32_t partition)
     struct scale *scale = call->entry->scale;
     uint8_t random[16], payload[PAYLOAD_MAX];
     char stream[32];
-    uint64_t now_ms = 1795000000000u + call->since_ns / MS;
+    uint64_t now_ms = netd_wall_ns(call->entry) / MS;
     prng_fill(&scale->prng, random, sizeof random);
     struct uuid id = uuid_event_id(now_ms, (uint16_t)partition, random);
     /* Half of it is what lz4 can save. */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/bucket_internal.h"
 #include "common/assert.h"
 #include "tests/sim/large/sc.h"
 
@@ -19,13 +20,17 @@
 #define LATENCY_NS_MAX (100 * MS)
 /* With 3 replicas and the usual times it is 5.5. */
 #define IDLE_TICKS_MAX 8u /* of a replica in a second, on an average */
+/* With a live reader of all events. */
+#define BOUNDS_PER_S_MAX    5u /* in a bucket */
+#define DELIVERY_P99_NS_MAX (150 * MS)
 
 static const char usage[] =
     "usage: scale [--nodes N] [--buckets N] [--partitions N] [--rf N] [--seed S]\n"
     "             [--seconds N] [--rate N] [--kills N] [--tick-ms N] [--election-ms N]\n"
     "             [--payload BYTES]\n"
     "The whole cluster in the simulator: what it costs idle and at --rate appends/s, for\n"
-    "--seconds of virtual time each, and how long writes stand still when a node is killed.\n";
+    "--seconds of virtual time each, also with a live reader of all events in their order,\n"
+    "and how long writes stand still when a node is killed.\n";
 
 static void parse(int argc, char **argv, struct sc_options *options);
 static void run(struct scale *scale, uint64_t ns);
@@ -107,6 +112,36 @@ static void measure(struct scale *scale, const char *name)
                (double)samples_at(&scale->latency, 1000) / MS);
 }
 
+/* Without failures, all entries but bounds are transactions of one event. */
+static uint64_t count_bounds(struct scale *scale, uint32_t bucket)
+{
+    const struct bucket *leader = scale_leader(scale, bucket)->process.bucket;
+    return wal_last_idx(leader->wal) - leader->events.counts.stored;
+}
+
+static void measure_reader(struct scale *scale)
+{
+    uint64_t before[BUCKET_COUNT_MAX], most = 0;
+    const uint64_t seconds = scale->options.seconds;
+    live_reader_begin(&scale->nodes[0]);
+    run(scale, SECOND);
+    scale->delivery.count = 0;
+    for (uint32_t i = 0; i < scale->options.buckets; i++)
+        before[i] = count_bounds(scale, i);
+    measure(scale, "the same with a live reader");
+    for (uint32_t i = 0; i < scale->options.buckets; i++)
+        most = max_u64(most, count_bounds(scale, i) - before[i]);
+    live_reader_end(&scale->nodes[0]);
+    printf("  %zu events/s delivered; ms from the append: p50 %.1f, p99 %.1f; at most %.1f bounds/s "
+           "in a bucket\n",
+           scale->delivery.count / seconds, (double)samples_at(&scale->delivery, 500) / MS,
+           (double)samples_at(&scale->delivery, 990) / MS, (double)most / (double)seconds);
+    require(scale, scale->delivery.count >= scale->latency.count * 9 / 10, "the reader keeps up");
+    require(scale, samples_at(&scale->delivery, 990) < DELIVERY_P99_NS_MAX,
+            "the reader gets events soon");
+    require(scale, most <= BOUNDS_PER_S_MAX * seconds, "buckets write few bounds");
+}
+
 static void measure_load(struct scale *scale)
 {
     char name[64];
@@ -114,6 +149,7 @@ static void measure_load(struct scale *scale)
     calls_begin_load(scale);
     run(scale, 3 * SECOND);
     measure(scale, name);
+    measure_reader(scale);
     scale->options.rate = min_u64(scale->options.rate, KILL_RATE_MAX);
 }
 

@@ -34,7 +34,6 @@ struct frame {
 
 static void end_router(struct sc_node *node);
 static void on_sessions(void *ctx, uint64_t boot);
-static void plan_turn(struct sc_node *node);
 static void on_turn_time(void *ctx, uint64_t boot);
 static void push(struct sc_node *node, uint32_t to);
 static void be_patient(struct sc_node *node);
@@ -44,15 +43,10 @@ static struct span make_gossip(struct sc_node *node, struct buf *out);
 static void launch(struct sc_node *node, uint32_t to, struct span body, bool gossip);
 static void on_arrival(void *ctx, uint64_t bytes);
 static void take_item(struct sc_node *node, uint32_t from, const struct msg_item *item);
-static void take_gossip(struct sc_node *node, const struct msg_gossip *gossip);
+static void take_gossip(struct sc_node *node, uint32_t from, const struct msg_gossip *gossip);
 static void on_lost(void *ctx, uint64_t link);
 
 /* --- the router --- */
-
-static uint64_t now_ms(const struct sc_node *node)
-{
-    return node->scale->sched.now_ns / MS + 1;
-}
 
 static struct buf *on_outbox(void *ctx, uint32_t bucket)
 {
@@ -76,22 +70,22 @@ static bool on_send(void *ctx, uint32_t to, uint32_t bucket, struct span bytes)
     return true;
 }
 
-/* Nobody subscribes. */
-static void on_follow(void *ctx, uint32_t bucket)
+static struct clock_reading read_clocks(void *ctx)
 {
-    (void)ctx, (void)bucket;
+    const struct sc_node *node = ctx;
+    return (struct clock_reading){netd_wall_ns(node), node->scale->sched.now_ns};
 }
 
 void netd_submit(struct sc_node *node, uint32_t partition, struct call *call)
 {
     router_submit(node->router, partition % node->config.bucket.count, call);
-    plan_turn(node);
+    netd_plan_turn(node);
 }
 
 void netd_on_reply(struct sc_node *node, uint32_t from, uint32_t bucket, struct span bytes)
 {
     struct msg msg;
-    plan_turn(node);
+    netd_plan_turn(node);
     if (from != node->index)
         router_on_remote(node->router, from, bucket, bytes);
     else
@@ -148,13 +142,16 @@ void netd_start(struct sc_node *node)
     struct scale *scale = node->scale;
     node->alive = true;
     node->turn_planned = node->patient = false;
-    node->router = router_new(&node->config, &node->log, node->boot, PROCESSORS,
-                              &(struct router_callbacks){.ctx = node,
-                                                         .outbox = on_outbox,
-                                                         .flush = on_flush,
-                                                         .on_bucket_up = on_follow,
-                                                         .on_bucket_lost = on_follow,
-                                                         .send = on_send});
+    const struct router_callbacks callbacks = {.ctx = node,
+                                               .outbox = on_outbox,
+                                               .flush = on_flush,
+                                               .on_bucket_up = live_reader_on_bucket_up,
+                                               .on_bucket_lost = live_reader_on_bucket_lost,
+                                               .send = on_send,
+                                               .on_order_tail = live_reader_on_tail,
+                                               .read_clocks = read_clocks};
+    node->router = router_new(&node->config, &node->log, node->boot, PROCESSORS, &callbacks);
+    router_begin_positions(node->router);
     for (uint32_t i = 0; i < node->replica_count; i++)
         router_local_state(node->router, node->replicas[i]->bucket, true);
     /* Heartbeats of nodes, and to one node and another, don't coincide but by chance. */
@@ -207,7 +204,7 @@ static void on_lost(void *ctx, uint64_t link)
         if (!node->alive)
             continue;
         router_node_state(node->router, lost, false);
-        plan_turn(node);
+        netd_plan_turn(node);
         for (uint32_t k = 0; k < node->replica_count; k++)
             node_lose_link(&node->replicas[k]->process, (uint32_t)link);
     }
@@ -234,10 +231,10 @@ void netd_send(struct sc_node *from, uint32_t to, enum relay_kind kind, uint32_t
         peer->patient_bytes = peer_outbox_bytes(&peer->outbox);
     if (kind == RELAY_TICK)
         be_patient(from);
-    plan_turn(from);
+    netd_plan_turn(from);
 }
 
-static void plan_turn(struct sc_node *node)
+void netd_plan_turn(struct sc_node *node)
 {
     struct scale *scale = node->scale;
     if (node->turn_planned || !node->alive)
@@ -254,9 +251,11 @@ static void on_turn_time(void *ctx, uint64_t boot)
         return;
     node->turn_planned = false;
     node->traffic.netd_turns++;
-    router_flush(node->router, now_ms(node), node->scale->sched.now_ns);
+    if (node->reader != NULL)
+        live_reader_turn(node->reader);
+    router_flush(node->router, netd_now_ms(node), node->scale->sched.now_ns);
     if (router_is_gathering(node->router))
-        plan_turn(node);
+        netd_plan_turn(node);
     for (uint32_t i = 0; i < node->scale->options.nodes; i++) {
         struct sc_peer *peer = &node->peers[i];
         if (i != node->index && in_session(node, &node->scale->nodes[i]) &&
@@ -343,7 +342,7 @@ static void on_patience_end(void *ctx, uint64_t boot)
         if (node->replicas[i]->patient_count > 0)
             replica_plan_turn(node->replicas[i]);
     }
-    plan_turn(node);
+    netd_plan_turn(node);
 }
 
 void netd_pass_to_local(struct sc_node *node, struct sc_replica *replica, enum relay_kind kind,
@@ -375,8 +374,10 @@ static void on_tick_time(void *ctx, uint64_t boot)
         peer->gossip_due |= scale->sched.now_ns - peer->gossip_ns >=
                             (peer->shares ? HEARTBEAT_NS : FAR_HEARTBEAT_NS);
     }
-    router_tick(node->router, now_ms(node));
-    plan_turn(node);
+    router_tick(node->router, netd_now_ms(node));
+    if (node->reader != NULL)
+        live_reader_tick(node->reader);
+    netd_plan_turn(node);
     sched_after(&scale->sched, TICK_NS, on_tick_time, node, boot);
 }
 
@@ -393,7 +394,7 @@ void netd_note_state(struct sc_node *node, struct sc_replica *replica)
                     node->scale->buckets[replica->bucket].nodes[now.leader - 1] + 1, now.term);
     for (uint32_t i = 0; i < node->scale->options.nodes; i++)
         node->peers[i].gossip_due = true;
-    plan_turn(node);
+    netd_plan_turn(node);
 }
 
 static struct span make_gossip(struct sc_node *node, struct buf *out)
@@ -414,12 +415,14 @@ static struct span make_gossip(struct sc_node *node, struct buf *out)
                                                                      .last_idx = told->last_idx,
                                                                      .ready = told->ready});
     }
-    uint64_t now_us = 1795000000000000u + node->scale->sched.now_ns / US;
+    uint64_t now_us = netd_wall_ns(node) / US;
     msg_pack_gossip(out, &(struct msg_gossip){.age = now_us / 1000,
                                               .stamp_us = now_us,
                                               .echo_stamp_us = now_us,
                                               .echo_held_us = 500000,
-                                              .buckets = buf_span(&buckets)});
+                                              .buckets = buf_span(&buckets),
+                                              .wall_ns = netd_wall_ns(node),
+                                              .clock = router_clock(node->router)->position});
     buf_release(&buckets);
     return buf_span(out);
 }
@@ -437,7 +440,7 @@ static void on_arrival(void *ctx, uint64_t bytes)
     if (arrives) {
         node->traffic.frames_in++;
         node->traffic.bytes_in += bytes;
-        plan_turn(node);
+        netd_plan_turn(node);
     }
     struct msg msg;
     while (arrives && rest.len > 0) {
@@ -445,7 +448,7 @@ static void on_arrival(void *ctx, uint64_t bytes)
         if (msg.tag == TAG_item)
             take_item(node, frame->from, &msg.u.item);
         else
-            take_gossip(node, &msg.u.gossip);
+            take_gossip(node, frame->from, &msg.u.gossip);
     }
     buf_release(&frame->body);
     free(frame);
@@ -473,10 +476,12 @@ static void take_item(struct sc_node *node, uint32_t from, const struct msg_item
                        kind == RELAY_REQUEST ? netd_link(&scale->nodes[from]) : slot, bytes);
 }
 
-static void take_gossip(struct sc_node *node, const struct msg_gossip *gossip)
+static void take_gossip(struct sc_node *node, uint32_t from, const struct msg_gossip *gossip)
 {
     struct span rest = gossip->buckets;
     struct rec_gossip_bucket record;
+    node_clock_learn(router_clock(node->router), gossip->clock);
+    node_clock_hear(router_clock(node->router), from, gossip->wall_ns, node->scale->sched.now_ns);
     while (rec_next_gossip_bucket(&rest, &record) == ERR_OK) {
         if (record.leader != 0)
             router_hint(node->router, (uint32_t)record.bucket, record.leader, record.term);

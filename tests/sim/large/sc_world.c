@@ -121,6 +121,7 @@ void scale_release(struct scale *scale)
     }
     free(scale->latency.values);
     free(scale->failover.values);
+    free(scale->delivery.values);
     free(scale->nodes);
     free(scale->buckets);
     sched_release(&scale->sched);

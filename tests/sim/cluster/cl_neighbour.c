@@ -1,0 +1,225 @@
+/* The second bucket of a store with positions. It is a model that never fails: one list of events,
+ * each committed when it arrives. So readers have something to merge, the real bucket has to
+ * promise positions that it hasn't reached, and causes lie in another log than their effects. */
+#include <stdlib.h>
+
+#include "tests/sim/cluster/cl_client_internal.h"
+#include "tests/sim/cluster/cl_internal.h"
+
+struct cl_neighbour {
+    struct cluster *cluster;
+    struct prng prng;
+    uint64_t high;
+    struct buf positions; /* uint64_t, by sequence */
+    struct neighbour_link {
+        struct cl_neighbour *neighbour;
+        struct buf requests, replies; /* on their way */
+        uint64_t number;              /* of its netd: what was planned for an earlier one is void */
+        bool follows;
+    } links[CL_CLIENTS_MAX];
+};
+
+static void plan(struct neighbour_link *link, void (*arrive)(void *ctx, uint64_t number));
+static void on_requests(void *ctx, uint64_t number);
+static void on_replies(void *ctx, uint64_t number);
+static struct buf *outbox(struct neighbour_link *link);
+static void on_request(struct neighbour_link *link, const struct msg *msg);
+static void append(struct neighbour_link *link, const struct msg_append_req *req);
+static void tell_followers(struct cl_neighbour *neighbour, uint64_t after, struct span events);
+static void scan(struct neighbour_link *link, const struct msg_scan_order_req *req);
+static void pack_event(const struct cl_neighbour *neighbour, uint64_t sequence, struct buf *out);
+
+static uint64_t event_count(const struct cl_neighbour *neighbour)
+{
+    return BUF_COUNT(uint64_t, &neighbour->positions);
+}
+
+static uint64_t position_at(const struct cl_neighbour *neighbour, uint64_t sequence)
+{
+    return BUF_ITEMS(uint64_t, &neighbour->positions)[sequence];
+}
+
+static uint64_t reached(const struct cl_neighbour *neighbour)
+{
+    const uint64_t count = event_count(neighbour);
+    return count > 0 ? position_at(neighbour, count - 1) : min_u64(neighbour->high, POSITION_OLD_END);
+}
+
+static struct cl_client *client_of(const struct neighbour_link *link)
+{
+    return link->neighbour->cluster->clients[link - link->neighbour->links];
+}
+
+struct cl_neighbour *cl_neighbour_new(struct cluster *cluster)
+{
+    struct cl_neighbour *neighbour = calloc(1, sizeof *neighbour);
+    ASSERT(neighbour != NULL);
+    neighbour->cluster = cluster;
+    neighbour->prng = prng_fork(cl_prng(cluster, CL_ORDER));
+    for (uint32_t i = 0; i < CL_CLIENTS_MAX; i++)
+        neighbour->links[i].neighbour = neighbour;
+    return neighbour;
+}
+
+void cl_neighbour_free(struct cl_neighbour *neighbour)
+{
+    for (uint32_t i = 0; i < CL_CLIENTS_MAX; i++) {
+        buf_release(&neighbour->links[i].requests);
+        buf_release(&neighbour->links[i].replies);
+    }
+    buf_release(&neighbour->positions);
+    free(neighbour);
+}
+
+void cl_neighbour_link(struct cl_neighbour *neighbour, uint32_t client)
+{
+    struct neighbour_link *link = &neighbour->links[client];
+    link->requests.len = link->replies.len = 0;
+    link->follows = false;
+    link->number++;
+    (void)outbox(link);
+}
+
+void cl_neighbour_send(struct cl_neighbour *neighbour, uint32_t client, struct span frame)
+{
+    struct neighbour_link *link = &neighbour->links[client];
+    if (link->requests.len == 0)
+        plan(link, on_requests);
+    buf_append_span(&link->requests, frame);
+}
+
+static void plan(struct neighbour_link *link, void (*arrive)(void *ctx, uint64_t number))
+{
+    struct cl_neighbour *neighbour = link->neighbour;
+    const uint64_t most = prng_chance(&neighbour->prng, 50000) ? 30 * MS : 300 * US;
+    sched_after(&neighbour->cluster->sched, prng_range(&neighbour->prng, 5 * US, most), arrive, link,
+                link->number);
+}
+
+static void on_requests(void *ctx, uint64_t number)
+{
+    struct neighbour_link *link = ctx;
+    struct msg msg;
+    if (number != link->number)
+        return;
+    for (struct span rest = buf_span(&link->requests); msg_unpack(&rest, &msg) == ERR_OK;)
+        on_request(link, &msg);
+    link->requests.len = 0;
+}
+
+static void on_replies(void *ctx, uint64_t number)
+{
+    struct neighbour_link *link = ctx;
+    if (number != link->number)
+        return;
+    struct buf frame = link->replies;
+    link->replies = (struct buf){0};
+    netd_on_neighbour_frame(client_of(link), buf_span(&frame));
+    buf_release(&frame);
+}
+
+static struct buf *outbox(struct neighbour_link *link)
+{
+    if (link->replies.len == 0)
+        plan(link, on_replies);
+    msg_pack_reached(&link->replies, &(struct msg_reached){.position = reached(link->neighbour)});
+    return &link->replies;
+}
+
+static void on_request(struct neighbour_link *link, const struct msg *msg)
+{
+    struct cl_neighbour *neighbour = link->neighbour;
+    const uint64_t before = reached(neighbour);
+    if (msg->tag == TAG_append_req) {
+        append(link, &msg->u.append_req);
+    } else if (msg->tag == TAG_scan_order_req) {
+        scan(link, &msg->u.scan_order_req);
+    } else if (msg->tag == TAG_close_req) {
+        neighbour->high = max_u64(neighbour->high, msg->u.close_req.position);
+        if (reached(neighbour) != before)
+            tell_followers(neighbour, before, (struct span){0});
+        msg_pack_close_reply(outbox(link),
+                             &(struct msg_close_reply){.req_id = msg->u.close_req.req_id,
+                                                       .last = reached(neighbour),
+                                                       .empty = event_count(neighbour) == 0});
+    } else if (msg->tag == TAG_follow_req) {
+        link->follows = true;
+        msg_pack_follow_reply(outbox(link),
+                              &(struct msg_follow_reply){.req_id = msg->u.follow_req.req_id,
+                                                         .partition = FOLLOW_BUCKET,
+                                                         .watermark = before});
+    } else if (msg->tag == TAG_unfollow_req) {
+        link->follows &= msg->u.unfollow_req.partition != FOLLOW_BUCKET;
+    }
+}
+
+/* In place of events, the request has their causes. */
+static void append(struct neighbour_link *link, const struct msg_append_req *req)
+{
+    struct cl_neighbour *neighbour = link->neighbour;
+    const uint64_t before = reached(neighbour), sequence = event_count(neighbour);
+    const struct lane lane = position_lane(cl_neighbour_bucket(neighbour->cluster), 2);
+    struct order_causes causes;
+    struct buf bytes = {0};
+    memcpy(&causes, req->events.ptr, sizeof causes);
+    neighbour->high = position_place(lane, max_u64(req->proposal, neighbour->high + 1), 1);
+    BUF_PUSH(uint64_t, &neighbour->positions, neighbour->high);
+    trace_line(&neighbour->cluster->trace, "the neighbour stores %lu", neighbour->high);
+    oracle_on_neighbour_event(neighbour->cluster->oracle, neighbour->high, causes);
+    pack_event(neighbour, sequence, &bytes);
+    tell_followers(neighbour, before, buf_span(&bytes));
+    bytes.len = 0;
+    rec_pack_appended_event(&bytes, &(struct rec_appended_event){.position = neighbour->high});
+    msg_pack_append_reply(outbox(link), &(struct msg_append_reply){.req_id = req->req_id,
+                                                                   .first_sequence = sequence,
+                                                                   .count = 1,
+                                                                   .events = buf_span(&bytes)});
+    buf_release(&bytes);
+}
+
+static void tell_followers(struct cl_neighbour *neighbour, uint64_t after, struct span events)
+{
+    for (uint32_t i = 0; i < CL_CLIENTS_MAX; i++) {
+        if (neighbour->links[i].follows)
+            msg_pack_order_tail(outbox(&neighbour->links[i]),
+                                &(struct msg_order_tail){
+                                    .after = after, .reached = reached(neighbour), .events = events});
+    }
+}
+
+static void scan(struct neighbour_link *link, const struct msg_scan_order_req *req)
+{
+    struct cl_neighbour *neighbour = link->neighbour;
+    const struct filter *filter = model_keep_filter(client_of(link)->model, req->filter);
+    const bool passes = filter == NULL || filter_passes(filter, span_str(NEIGHBOUR_STREAM),
+                                                        span_str(NEIGHBOUR_NAME));
+    const uint64_t count = passes ? event_count(neighbour) : 0;
+    const uint64_t room = min_u64(req->count, prng_range(&neighbour->prng, 1, 100));
+    struct msg_events_reply reply = {.req_id = req->req_id, .watermark = reached(neighbour)};
+    struct buf events = {0};
+    for (uint64_t i = 0; i < count && !reply.more; i++) {
+        const uint64_t sequence = req->reverse ? count - 1 - i : i;
+        reply.next = position_at(neighbour, sequence);
+        if (reply.next < (req->reverse ? req->to : req->from) ||
+            reply.next > (req->reverse ? req->from : req->to))
+            continue;
+        reply.more = reply.count == room;
+        if (!reply.more)
+            pack_event(neighbour, sequence, &events);
+        reply.count += !reply.more;
+    }
+    reply.events = buf_span(&events);
+    msg_pack_events_reply(outbox(link), &reply);
+    buf_release(&events);
+}
+
+static void pack_event(const struct cl_neighbour *neighbour, uint64_t sequence, struct buf *out)
+{
+    rec_pack_stored_event(
+        out, &(struct rec_stored_event){.partition = cl_neighbour_bucket(neighbour->cluster),
+                                        .sequence = sequence,
+                                        .version = sequence,
+                                        .position = position_at(neighbour, sequence),
+                                        .stream = span_str(NEIGHBOUR_STREAM),
+                                        .name = span_str(NEIGHBOUR_NAME)});
+}

@@ -1,0 +1,176 @@
+/* How a simulated netd gives positions: wall clocks that are wrong and jump, the moment when
+ * positions begin, restarts, and what each append must come behind. */
+#include "bucketd/core/planted.h"
+#include "tests/sim/cluster/cl_client_internal.h"
+#include "tests/sim/cluster/cl_internal.h"
+
+#define YEAR_NS (365ULL * 24 * 3600 * SECOND)
+/* A little less than a new netd waits for its buckets. Beyond that, causes rest on the clock. */
+#define CLOCK_WAIT_NS (1900 * MS)
+/* Of a turn. */
+#define JUMP_CHANCE    5000u
+#define GOSSIP_CHANCE  200000u
+#define RESTART_CHANCE 20000u
+
+static void hear_clocks(struct cl_client *client);
+static void append_to_neighbour(struct cl_client *client);
+static void on_neighbour_answer(struct call *call, const struct msg *reply);
+
+static uint64_t wall_ns(const struct cluster *cluster, uint32_t node)
+{
+    return NODE_EPOCH_MS * MS + cluster->sched.now_ns + cluster->positions.ahead_ns[node];
+}
+
+/* Often all clocks jump together, since the median hides a minority. */
+static void set_clocks(struct cluster *cluster, struct prng *prng)
+{
+    const uint64_t errors_ns[] = {0,           0,       0,        20 * MS,
+                                  -(3 * SECOND), YEAR_NS, -YEAR_NS, -NODE_EPOCH_MS * MS};
+    const uint64_t error_ns = errors_ns[prng_below(prng, sizeof errors_ns / sizeof *errors_ns)];
+    const bool all = prng_chance(prng, 500000);
+    for (uint32_t node = 0; node < cluster->swarm.nodes; node++) {
+        if (all || prng_chance(prng, 400000))
+            cluster->positions.ahead_ns[node] = error_ns + prng_below(prng, MS);
+    }
+}
+
+struct clock_reading positions_read_clocks(void *ctx)
+{
+    const struct cl_client *client = ctx;
+    return (struct clock_reading){wall_ns(client->cluster, client->netd.config.node.index),
+                                  client_now(client)};
+}
+
+void positions_init(struct cl_client *client)
+{
+    struct cluster *cluster = client->cluster;
+    struct cl_positions *own = &client->positions;
+    own->prng = prng_fork(cl_prng(cluster, CL_ORDER));
+    own->begin_ns = client_now(client) + prng_below(&own->prng, cluster->swarm.old_ns_max + 1);
+    for (uint32_t i = 0; i < CL_NEIGHBOUR_CALLS; i++)
+        own->calls[i].client = client;
+    if (cluster->swarm.wrong_clocks)
+        set_clocks(cluster, &own->prng);
+}
+
+void positions_cancel(struct cl_client *client)
+{
+    for (uint32_t i = 0; i < CL_NEIGHBOUR_CALLS; i++)
+        router_cancel(client->netd.router, &client->positions.calls[i].call);
+}
+
+bool positions_are_idle(const struct cl_client *client)
+{
+    for (uint32_t i = 0; i < CL_NEIGHBOUR_CALLS; i++) {
+        if (client->positions.calls[i].is_open)
+            return false;
+    }
+    return true;
+}
+
+/* As in netd/cluster/positions.c, a netd also begins when it has heard of a position. */
+static void begin_if_due(struct cl_client *client)
+{
+    struct cl_positions *own = &client->positions;
+    if (own->are_on || (client_now(client) < own->begin_ns && client->finish == FINISH_NOT &&
+                        router_clock(client->netd.router)->position == 0))
+        return;
+    own->are_on = true;
+    router_begin_positions(client->netd.router);
+}
+
+void positions_turn(struct cl_client *client)
+{
+    struct cluster *cluster = client->cluster;
+    struct cl_positions *own = &client->positions;
+    begin_if_due(client);
+    if (client->finish != FINISH_NOT)
+        return;
+    if (cluster->swarm.wrong_clocks && prng_chance(&own->prng, JUMP_CHANCE))
+        set_clocks(cluster, &own->prng);
+    if (prng_chance(&own->prng, GOSSIP_CHANCE))
+        hear_clocks(client);
+    if (cluster->ops >= cluster->swarm.ops || !own->are_on)
+        return;
+    if (cl_has(cluster, CL_NETD) && prng_chance(&own->prng, RESTART_CHANCE) &&
+        client->request_count == 0 && !client->worker.asks && positions_are_idle(client)) {
+        client_restart_netd(client);
+        router_begin_positions(client->netd.router);
+        own->started_ns = client_now(client);
+        own->heard_home = false;
+        own->told = cluster->swarm.nodes == 1 ? own->told : 0;
+    }
+    if (prng_chance(&own->prng, cluster->swarm.neighbour_chance) && positions_have_room(client))
+        append_to_neighbour(client);
+}
+
+static void hear_clocks(struct cl_client *client)
+{
+    for (uint32_t node = 0; node < client->cluster->swarm.nodes; node++) {
+        if (node != client->netd.config.node.index)
+            node_clock_hear(router_clock(client->netd.router), node, wall_ns(client->cluster, node),
+                            client_now(client));
+    }
+}
+
+bool positions_have_room(struct cl_client *client)
+{
+    begin_if_due(client);
+    return router_has_room(client->netd.router, client->netd.bucket) ||
+           PLANTED(&client->cluster->swarm.config, PLANT_LEARN_AT_START);
+}
+
+/* Pipelines keep their order where one netd is the only source of events. */
+struct order_causes positions_causes(struct cl_client *client)
+{
+    struct cl_positions *own = &client->positions;
+    const struct cl_swarm *swarm = &client->cluster->swarm;
+    const bool is_only = swarm->nodes == 1 && swarm->clients == 1 &&
+                         swarm->config.rules.count == 0 && own->started_ns == 0 && own->are_on;
+    if (!own->heard_home && own->started_ns != 0 &&
+        client_now(client) >= own->started_ns + CLOCK_WAIT_NS) {
+        own->told = 0;
+        own->heard_home = true;
+    }
+    return (struct order_causes){.behind = max_u64(own->told, client->cluster->positions.barrier),
+                                 .number = is_only ? ++own->submitted : 0};
+}
+
+static void append_to_neighbour(struct cl_client *client)
+{
+    struct cl_neighbour_call *call = client->positions.calls;
+    while (call->is_open && call < &client->positions.calls[CL_NEIGHBOUR_CALLS - 1])
+        call++;
+    if (call->is_open)
+        return;
+    call->is_open = true;
+    call->causes = positions_causes(client);
+    call->call = (struct call){
+        .done = on_neighbour_answer,
+        .msg = {.tag = TAG_append_req,
+                .u.append_req = {.count = 1, .events = span_of(&call->causes, sizeof call->causes)}}};
+    netd_submit_to(client, cl_neighbour_bucket(client->cluster), &call->call);
+}
+
+static void on_neighbour_answer(struct call *done, const struct msg *reply)
+{
+    struct cl_neighbour_call *call = (struct cl_neighbour_call *)done;
+    call->is_open = false;
+    positions_on_answer(call->client, reply);
+}
+
+void positions_on_answer(struct cl_client *client, const struct msg *reply)
+{
+    uint64_t *told = &client->positions.told, *acked = &client->cluster->positions.acked;
+    if (reply->tag == TAG_append_reply) {
+        struct span list = reply->u.append_reply.events;
+        for (struct rec_appended_event event; rec_next_appended_event(&list, &event) == ERR_OK;) {
+            *told = max_u64(*told, event.position);
+            *acked = max_u64(*acked, event.position);
+        }
+    } else if (reply->tag == TAG_events_reply) {
+        struct span list = reply->u.events_reply.events;
+        for (struct rec_stored_event event; rec_next_stored_event(&list, &event) == ERR_OK;)
+            *told = max_u64(*told, event.position);
+    }
+}
