@@ -139,7 +139,9 @@ enum order_step history_peek(struct history *history, uint64_t wanted,
             if (merge_first(&history->merge)->source != bucket_of(source))
                 continue;
         }
-        history->range.from = position;
+        /* A source without an event may still stand at the event that was just taken. */
+        history->range.from = history->range.reverse ? min_u64(history->range.from, position)
+                                                     : max_u64(history->range.from, position);
         if (source->events.has_head) {
             *ret_event = &source->events.head;
             return ORDER_READY;
