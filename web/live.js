@@ -52,11 +52,11 @@ function like(wanted) {
 async function endOfAll() {
   if (pairs(await run("HELLO")).positions !== "on") return null;
   try {
-    await run("ESUB", "$all");
-    for (;;) {
-      const {events, has_more} = pairs(await run("ESCAN", "$all", "+", "-", "COUNT", 1, "FIELDS", 1, "position"));
-      if (events.length > 0 || !has_more) return events.length > 0 ? BigInt(events[0][0]) + 1n : 0n;
-    }
+    let page;
+    do page = pairs(await run("ESCAN", "$all", "+", "-", "COUNT", 1, "FIELDS", 1, "position"));
+    while (page.events.length === 0 && page.has_more);
+    await run("ESUB", "$all");  // it may be refused, too
+    return page.events.length > 0 ? BigInt(page.events[0][0]) + 1n : 0n;
   } catch (error) {
     if (error.message.startsWith("This user")) return null;
     throw error;

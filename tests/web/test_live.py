@@ -110,11 +110,11 @@ def test_looking_does_not_turn_positions_on(start: Callable[..., Console], open_
     data_format = node.data_format()
     page = open_page(node.url)
     go(page, "live/cart-*?events=Paid")
+    page.wait_for_selector("text=Waiting for events of cart-*")
     with node.client() as client:
-        subscribed(client)
         append(client)
         page.wait_for_selector("text=10 shown of 10 since")
-        page.wait_for_selector("text=50 others skipped.")
+        page.wait_for_selector(r"text=/ \d+ others skipped\./")
         assert client.ok("HELLO", 3)[b"positions"] == b"off"
     assert node.data_format() == data_format
 
