@@ -85,13 +85,15 @@ def order_leaderless(trial: Trial) -> None:
         trial.expect([one.position for one in pushed(live, BUCKETS)] == early, "the subscriber has all so far")
         unordered.ok("EPSUB", "*", "EVENT", 1, "Late")
         trial.fault("two replicas of bucket 0 stand still")
-        resumes = [node.pause(0) for node in others]
+        resumes = [node.pause(which) for node in others for which in (0, "supervisor")]  # it would replace them
         # Beyond what bucket 0 may have stored or promised.
         stuck_ns = time.time_ns() + 10**9
         wait_for("a late position", lambda: append_to(client, 1) > stuck_ns, every=0.05)
         late = append_to(client, 1, "Late")
         trial.expect(unordered.messages(1)[0][2]["event_name"] == b"Late", "EPSUB goes on")
-        known = of_entries(client.ok("XRANGE", "$ce-probe", "-", "+", "COUNT", BUCKETS))
+        # As for any read, the replica first waits a while for a leader.
+        page = ("XRANGE", "$ce-probe", "-", "+", "COUNT", BUCKETS)
+        known = of_entries(wait_for("a page", lambda: not isinstance(got := client.cmd(*page), Error) and got))
         trial.expect([one.position for one in known] == early, f"a page that can be filled: {known}")
         for words in ("XRANGE", "$ce-probe", id_of(late), "+"), ("EPOSITION",):
             reply = client.cmd(*words)
