@@ -45,6 +45,12 @@ bool positions_admit_append(struct positions *positions, uint64_t now_ms)
     return false;
 }
 
+bool positions_refuse_append(const struct positions *positions, uint32_t bucket)
+{
+    return positions->state == POSITIONS_UNDECIDED && !positions->config.had_log &&
+           !router_bucket_was_led(positions->config.router, bucket);
+}
+
 void positions_on_heads(struct positions *positions, enum heads_found found, uint64_t now_ms)
 {
     positions->asking = false;

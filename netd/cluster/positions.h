@@ -45,6 +45,9 @@ void positions_init(struct positions *positions, const struct positions_config *
                     uint64_t now_ms);
 /* Before each append. False: it must wait, and try again after positions_take_news. */
 bool positions_admit_append(struct positions *positions, uint64_t now_ms);
+/* The cluster is still forming, and an append to this bucket must be refused. In the router's queue
+ * it could become the first event, without a position. */
+bool positions_refuse_append(const struct positions *positions, uint32_t bucket);
 void positions_on_heads(struct positions *positions, enum heads_found found, uint64_t now_ms);
 /* Every 50 ms or so. */
 void positions_tick(struct positions *positions, uint64_t now_ms);

@@ -227,10 +227,16 @@ static struct uuid event_id(struct services *services, const struct append_args 
 enum handled append_check(struct request *request)
 {
     struct services *services = request->services;
-    request->append.partition =
+    const uint32_t partition =
         uuid_hash(&request->append.partition_key) % services->config->partition.count;
-    if (!append_has_room(services, request->append.partition))
+    request->append.partition = partition;
+    if (!append_has_room(services, partition))
         return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
+    if (positions_refuse_append(&services->positions, partition % services->config->bucket.count)) {
+        buf_printf(&services->error, "no quorum for partition %u", partition);
+        request_error(request, err_code(ERR_NO_QUORUM), buf_span(&services->error));
+        return HANDLED_DONE;
+    }
     if (request->append.given_id && request->append.event_count > 1 &&
         !ids_differ(request, &services->error))
         return HANDLED_FAILED;

@@ -301,6 +301,11 @@ bool router_take_room_made(struct router *router)
     return made;
 }
 
+bool router_bucket_was_led(const struct router *router, uint32_t bucket)
+{
+    return router->routes[bucket].leader_term != 0;
+}
+
 bool router_bucket_is_up(const struct router *router, uint32_t bucket)
 {
     return route_is_up(&router->routes[bucket]);

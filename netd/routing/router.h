@@ -105,6 +105,8 @@ void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition)
 bool router_has_room(const struct router *router, uint32_t bucket);
 /* Room came back in some bucket's queue since the last time this was asked. */
 bool router_take_room_made(struct router *router);
+/* This netd has heard of a leader of the bucket, now or earlier. */
+bool router_bucket_was_led(const struct router *router, uint32_t bucket);
 bool router_bucket_is_up(const struct router *router, uint32_t bucket);
 bool router_bucket_is_down(const struct router *router, uint32_t bucket);
 

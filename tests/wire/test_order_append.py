@@ -199,6 +199,20 @@ def test_appends_that_come_before_a_new_cluster_is_complete_get_positions(cluste
 
 
 @pytest.mark.slow
+def test_a_new_cluster_that_lacks_a_bucket_takes_appends(cluster: Cluster) -> None:
+    """They have no positions, since the missing node may be of any version."""
+    for node in cluster.nodes[:2]:
+        node.config["replication.factor"] = 1
+        node.start(wait=False)
+    first = cluster.nodes[0]
+    wait_for("the first node listens", lambda: not port_free(first.port))
+    with first.client() as client:
+        appends = [("EAPPEND", stream, name) for stream, name in shop(16)]
+        stored = wait_for("an append", lambda: [one for one in client.pipeline(appends) if not isinstance(one, Error)])
+        assert not any("position" in as_dict(reply) for reply in stored) and state(client) == "off"
+
+
+@pytest.mark.slow
 def test_an_empty_disk_in_an_upgraded_cluster_raises_nothing(cluster: Cluster) -> None:
     cluster.start_as_upgraded()
     emptied = cluster.nodes[2]

@@ -182,12 +182,11 @@ static void begin(bool had_log)
     config.node.count = config.replication.factor = 1;
     router =
         router_new(&config, &logger, 7, 2, &(struct router_callbacks){.read_clocks = read_clocks});
-    positions_init(&positions,
-                   &(struct positions_config){.formats = &formats,
-                                              .router = router,
-                                              .had_log = had_log,
-                                              .ask_heads = ask_heads},
-                   1);
+    positions_init(
+        &positions,
+        &(struct positions_config){
+            .formats = &formats, .router = router, .had_log = had_log, .ask_heads = ask_heads},
+        1);
 }
 
 static void end(void)
@@ -240,6 +239,9 @@ START_TEST(a_new_cluster_begins_when_it_is_complete)
     positions_tick(&positions, 3000);
     ck_assert(positions_take_news(&positions) && !positions_admit_append(&positions, 3000));
     check_off(3001);
+    ck_assert(positions_refuse_append(&positions, 0));
+    router_hint(router, 0, 1, 1);
+    ck_assert(!positions_refuse_append(&positions, 0));
     ck_assert_uint_eq(rounds, 0);
     nodes[2].boot = 5;
     positions_tick(&positions, 4000);

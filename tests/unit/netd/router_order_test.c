@@ -155,8 +155,9 @@ START_TEST(a_new_netd_holds_appends_until_its_clock_is_set)
     world_setup_young(3);
     router_begin_positions(world.router);
     ck_assert(!router_take_room_made(world.router) && !router_has_room(world.router, 0));
-    router_set_nodes(world.router, 0,
-                     &(struct router_nodes){.count = 1, .list = {{.node = world.config.node.index}}});
+    router_set_nodes(
+        world.router, 0,
+        &(struct router_nodes){.count = 1, .list = {{.node = world.config.node.index}}});
     hear_clocks();
     world_pass(1999);
     ck_assert(!router_take_room_made(world.router) && !router_has_room(world.router, 0));
