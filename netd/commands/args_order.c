@@ -7,7 +7,7 @@
 
 static const struct order_range no_events = {.from = POSITION_MAX, .to = 0};
 
-static bool is_no_group_id(struct args *args, uint64_t first_part);
+static bool is_order_id(struct args *args, uint64_t first_part);
 static uint64_t first_from(struct entry_id id);
 static uint64_t last_up_to(struct entry_id id);
 
@@ -39,7 +39,7 @@ bool args_event_position(struct args *args, const char *what, uint64_t *ret_posi
     if (args->left == 0 || !text_parse_id(args->at->value, 0, &id))
         return args_unexpected(args, what);
     const bool is_id = memchr(args->at->value.ptr, '-', args->at->value.len) != NULL;
-    if (is_id && !is_no_group_id(args, id.number))
+    if (is_id && !is_order_id(args, id.number))
         return false;
     *ret_position = is_id ? first_from(id) : min_u64(id.number, POSITION_MAX);
     args->at++;
@@ -70,8 +70,8 @@ bool args_id_range(struct args *args, bool reverse, struct order_range *ret_rang
 {
     struct entry_id low;
     struct entry_id high;
-    if (!args_range_end_by(args, reverse, is_no_group_id, reverse ? &high : &low) ||
-        !args_range_end_by(args, !reverse, is_no_group_id, reverse ? &low : &high))
+    if (!args_range_end_by(args, reverse, is_order_id, reverse ? &high : &low) ||
+        !args_range_end_by(args, !reverse, is_order_id, reverse ? &low : &high))
         return false;
     const uint64_t first = first_from(low);
     const uint64_t last = last_up_to(high);
@@ -88,7 +88,7 @@ bool args_ids_after(struct args *args, struct order_range *ret_range)
     struct entry_id id;
     if (!text_parse_id(args->at->value, 0, &id))
         return args_entry_id(args, &id); /* for its error */
-    if (!is_no_group_id(args, id.number))
+    if (!is_order_id(args, id.number))
         return false;
     args->at++;
     args->left--;
@@ -97,9 +97,15 @@ bool args_ids_after(struct args *args, struct order_range *ret_range)
     return true;
 }
 
-/* A group of these keys has ids of its own. Taken for a position, one would mean the start. */
-static bool is_no_group_id(struct args *args, uint64_t first_part)
+/* A group of these keys has ids of its own. Taken for a position, one would mean the start. A
+ * position, taken for milliseconds, would mean a time that never comes. */
+static bool is_order_id(struct args *args, uint64_t first_part)
 {
+    if (first_part >= POSITION_OLD_END && first_part < POSITION_MAX) {
+        buf_printf(args->error, "%lu is a position, not an ID: its ID is %lu-%lu", first_part,
+                   first_part / POSITIONS_PER_MS, first_part % POSITIONS_PER_MS);
+        return false;
+    }
     if (first_part == 0 || first_part > PARTITION_COUNT_MAX)
         return true;
     buf_printf(args->error,

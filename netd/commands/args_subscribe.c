@@ -8,7 +8,7 @@
 
 /* The options, which both commands share. */
 struct tail_args {
-    bool by_position; /* of all events; then there is no MAP */
+    const struct key *ordered;  /* NULL unless it is $all, $ce- or $et- */
     bool from_given, window_given;
     uint64_t window;
     struct start_args start; /* of all that no MAP entry names */
@@ -22,6 +22,7 @@ static bool parse_ordered(struct args *args, struct subscribe_args *subscribe);
 static bool is_option(struct span word);
 static bool parse_tail(struct args *args, struct tail_args *tail, const char *map_what);
 static bool parse_from(struct args *args, struct tail_args *tail, const char *map_what);
+static bool parse_from_position(struct args *args, struct tail_args *tail);
 static bool parse_map(struct args *args, struct tail_args *tail, const char *map_what);
 static bool map_entry(const struct resp_arg *arg, struct span *ret_name, uint64_t *ret_position);
 static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint32_t *cap);
@@ -127,7 +128,7 @@ void subscribe_args_release(struct subscribe_args *subscribe)
 static bool parse_ordered(struct args *args, struct subscribe_args *subscribe)
 {
     struct tail_args tail = {
-        .by_position = true, .form.kind = FORM_ORDER_MAP, .filter = &subscribe->filter};
+        .ordered = &subscribe->key, .form.kind = FORM_ORDER_MAP, .filter = &subscribe->filter};
     if (!args_ordered_key(args, &subscribe->key) || !parse_tail(args, &tail, NULL))
         return false;
     subscribe->start = tail.start;
@@ -264,15 +265,30 @@ static bool parse_from(struct args *args, struct tail_args *tail, const char *ma
 {
     if (args_take_word(args, "LATEST"))
         return true;
-    if (tail->by_position) {
-        tail->start.latest = false;
-        return args_event_position(args, "LATEST or a position", &tail->start.position);
-    }
+    if (tail->ordered != NULL)
+        return parse_from_position(args, tail);
     if (args_take_word(args, "MAP"))
         return parse_map(args, tail, map_what);
     tail->start.latest = false;
     return args_u64(args, "LATEST, number or MAP", &tail->start.position) &&
            args_position_is_sound(args, tail->start.position);
+}
+
+/* MAP takes what a `position` push has told, as it does for streams. */
+static bool parse_from_position(struct args *args, struct tail_args *tail)
+{
+    struct span name;
+    uint64_t position;
+    tail->start.latest = false;
+    if (!args_take_word(args, "MAP"))
+        return args_event_position(args, "LATEST, a position or MAP", &tail->start.position);
+    if (args->left == 0 || !map_entry(args->at, &name, &position) ||
+        !span_equal(name, tail->ordered->text))
+        return args_unexpected(args, "the subscription's key=position");
+    tail->start.position = min_u64(position, POSITION_MAX);
+    args->at++;
+    args->left--;
+    return true;
 }
 
 static bool parse_map(struct args *args, struct tail_args *tail, const char *map_what)
