@@ -1,6 +1,7 @@
 """The order of all events as a client meets it: positions and their ids, appends that tell them, and old stores."""
 
 import json
+import re
 import tarfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -25,6 +26,12 @@ class Stored(NamedTuple):
     def id(self) -> str:
         """As Redis's commands have it."""
         return id_of(self.position)
+
+
+def stored_of(position: int, stream: bytes, name: bytes) -> Stored:
+    """Names may be any bytes. Redis's commands write a partition key that was chosen before the stream."""
+    stream = re.sub(rb"^\{[0-9a-f-]{36}\}", b"", stream)
+    return Stored(position, stream.decode(errors="surrogateescape"), name.decode(errors="surrogateescape"))
 
 
 def id_of(position: int) -> str:
@@ -53,13 +60,17 @@ def append(client: Client, events: Iterable[tuple[str, str]], payload: str | byt
 
 def of_entries(entries: list[Any]) -> list[Stored]:
     """What XRANGE or XREAD has given."""
-    pairs = ((entry_id, as_dict(fields)) for entry_id, fields in entries)
-    return [Stored(position_of(at), got["stream_id"].decode(), got["event_name"].decode()) for at, got in pairs]
+    found = []
+    for entry_id, flat in entries:
+        fields = dict(zip(flat[0::2], flat[1::2], strict=True))
+        name = fields.get(b"event_name", b"$entry")
+        found.append(stored_of(position_of(entry_id), fields[b"stream_id"], name))
+    return found
 
 
 def of_event(event: dict[str, Any]) -> Stored:
     """What ESCAN or ESUB has given."""
-    return Stored(int(event["position"]), event["stream_id"].decode(), event["event_name"].decode())
+    return stored_of(int(event["position"]), event["stream_id"], event["event_name"])
 
 
 def read_all(client: Client, key: str = "$all") -> list[Stored]:

@@ -22,8 +22,8 @@ CONFIG = {"segment.size_bytes": 131072, "segment.compression": False}
 ERASING = CONFIG | {"deletion.streams": "*"}
 
 
-def backup(node: Node, target: Path, *args: str) -> dict[str, Any]:
-    return json.loads(node.cli("backup", str(target), "-d", node.dir, "--json", "--rate", "0", *args).stdout)
+def backup(node: Node, target: Path, *args: str, rate: str = "0") -> dict[str, Any]:
+    return json.loads(node.cli("backup", str(target), "-d", node.dir, "--json", "--rate", rate, *args).stdout)
 
 
 def restore(start: Start, *args: object, config: dict[str, Any] = CONFIG) -> tuple[Node, str]:
@@ -89,6 +89,7 @@ def saved(start: Start, tmp_path_factory: pytest.TempPathFactory) -> tuple[Node,
     node = start(CONFIG)
     with node.client() as client:
         stored = append(client, spread(1500), "x" * 1000)
+        client.ok("EPOSITION")  # which writes bounds
     assert all(len(paths) > 1 for paths in node.segments().values())
     made = backup(node, tmp_path_factory.mktemp("backups"))
     assert made["position"] == str(stored[-1].position)
@@ -117,7 +118,7 @@ def test_segments_that_are_sealed_during_a_backup_end_at_the_cut(start: Start, t
     with load(node, 0.02, 8000) as stored:
         wait_for("sealed segments", lambda: all(len(paths) > 2 for paths in node.segments().values()))
         while True:
-            made = backup(node, tmp_path, "--rate", "1MiB")
+            made = backup(node, tmp_path, rate="1MiB")
             if len(list(Path(made["path"], "buckets/00003/segments").iterdir())) + 1 < len(node.segments()[3]):
                 break
             shutil.rmtree(made["path"])
@@ -265,7 +266,8 @@ def test_groups_are_as_they_were_at_the_cut(start: Start, tmp_path: Path) -> Non
         client.ok("XGROUP", "CREATE", "$all", "workers", "0")
         [first] = append(client, [("order-1", "Placed")])
         [last] = append(client, [("order-2", "Placed")])
-        client.ok("XREADGROUP", "GROUP", "workers", "ann", "NOACK", "STREAMS", "$all", ">")
+        while client.ok("XREADGROUP", "GROUP", "workers", "ann", "NOACK", "STREAMS", "$all", ">"):
+            pass
     path = backup(node, tmp_path)["path"]
     read = "XREADGROUP", "GROUP", "workers", "ann", "STREAMS", "$all", ">"
     with restore(start, path, "--until", last.position)[0].start().client() as client:

@@ -26,6 +26,13 @@ def wait_blocked(client: Client, count: int) -> None:
     wait_for(f"{count} blocked clients", lambda: b"blocked_clients:%d\r" % count in client.ok("INFO", "clients"))
 
 
+def subscribe(client: Client, *words: object) -> bytes:
+    """Its id. The push that confirms it is taken."""
+    subscription: bytes = client.ok("ESUB", *words)
+    assert client.push()[:2] == [b"subscribe", subscription]
+    return subscription
+
+
 def follow(client: Client, count: int) -> list[Stored]:
     """By XREAD, from the start."""
     found: list[Stored] = []
@@ -46,10 +53,10 @@ def test_no_order_comes_before_its_customer(start: Start, buckets: int) -> None:
             return [append(client, [event])[0] for event in events]
 
     with node.client() as live, node.client() as blocking, node.client() as late, ThreadPoolExecutor(8) as pool:
-        live.ok("ESUB", "$all")
+        subscribe(live, "$all")
         readers = [pool.submit(pushed, live, count), pool.submit(follow, blocking, count)]
         stored = sorted(one for part in pool.map(write, range(writers)) for one in part)
-        late.ok("ESUB", "$all", "FROM", 0)
+        subscribe(late, "$all", "FROM", 0)
         for found in *(one.result() for one in readers), pushed(late, count), read_all(late), scan_all(late, "$all"):
             assert found == stored
     place = {one.stream: index for index, one in enumerate(stored)}
@@ -59,7 +66,7 @@ def test_no_order_comes_before_its_customer(start: Start, buckets: int) -> None:
 @pytest.mark.parametrize("key", KEYS)
 def test_a_subscription_goes_from_stored_to_live_events(client: Client, reader: Client, key: str) -> None:
     before = of_key(append(client, shop(40)), key)
-    subscription = reader.ok("ESUB", key, "FROM", before[2].position)
+    subscription = subscribe(reader, key, "FROM", before[2].position)
     wanted = before[2:] + of_key(append(client, shop(40)), key)
     messages = reader.messages(len(wanted))
     assert [of_event(event) for _, _, event in messages] == wanted
@@ -76,10 +83,13 @@ def test_a_subscription_goes_from_stored_to_live_events(client: Client, reader: 
 
 def test_where_a_subscription_begins(node: Node, client: Client) -> None:
     last = append(client, shop(8))[-1]
-    forms = (), ("FROM", "LATEST"), ("from", last.position + 1), ("FROM", "MAP", f"$all={last.position + 1}")
+    after = last.position + 1
+    forms = (), ("FROM", "LATEST"), ("from", after), ("FROM", id_of(after)), ("FROM", "MAP", f"$all={after}")
     readers = [node.client() for _ in forms]
     for reader, form in zip(readers, forms, strict=True):
-        reader.ok("ESUB", "$all", *form)
+        subscribe(reader, "$all", *form)
+    for reader in readers[:2]:
+        assert reader.push()[2:] == [b"$all", b"%d" % after]
     stored = append(client, shop(8))
     for reader in readers:
         with reader:
@@ -88,7 +98,7 @@ def test_where_a_subscription_begins(node: Node, client: Client) -> None:
 
 def test_a_checkpoint_in_the_future_is_waited_for(client: Client, reader: Client) -> None:
     first = append(client, shop(1))[0].position + 30_000_000
-    reader.ok("ESUB", "$all", "FROM", first)
+    subscribe(reader, "$all", "FROM", first)
     while (stored := append(client, shop(1)))[0].position < first:
         pass
     assert pushed(reader, 1) == stored
@@ -97,7 +107,7 @@ def test_a_checkpoint_in_the_future_is_waited_for(client: Client, reader: Client
 def test_filters_and_the_position_push(client: Client, reader: Client) -> None:
     stored = append(client, [*shop(48), ("other-1", "Skipped")])
     options = "FROM", stored[0].position, "MATCH", "cart-*", "MATCH", "order-*", "EVENT", 1, "Paid"
-    subscription = reader.ok("ESUB", "$all", *options)
+    subscription = subscribe(reader, "$all", *options)
     found, following = [], 0
     while following <= stored[-1].position:
         kind, name, *rest = reader.push()
@@ -114,14 +124,14 @@ def test_filters_and_the_position_push(client: Client, reader: Client) -> None:
 
 def test_a_category_tells_its_position_under_its_key(client: Client, reader: Client) -> None:
     [skipped] = append(client, [("other-1", "Skipped")])
-    subscription = reader.ok("ESUB", "$ce-rare", "FROM", skipped.position)
+    subscription = subscribe(reader, "$ce-rare", "FROM", skipped.position)
     while (push := reader.push())[3] != b"%d" % (skipped.position + 1):
         assert push[0] == b"position"
     assert push[:3] == [b"position", subscription, b"$ce-rare"]
 
 
 def test_a_window_holds_events_back(client: Client, reader: Client) -> None:
-    subscription = reader.ok("ESUB", "$all", "WINDOW", 3)
+    subscription = subscribe(reader, "$all", "WINDOW", 3)
     stored = append(client, shop(10))
     assert pushed(reader, 3) == stored[:3]
     reader.ok("EPOSITION")
@@ -144,7 +154,8 @@ def test_mistakes_in_esub(reader: Client) -> None:
         ("$all", "FROM", "MAP", "order-1=0"),
         ("$all", "WINDOW", 0),
         ("$all", "EVENT", 2, "Paid"),
-        ("$ce-",),
+        ("$all", "FROM", "MAP"),
+        ("$all", "FROM", "20-1"),
     ]:
         assert isinstance(reader.cmd("ESUB", *words), Error), words
     assert isinstance(reader.pipeline([("MULTI",), ("ESUB", "$all"), ("DISCARD",)])[1], Error)
@@ -195,30 +206,30 @@ def test_slow_subscribers_miss_nothing_and_hold_nobody_back(start: Start) -> Non
     """More is stored than netd keeps of live events."""
     node = start()
     with node.client() as client, node.client() as deaf, node.client() as narrow, node.client() as quick:
-        deaf.ok("ESUB", "$all", "WINDOW", 100000)
-        narrow.ok("ESUB", "$all", "WINDOW", 10)
-        quick.ok("ESUB", "$et-Paid")
+        subscribe(deaf, "$all", "WINDOW", 100000)
+        subscribe(narrow, "$all", "WINDOW", 10)
+        subscribe(quick, "$et-Paid")
         with node.client() as leaving:
-            leaving.ok("ESUB", "$all")
+            subscribe(leaving, "$all")
             stored = append(client, shop(400), "x" * 50000)
         stored += append(client, shop(400), "x" * 50000)
         assert pushed(quick, 200) == of_key(stored, "$et-Paid")
         assert pushed(deaf, 800) == pushed(narrow, 800, ack=5) == stored
         live = append(client, shop(4))
-        assert pushed(deaf, 4) == pushed(narrow, 4) == live
+        assert pushed(deaf, 4) == pushed(narrow, 4, ack=5) == live
 
 
 @pytest.mark.slow
 def test_readers_wait_for_a_bucket_and_go_on(start: Start) -> None:
     node = start()
     with node.client() as client, node.client() as live, node.client() as blocking, ThreadPoolExecutor(1) as pool:
-        live.ok("ESUB", "$all")
+        subscribe(live, "$all", "FROM", 0)
         followed = pool.submit(follow, blocking, 4 * 51)
         stored: list[Stored] = []
         for bucket, how in enumerate((signal.SIGCONT, signal.SIGKILL, signal.SIGKILL, signal.SIGCONT)):
             pid = node.kill_child(bucket, signal.SIGSTOP)
             stored += append(client, [(ids.stream_in_partition("order-", bucket + 1), "Placed")])
-            assert live.silent(0.05)
+            assert live.silent(0.05), (bucket, live.pushes)
             os.kill(pid, how)
             stored += append(client, shop(50))
             assert pushed(live, 51) == sorted(stored)[-51:]
@@ -229,8 +240,8 @@ def test_readers_wait_for_a_bucket_and_go_on(start: Start) -> None:
 def test_deletions_are_pushed_in_order(start: Start) -> None:
     node = start({"deletion.streams": "*"})
     with node.client() as client, node.client() as everything, node.client() as orders:
-        everything.ok("ESUB", "$all")
-        orders.ok("ESUB", "$ce-order")
+        subscribe(everything, "$all")
+        subscribe(orders, "$ce-order")
         first = append(client, [("order-1", "Placed")])
         assert pushed(everything, 1) == pushed(orders, 1) == first
         client.ok("DEL", "order-1")
@@ -255,7 +266,7 @@ def test_an_idle_store_writes_nothing(start: Start) -> None:
         assert entries().count("bound") == at_first  # nobody has read in order
         client.ok("EPOSITION")
         before = entries()
-        live.ok("ESUB", "$all")
+        subscribe(live, "$all")
         for _ in range(4):
             assert len(read_all(client)) == 100
             client.ok("EPOSITION")

@@ -23,6 +23,7 @@ from support.ordered import (
     scan_all,
     shop,
     start_old,
+    stored_of,
 )
 from support.resp import EVENT_KEYS, Client, Error, as_dict, encode
 from support.wrapper import wrapped_build
@@ -64,7 +65,7 @@ def in_bucket(bucket: int) -> tuple[str, str]:
 def test_a_pipeline_keeps_its_order_and_eposition_is_the_newest(reader: Client, stored: list[Stored]) -> None:
     assert stored == sorted(stored) and len({one.position for one in stored}) == len(stored)
     assert reader.ok("EPOSITION") == reader.ok("eposition") == b"%d" % stored[-1].position
-    assert "wrong number of arguments" in refusal(reader, "EPOSITION", "$all")
+    assert "expected end of input" in refusal(reader, "EPOSITION", "$all")
 
 
 @pytest.mark.parametrize("key", KEYS)
@@ -184,7 +185,7 @@ def test_mistakes(reader: Client, stored: list[Stored], key: str) -> None:
     for wrong in "", "x", "-1", "1797501025919-", "1797501025919-1-2", "1797501025919.5", " 0", "(-", "(+", "$", ">":
         assert refusal(reader, "XRANGE", key, wrong, "+") == refusal(reader, "XRANGE", "order-0", wrong, "+")
     for others in (key, "order-0"), ("order-0", key), (key, "$all"), ("$partition-0", key):
-        assert "alone" in refusal(reader, "XREAD", "STREAMS", *others, "0", "0")
+        assert "the only key" in refusal(reader, "XREAD", "STREAMS", *others, "0", "0")
     for wrong in "x", "-1", 1 << 64:
         refusal(reader, "ESCAN", key, wrong, "+")
     refusal(reader, "ESCAN", key, "-", "+", "PARTITION_KEY", ids.default_key("order-0"))
@@ -196,7 +197,7 @@ def test_mistakes(reader: Client, stored: list[Stored], key: str) -> None:
 
 def test_a_position_for_an_id_never_reads_as_nothing(reader: Client, stored: list[Stored]) -> None:
     """As milliseconds it would be in the far future, and a reader with this checkpoint would wait for ever."""
-    assert "position" in refusal(reader, "XREAD", "STREAMS", "$all", stored[0].position)
+    assert f"its ID is {stored[0].id}" in refusal(reader, "XREAD", "STREAMS", "$all", stored[0].position)
     assert "position" in refusal(reader, "XRANGE", "$all", stored[0].position, "+")
 
 
@@ -302,7 +303,7 @@ def test_old_events_come_first_and_keep_their_positions(start: Start) -> None:
             page = client.ok("EPSCAN", partition, "-", "+", "COUNT", 10**6, "FIELDS", 2, "stream_id", "event_name")
             assert not page["has_more"]
             for sequence, (stream, name) in enumerate(page["events"]):
-                old.append(Stored((1 << 40) + (sequence << 16) + partition, stream.decode(), name.decode()))
+                old.append(stored_of((1 << 40) + (sequence << 16) + partition, stream, name))
         old.sort()
         assert node.data_format() == data_format
         assert read_all(client) == old
