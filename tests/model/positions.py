@@ -131,7 +131,7 @@ class Model:
     # --- steps: each yields (what happened, the next state) ---
 
     def steps(self, s):
-        if self.scene.far:  # fewer states: the reader delivers at once, and so does the bucket commit that keeps its leader
+        if self.scene.far:  # fewer states: the reader, and the bucket that keeps its leader, act at once
             urgent = list(self.deliver(s)) or [step for step in self.logs(s) if step[0].startswith("bucket 1 commits")]
             if urgent:
                 yield from urgent
@@ -239,8 +239,8 @@ class Model:
         if target > max(bound(leader.log), last(leader.log)) and self.rule("bound"):
             after = after._replace(log=leader.log + (Bound(target + WINDOW),))
         if after != leader:
-            yield (f"leader {b}.{term} closes {target}" + (f", writes {after.log[-1]}" if after.log != leader.log else ""),
-                   self.with_leader(s, b, term, after))
+            writes = f", writes {after.log[-1]}" if after.log != leader.log else ""
+            yield f"leader {b}.{term} closes {target}{writes}", self.with_leader(s, b, term, after)
             return
         done = committed(leader)
         covered = target <= max(last(done), bound(done if self.rule("bound_committed") else leader.log))
@@ -283,7 +283,8 @@ class Model:
         for tx in txs:
             if tx.positions[0] <= tx.causes:
                 raise ViolationError(f"append {tx.id} at {tx.positions[0]} stands before its cause {tx.causes}")
-            if FLOOR <= tx.positions[0] and len(tx.positions) <= WIDTH and tx.positions[-1] - tx.positions[0] >= len(tx.positions):
+            first, size = tx.positions[0], len(tx.positions)
+            if first >= FLOOR and size <= WIDTH and tx.positions[-1] - first >= size:
                 raise ViolationError(f"transaction {tx.id} isn't consecutive")
         if self.scene.nodes == 1 and s.elections + s.restarts == 0 and [p for tx in txs for p in tx.positions] != every:
             raise ViolationError("a single node's order isn't the order of arrival")

@@ -241,9 +241,10 @@ static void send_tail(struct partitions *partitions, uint32_t partition, struct 
 static void send_order_tail(struct partitions *partitions, uint64_t reached)
 {
     struct feed *feed = &partitions->feed;
-    const struct msg msg = {
-        .tag = TAG_order_tail,
-        .u.order_tail = {.after = feed->from, .reached = reached, .events = buf_span(&feed->events)}};
+    const struct msg msg = {.tag = TAG_order_tail,
+                            .u.order_tail = {.after = feed->from,
+                                             .reached = reached,
+                                             .events = buf_span(&feed->events)}};
     feed->from = reached;
     feed_send(feed, partitions->env, &msg);
 }

@@ -143,7 +143,8 @@ uint64_t search_turn(struct events *events)
         pager_leave(events->scans.pager, err == ERR_AGAIN);
         if (err == ERR_BUSY)
             searches->rest_until_ns = now_ns + NS_PER_MS;
-        else if (err != ERR_OK && err != ERR_AGAIN && !share_rebuilds(&events->scans, searches->window.part, err))
+        else if (err != ERR_OK && err != ERR_AGAIN &&
+                 !share_rebuilds(&events->scans, searches->window.part, err))
             fail_damaged(searches, search, err);
     }
     uint64_t next_ns = is_reading(searches) ? UINT64_MAX : max_u64(now_ns, searches->rest_until_ns);

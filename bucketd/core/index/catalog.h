@@ -184,7 +184,7 @@ enum err segments_below_sequence(struct segments *segments, uint32_t partition, 
 /* The partition's next sequence when the segment began, likewise unchecked. */
 enum err segments_start(struct segments *segments, uint64_t segment, uint32_t partition,
                         uint64_t *ret_next_seq) MUST_CHECK;
-/* The part that has the first event at or above a stored position, likewise unchecked. ERR_AGAIN. */
+/* The part that has the first event at or above a position, likewise unchecked. ERR_AGAIN. */
 enum err segments_guess_position(struct segments *segments, uint64_t position,
                                  uint32_t *ret_i) MUST_CHECK;
 /* The next candidate for an event id, newest part first; begin with `left` = all parts, else 0.

@@ -125,7 +125,8 @@ enum err segments_below_sequence(struct segments *segments, uint32_t partition, 
     while (below - from > 1) {
         uint32_t middle = from + (below - from) / 2;
         uint64_t next_seq;
-        enum err err = segments_start(segments, segments->list[middle].number, partition, &next_seq);
+        enum err err =
+            segments_start(segments, segments->list[middle].number, partition, &next_seq);
         if (err == ERR_AGAIN)
             return err;
         if (err != ERR_OK) {
@@ -179,7 +180,8 @@ enum err segments_guess_position(struct segments *segments, uint64_t position, u
         struct segment *segment = &segments->list[middle];
         if (segment->begins_at == 0) {
             uint64_t reached;
-            enum err err = wal_peek_reached(&segments->config.pager->disk, segment->number, &reached);
+            enum err err =
+                wal_peek_reached(&segments->config.pager->disk, segment->number, &reached);
             if (err == ERR_AGAIN)
                 return err;
             segment->begins_at = err == ERR_OK ? min_u64(reached, POSITION_MAX) + 1 : UINT64_MAX;

@@ -319,7 +319,8 @@ static bool plan_read(struct scans *scans, const struct source *source, uint64_t
         last = place.position + min_u64((count - 1) * guess, FETCH_RUN_BYTES_MAX);
     } else if (source->kind == SOURCE_ORDER) {
         const uint64_t run = min_u64(min_u64(count, UINT32_MAX) * guess, FETCH_RUN_BYTES_MAX);
-        last = source->reverse ? place.position - min_u64(place.position, run) : place.position + run;
+        last =
+            source->reverse ? place.position - min_u64(place.position, run) : place.position + run;
     } else {
         /* Who reads a part of a partition is likely to come back for the next one. */
         last = source_dense_end(

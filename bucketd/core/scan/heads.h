@@ -20,7 +20,8 @@ static inline void heads_sift(struct heads *heads, uint32_t i)
     struct head *list = heads->list;
     const struct head moved = list[i];
     for (uint32_t child = 2 * i + 1; child < heads->count; i = child, child = 2 * i + 1) {
-        child += child + 1 < heads->count && (list[child + 1].key ^ flip) < (list[child].key ^ flip);
+        child +=
+            child + 1 < heads->count && (list[child + 1].key ^ flip) < (list[child].key ^ flip);
         if ((moved.key ^ flip) < (list[child].key ^ flip))
             break;
         list[i] = list[child];

@@ -65,8 +65,9 @@ enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *f
     cursor->positions[0] = old->source.cursor.positions[0];
     cursor->count = 1;
     fetcher->source = &old->source;
-    fetcher->no_runs = fetcher->count < RUN_EVENTS_MIN ||
-                       (heads->count > 1 && scans->cache_bytes < heads->count * RUN_CACHE_BYTES_MIN);
+    fetcher->no_runs =
+        fetcher->count < RUN_EVENTS_MIN ||
+        (heads->count > 1 && scans->cache_bytes < heads->count * RUN_CACHE_BYTES_MIN);
     return ERR_OK;
 }
 

@@ -83,14 +83,14 @@ static void on_turn(void *ctx, uint64_t number)
         if (client->requests[i]->waits)
             submit(client->requests[i]);
     }
+    if (cl_has(client->cluster, CL_ORDER))
+        positions_turn(client);
     subscriptions_turn(client);
     worker_turn(client);
     if (client->finish == FINISH_NOT)
         work(client);
     else
         finish_turn(client);
-    if (cl_has(client->cluster, CL_ORDER))
-        positions_turn(client);
     if (client->positions.are_on)
         readers_turn(client);
     netd_flush(client);

@@ -232,6 +232,7 @@ struct clock_reading positions_read_clocks(void *ctx);
 bool positions_have_room(struct cl_client *client);
 /* Of an append that is submitted now. */
 struct order_causes positions_causes(struct cl_client *client);
+void positions_on_proposal(struct cl_client *client, uint64_t proposal);
 /* A user gets this answer. */
 void positions_on_answer(struct cl_client *client, const struct msg *reply);
 

@@ -42,7 +42,8 @@ static uint64_t position_at(const struct cl_neighbour *neighbour, uint64_t seque
 static uint64_t reached(const struct cl_neighbour *neighbour)
 {
     const uint64_t count = event_count(neighbour);
-    return count > 0 ? position_at(neighbour, count - 1) : min_u64(neighbour->high, POSITION_OLD_END);
+    return count > 0 ? position_at(neighbour, count - 1)
+                     : min_u64(neighbour->high, POSITION_OLD_END);
 }
 
 static struct cl_client *client_of(const struct neighbour_link *link)
@@ -92,8 +93,8 @@ static void plan(struct neighbour_link *link, void (*arrive)(void *ctx, uint64_t
 {
     struct cl_neighbour *neighbour = link->neighbour;
     const uint64_t most = prng_chance(&neighbour->prng, 50000) ? 30 * MS : 300 * US;
-    sched_after(&neighbour->cluster->sched, prng_range(&neighbour->prng, 5 * US, most), arrive, link,
-                link->number);
+    sched_after(&neighbour->cluster->sched, prng_range(&neighbour->prng, 5 * US, most), arrive,
+                link, link->number);
 }
 
 static void on_requests(void *ctx, uint64_t number)
@@ -182,8 +183,9 @@ static void tell_followers(struct cl_neighbour *neighbour, uint64_t after, struc
     for (uint32_t i = 0; i < CL_CLIENTS_MAX; i++) {
         if (neighbour->links[i].follows)
             msg_pack_order_tail(outbox(&neighbour->links[i]),
-                                &(struct msg_order_tail){
-                                    .after = after, .reached = reached(neighbour), .events = events});
+                                &(struct msg_order_tail){.after = after,
+                                                         .reached = reached(neighbour),
+                                                         .events = events});
     }
 }
 
@@ -191,8 +193,8 @@ static void scan(struct neighbour_link *link, const struct msg_scan_order_req *r
 {
     struct cl_neighbour *neighbour = link->neighbour;
     const struct filter *filter = model_keep_filter(client_of(link)->model, req->filter);
-    const bool passes = filter == NULL || filter_passes(filter, span_str(NEIGHBOUR_STREAM),
-                                                        span_str(NEIGHBOUR_NAME));
+    const bool passes = filter == NULL ||
+                        filter_passes(filter, span_str(NEIGHBOUR_STREAM), span_str(NEIGHBOUR_NAME));
     const uint64_t count = passes ? event_count(neighbour) : 0;
     const uint64_t room = min_u64(req->count, prng_range(&neighbour->prng, 1, 100));
     struct msg_events_reply reply = {.req_id = req->req_id, .watermark = reached(neighbour)};

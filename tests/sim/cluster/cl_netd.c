@@ -237,8 +237,10 @@ void netd_submit_to(struct cl_client *client, uint32_t bucket, struct call *call
 {
     const uint64_t clock = router_clock(client->netd.router)->position;
     router_submit(client->netd.router, bucket, call);
-    if (call->msg.tag == TAG_append_req)
-        plant_in_proposal(client, call, clock);
+    if (call->msg.tag != TAG_append_req)
+        return;
+    positions_on_proposal(client, call->msg.u.append_req.proposal);
+    plant_in_proposal(client, call, clock);
 }
 
 /* What the home node's process shows, as long as it runs. */

@@ -300,7 +300,8 @@ void oracle_order_see(struct oracle *oracle, struct tx *tx, uint32_t i,
 void oracle_order_appended(struct oracle *oracle, struct tx *tx, struct span events);
 /* False: the request isn't about the order. */
 bool oracle_order_arrives(struct oracle *oracle, struct oracle_op *op, const struct msg *msg);
-void oracle_order_answered(struct oracle *oracle, const struct oracle_op *op, const struct msg *msg);
+void oracle_order_answered(struct oracle *oracle, const struct oracle_op *op,
+                           const struct msg *msg);
 void oracle_order_on_tail(struct oracle *oracle, uint32_t node, const struct msg_order_tail *tail);
 /* After a turn of the node. */
 void oracle_order_step(struct oracle *oracle, uint32_t node);

@@ -24,6 +24,7 @@ static bool is_wanted(const struct oracle *oracle, const struct order_gap *gap,
                       const struct ordered_event *event);
 static void see_events(struct oracle *oracle, uint32_t node, struct span list);
 static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64_t last);
+static void check_checkpoint(struct oracle *oracle, uint32_t node, const struct wal *wal);
 
 static const struct ordered_event *events_of(const struct oracle *oracle)
 {
@@ -190,7 +191,8 @@ static void check_gap(struct oracle *oracle, const struct order_gap *gap)
     for (size_t i = find_event(oracle, gap->from);
          i < event_count(oracle) && events[i].position <= gap->to; i++) {
         if (is_wanted(oracle, gap, &events[i]))
-            oracle_fail(oracle, "nothing late", "%s %u has no event from %lu to %lu; tx %d is at %lu",
+            oracle_fail(oracle, "nothing late",
+                        "%s %u has no event from %lu to %lu; tx %d is at %lu",
                         gap->is_promise ? "the promise of node" : "a reader of client", gap->whose,
                         gap->from, gap->to, (int)events[i].tx, events[i].position);
     }
@@ -220,6 +222,7 @@ bool oracle_order_arrives(struct oracle *oracle, struct oracle_op *op, const str
 {
     if (msg->tag == TAG_close_req) {
         op->to = msg->u.close_req.position;
+        op->mode = msg->u.close_req.strong ? READ_STRONG : 0;
         op->need = msg->u.close_req.strong ? oracle->order.reached : 0;
     } else if (msg->tag != TAG_scan_order_req &&
                (msg->tag != TAG_follow_req || msg->u.follow_req.partition != FOLLOW_BUCKET)) {
@@ -259,11 +262,16 @@ static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64
     if (last < op->need && !oracle->cluster->crippled)
         oracle_fail(oracle, "the end", "node %u tells the head %lu; %lu was committed before",
                     op->node, last, op->need);
-    oracle_on_gap(oracle, (struct order_gap){
-                              .from = last + 1, .to = op->to, .is_promise = true, .whose = op->node});
-    if (bucket == NULL || state->role != ROLE_LEADER || state->term != op->term)
+    oracle_on_gap(
+        oracle,
+        (struct order_gap){.from = last + 1, .to = op->to, .is_promise = true, .whose = op->node});
+    if (bucket == NULL || state->role != ROLE_LEADER)
         return;
-    bool early = state->commit_idx < op->last_idx;
+    const uint32_t voters = oracle->nodes[op->node].in_force.voters.count;
+    if (op->mode == READ_STRONG && voters > 2 && op->arrived_ns == oracle_now(oracle))
+        inside_fail(oracle, "promise", "node %u tells its head without asking anybody", op->node);
+    bool early = (state->term == op->term && state->commit_idx < op->last_idx) ||
+                 (voters > 1 && !state->settled);
     for (uint64_t idx = state->commit_idx + 1; idx <= state->last_idx; idx++) {
         const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
         early |= entry != NULL && entry->kind == ENTRY_BOUND &&
@@ -286,11 +294,16 @@ void oracle_order_step(struct oracle *oracle, uint32_t node)
     const uint64_t high = wal_high(bucket->wal);
     order->highest = max_u64(order->highest, wal_reached(bucket->wal));
     if (high > max_u64(order->highest, POSITION_OLD_END) + POSITION_BOUND_AHEAD)
-        inside_fail(oracle, "bounds", "node %u has the bound %lu; no event is above %lu", node, high,
-                    order->highest);
+        inside_fail(oracle, "bounds", "node %u has the bound %lu; no event is above %lu", node,
+                    high, order->highest);
     if (self->restored)
         return;
     order->reached = max_u64(order->reached, bucket->events.partitions.reached);
+    if (bucket->config.shelf != NULL &&
+        shelf_reached(bucket->config.shelf) < bucket->events.partitions.reached)
+        inside_fail(oracle, "causes", "the shelf of node %u doesn't tell that it has reached %lu",
+                    node, bucket->events.partitions.reached);
+    check_checkpoint(oracle, node, bucket->wal);
     const uint64_t idx = self->state.commit_idx;
     if (idx != self->state.last_idx || idx >= oracle->log_len)
         return;
@@ -299,6 +312,21 @@ void oracle_order_step(struct oracle *oracle, uint32_t node)
     if (oracle->log[idx].high != high + 1)
         inside_fail(oracle, "bounds", "behind idx %lu, `high` is %lu at node %u, and was %lu", idx,
                     high, node, oracle->log[idx].high - 1);
+}
+
+/* A start, and each search for a position, rely on what it says of the older segments. */
+static void check_checkpoint(struct oracle *oracle, uint32_t node, const struct wal *wal)
+{
+    const struct bucket_config *config = &oracle->cluster->swarm.config;
+    for (uint32_t p = config->bucket; p < config->partition_count; p += config->bucket_count) {
+        const struct partition_log *log = &oracle->model.partitions[p];
+        const uint64_t count = min_u64(wal_checkpoint_seq(wal, p), log->known);
+        const uint64_t first =
+            count > 0 ? oracle->model.txs[log->slots[count - 1].tx]->position : 0;
+        if (first > max_u64(wal_checkpoint_reached(wal), UNSTAMPED))
+            inside_fail(oracle, "bounds", "the checkpoint of node %u has reached %lu, not %lu",
+                        node, wal_checkpoint_reached(wal), first);
+    }
 }
 
 /* All events are known by now. Their order must be that of each partition. */

@@ -10,7 +10,7 @@
 /* Of a turn. */
 #define JUMP_CHANCE    5000u
 #define GOSSIP_CHANCE  200000u
-#define RESTART_CHANCE 20000u
+#define RESTART_CHANCE 50000u
 
 static void hear_clocks(struct cl_client *client);
 static void append_to_neighbour(struct cl_client *client);
@@ -24,8 +24,8 @@ static uint64_t wall_ns(const struct cluster *cluster, uint32_t node)
 /* Often all clocks jump together, since the median hides a minority. */
 static void set_clocks(struct cluster *cluster, struct prng *prng)
 {
-    const uint64_t errors_ns[] = {0,           0,       0,        20 * MS,
-                                  -(3 * SECOND), YEAR_NS, -YEAR_NS, -NODE_EPOCH_MS * MS};
+    const uint64_t errors_ns[] = {
+        0, 0, 0, 20 * MS, -(3 * SECOND), YEAR_NS, -YEAR_NS, -NODE_EPOCH_MS * MS};
     const uint64_t error_ns = errors_ns[prng_below(prng, sizeof errors_ns / sizeof *errors_ns)];
     const bool all = prng_chance(prng, 500000);
     for (uint32_t node = 0; node < cluster->swarm.nodes; node++) {
@@ -94,6 +94,8 @@ void positions_turn(struct cl_client *client)
         return;
     if (cl_has(cluster, CL_NETD) && prng_chance(&own->prng, RESTART_CHANCE) &&
         client->request_count == 0 && !client->worker.asks && positions_are_idle(client)) {
+        if (cluster->swarm.wrong_clocks)
+            set_clocks(cluster, &own->prng);
         client_restart_netd(client);
         router_begin_positions(client->netd.router);
         own->started_ns = client_now(client);
@@ -115,7 +117,13 @@ static void hear_clocks(struct cl_client *client)
 
 bool positions_have_room(struct cl_client *client)
 {
+    struct cl_positions *own = &client->positions;
     begin_if_due(client);
+    if (!own->heard_home && own->started_ns != 0 &&
+        client_now(client) >= own->started_ns + CLOCK_WAIT_NS) {
+        own->told = 0;
+        own->heard_home = true;
+    }
     return router_has_room(client->netd.router, client->netd.bucket) ||
            PLANTED(&client->cluster->swarm.config, PLANT_LEARN_AT_START);
 }
@@ -127,11 +135,6 @@ struct order_causes positions_causes(struct cl_client *client)
     const struct cl_swarm *swarm = &client->cluster->swarm;
     const bool is_only = swarm->nodes == 1 && swarm->clients == 1 &&
                          swarm->config.rules.count == 0 && own->started_ns == 0 && own->are_on;
-    if (!own->heard_home && own->started_ns != 0 &&
-        client_now(client) >= own->started_ns + CLOCK_WAIT_NS) {
-        own->told = 0;
-        own->heard_home = true;
-    }
     return (struct order_causes){.behind = max_u64(own->told, client->cluster->positions.barrier),
                                  .number = is_only ? ++own->submitted : 0};
 }
@@ -147,8 +150,9 @@ static void append_to_neighbour(struct cl_client *client)
     call->causes = positions_causes(client);
     call->call = (struct call){
         .done = on_neighbour_answer,
-        .msg = {.tag = TAG_append_req,
-                .u.append_req = {.count = 1, .events = span_of(&call->causes, sizeof call->causes)}}};
+        .msg = {
+            .tag = TAG_append_req,
+            .u.append_req = {.count = 1, .events = span_of(&call->causes, sizeof call->causes)}}};
     netd_submit_to(client, cl_neighbour_bucket(client->cluster), &call->call);
 }
 
@@ -159,18 +163,34 @@ static void on_neighbour_answer(struct call *done, const struct msg *reply)
     positions_on_answer(call->client, reply);
 }
 
+/* Users see a low proposal only if its bucket doesn't happen to be further. */
+void positions_on_proposal(struct cl_client *client, uint64_t proposal)
+{
+    struct cluster *cluster = client->cluster;
+    if (client->positions.are_on && proposal <= client->positions.told &&
+        !cluster->options.outside && !cluster->crippled)
+        trace_fail(&cluster->trace, "[causes] client %u proposes %lu; it was told %lu",
+                   client->index, proposal, client->positions.told);
+}
+
 void positions_on_answer(struct cl_client *client, const struct msg *reply)
 {
-    uint64_t *told = &client->positions.told, *acked = &client->cluster->positions.acked;
+    struct cluster *cluster = client->cluster;
+    uint64_t highest = 0;
     if (reply->tag == TAG_append_reply) {
         struct span list = reply->u.append_reply.events;
-        for (struct rec_appended_event event; rec_next_appended_event(&list, &event) == ERR_OK;) {
-            *told = max_u64(*told, event.position);
-            *acked = max_u64(*acked, event.position);
-        }
+        for (struct rec_appended_event event; rec_next_appended_event(&list, &event) == ERR_OK;)
+            highest = max_u64(highest, event.position);
+        cluster->positions.acked = max_u64(cluster->positions.acked, highest);
     } else if (reply->tag == TAG_events_reply) {
         struct span list = reply->u.events_reply.events;
         for (struct rec_stored_event event; rec_next_stored_event(&list, &event) == ERR_OK;)
-            *told = max_u64(*told, event.position);
+            highest = max_u64(highest, event.position);
     }
+    client->positions.told = max_u64(client->positions.told, highest);
+    /* Users see that only if the next append is quick, and the time is behind. */
+    if (router_clock(client->netd.router)->position < highest && !cluster->options.outside &&
+        !cluster->crippled)
+        trace_fail(&cluster->trace, "[causes] client %u is told %lu, and its clock isn't",
+                   client->index, highest);
 }

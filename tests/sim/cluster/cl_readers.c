@@ -73,9 +73,8 @@ static void begin(struct cl_reader *reader, bool follows)
     struct cl_client *client = reader->client;
     struct prng *prng = &client->positions.prng;
     const uint64_t low = prng_chance(prng, 200000) ? 0 : draw_position(client);
-    const uint64_t high = follows || prng_chance(prng, 600000)
-                              ? POSITION_MAX
-                              : max_u64(low, draw_position(client));
+    const uint64_t high =
+        follows || prng_chance(prng, 600000) ? POSITION_MAX : max_u64(low, draw_position(client));
     const bool reverse = !follows && prng_chance(prng, 400000);
     const struct reader_config config = {
         .range = {.from = reverse ? high : low, .to = reverse ? low : high, .reverse = reverse},

@@ -307,6 +307,17 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
         swarm->faults[CL_GONE] = false;
     }
     swarm->faults[CL_GONE] |= plant == PLANT_LET_GO_UNSETTLED;
+    if (plant == PLANT_HIGH_LOST_BY_REPAIR && swarm->config.replica_count > 2)
+        swarm->faults[CL_ROT] = swarm->faults[CL_FRONT] = swarm->faults[CL_KILL] = true;
+    if (plant == PLANT_TERMS_NOT_COMPARED || plant == PLANT_SETTLED) {
+        /* Messages of one term must arrive in the next one. */
+        swarm->faults[CL_TRANSFER] = swarm->faults[CL_DELAY] = swarm->faults[CL_REORDER] = true;
+        swarm->faults[CL_GONE] = false;
+        swarm->transfer_mean_ns = 100 * MS;
+        swarm->long_delay = 200000;
+        swarm->long_delay_ns_max = 500 * MS;
+        swarm->reorder = 600000;
+    }
     if (plant == PLANT_TRUST_COMMITTED) {
         swarm->faults[CL_RESTORE] = true;
         swarm->faults[CL_GONE] = false; /* it goes without old copies */
@@ -319,7 +330,7 @@ static void prepare_order(struct cl_swarm *swarm, int plant, struct prng *prng)
     struct bucket_config *config = &swarm->config;
     config->bucket_count = 2;
     config->partition_count = (uint32_t)max_u64(config->partition_count, 2);
-    swarm->wrong_clocks = prng_chance(prng, 700000);
+    swarm->wrong_clocks = prng_chance(prng, 700000) || plant == PLANT_LEARN_AT_START;
     swarm->old_ns_max = PICK(prng, 0, 0, 3, 10) * SECOND;
     swarm->neighbour_chance = PICK(prng, 20000, 200000, 700000);
     swarm->faults[CL_NETD] |= plant == PLANT_LEARN_AT_START;

@@ -104,7 +104,8 @@ struct order_gap {
     uint32_t whose;              /* the node that promises, or the reader's client */
 };
 
-void oracle_on_neighbour_event(struct oracle *oracle, uint64_t position, struct order_causes causes);
+void oracle_on_neighbour_event(struct oracle *oracle, uint64_t position,
+                               struct order_causes causes);
 /* An ordered reader has got this event; it has got none in this range. */
 void oracle_on_delivered(struct oracle *oracle, uint32_t client,
                          const struct rec_stored_event *event);

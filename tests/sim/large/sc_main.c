@@ -132,10 +132,11 @@ static void measure_reader(struct scale *scale)
     for (uint32_t i = 0; i < scale->options.buckets; i++)
         most = max_u64(most, count_bounds(scale, i) - before[i]);
     live_reader_end(&scale->nodes[0]);
-    printf("  %zu events/s delivered; ms from the append: p50 %.1f, p99 %.1f; at most %.1f bounds/s "
-           "in a bucket\n",
-           scale->delivery.count / seconds, (double)samples_at(&scale->delivery, 500) / MS,
-           (double)samples_at(&scale->delivery, 990) / MS, (double)most / (double)seconds);
+    printf(
+        "  %zu events/s delivered; ms from the append: p50 %.1f, p99 %.1f; at most %.1f bounds/s "
+        "in a bucket\n",
+        scale->delivery.count / seconds, (double)samples_at(&scale->delivery, 500) / MS,
+        (double)samples_at(&scale->delivery, 990) / MS, (double)most / (double)seconds);
     require(scale, scale->delivery.count >= scale->latency.count * 9 / 10, "the reader keeps up");
     require(scale, samples_at(&scale->delivery, 990) < DELIVERY_P99_NS_MAX,
             "the reader gets events soon");

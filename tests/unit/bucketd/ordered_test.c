@@ -60,7 +60,8 @@ static void fill(unsigned count, bool stamped, size_t payload_len)
         partition = partition == 1 && known_count % 400 > 20 ? 0 : partition;
         const bool rare = random_below(60) == 0;
         if (stamped)
-            run->proposal = max_u64(run->proposal, FIRST) + 1 + random_below(3) * random_below(5000);
+            run->proposal =
+                max_u64(run->proposal, FIRST) + 1 + random_below(3) * random_below(5000);
         run->event_name = rare ? "Rare" : "Usual";
         bucket_run_send(run, partition, "s", random_below(payload_len));
         known[known_count++] =
@@ -201,8 +202,9 @@ END_TEST
 
 START_TEST(a_scan_waits_until_the_replica_has_reached_what_it_asks)
 {
-    const struct msg req = {.tag = TAG_scan_order_req,
-                            .u.scan_order_req = {.to = UINT64_MAX, .count = 9, .bytes = 999, .reach = FIRST}};
+    const struct msg req = {
+        .tag = TAG_scan_order_req,
+        .u.scan_order_req = {.to = UINT64_MAX, .count = 9, .bytes = 999, .reach = FIRST}};
     struct msg msg;
     open_bucket(1, 16u << 10);
     bucket_on_message(run->bucket, 1, &req);
@@ -400,12 +402,12 @@ START_TEST(damage_is_an_error_only_where_the_range_needs_it)
         bool failed, needed = false;
         for (size_t i = from; i <= from + 4; i++)
             needed |= lost[i];
-        const size_t missing =
-            read_range((struct msg_scan_order_req){.from = known[reverse ? from + 4 : from].position,
-                                                   .to = known[reverse ? from : from + 4].position,
-                                                   .reverse = reverse,
-                                                   .count = 3},
-                       &failed);
+        const size_t missing = read_range(
+            (struct msg_scan_order_req){.from = known[reverse ? from + 4 : from].position,
+                                        .to = known[reverse ? from : from + 4].position,
+                                        .reverse = reverse,
+                                        .count = 3},
+            &failed);
         ck_assert_msg(failed == needed && (missing > 0) == needed, "from event %zu", from);
         failures += failed;
     }
@@ -444,7 +446,8 @@ static void follow_bucket(uint64_t watermark)
     ck_assert_uint_eq(reply.u.follow_reply.watermark, watermark);
 }
 
-/* Checks that they go on from *reached with the known events from *next on. Returns their number. */
+/* Checks that they go on from *reached with the known events from *next on. Returns their number.
+ */
 static unsigned take_tails(uint64_t *reached, size_t *next)
 {
     unsigned count = 0;
@@ -475,8 +478,9 @@ START_TEST(a_follower_gets_a_chain_of_all_stored_positions)
     follow_bucket(0);
     fill(5, false, 10);
     ck_assert_uint_eq(take_tails(&reached, &next), 0);
-    bucket_on_message(run->bucket, 1,
-                      &(struct msg){.tag = TAG_close_req, .u.close_req.position = POSITION_OLD_END});
+    bucket_on_message(
+        run->bucket, 1,
+        &(struct msg){.tag = TAG_close_req, .u.close_req.position = POSITION_OLD_END});
     bucket_run_settle(run);
     ck_assert_uint_eq(take_tails(&reached, &next), 1);
     fill(8, true, 200u << 10);
