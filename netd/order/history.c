@@ -223,7 +223,7 @@ static enum order_step advance(struct source *source)
     if (source->state == SOURCE_ASKED || (history->horizon == 0 && history->coming > 0))
         return ORDER_PENDING;
     const uint64_t highest = promises_highest(history->promises);
-    const uint64_t upper = history->range.reverse ? history->range.from : history->range.to;
+    const uint64_t upper = history->range.reverse ? source->scan.from : history->range.to;
     if (history->horizon == 0)
         history->horizon = highest;
     if (source->scan.from > history->horizon && (upper > highest || history->end.round != 0))
