@@ -2,7 +2,7 @@
 // the page looks for the text in them. They are in the global order, if the node has one and the user may read it.
 
 import {brief, eventRow, words} from "./events.js";
-import {follow, glob, pairs, run, sierradb} from "./node.js";
+import {ask, follow, glob, pairs, run, sierradb} from "./node.js";
 import {clockSeconds, count, decoded, make, show, some, visible} from "./parts.js";
 import {progress, ScanOfAll, Search} from "./search.js";
 
@@ -50,7 +50,7 @@ function like(wanted) {
 // The position after the newest event, as a BigInt. null: the user may not read $all, or positions are off. Asking for
 // one would then raise the data format.
 async function endOfAll() {
-  if (pairs(await run("HELLO")).positions !== "on") return null;
+  if (!(await ask("/api/positions")).on) return null;
   try {
     let page;
     do page = pairs(await run("ESCAN", "$all", "+", "-", "COUNT", 1, "FIELDS", 1, "position"));

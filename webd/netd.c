@@ -132,6 +132,19 @@ char *netd_event_text(redisContext *netd, const char *event_id, const char *fiel
     return text;
 }
 
+bool netd_ask_positions(redisContext *netd, bool *ret_on)
+{
+    redisReply *hello = redisCommand(netd, "HELLO");
+    bool answered = hello != NULL && hello->type == REDIS_REPLY_ARRAY;
+    *ret_on = false;
+    for (size_t i = 0; answered && i + 1 < hello->elements; i += 2) {
+        if (strcmp(hello->element[i]->str, "positions") == 0)
+            *ret_on = strcmp(hello->element[i + 1]->str, "on") == 0;
+    }
+    freeReplyObject(hello);
+    return answered;
+}
+
 bool netd_is_info(const json_t *command)
 {
     return strcasecmp(json_string_value(json_array_get(command, 0)), "INFO") == 0;

@@ -26,6 +26,8 @@ redisReply *netd_receive(redisContext *netd);
 /* All bytes of an event's `field`, payload or metadata; the caller frees them. NULL: no such event,
  * or no answer. */
 char *netd_event_text(redisContext *netd, const char *event_id, const char *field, size_t *ret_len);
+/* Whether positions are on, without turning them on. False: no answer. */
+bool netd_ask_positions(redisContext *netd, bool *ret_on);
 /* An array of up to 64 texts. */
 bool netd_is_command(const json_t *json);
 /* Its reply is one text with a line for each consumer group, and is needed whole. */
