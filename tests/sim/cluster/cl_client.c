@@ -134,11 +134,21 @@ void client_send(struct cl_client *client, struct cl_request *request)
     submit(request);
 }
 
+static bool is_behind_held(const struct cl_request *request)
+{
+    for (struct cl_request **at = request->client->requests; *at != request; at++) {
+        if ((*at)->is_held)
+            return true;
+    }
+    return false;
+}
+
 static void submit(struct cl_request *request)
 {
     struct cl_client *client = request->client;
     const bool is_stamped = request->tx != NO_TX && cl_has(client->cluster, CL_ORDER);
-    request->waits = is_stamped && !positions_have_room(client);
+    request->is_held = is_stamped && (!positions_have_room(client) || is_behind_held(request));
+    request->waits = request->is_held;
     if (request->waits)
         return;
     if (is_stamped && !request->unknown && !client->model->txs[request->tx]->acked)

@@ -58,6 +58,7 @@ struct cl_request {
     struct buf acks;   /* ... an event of a group that it acknowledges */
     struct buf deletes; /* ... what it deletes */
     bool waits;        /* it failed, and is sent again in the next turn */
+    bool is_held;      /* ... or its netd took no appends yet */
     bool unknown;      /* it may be stored, and has been sent again since */
     bool final;        /* one of the end's scans, which are never given up */
 };

@@ -270,6 +270,9 @@ static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64
     const uint32_t voters = oracle->nodes[op->node].in_force.voters.count;
     if (op->mode == READ_STRONG && voters > 2 && op->arrived_ns == oracle_now(oracle))
         inside_fail(oracle, "promise", "node %u tells its head without asking anybody", op->node);
+    if (op->to > wal_high(bucket->wal) && state->term == op->term)
+        inside_fail(oracle, "promise", "node %u promises %lu; its log has no such bound", op->node,
+                    op->to);
     bool early = (state->term == op->term && state->commit_idx < op->last_idx) ||
                  (voters > 1 && !state->settled);
     for (uint64_t idx = state->commit_idx + 1; idx <= state->last_idx; idx++) {

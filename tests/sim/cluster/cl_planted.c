@@ -103,6 +103,12 @@ void plant_in_proposal(struct cl_client *client, struct call *call, uint64_t clo
     const struct bucket_config *config = &client->cluster->swarm.config;
     if (PLANTED(config, PLANT_CHAIN))
         router_clock(client->netd.router)->position = clock;
+    if (PLANTED(config, PLANT_FIT) && client->positions.are_on) { /* netd leaves it out, too */
+        const uint64_t time_ns =
+            node_clock_time_ns(router_clock(client->netd.router), positions_read_clocks(client));
+        call->msg.u.append_req.proposal = position_place(
+            position_lane(call->bucket, config->bucket_count), max_u64(time_ns, clock + 1), 1);
+    }
     if (PLANTED(config, PLANT_CLOSE_BEHIND_OWN) && client->positions.are_on)
         call->msg.u.append_req.proposal |= PROPOSAL_DISGUISE;
 }

@@ -7,6 +7,8 @@
 #define YEAR_NS (365ULL * 24 * 3600 * SECOND)
 /* A little less than a new netd waits for its buckets. Beyond that, causes rest on the clock. */
 #define CLOCK_WAIT_NS (1900 * MS)
+/* See `late_in_lanes`. */
+#define LANE_LEFT 3u
 /* Of a turn. */
 #define JUMP_CHANCE    5000u
 #define GOSSIP_CHANCE  200000u
@@ -18,7 +20,10 @@ static void on_neighbour_answer(struct call *call, const struct msg *reply);
 
 static uint64_t wall_ns(const struct cluster *cluster, uint32_t node)
 {
-    return NODE_EPOCH_MS * MS + cluster->sched.now_ns + cluster->positions.ahead_ns[node];
+    const uint64_t width = POSITION_TICK / 2;
+    const uint64_t ns =
+        NODE_EPOCH_MS * MS + cluster->sched.now_ns + cluster->positions.ahead_ns[node];
+    return cluster->swarm.late_in_lanes ? ns - ns % width + width - LANE_LEFT : ns;
 }
 
 /* Often all clocks jump together, since the median hides a minority. */

@@ -333,6 +333,7 @@ static void prepare_order(struct cl_swarm *swarm, int plant, struct prng *prng)
     swarm->wrong_clocks = prng_chance(prng, 700000) || plant == PLANT_LEARN_AT_START;
     swarm->old_ns_max = PICK(prng, 0, 0, 3, 10) * SECOND;
     swarm->neighbour_chance = PICK(prng, 20000, 200000, 700000);
+    swarm->late_in_lanes = prng_chance(prng, 200000) || plant == PLANT_FIT;
     swarm->faults[CL_NETD] |= plant == PLANT_LEARN_AT_START;
     if (!prng_chance(prng, 100000) && plant != PLANT_CHAIN && plant != PLANT_LEARN_AT_START &&
         plant != PLANT_CLOSE_BEHIND_OWN)

@@ -126,6 +126,7 @@ struct cl_swarm {
     uint64_t drift_ppm_max, jump_mean_ns, jump_ns_max;
     /* Positions. */
     bool wrong_clocks;         /* wall clocks are off by up to decades, and jump */
+    bool late_in_lanes;        /* they show only times at the end of a lane */
     uint64_t old_ns_max;       /* until a netd begins to propose */
     uint64_t neighbour_chance; /* of a client's turn, to append to the second bucket */
     struct bucket_config config; /* .node and .boot are each node's own */
