@@ -38,24 +38,6 @@ class Cluster:
             node.start(wait=False)
         self.wait_ok()
 
-    def start_as_upgraded(self):
-        """With the first data format and one event: an append keeps the format while a node is away."""
-        self.start()
-        for node in self.nodes:
-            wait_for("a new store has raised its format", lambda node=node: node.data_format() > 1)
-        self.close()
-        for node in self.nodes:
-            path = os.path.join(node.dir, "meta.json")
-            with open(path, encoding="utf-8") as file:
-                meta = json.load(file)
-            with open(path, "w", encoding="utf-8") as file:
-                json.dump(meta | {"format": 1}, file)
-        self.nodes[1].start(wait=False)
-        with self.nodes[0].start().client() as client:
-            client.ok("XADD", "first", "*", "event_name", "E")
-        self.nodes[2].start(wait=False)
-        self.wait_ok()
-
     def report(self, index):
         node = self.nodes[index]
         return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir).stdout)
@@ -79,6 +61,26 @@ class Cluster:
     def close(self):
         for node in self.nodes:
             node.kill()
+
+
+def start_as_upgraded(nodes, wait_ok):
+    """Three nodes with the first data format and one event: an append keeps the format while a node is away."""
+    for node in nodes:
+        node.start(wait=False)
+    wait_ok()
+    wait_for("a new store has raised its format", lambda: all(node.data_format() > 1 for node in nodes))
+    for node in nodes:
+        node.kill()
+        path = os.path.join(node.dir, "meta.json")
+        with open(path, encoding="utf-8") as file:
+            meta = json.load(file)
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump(meta | {"format": 1}, file)
+    nodes[1].start(wait=False)
+    with nodes[0].start().client() as client:
+        client.ok("XADD", "first", "*", "event_name", "E")
+    nodes[2].start(wait=False)
+    wait_ok()
 
 
 @pytest.fixture(scope="module")

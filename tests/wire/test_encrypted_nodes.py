@@ -13,6 +13,7 @@ import pytest
 from support import ids
 from support.node import Node, wait_for
 from support.resp import Closed, Error
+from test_cluster import start_as_upgraded
 
 SECRET = "4bd1f8c9273a6e50"
 TLS_HANDSHAKE = 0x16
@@ -126,9 +127,7 @@ class Cluster:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, next_port: Callable[[], int]) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("encrypted"), next_port)
-    for node in cluster.nodes:
-        node.start(wait=False)
-    cluster.wait_ok()
+    start_as_upgraded(cluster.nodes, cluster.wait_ok)  # the nodes of a new store never try without TLS
     cluster.between.plain = 0  # a node that isn't there yet may be one that knows no TLS
     yield cluster
     for node in cluster.nodes:

@@ -8,7 +8,7 @@ import pytest
 from support.node import Node, wait_for
 from support.ordered import start_old
 from support.resp import Error
-from test_cluster import Cluster
+from test_cluster import Cluster, start_as_upgraded
 
 LONG = "tenant-7/order/" + "x" * 240
 assert len(LONG) == 255
@@ -83,7 +83,7 @@ def cluster(tmp_path: str, next_port: Callable[[], int]) -> Cluster:
 @pytest.mark.slow
 def test_all_nodes_must_know_long_names(cluster: Cluster) -> None:
     """One that hasn't been heard may be of any version."""
-    cluster.start_as_upgraded()
+    start_as_upgraded(cluster.nodes, cluster.wait_ok)
     cluster.nodes[2].kill()
     cluster.nodes[0].kill_child("netd")
     cluster.nodes[0].wait_ready()

@@ -13,7 +13,7 @@ from support import ids
 from support.node import Node, port_free, wait_for
 from support.ordered import FLOOR, PER_MS, append, shop, start_old
 from support.resp import Client, Error, as_dict, encode
-from test_cluster import Cluster
+from test_cluster import Cluster, start_as_upgraded
 
 ORDER_FORMAT = 9
 LANE = 1024  # of 4 buckets
@@ -214,7 +214,7 @@ def test_a_new_cluster_that_lacks_a_bucket_takes_appends(cluster: Cluster) -> No
 
 @pytest.mark.slow
 def test_an_empty_disk_in_an_upgraded_cluster_raises_nothing(cluster: Cluster) -> None:
-    cluster.start_as_upgraded()
+    start_as_upgraded(cluster.nodes, cluster.wait_ok)
     emptied = cluster.nodes[2]
     emptied.kill()
     emptied.dir += "-new"
