@@ -66,7 +66,11 @@ enum err share_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, 
             *ret_sequence = share.events.first_seq + share.at;
             return ERR_OK;
         }
-        if (i++ == part && (err = guess_next_part(scans, part, partition, &i)) != ERR_OK)
+        if (i == part)
+            err = guess_next_part(scans, part, partition, &i);
+        else
+            i++;
+        if (err != ERR_OK)
             return err;
     }
     if (end_unknown)

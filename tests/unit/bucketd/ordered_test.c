@@ -112,8 +112,8 @@ static size_t read_range(struct msg_scan_order_req req, bool *ret_failed)
         struct msg_events_reply *reply = &msg.u.events_reply;
         struct rec_stored_event event;
         bool right = reply->count <= req.count;
-        while (rec_next_stored_event(&reply->events, &event) == ERR_OK)
-            right &= done < count && stored_event_position(&event) == wanted[done++];
+        for (; rec_next_stored_event(&reply->events, &event) == ERR_OK; done++)
+            right &= done < count && stored_event_position(&event) == wanted[done];
         more = reply->more;
         right &= !more || (req.reverse ? reply->next < req.from : reply->next > req.from);
         ck_assert_msg(right, "from %lu, reverse %d", req.from, req.reverse);
@@ -336,7 +336,8 @@ START_TEST(a_gentle_scan_that_finds_nothing_rests_and_gets_on)
     size_t rests = 0, missing = 0;
     for (size_t i = 0; i < known_count; i++)
         missing += known[i].rare;
-    for (struct msg reply = {.u.events_reply.more = true}; reply.u.events_reply.more;) {
+    struct msg reply = {.tag = TAG_events_reply, .u.events_reply.more = true};
+    while (reply.u.events_reply.more) {
         run->out.len = 0;
         bucket_on_message(run->bucket, 1, &msg);
         mem_disk_settle(run->mem);
