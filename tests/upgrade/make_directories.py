@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Iterable, Mapping
 from typing import Self
 
-from answers import Answer, everything, plain
+from answers import Answer, ask, everything, plain
 from entries import Command, entries, filling, is_repeatable
 from network import Loopback
 from nodes import Cluster
@@ -236,6 +236,24 @@ def deletions(build: str, port: int, folder: str) -> None:
         maker.pack("deletions", answers, marks_kept=sorted(marks.kept()))
 
 
+def ordered(build: str, port: int, folder: str) -> None:
+    """Format 9: positions and bounds, in sealed segments and in the newest one; also of erased events."""
+    config = SMALL | {"bucket.count": 2, "segment.compression": False, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config) as maker:
+        node = maker.cluster.nodes[0]
+        with node.client() as client:
+            for number in range(24):
+                maker.store([[["EAPPEND", f"order-{number % 8}", "Placed", "PAYLOAD", "." * 20_000]]])
+                maker.store([[["EAPPEND", f"customer-{number}", "Registered", "IDEMPOTENCY_KEY", "once"]]])
+                client.ok("EPOSITION")
+            client.ok("XDEL", "order-3", "1-1")
+            questions = [["EPOSITION"], ["XRANGE", "$all", "-", "+"], ["ESCAN", "$ce-order", "+", "-"]]
+            answers = [*maker.answers(), *((words, ask(client, words)) for words in questions)]
+        assert all(len(paths) > 1 for paths in node.segments().values()), "each bucket has a sealed segment"
+        node.kill()
+        maker.pack("ordered", answers)
+
+
 def make(build: str, port: int, folder: str) -> None:
-    for kind in single, sealed, cluster, long_names, groups, grown, deletions:
+    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered:
         kind(build, port, folder)

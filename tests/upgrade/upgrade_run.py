@@ -15,7 +15,7 @@ import make_directories
 import mixed
 import positions
 import rolling
-from released import BY_VERSION, FIRST, NEWEST, RELEASES, Release
+from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
 from support.node import build_dir, first_port
 from support.report import Result
 
@@ -43,6 +43,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
                     yield case(name, release, directories.live_on, path, release)
                     if directories.about(path)["nodes"] > 1:
                         yield case(name + "-mixed", release, directories.live_on_mixed, path, release)
+            for name, path in (archive for each in UNRELEASED for archive in directories.archives(each)):
+                yield case(name, None, directories.open_and_append, path)
         case "access":
             yield from (case(f"{each.version}/access", each, access.check, each) for each in RELEASES)
         case "rolling":
