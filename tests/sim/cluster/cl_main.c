@@ -243,7 +243,7 @@ static bool search_plant(const struct arguments *args, int plant)
      * only takes longer. */
     static const uint64_t first_seeds[PLANT_COUNT] = {
         [PLANT_MISSING_AS_EMPTY] = 491, [PLANT_TRUST_COMMITTED] = 556, [PLANT_TERMS_AGAIN] = 221,
-        [PLANT_DEPOSED_SHOWS] = 220,    [PLANT_CUTS_KEPT] = 37,
+        [PLANT_DEPOSED_SHOWS] = 220,    [PLANT_CUTS_KEPT] = 180,
     };
     struct cl_options options = args->options;
     options.plant = plant;
