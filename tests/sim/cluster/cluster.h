@@ -165,7 +165,7 @@ struct cl_waiting {
 
 /* A place where the world has changed or taken data behind the node's back. */
 struct harm {
-    char path[48];
+    char path[56];
     uint64_t offset;
     uint32_t len;      /* 0: the file is lost */
     uint8_t bytes[16]; /* as the world left the first of them */
