@@ -10,8 +10,8 @@ from support.node import Node, wait_for
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 
-@pytest.mark.parametrize(("page", "word", "says"), [("redis", "$partition-", "carts opened: 1"),
-                                                    ("subscriptions", "EPSUB", "cart-2 1")])
+@pytest.mark.parametrize(("page", "word", "says"), [("redis", "$all", "carts opened: 1"),
+                                                    ("subscriptions", "state.json", "cart-2 1")])
 def test_a_binary_payload(node: Node, tmp_path: Path, page: str, word: str, says: str) -> None:
     programs = [text.split("```")[0] for text in (DOCS / f"{page}.md").read_text().split("```python\n")[1:]]
     program = next(text for text in programs if word in text).replace("9090", str(node.port))

@@ -148,11 +148,10 @@ def test_a_partition_is_read_like_a_stream(client, name):
 
 
 @pytest.mark.parametrize("key", ["$all", "$ce-order", "$et-OrderPaid"])
-def test_what_only_groups_read(client, key):
-    for command in (("XRANGE", key, "-", "+"), ("XREVRANGE", key, "+", "-"), ("XREAD", "STREAMS", key, "0"),
-                    ("XLEN", key), ("XINFO", "STREAM", key)):
+def test_what_ordered_keys_do_not_take(client, key):
+    for command in (("XREAD", "STREAMS", key, "order-1", "0", "0"), ("XLEN", key), ("XINFO", "STREAM", key)):
         assert client.cmd(*command) == Error(
-            f"ERR {key} is read by groups: XGROUP CREATE, XREADGROUP; or XREAD every $partition-N".encode())
+            f"ERR {key} is read by groups, by XRANGE, XREVRANGE, ESCAN and ESUB, and as the only key of XREAD".encode())
 
 
 @pytest.mark.slow

@@ -392,10 +392,10 @@ START_TEST(a_trace_is_one_readable_line)
     ck_assert_str_eq((char *)out.ptr,
                      "link_dial link=3 peer_index=1 peer_boot=2 path=\"/run/\\x22x\\x22\\x0a\"");
     buf_release(&out);
-    struct rec_appended_event event = {.version = 4, .timestamp_ms = 5};
+    struct rec_appended_event event = {.version = 4, .timestamp_ms = 5, .position = 6};
     rec_print_appended_event(&out, &event);
     buf_append(&out, "", 1);
-    ck_assert_str_eq((char *)out.ptr, "appended_event version=4 timestamp_ms=5");
+    ck_assert_str_eq((char *)out.ptr, "appended_event version=4 timestamp_ms=5 position=6");
     buf_release(&out);
     for (unsigned i = 0; i < msg_tag_count; i++)
         ck_assert_str_ne(msg_name(msg_tags[i]), "unknown");
