@@ -578,6 +578,7 @@ static void env_fatal(struct env *env, enum err err, const char *what)
 static void log_line(void *ctx, enum log_level level, const char *line)
 {
     struct node *node = ctx;
-    (void)level;
+    if (level == LOG_WARN && strstr(line, "event=deletion.clock_jumped ") != NULL)
+        node->rules_paused_in = node->incarnation;
     trace_line(node->trace, "%s: log %s", node->name, line);
 }

@@ -255,14 +255,19 @@ static void judge_age(struct oracle *oracle, const struct tx *tx)
 }
 
 /* Nobody appends any more, so soon nothing is left of the streams with such a rule. The leader
- * looks at each segment once, in a few steps. */
+ * looks at each segment once, in a few steps. After a large jump of its clock it rests for a day.
+ */
 static bool aged_are_gone(struct oracle *oracle)
 {
     const struct model *model = &oracle->model;
     const struct cl_nodes *replicas = &oracle->cluster->wanted;
     uint64_t files = 0;
-    for (uint32_t i = 0; i < replicas->count; i++)
+    for (uint32_t i = 0; i < replicas->count; i++) {
+        const struct node *node = &oracle->cluster->nodes[replicas->list[i]].node;
+        if (node->rules_paused_in != 0 && node->rules_paused_in == node->incarnation)
+            return true;
         files = max_u64(files, oracle->nodes[replicas->list[i]].durable.segment);
+    }
     for (uint32_t s = 0; s < model->written_count; s++) {
         const struct retention_rule *rule = model_rule_of(model, s);
         if (rule == NULL || rule->age_ms == 0 ||
