@@ -13,7 +13,8 @@ TOOLS = Path(sys.executable).parent
 # Older files keep the layout that their authors gave them.
 FIRST_RELEASE = "1933a93"
 # The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
-# it can't follow to their end anyway. --full has the analyser's own number.
+# it can't follow to their end anyway. --full has the analyser's own number. Even so it takes six times as long as all
+# other checks, so without --full it looks only at files that are named.
 ANALYSER_STEPS = 40_000
 ANALYSER_STEPS_FULL = 225_000
 
@@ -47,16 +48,15 @@ def kind(name: str) -> str:
     return {"sh": "shell", "bash": "shell", "dash": "shell", "python3": "python"}.get(program, "")
 
 
-def tidy(name: str, full: bool) -> Command:
+def tidy(name: str, steps: int) -> Command:
     # The analyser follows every way through a function, which takes a second a file: tests do without.
-    checks = ["--checks=-clang-analyzer-*"] if name.startswith("tests/") else []
-    steps = ANALYSER_STEPS_FULL if full else ANALYSER_STEPS
+    checks = ["--checks=-clang-analyzer-*"] if name.startswith("tests/") or steps == 0 else []
     return [TOOLS / "clang-tidy", "--quiet", *checks, name, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
             '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""',
             "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
-def commands(name: str, fix: bool, full: bool) -> list[Command]:
+def commands(name: str, fix: bool, steps: int) -> list[Command]:
     """The checks of one file."""
     layout: Command = [TOOLS / "clang-format", *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]),
                        name]
@@ -65,7 +65,7 @@ def commands(name: str, fix: bool, full: bool) -> list[Command]:
                      *(["--fix"] if fix else []), name]
     match kind(name):
         case "c":
-            return [layout, tidy(name, full)]
+            return [layout, tidy(name, steps)]
         case "h" | "js":
             return [layout]
         case "python":
@@ -97,7 +97,7 @@ def types(names: list[str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/lint")
     parser.add_argument("--fix", action="store_true", help="bring what can be brought into its layout")
-    parser.add_argument("--full", action="store_true", help="the analyser follows more ways through each function")
+    parser.add_argument("--full", action="store_true", help="the analyser checks all files, and more thoroughly")
     parser.add_argument("--only-new", action="store_true", help="of the files that are named, skip the older ones")
     parser.add_argument("files", nargs="*", metavar="FILE", help="these instead of all new ones")
     options = parser.parse_args()
@@ -109,9 +109,10 @@ def main() -> int:
     if options.only_new or not names:
         names = [name for name in new if name in names or not names]
 
+    steps = ANALYSER_STEPS_FULL if options.full else ANALYSER_STEPS if options.files else 0
     work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
     for name in names:
-        if (ROOT / name).is_file() and (checks := commands(name, options.fix, options.full)):
+        if (ROOT / name).is_file() and (checks := commands(name, options.fix, steps)):
             work.append((problems, (name, checks)))
     typed = [name for name in names if not name.startswith("tests/") and kind(name) == "python"]
     if typed:
