@@ -67,9 +67,9 @@ void node_init(struct node *node, struct sched *sched, struct trace *trace, stru
     node->faults = (struct node_faults){.threads = 4};
     node->log =
         (struct log){.level = LOG_DEBUG, .proc = "bucketd", .sink = log_line, .sink_ctx = node};
-    /* Nobody would read the lines: they cost more than what they tell of. */
+    /* Nobody would read the other lines: they cost more than what they tell of. */
     if (!trace->print)
-        node->log.level = LOG_ERROR + 1;
+        node->log.level = LOG_WARN;
     const struct disk_hooks hooks = {.ctx = node, .before = before_disk_op, .cached = cached_bytes};
     node->disk = sim_disk_new(trace, &hooks);
     node->env =
