@@ -9,7 +9,7 @@
 #include "common/merge.h"
 #include "netd/routing/scan_cursor.h"
 
-#define HISTORIES_BYTES   (64U << 20)
+#define HISTORIES_BYTES   (32U << 20)
 #define HISTORY_BYTES_MAX (4U << 20)
 #define HISTORY_BYTES_MIN (32U << 10)
 /* Asked of each bucket beyond its share of the wanted events: they aren't spread evenly. */
