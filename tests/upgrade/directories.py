@@ -221,7 +221,7 @@ class Directory:
             node.build = release.build()
         self.start()
         for node in self.cluster.nodes:
-            self.compare(node, answers, "today's version")
+            self.compare(node, answers, "today's version", is_older=True)
         self.stop("back at the old version")
 
     def restore(self) -> None:
@@ -237,12 +237,14 @@ class Directory:
             clean, output = node.verify()
             self.result.expect(clean, f"sierradb verify, {when}: {output}")
 
-    def compare(self, node: Node, answers: list[Answer], whose: str) -> None:
+    def compare(self, node: Node, answers: list[Answer], whose: str, is_older: bool = False) -> None:
+        """is_older: the node runs an older version than the one that gave the answers."""
         problems = []
         with node.client() as client:
             for words, old in answers:
                 new = ask(client, words)
-                if found := difference(corrected(words, old, new), new):
+                pair = (old, corrected(words, new, old)) if is_older else (corrected(words, old, new), new)
+                if found := difference(*pair):
                     problems.append(f"{' '.join(words)}: {found}")
         self.expect_none(problems, f"{os.path.basename(node.dir)} answers as {whose}")
 

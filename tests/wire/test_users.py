@@ -185,11 +185,17 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
     }
     plain = [
         "PING", "ECHO", "HELLO", "AUTH", "SELECT", "MULTI", "DISCARD", "UNWATCH", "EXEC", "CLIENT", "COMMAND",
-        "HELP", "INFO", "ECLUSTER", "DBSIZE", "TIME", "CONFIG", "ACL", "RESET", "QUIT",
+        "HELP", "INFO", "ECLUSTER", "DBSIZE", "TIME", "CONFIG", "ACL", "RESET", "QUIT", "EPOSITION",
     ]
     ways.update({name: [""] for name in plain})
     ways.update({"CLIENT": ["LIST", "INFO"], "CONFIG": ["GET *"], "ACL": ["LIST", "USERS", "WHOAMI", "CAT"],
                  "ECLUSTER": ["", "NODES", "PARTITIONS"], "INFO": ["", "everything"]})
+    for key in "$all", "$ce-secret", "$et-HiddenEvent":
+        ways["XRANGE"].append(f"{key} - +")
+        ways["XREVRANGE"].append(f"{key} + -")
+        ways["XREAD"].append(f"STREAMS {key} 0")
+        ways["ESCAN"].append(f"{key} - +")
+        ways["ESUB"].append(f"{key} FROM 0")
     values = {"S": secret, "K": UUID, "E": event}
     return {name: [re.sub(r"(?<![A-Z_a-z-])[SKE](?![A-Z_a-z])|(?<=})S\b", lambda m: values[m[0]], way) for way in list_]
             for name, list_ in ways.items()}
