@@ -112,8 +112,10 @@ static void add_event(struct oracle *oracle, struct ordered_event event, uint64_
     if (event.position <= behind && !oracle->cluster->crippled)
         oracle_fail(oracle, "causes", "tx %d is at %lu; it was sent after %lu was told",
                     (int)event.tx, event.position, behind);
-    /* A bucket that restarts goes on behind its bound. */
-    if (oracle->nodes[0].boots > 1 || event.position < POSITION_FLOOR)
+    /* A bucket that restarts goes on behind its bound. And an append whose refusal was lost with
+     * its link is sent again, and may then be stored behind later ones. */
+    if (oracle->nodes[0].boots > 1 || oracle->cluster->totals.lost_links > 0 ||
+        event.position < POSITION_FLOOR)
         event.number = 0;
     (void)buf_extend(&order->events, sizeof event);
     struct ordered_event *place = BUF_ITEMS(struct ordered_event, &order->events) + at;
