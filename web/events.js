@@ -137,8 +137,8 @@ function inside(e, stream) {
   const facts = [
     e.event_name.length > 20 && ["Event type", visible(e.event_name)], stream && ["Stream", streamLink(e)],
     ["Event id", e.event_id], ["Transaction", e.transaction_id],
-    ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`],
-    e.position && ["Position", e.position], ["Stored", clock(e.timestamp)]
+    ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`], e.position && ["Position", e.position],
+    ["Stored", clock(e.timestamp)]
   ];
   return make("div.inside",
     e.event_name === ENTRY ? part(e, "payload", "Fields") : size(e.payload) > 0 && part(e, "payload", "Payload"),

@@ -210,8 +210,8 @@ static uint64_t received_ms(struct events *events, uint64_t segment, enum segmen
         return 0;
     const uint64_t position_ms = event.position / POSITIONS_PER_MS;
     const uint64_t id_ms = event_id_time(&event.event_id);
-    const uint64_t clock_ms = max_u64(event.timestamp_ms <= now_ms ? event.timestamp_ms : 0,
-                                      id_ms <= now_ms ? id_ms : 0);
+    const uint64_t clock_ms =
+        max_u64(event.timestamp_ms <= now_ms ? event.timestamp_ms : 0, id_ms <= now_ms ? id_ms : 0);
     if (position_ms < CLOCK_MS_MIN || position_ms > now_ms || clock_ms + JUMP_MS_MAX < position_ms)
         return 0;
     return max_u64(position_ms, clock_ms);

@@ -175,9 +175,9 @@ static void forget_places(struct fetcher *fetcher)
 }
 
 /* The usual case: an event that is whole in a cached block, and was checked before. */
-static inline __attribute__((always_inline)) bool
-read_checked(struct fetcher *fetcher, uint64_t segment, uint64_t offset,
-             struct event_view *ret_event)
+static inline __attribute__((always_inline)) bool read_checked(struct fetcher *fetcher,
+                                                               uint64_t segment, uint64_t offset,
+                                                               struct event_view *ret_event)
 {
     const struct cached_place *place = &fetcher->place;
     const uint8_t *bytes;
@@ -323,10 +323,10 @@ static bool plan_read(struct scans *scans, const struct source *source, uint64_t
             source->reverse ? place.position - min_u64(place.position, run) : place.position + run;
     } else {
         /* Who reads a part of a partition is likely to come back for the next one. */
-        last = source_dense_end(
-            scans, source, source->kind == SOURCE_PARTITION ? UINT64_MAX : count,
-            (uint32_t)max_u64(DENSE_GAP_BYTES, (uint64_t)DENSE_GAP_EVENTS * guess),
-            FETCH_RUN_BYTES_MAX);
+        last =
+            source_dense_end(scans, source, source->kind == SOURCE_PARTITION ? UINT64_MAX : count,
+                             (uint32_t)max_u64(DENSE_GAP_BYTES, (uint64_t)DENSE_GAP_EVENTS * guess),
+                             FETCH_RUN_BYTES_MAX);
     }
     request->offset = place.position;
     request->from = min_u64(place.position, last);

@@ -38,7 +38,7 @@ static bool holds_at(const struct source *source)
 }
 
 static enum err offset_of(struct index *index, const struct source *source, uint32_t i,
-                            uint32_t *ret_position)
+                          uint32_t *ret_position)
 {
     return source->kind == SOURCE_STREAM
                ? index_stream_position(index, &source->cursor.stream, i, ret_position)
