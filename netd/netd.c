@@ -7,6 +7,7 @@
 
 #include "common/clock.h"
 #include "common/data_format.h"
+#include "common/partition_map.h"
 #include "common/retention.h"
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
@@ -110,7 +111,8 @@ static void on_link_state(void *ctx, uint64_t link, bool up)
 static void tail_submit(void *ctx, uint32_t partition, struct call *call)
 {
     struct netd *netd = ctx;
-    router_submit(netd->services.router, partition % netd->services.config->bucket.count, call);
+    router_submit(netd->services.router, bucket_of(partition, netd->services.config->bucket.count),
+                  call);
 }
 
 static void tail_cancel(void *ctx, struct call *call)
@@ -122,15 +124,15 @@ static void tail_cancel(void *ctx, struct call *call)
 static void tail_unfollow(void *ctx, uint32_t partition)
 {
     struct netd *netd = ctx;
-    router_unfollow(netd->services.router, partition % netd->services.config->bucket.count,
-                    partition);
+    router_unfollow(netd->services.router,
+                    bucket_of(partition, netd->services.config->bucket.count), partition);
 }
 
 static bool tail_is_down(void *ctx, uint32_t partition)
 {
     struct netd *netd = ctx;
     return router_bucket_is_down(netd->services.router,
-                                 partition % netd->services.config->bucket.count);
+                                 bucket_of(partition, netd->services.config->bucket.count));
 }
 
 static struct buf *tail_push_room(void *ctx, void *owner)

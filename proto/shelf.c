@@ -9,6 +9,7 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "common/partition_map.h"
 #include "common/stream_name.h"
 
 #define WORD        sizeof(uint64_t)
@@ -78,7 +79,7 @@ size_t shelf_len(uint64_t budget, uint32_t partitions)
 bool shelf_open(struct shelf *shelf, void *memory, size_t len, uint32_t bucket_count,
                 uint32_t partition_count)
 {
-    uint32_t partitions = partition_count / bucket_count + 1;
+    uint32_t partitions = slot_count_bound(bucket_count, partition_count);
     uint64_t behind_head = len - min_u64(len, head_len(partitions));
     uint64_t events_bytes = events_bytes_of(behind_head); /* the table is far smaller */
     if (events_bytes == 0 || len_of(events_bytes, partitions) != len)
@@ -210,8 +211,8 @@ void shelf_set_reached(struct shelf *shelf, uint64_t position)
 
 static _Atomic uint64_t *watermark_of(const struct shelf *shelf, uint64_t partition)
 {
-    uint64_t i = partition / shelf->bucket_count;
-    ASSERT(i < shelf->partitions);
+    uint32_t i = slot_of((uint32_t)partition, shelf->bucket_count);
+    ASSERT(partition <= UINT32_MAX && i < shelf->partitions);
     return &shelf->head[HEAD_WORDS + i];
 }
 

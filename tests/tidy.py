@@ -23,6 +23,12 @@ BANNED = re.compile(r"(?<![\w.>])(" + "|".join(BANNED_CALLS) + r")\s*\(")
 # Spelt in two halves, so that this file passes its own rule.
 LEFTOVER = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X|HA" + r"CK)\b")
 
+# Arithmetic between partitions and buckets, which only this header may do. Tests may check it with their own.
+PARTITION_MAP = "common/partition_map.h"
+BUCKET_COUNT = r"(?:[\w.>-]|\([\w.>-]*\))*bucket[_.]count\b"
+MAPPING = re.compile(rf"(?:%|\+=|partition\S*\s+/|(?:slot|\bi)\s+\*)\s+{BUCKET_COUNT}"
+                     rf"|\bbucket\s+\+\s+(?:\w+\s+\*\s+)?{BUCKET_COUNT}|partition\s+%")
+
 # Who may include what: header -> the places, as prefixes of paths.
 INCLUDERS = {
     "nng/": ("proto/stream.", "tests/"),
@@ -107,6 +113,12 @@ def check_includes(name, lines, problems):
                 problems.append((number, f"{include[1]} may not be included here"))
 
 
+def check_mapping(name, code, problems):
+    if name != PARTITION_MAP and not name.startswith("tests/"):
+        problems += [(code.count("\n", 0, found.start()) + 1, f"maps partitions to buckets: use {PARTITION_MAP}")
+                     for found in MAPPING.finditer(code)]
+
+
 def check_c(name, text, lines, problems):
     check_lines(lines, problems, LINE_COLUMNS_MAX)
     if len(lines) > FILE_LINES_MAX:
@@ -118,7 +130,9 @@ def check_c(name, text, lines, problems):
     if "\t" in text:
         problems.append((text[:text.index("\t")].count("\n") + 1, "a tab"))
     check_includes(name, lines, problems)
-    code_lines = strip_c(text).split("\n")
+    code = strip_c(text)
+    check_mapping(name, code, problems)
+    code_lines = code.split("\n")
     check_functions(code_lines, problems)
     for number, line in enumerate(code_lines, 1):
         for call in BANNED.findall(line):

@@ -10,6 +10,7 @@
 #include "bucketd/core/repair/staged.h"
 #include "bucketd/core/scan/pace.h"
 #include "common/assert.h"
+#include "common/partition_map.h"
 
 #define WITNESS_IDLE_NS    (1000 * NS_PER_MS)
 #define BRIEF_FLUSH_NS_MAX (1 * NS_PER_MS)
@@ -145,8 +146,8 @@ static void init_events(struct bucket *bucket)
                        .bucket = config->bucket,
                        .bucket_count = config->bucket_count,
                        .shelf = config->shelf,
-                       .count = wal_slot_count(config->bucket, config->bucket_count,
-                                               config->partition_count)},
+                       .count = slot_count(config->bucket, config->bucket_count,
+                                           config->partition_count)},
         .gate = {.env = env,
                  .raft = raft,
                  .log = wal,
@@ -291,7 +292,7 @@ static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *
         return;
     for (uint32_t i = 0; i < bucket->events.partitions.count; i++) {
         struct index_partition found;
-        uint32_t partition = bucket->config.bucket + i * bucket->config.bucket_count;
+        uint32_t partition = partition_at(bucket->config.bucket, i, bucket->config.bucket_count);
         bucket->events.partitions.list[i].end_unknown = true;
         for (uint32_t part = last; part < segments->count; part++) {
             if (index_find_partition(segments->list[part].index, partition, &found) == ERR_OK)

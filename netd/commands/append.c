@@ -10,6 +10,7 @@
 #include "common/data_format.h"
 #include "common/json_quote.h"
 #include "common/limits.h"
+#include "common/partition_map.h"
 #include "netd/resp/entry.h"
 #include "netd/resp/events.h"
 
@@ -232,7 +233,8 @@ enum handled append_check(struct request *request)
     request->append.partition = partition;
     if (!append_has_room(services, partition))
         return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
-    if (positions_refuse_append(&services->positions, partition % services->config->bucket.count)) {
+    if (positions_refuse_append(&services->positions,
+                                bucket_of(partition, services->config->bucket.count))) {
         buf_printf(&services->error, "no quorum for partition %u", partition);
         request_error(request, err_code(ERR_NO_QUORUM), buf_span(&services->error));
         return HANDLED_DONE;
@@ -247,7 +249,7 @@ enum handled append_check(struct request *request)
 bool append_has_room(struct services *services, uint32_t partition)
 {
     return positions_admit_append(&services->positions, services_now_ms(services)) &&
-           router_has_room(services->router, partition % services->config->bucket.count);
+           router_has_room(services->router, bucket_of(partition, services->config->bucket.count));
 }
 
 enum handled append_check_format(struct request *request, uint32_t format)
@@ -290,7 +292,8 @@ void append_send(struct request *request, struct span guards, struct span acks,
         .acks = acks,
         .deletes = buf_span(&request->trims),
     };
-    router_submit(services->router, request->append.partition % services->config->bucket.count,
+    router_submit(services->router,
+                  bucket_of(request->append.partition, services->config->bucket.count),
                   &request->call);
 }
 

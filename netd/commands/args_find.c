@@ -2,6 +2,7 @@
 #include "netd/commands/args_find.h"
 
 #include "common/limits.h"
+#include "common/partition_map.h"
 
 enum find_option { FIND_TEXT, FIND_SINCE, FIND_UNTIL, FIND_COUNT, FIND_FIELDS, FIND_OPTIONS };
 
@@ -66,8 +67,8 @@ static bool is_cursor(struct span cursor, uint32_t bucket_count, uint32_t partit
         struct find_place place;
         if (!find_cursor_next(&cursor, &place))
             return false;
-        if (place.need > 0 &&
-            (place.partition >= partition_count || place.partition % bucket_count != bucket))
+        if (place.need > 0 && (place.partition >= partition_count ||
+                               bucket_of((uint32_t)place.partition, bucket_count) != bucket))
             return false;
     }
     return true;

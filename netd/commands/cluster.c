@@ -1,4 +1,5 @@
 /* ECLUSTER: the cluster as this node knows it; NODES, PARTITIONS. */
+#include "common/partition_map.h"
 #include "netd/commands/command.h"
 
 static void write_summary(const struct services *services, struct buf *out, int proto,
@@ -141,8 +142,9 @@ static void write_buckets(const struct services *services, struct buf *out, int 
         resp_map(out, proto, 6);
         put_number(out, "bucket", i);
         resp_bulk_str(out, "partitions");
-        resp_array(out, (partitions - i + view->bucket_count - 1) / view->bucket_count);
-        for (uint32_t partition = i; partition < partitions; partition += view->bucket_count)
+        resp_array(out, slot_count(i, view->bucket_count, partitions));
+        for (uint32_t partition = i; partition < partitions;
+             partition = partition_after(partition, view->bucket_count))
             resp_number(out, partition);
         put_known(out, proto, "leader", led, led ? leader->node : 0);
         put_number(out, "term", bucket->term);

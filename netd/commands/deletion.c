@@ -1,5 +1,6 @@
 /* XDEL, DEL, UNLINK and XTRIM. Each stream takes one append to `$deletions` of its partition
  * (proto/deletion.h); the bucket's leader finds out what goes. */
+#include "common/partition_map.h"
 #include "proto/deletion.h"
 
 #include "common/clock.h"
@@ -165,7 +166,7 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
                                                            .number = deletion->number,
                                                            .versions = deletion->versions});
     lookup->partition = LOOKUP_BUCKET;
-    lookup->bucket = key->partition % services->config->bucket.count;
+    lookup->bucket = bucket_of(key->partition, services->config->bucket.count);
     lookup->call.bytes = (uint32_t)body->len;
     lookup->call.msg.tag = TAG_append_req;
     lookup->call.msg.u.append_req = (struct msg_append_req){

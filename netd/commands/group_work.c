@@ -5,6 +5,7 @@
 
 #include "common/assert.h"
 #include "common/data_format.h"
+#include "common/partition_map.h"
 #include "netd/resp/entry.h"
 
 /* XREADGROUP adds the place of each key to the token. */
@@ -112,7 +113,7 @@ uint32_t group_buckets(const struct group_work *work, uint32_t *ret_first)
 {
     uint32_t count = work->request->services->config->bucket.count;
     bool all = work->key.kind == KEY_OF_GROUPS;
-    *ret_first = all ? 0 : work->key.partition % count;
+    *ret_first = all ? 0 : bucket_of(work->key.partition, count);
     return all ? count : 1;
 }
 
@@ -153,7 +154,7 @@ static int by_bucket(const void *a, const void *b, void *bucket_count)
 {
     const struct group_place *x = a, *y = b;
     uint32_t count = *(const uint32_t *)bucket_count;
-    int order = (int)(x->partition % count) - (int)(y->partition % count);
+    int order = (int)bucket_of(x->partition, count) - (int)bucket_of(y->partition, count);
     return order != 0 ? order : place_compare(x, y);
 }
 
@@ -171,7 +172,7 @@ static void pack_places(struct group_work *work, struct buf *chunks)
     (void)group_buckets(work, &chunk.bucket);
     work->packed.len = 0;
     for (size_t i = 0; i < count; i++) {
-        uint32_t bucket = places[i].partition % bucket_count;
+        uint32_t bucket = bucket_of(places[i].partition, bucket_count);
         if (i > 0 && place_compare(&places[i - 1], &places[i]) == 0)
             continue;
         if (in_chunk == GROUP_EVENTS_MAX || (in_chunk > 0 && bucket != chunk.bucket)) {

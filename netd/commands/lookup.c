@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/partition_map.h"
 #include "netd/commands/block.h"
 #include "proto/filter.h"
 
@@ -73,7 +74,7 @@ void lookup_send(struct lookup *lookup, void (*done)(struct call *, const struct
         set_need(&lookup->call.msg,
                  session_need(&request->replies->client->session, lookup->partition));
     if (lookup->partition != LOOKUP_BUCKET)
-        lookup->bucket = lookup->partition % config->bucket.count;
+        lookup->bucket = bucket_of(lookup->partition, config->bucket.count);
     lookup->call.done = done;
     lookup->call.is_next = is_next;
     lookup->call.deadline_ms = request->deadline_ms != 0

@@ -1,4 +1,5 @@
 /* XRANGE, XREVRANGE, XREAD, XLEN, XINFO: events as Redis's streams. */
+#include "common/partition_map.h"
 #include "netd/commands/block.h"
 #include "netd/commands/group_work.h"
 #include "netd/commands/ordered.h"
@@ -207,7 +208,7 @@ static void count_groups(struct request *request, struct lookup *lookup, const s
 {
     key_print(key, &request->bytes);
     lookup->partition = LOOKUP_BUCKET;
-    lookup->bucket = key->partition % request->services->config->bucket.count;
+    lookup->bucket = bucket_of(key->partition, request->services->config->bucket.count);
     lookup->call.msg = (struct msg){
         .tag = TAG_group_req, .u.group_req = {.op = GROUP_COUNT, .key = buf_span(&request->bytes)}};
 }

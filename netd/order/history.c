@@ -100,7 +100,7 @@ void history_free(struct history *history)
     free(history);
 }
 
-static uint32_t bucket_of(const struct source *source)
+static uint32_t source_bucket(const struct source *source)
 {
     return (uint32_t)(source - source->history->sources);
 }
@@ -136,7 +136,7 @@ enum order_step history_peek(struct history *history, uint64_t wanted,
         }
         if (key_of(source) != first->key) {
             merge_move_first(&history->merge, key_of(source));
-            if (merge_first(&history->merge)->source != bucket_of(source))
+            if (merge_first(&history->merge)->source != source_bucket(source))
                 continue;
         }
         /* A source without an event may still stand at the event that was just taken. */
@@ -240,7 +240,7 @@ static enum order_step advance(struct source *source)
             (void)promises_ask(history->promises, bucket, open->scan.from);
     }
     return has_moved ? ORDER_READY
-                     : promises_close(history->promises, bucket_of(source), source->scan.from,
+                     : promises_close(history->promises, source_bucket(source), source->scan.from,
                                       history->waiter);
 }
 
@@ -266,7 +266,7 @@ static enum order_step find_end(struct history *history)
 /* False: the bucket hasn't closed the position at which the source stands. */
 static bool use_promise(struct source *source)
 {
-    const struct promise promise = promises_get(source->history->promises, bucket_of(source));
+    const struct promise promise = promises_get(source->history->promises, source_bucket(source));
     struct scan_cursor *scan = &source->scan;
     if (promise.closed < max_u64(scan->from, POSITION_OLD_END))
         return false;
@@ -296,7 +296,7 @@ static void ask(struct source *source)
     scan_cursor_request(scan, &source->call.msg);
     source->state = SOURCE_ASKED;
     history->coming += scan->count;
-    order_submit(history->base, bucket_of(source), &source->call, on_chunk);
+    order_submit(history->base, source_bucket(source), &source->call, on_chunk);
 }
 
 static void on_chunk(struct call *call, const struct msg *reply)
@@ -307,7 +307,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
     if (reply->tag == TAG_events_reply) {
         take_chunk(source, &reply->u.events_reply);
     } else {
-        history->failure = order_failure_of(bucket_of(source), reply);
+        history->failure = order_failure_of(source_bucket(source), reply);
         source->state = SOURCE_FAILED;
     }
     order_waiter_join(history->waiter, &history->base->ready);
@@ -319,7 +319,7 @@ static void take_chunk(struct source *source, const struct msg_events_reply *chu
     struct history *history = source->history;
     struct scan_cursor *scan = &source->scan;
     source->reached = chunk->watermark;
-    promises_learn(history->promises, bucket_of(source), chunk->watermark);
+    promises_learn(history->promises, source_bucket(source), chunk->watermark);
     if (scan->reverse && !source->is_whole && chunk->watermark < scan->from) {
         source->state = SOURCE_OPEN;
         return;

@@ -1,5 +1,6 @@
 /* The calls of one bucket: sends them, takes their answers, and sends them again where a replica
  * refused them or can't answer any more. */
+#include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
 #include <stdio.h>
@@ -527,7 +528,8 @@ static void leave_followed(struct route *route, struct target *old)
     }
     if (!old->up)
         return;
-    for (uint32_t p = route->bucket; p < config->partition.count; p += config->bucket.count)
+    for (uint32_t p = route->bucket; p < config->partition.count;
+         p = partition_after(p, config->bucket.count))
         target_unfollow(old, p);
     target_unfollow(old, FOLLOW_BUCKET);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/partition_map.h"
 #include "netd/resp/events.h"
 #include "netd/subscriptions/tail.h"
 
@@ -61,14 +62,14 @@ void hubs_on_tail(struct hubs *hubs, const struct msg_tail *tail)
 
 void hubs_on_bucket_lost(struct hubs *hubs, uint32_t bucket, uint32_t bucket_count)
 {
-    for (uint32_t p = bucket; p < hubs->partition_count; p += bucket_count)
+    for (uint32_t p = bucket; p < hubs->partition_count; p = partition_after(p, bucket_count))
         if (hubs->hubs[p].state == HUB_LIVE)
             hubs->hubs[p].state = HUB_LOST;
 }
 
 void hubs_on_bucket_up(struct hubs *hubs, uint32_t bucket, uint32_t bucket_count)
 {
-    for (uint32_t p = bucket; p < hubs->partition_count; p += bucket_count)
+    for (uint32_t p = bucket; p < hubs->partition_count; p = partition_after(p, bucket_count))
         if (hubs->hubs[p].state == HUB_LOST)
             follow(&hubs->hubs[p]);
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/partition_map.h"
 #include "netd/subscriptions/tail.h"
 #include "netd/subscriptions/wait.h"
 #include "proto/groups.h"
@@ -99,7 +100,7 @@ uint32_t waiter_first_bucket(const struct waiter *waiter, uint32_t random)
     for (uint32_t i = 0; line != NULL && line->wait != NULL && i < line->count; i++) {
         uint32_t source = (random % line->count + i) % line->count;
         if (wait_need(line->wait, source) > wait_seen(line->wait, source))
-            return partition_of(line, source) % line->lines->bucket_count;
+            return bucket_of(partition_of(line, source), line->lines->bucket_count);
     }
     return random;
 }
@@ -110,7 +111,7 @@ void waiter_note(struct waiter *waiter, uint32_t bucket, const struct msg_group_
     line->pending |= reply == NULL || reply->pending;
     /* Its news wake nobody again: it is asked after a second. */
     for (uint32_t i = 0; reply == NULL && line->wait != NULL && i < line->count; i++) {
-        if (partition_of(line, i) % line->lines->bucket_count == bucket)
+        if (bucket_of(partition_of(line, i), line->lines->bucket_count) == bucket)
             saw(line, i, wait_need(line->wait, i));
     }
     if (reply == NULL || reply->more)

@@ -10,6 +10,7 @@
 #include "bucketd/core/repair/rewrite.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
+#include "common/partition_map.h"
 #include "supervisor/files/disk_read.h"
 
 static enum err adopt_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
@@ -135,11 +136,12 @@ static enum err begin_segment(struct disk *disk, const struct adoption *adoption
                   .disk_id = disk_id}},
     };
     err = write_segment(disk, adoption, &start);
-    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    uint32_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     for (uint32_t slot = 0; slot < slots; slot++) {
         if (state->next_seq[slot] > 0)
             buf_printf(sequences, " %" PRIu32 ":%" PRIu64,
-                       slot * config->bucket_count + config->bucket, state->next_seq[slot] - 1);
+                       partition_at(config->bucket, slot, config->bucket_count),
+                       state->next_seq[slot] - 1);
     }
     free(state->next_seq);
     return err;

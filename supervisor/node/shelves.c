@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/partition_map.h"
 #include "proto/shelf.h"
 
 static int make_file(size_t len)
@@ -34,7 +35,7 @@ void shelves_make(struct shelves *shelves, const struct config *config, unsigned
                   const struct log *log)
 {
     *shelves = (struct shelves){0};
-    uint32_t partitions = config->partition.count / config->bucket.count + 1;
+    uint32_t partitions = slot_count_bound(config->bucket.count, config->partition.count);
     unsigned buckets =
         config->bucket.ids_count > 0 ? config->bucket.ids_count : config->bucket.count;
     size_t len = shelf_len(config->cache.capacity_bytes / max_u64(sharers, 1) / 2, partitions);

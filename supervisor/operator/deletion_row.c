@@ -4,6 +4,7 @@
 #include "common/assert.h"
 #include "common/glob.h"
 #include "common/json_quote.h"
+#include "common/partition_map.h"
 #include "common/stream_name.h"
 
 static bool is_named(const json_t *stream, const char *pattern);
@@ -63,7 +64,8 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
         json_object_set_new(row, "on_disk", json_null());
         return;
     }
-    const uint64_t bucket = (uint64_t)number_of(row, "partition") % bucket_count;
+    const uint64_t bucket =
+        bucket_of((uint32_t)number_of(row, "partition"), (uint32_t)bucket_count);
     json_t *waits_for = json_array();
     struct span nodes = cluster->nodes;
     struct rec_report_node node;

@@ -14,6 +14,7 @@
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/internal.h"
+#include "common/partition_map.h"
 #include "tests/unit/bucketd/mem_disk.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
@@ -163,7 +164,7 @@ static void sign_front(uint32_t base, uint8_t *file)
 {
     size_t crc_at = offsetof(struct segment_header, crc);
     store_u32(file + crc_at, wal_crc_struct(base, 0, file, FORMAT_BLOCK, crc_at));
-    size_t slots = wal_slot_count(config.bucket, config.bucket_count, config.partition_count);
+    size_t slots = slot_count(config.bucket, config.bucket_count, config.partition_count);
     size_t len = sizeof(struct checkpoint) + slots * sizeof(struct partition_state);
     crc_at = offsetof(struct checkpoint, crc);
     uint8_t *checkpoint = file + FORMAT_BLOCK;

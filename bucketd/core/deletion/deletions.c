@@ -4,6 +4,7 @@
 
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/event.h"
+#include "common/partition_map.h"
 
 /* Names may be long: the set is also full when it has so many bytes for each of its places. */
 #define BYTES_PER_ERASURE 64U
@@ -80,7 +81,7 @@ void deletions_take(struct deletions *deletions, const struct event_view *event)
 
 void deletions_set_length(struct deletions *deletions, uint32_t partition, uint64_t length)
 {
-    const uint32_t slot = partition / wal_settings(deletions->wal)->bucket_count;
+    const uint32_t slot = slot_of(partition, wal_settings(deletions->wal)->bucket_count);
     while (BUF_COUNT(uint64_t, &deletions->lengths) <= slot)
         BUF_PUSH(uint64_t, &deletions->lengths, 0);
     BUF_ITEMS(uint64_t, &deletions->lengths)[slot] = length;
@@ -190,8 +191,7 @@ uint64_t deletions_fullness(const struct deletions *deletions)
 void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
 {
     const struct wal_config *config = wal_settings(deletions->wal);
-    const size_t slots =
-        wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    const size_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     erased_clear(ret_goal);
     ret_goal->idx = wal_commit_idx(deletions->wal);
     ret_goal->uncut = deletions->done.uncut;

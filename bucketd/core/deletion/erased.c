@@ -2,6 +2,7 @@
 #include "bucketd/core/deletion/erased.h"
 
 #include "bucketd/core/log/segment.h"
+#include "common/partition_map.h"
 
 #define ERASED_PATH "segments/" ERASED_FILE
 
@@ -18,8 +19,8 @@ bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t di
     struct erased_header header;
     const uint8_t *bytes = NULL;
     const size_t len =
-        sizeof header + sizeof(uint64_t) * wal_slot_count(config->bucket, config->bucket_count,
-                                                          config->partition_count);
+        sizeof header + sizeof(uint64_t) * slot_count(config->bucket, config->bucket_count,
+                                                      config->partition_count);
     erased_clear(erased);
     const enum err err = wal_reader_open(&reader, disk, ERASED_PATH);
     if (err != ERR_OK)

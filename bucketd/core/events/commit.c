@@ -6,6 +6,7 @@
 
 #include "bucketd/core/scan/fetch.h"
 #include "common/assert.h"
+#include "common/partition_map.h"
 
 /* A message of new events gets no further event when it has so many bytes. */
 #define TAIL_BYTES SCAN_CHUNK_BYTES
@@ -25,8 +26,9 @@ static void feed_release(struct feed *feed);
 
 struct partition *commit_partition(const struct partitions *partitions, uint64_t partition)
 {
-    uint64_t i = partition / partitions->bucket_count;
-    bool own = i < partitions->count && partition % partitions->bucket_count == partitions->bucket;
+    const uint32_t i = slot_of((uint32_t)partition, partitions->bucket_count);
+    bool own = partition <= UINT32_MAX && i < partitions->count &&
+               bucket_of((uint32_t)partition, partitions->bucket_count) == partitions->bucket;
     return own ? &partitions->list[i] : NULL;
 }
 
@@ -47,7 +49,7 @@ static void find_watermarks(struct partitions *partitions, bool damaged)
     /* With damage in the newest segment, only the segments before it are surely committed. */
     bool unsure = damaged && !raft_is_alone(partitions->raft);
     for (uint32_t i = 0; i < partitions->count; i++) {
-        uint32_t partition = partitions->bucket + i * partitions->bucket_count;
+        uint32_t partition = partition_at(partitions->bucket, i, partitions->bucket_count);
         partitions->list[i].watermark =
             unsure ? wal_checkpoint_seq(wal, partition) : wal_next_seq(wal, partition);
     }
@@ -65,7 +67,8 @@ void commit_open(struct partitions *partitions, bool damaged)
 {
     find_watermarks(partitions, damaged);
     for (uint32_t i = 0; i < partitions->count && partitions->shelf != NULL; i++)
-        shelf_set_watermark(partitions->shelf, partitions->bucket + i * partitions->bucket_count,
+        shelf_set_watermark(partitions->shelf,
+                            partition_at(partitions->bucket, i, partitions->bucket_count),
                             partitions->list[i].watermark);
 }
 
@@ -95,7 +98,7 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
     wal_commit(wal, idx);
     for (uint32_t i = 0; i < partitions->count; i++) {
         if (partitions->list[i].feed.count > 0)
-            send_tail(partitions, partitions->bucket + i * partitions->bucket_count,
+            send_tail(partitions, partition_at(partitions->bucket, i, partitions->bucket_count),
                       &partitions->list[i].feed);
     }
     if (partitions->feed.links_len > 0 && partitions->feed.from != partitions->reached)

@@ -6,6 +6,7 @@
 
 #include "bucketd/core/log/event.h"
 #include "common/json_quote.h"
+#include "common/partition_map.h"
 #include "common/stream_name.h"
 
 /* Pending events that one deletion looks at. Groups pass over further ones when they meet them. */
@@ -237,7 +238,8 @@ void deletes_load(struct events *events)
     bool lacks_some = false;
     deletions->incomplete = false;
     for (uint32_t slot = 0; slot < events->partitions.count; slot++) {
-        const uint32_t partition = events->config->bucket + slot * events->config->bucket_count;
+        const uint32_t partition =
+            partition_at(events->config->bucket, slot, events->config->bucket_count);
         const struct uuid key = deletions_key(partition);
         struct stream_ends ends = {0};
         enum err err = versions_ends(events, partition, &key, name, &ends);

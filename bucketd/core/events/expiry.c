@@ -15,6 +15,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/segment.h"
 #include "common/json_quote.h"
+#include "common/partition_map.h"
 
 #define HOUR_NS (3600ULL * 1000 * NS_PER_MS)
 /* A clock that moves so much more or less than time passes may be wrong: rules pause for a day. */
@@ -284,7 +285,8 @@ static enum err step(struct events *events)
     enum err err = gathered == ERR_NOTFOUND ? ERR_OK : gathered;
     for (uint32_t slot = 0; slot < slots; slot++) {
         if (err == ERR_OK && lists[slot].len > 0)
-            err = store(events, events->config->bucket + slot * events->config->bucket_count,
+            err = store(events,
+                        partition_at(events->config->bucket, slot, events->config->bucket_count),
                         buf_span(&lists[slot]));
         buf_release(&lists[slot]);
     }
@@ -326,7 +328,7 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
         const uint64_t first = cursor->stream.first_version + cursor->stream.count;
         if (first <= ends.first || first > ends.next)
             continue;
-        struct buf *list = &lists[cursor->partition / events->config->bucket_count];
+        struct buf *list = &lists[slot_of(cursor->partition, events->config->bucket_count)];
         bytes -= list->len;
         deletion_write(list, &(struct deletion){.stream = name,
                                                 .partition_key = *key,

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/partition_map.h"
 
 #define TASKS_MAX 8192u
 /* A request reads no more, so that it holds up no append. Its answer says to ask again. */
@@ -439,7 +440,8 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
         return ERR_OK;
     uint32_t partition, count = groups_partitions(groups, key, &partition);
     ends->len = 0;
-    for (uint32_t i = 0; i < count; i++, partition += groups->bucket_count) {
+    for (uint32_t i = 0; i < count;
+         i++, partition = partition_after(partition, groups->bucket_count)) {
         task->watermark = commit_partition(&events->partitions, partition)->watermark;
         BUF_PUSH(uint64_t, ends, gives ? task->watermark : wal_next_seq(events->wal, partition));
     }
@@ -497,7 +499,7 @@ static void answer(struct group_task *task, bool wrote)
     (void)groups_partitions(groups, &task->key, &partition);
     seen->len = 0;
     for (size_t i = 0; task->req.op == GROUP_READ && i < BUF_COUNT(uint64_t, &task->known.ends);
-         i++, partition += groups->bucket_count) {
+         i++, partition = partition_after(partition, groups->bucket_count)) {
         uint64_t end = BUF_ITEMS(uint64_t, &task->known.ends)[i];
         place_pack(seen, (struct group_place){
                              partition, task->key.kind == KEY_STREAM ? task->watermark : end});

@@ -3,6 +3,7 @@
 #include "bucketd/core/groups/rules.h"
 
 #include "common/limits.h"
+#include "common/partition_map.h"
 
 #define HOUR_NS (3600ull * 1000 * NS_IN_MS)
 /* A consumer that holds nothing is known for so long after it has last asked. */
@@ -34,7 +35,7 @@ void rules_create(struct decision *decision, const struct key *key)
                             .name = req->group};
     changes_add(&decision->changes, &change);
     for (uint32_t i = 0; req->number != 0 && i < count; i++)
-        move_part(decision, change.group, i, first + i * groups->bucket_count);
+        move_part(decision, change.group, i, partition_at(first, i, groups->bucket_count));
     decision->needs_entry = true;
     decision->reply.count = 1;
 }

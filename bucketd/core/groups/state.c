@@ -5,6 +5,7 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "common/partition_map.h"
 
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
 static bool create(struct groups *groups, const struct change *change, uint64_t now_ns);
@@ -98,8 +99,9 @@ uint32_t groups_partitions(const struct groups *groups, const struct key *key, u
 {
     *ret_first = key->kind == KEY_OF_GROUPS ? groups->bucket : key->partition;
     if (key->kind == KEY_OF_GROUPS)
-        return (groups->partition_count - groups->bucket - 1) / groups->bucket_count + 1;
-    return key->kind != KEY_NONE && key->partition % groups->bucket_count == groups->bucket;
+        return slot_count(groups->bucket, groups->bucket_count, groups->partition_count);
+    return key->kind != KEY_NONE &&
+           bucket_of(key->partition, groups->bucket_count) == groups->bucket;
 }
 
 struct consumer *group_find_consumer(const struct group *group, struct span name)
@@ -191,7 +193,7 @@ static bool create(struct groups *groups, const struct change *change, uint64_t 
     group->swept_ns = now_ns;
     group->part_count = count;
     for (uint32_t i = 0; i < count; i++)
-        group->parts[i].partition = first + i * groups->bucket_count;
+        group->parts[i].partition = partition_at(first, i, groups->bucket_count);
     groups->parts += count;
     labels_add(&groups->sorted, &group->label);
     slot_set(&groups->by_number, group->number, group);

@@ -6,6 +6,7 @@
 
 #include "bucketd/core/log/event.h"
 #include "common/crc32c.h"
+#include "common/partition_map.h"
 #include "common/varint.h"
 
 static const char *transaction_read(struct span bytes, struct wal_point *point,
@@ -188,7 +189,7 @@ enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_st
         memcmp(&ret_record->entry, &head, sizeof head) != 0 || head.term < state->last_term)
         return ERR_CORRUPT;
     if (head.kind == ENTRY_TX && (head.partition >= group->partition_count ||
-                                  head.partition % group->bucket_count != group->bucket))
+                                  bucket_of(head.partition, group->bucket_count) != group->bucket))
         return ERR_CORRUPT;
     return head.kind == ENTRY_CONFIG ? wal_config_parse(bytes, group, ret_voters) : ERR_OK;
 }

@@ -4,6 +4,7 @@
 
 #include "bucketd/core/log/log.h"
 #include "common/assert.h"
+#include "common/partition_map.h"
 
 /* No idx, term or count of a real log is larger. Marks have room for a little more. */
 #define WAL_NUMBER_MAX ((1ull << 47) - 1)
@@ -14,16 +15,9 @@ struct wal_state {
     uint64_t last_idx, last_term, last_chain;
     uint64_t batch_no;  /* of the last batch */
     uint64_t events;    /* stored in the bucket up to here */
-    uint64_t *next_seq; /* by slot = partition / bucket_count */
+    uint64_t *next_seq; /* by slot */
     struct wal_stamps stamps;
 };
-
-/* How many partitions a bucket has. */
-static inline uint32_t wal_slot_count(uint32_t bucket, uint32_t bucket_count,
-                                      uint32_t partition_count)
-{
-    return bucket >= partition_count ? 0 : (partition_count - bucket - 1) / bucket_count + 1;
-}
 
 static inline struct wal_point wal_state_point(const struct wal_state *state)
 {
@@ -48,7 +42,7 @@ static inline void wal_state_move(struct wal_state *state, const struct entry_he
 {
     struct wal_stamps *stamps = &state->stamps;
     if (head->kind == ENTRY_TX) {
-        state->next_seq[head->partition / bucket_count] = head->first_seq + head->count;
+        state->next_seq[slot_of(head->partition, bucket_count)] = head->first_seq + head->count;
         stamps->reached = max_u64(stamps->reached, position);
     } else if (head->kind == ENTRY_BOUND) {
         stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);

@@ -1,6 +1,7 @@
 /* The fixed front of a segment file (header, checkpoint) and its footer; reading a file through a
  * window. */
 #include "bucketd/core/log/segment.h"
+#include "common/partition_map.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -123,8 +124,7 @@ static enum err header_compare(const struct segment_header *header, const struct
     bool plausible = header->bucket_count > 0 && header->partition_count <= PARTITION_COUNT_MAX &&
                      header->bucket < header->bucket_count;
     uint32_t slots =
-        plausible ? wal_slot_count(header->bucket, header->bucket_count, header->partition_count)
-                  : 0;
+        plausible ? slot_count(header->bucket, header->bucket_count, header->partition_count) : 0;
     if (!plausible || header->data_start != wal_data_start(slots)) {
         buf_printf(what, "segment header contradicts itself");
         return ERR_CORRUPT;
@@ -136,7 +136,7 @@ static enum err checkpoint_read(struct wal_reader *reader, uint32_t base, struct
                                 uint64_t **ret_next_seq, struct buf *what)
 {
     const struct segment_header *header = &ret->header;
-    uint32_t slots = wal_slot_count(header->bucket, header->bucket_count, header->partition_count);
+    uint32_t slots = slot_count(header->bucket, header->bucket_count, header->partition_count);
     size_t len = checkpoint_len(slots);
     for (unsigned copy = 0; copy < 2; copy++) {
         const uint8_t *bytes = NULL;
@@ -246,7 +246,8 @@ enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partiti
                            uint32_t bucket_count, uint64_t *ret_next_seq)
 {
     struct partition_state state = {0};
-    uint64_t offset = sizeof(struct checkpoint) + partition / bucket_count * (uint64_t)sizeof state;
+    uint64_t offset =
+        sizeof(struct checkpoint) + slot_of(partition, bucket_count) * (uint64_t)sizeof state;
     enum err err = peek_checkpoint(disk, segment, offset, &state, sizeof state);
     if (err == ERR_OK && state.partition != partition)
         return ERR_CORRUPT;
@@ -268,7 +269,7 @@ enum err wal_peek_reached(struct disk *disk, uint64_t segment, uint64_t *ret_rea
 struct segment_header wal_header_make(const struct wal_config *config, uint64_t segment,
                                       uint64_t disk_id)
 {
-    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    uint32_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     return (struct segment_header){
         .magic = SEGMENT_MAGIC,
         .version = FORMAT_VERSION,
@@ -292,7 +293,7 @@ struct checkpoint wal_checkpoint_of(const struct wal_config *config, uint64_t di
     const struct wal_voters *voters = &in_force->voters;
     struct checkpoint checkpoint = {
         .magic = CHECKPOINT_MAGIC,
-        .partitions = wal_slot_count(config->bucket, config->bucket_count, config->partition_count),
+        .partitions = slot_count(config->bucket, config->bucket_count, config->partition_count),
         .term = state->term,
         .voted_for = state->voted_for,
         .last_idx = state->last_idx,
@@ -324,7 +325,7 @@ void wal_checkpoint_pack(const struct wal_config *config, const struct checkpoin
     buf_append(out, checkpoint, sizeof *checkpoint);
     for (uint32_t slot = 0; slot < checkpoint->partitions; slot++) {
         struct partition_state partition = {
-            .partition = slot * config->bucket_count + config->bucket,
+            .partition = partition_at(config->bucket, slot, config->bucket_count),
             .next_seq = next_seq[slot],
         };
         buf_append(out, &partition, sizeof partition);

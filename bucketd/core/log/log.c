@@ -1,5 +1,6 @@
 /* The state of a running log: what its users ask of it, and what its other files share. */
 #include "bucketd/core/log/internal.h"
+#include "common/partition_map.h"
 
 #include <lz4.h>
 #include <stdlib.h>
@@ -16,7 +17,7 @@ struct wal *wal_new(const struct wal_config *config, struct env *env,
     wal->config = *config;
     wal->env = env;
     wal->callbacks = *callbacks;
-    wal->slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    wal->slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     wal->data_limit = wal_limit(config, wal_data_start(wal->slots));
     wal->step = align_up(min_u64(max_u64(config->segment_bytes / 16, WAL_STEP_MIN), WAL_STEP_MAX),
                          FORMAT_BLOCK);
@@ -166,14 +167,14 @@ uint64_t wal_written_bytes(const struct wal *wal)
 
 uint64_t wal_next_seq(const struct wal *wal, uint32_t partition)
 {
-    ASSERT(partition % wal->config.bucket_count == wal->config.bucket);
-    return wal->tail.next_seq[partition / wal->config.bucket_count];
+    ASSERT(bucket_of(partition, wal->config.bucket_count) == wal->config.bucket);
+    return wal->tail.next_seq[slot_of(partition, wal->config.bucket_count)];
 }
 
 uint64_t wal_checkpoint_seq(const struct wal *wal, uint32_t partition)
 {
-    ASSERT(partition % wal->config.bucket_count == wal->config.bucket);
-    return wal->checkpoint_seq[partition / wal->config.bucket_count];
+    ASSERT(bucket_of(partition, wal->config.bucket_count) == wal->config.bucket);
+    return wal->checkpoint_seq[slot_of(partition, wal->config.bucket_count)];
 }
 
 uint64_t wal_checkpoint_reached(const struct wal *wal)

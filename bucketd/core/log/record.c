@@ -5,6 +5,7 @@
 #include <lz4.h>
 
 #include "bucketd/core/log/event.h"
+#include "common/partition_map.h"
 
 _Static_assert(REPLICAS_MAX <= FORMAT_VOTERS_MAX, "all voters find room in a checkpoint");
 
@@ -56,7 +57,7 @@ uint64_t wal_append_tx(struct wal *wal, uint32_t partition, const struct uuid *p
                        uint32_t count, uint32_t *ret_positions)
 {
     ASSERT(!wal->damaged && count > 0 &&
-           partition % wal->config.bucket_count == wal->config.bucket);
+           bucket_of(partition, wal->config.bucket_count) == wal->config.bucket);
     struct entry_head head = {.kind = ENTRY_TX,
                               .partition = (uint16_t)partition,
                               .count = count,

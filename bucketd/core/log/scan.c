@@ -1,6 +1,7 @@
 /* The pass over the batches of a segment, for recovery, verify and repair. It tells a torn tail (a
  * crash during a write) from rot (damage to what was synced). */
 #include "bucketd/core/log/segment.h"
+#include "common/partition_map.h"
 
 #include <stdlib.h>
 
@@ -315,10 +316,10 @@ static const char *entry_check(struct wal_pass *pass, const struct wal_record *r
         return "entry idx";
     if (head->kind != ENTRY_TX)
         return NULL;
-    if (head->partition % pass->bucket_count != pass->salt.bucket ||
+    if (bucket_of(head->partition, pass->bucket_count) != pass->salt.bucket ||
         head->partition >= pass->partition_count)
         return "entry partition";
-    uint64_t next = state->next_seq[head->partition / pass->bucket_count];
+    uint64_t next = state->next_seq[slot_of(head->partition, pass->bucket_count)];
     if ((pass->sequences == SEQUENCES_EXACT && head->first_seq != next) ||
         (pass->sequences == SEQUENCES_AT_LEAST && head->first_seq < next))
         return "partition sequence";

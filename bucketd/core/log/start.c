@@ -1,6 +1,7 @@
 /* The state with which a segment begins: its checkpoint's, or, where both copies of that are
  * damaged, the one at the end of the segment before. */
 #include "bucketd/core/log/segment.h"
+#include "common/partition_map.h"
 
 #include <stdlib.h>
 
@@ -54,7 +55,7 @@ enum err wal_start_read(struct disk *disk, const struct wal_config *config, uint
 {
     if (segment > 0)
         return end_read(disk, config, segment - 1, ret_state, ret_config);
-    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    uint32_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     *ret_state = (struct wal_state){.next_seq = calloc(slots + 1, sizeof(uint64_t))};
     ASSERT(ret_state->next_seq != NULL);
     *ret_config = (struct wal_config_at){0};

@@ -1,6 +1,7 @@
 /* What a cut takes back: the entries that aren't committed, newest last, and the configurations.
  * The writer keeps them, and so does the pass that reads a segment. */
 #include "bucketd/core/log/segment.h"
+#include "common/partition_map.h"
 
 #include <stdlib.h>
 
@@ -136,7 +137,7 @@ bool wal_undo_cut(struct wal_undo *undo, uint64_t from_idx, uint32_t bucket_coun
     while (undo->count > 0 && undo->first + undo->count > from_idx) {
         const struct tail_entry *entry = wal_undo_find(undo, undo->first + undo->count - 1);
         if (entry->kind == ENTRY_TX)
-            state->next_seq[entry->partition / bucket_count] = entry->first_seq;
+            state->next_seq[slot_of(entry->partition, bucket_count)] = entry->first_seq;
         ret_undone->entries++;
         ret_undone->events += entry->count;
         undo->count--;

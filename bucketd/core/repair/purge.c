@@ -5,6 +5,7 @@
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/unreadable.h"
+#include "common/partition_map.h"
 
 #define PIECE_BYTES (4U << 20)
 
@@ -46,8 +47,8 @@ enum err purge_open(const struct purge_task *task, struct disk *disk, struct pur
     ASSERT(purge != NULL);
     purge->task = *task;
     purge->base = wal_salt_base(&salt);
-    purge->front.header.data_start = wal_data_start(
-        wal_slot_count(config->bucket, config->bucket_count, config->partition_count));
+    purge->front.header.data_start =
+        wal_data_start(slot_count(config->bucket, config->bucket_count, config->partition_count));
     wal_data_path(salt.segment, false, path);
     enum err err = wal_reader_open(&purge->old, disk, path);
     if (err == ERR_OK)

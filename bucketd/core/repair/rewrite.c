@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/partition_map.h"
+
 #define REWRITE_PATH        REWRITE_DIR "/data.evts"
 #define REWRITE_BATCH_BYTES (64u << 10)
 
@@ -13,7 +15,7 @@ static void vote_add(struct rewrite *rewrite, uint64_t term, uint64_t voted_for)
 void rewrite_start_take(struct rewrite_start *start, const struct wal_config *config,
                         const struct wal_pass *pass, const struct wal_front *front)
 {
-    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    uint32_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     if (!front->header_bad)
         start->begun_ms = front->header.begun_ms;
     start->state = pass->state;
@@ -26,7 +28,7 @@ void rewrite_start_take(struct rewrite_start *start, const struct wal_config *co
 enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct wal_config *config,
                        const struct rewrite_start *start, uint64_t commit_idx, struct index *index)
 {
-    uint32_t slots = wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    uint32_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     rewrite_release(rewrite);
     *rewrite = (struct rewrite){
         .disk = disk,
@@ -98,7 +100,7 @@ enum err rewrite_add(struct rewrite *rewrite, struct span bytes)
     const struct entry_head head = record.entry;
     const struct span records = record.bytes;
     bool is_tx = head.kind == ENTRY_TX;
-    uint32_t slot = head.partition / config->bucket_count;
+    uint32_t slot = slot_of(head.partition, config->bucket_count);
     if (is_tx && head.first_seq != state->next_seq[slot])
         return ERR_CORRUPT;
     if (batch->records > 0 && batch->bytes.len + records.len > rewrite->batch_bytes)

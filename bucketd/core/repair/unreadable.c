@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "bucketd/core/log/event.h"
+#include "common/partition_map.h"
 
 /* Where an event's id begins (log/event.h): the length before it takes one to five bytes. */
 #define ID_AT_MIN (RECORD_CRC_BYTES + 1U + 3U)
@@ -83,7 +84,7 @@ enum err unreadable_name(struct unreadable *unreadable, struct index *index,
     size_t named = 0;
     enum err err = ERR_OK;
     for (uint32_t partition = config->bucket; err == ERR_OK && partition < config->partition_count;
-         partition += config->bucket_count)
+         partition = partition_after(partition, config->bucket_count))
         err = add_partition(unreadable, index, partition, &count);
     if (event_count(unreadable) > 1)
         qsort(unreadable->events.ptr, event_count(unreadable), sizeof(struct lost_event),

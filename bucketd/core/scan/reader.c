@@ -4,6 +4,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/scan/ordered.h"
 #include "bucketd/core/scan/pace.h"
+#include "common/partition_map.h"
 
 static enum err advance(struct scans *scans, struct reader *reader);
 static enum err seek(struct scans *scans, struct reader *reader);
@@ -213,7 +214,7 @@ enum err reader_read_edge(struct scans *scans, struct reader *reader, uint64_t s
         return ERR_CORRUPT;
     enum err err = segments_index(scans->segments, i, &index);
     for (uint32_t partition = config->bucket; err == ERR_OK && partition < config->partition_count;
-         partition += config->bucket_count) {
+         partition = partition_after(partition, config->bucket_count)) {
         struct index_partition found;
         uint32_t offset = 0;
         err = index_find_partition(index, partition, &found);

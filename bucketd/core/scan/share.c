@@ -3,6 +3,7 @@
 
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/scan/source.h"
+#include "common/partition_map.h"
 
 static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t partition,
                                 uint32_t *ret_part);
@@ -12,13 +13,13 @@ static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequ
 uint32_t share_slot_count(const struct scans *scans)
 {
     const struct wal_config *config = wal_settings(scans->wal);
-    return wal_slot_count(config->bucket, config->bucket_count, config->partition_count);
+    return slot_count(config->bucket, config->bucket_count, config->partition_count);
 }
 
 uint32_t share_partition(const struct scans *scans, uint32_t slot)
 {
     const struct wal_config *config = wal_settings(scans->wal);
-    return slot * config->bucket_count + config->bucket;
+    return partition_at(config->bucket, slot, config->bucket_count);
 }
 
 enum err share_find(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
