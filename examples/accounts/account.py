@@ -56,10 +56,11 @@ def apply(account: Account, event: Event) -> Account:
 # Commands: each looks at the account and returns what happens, or refuses.
 
 
-def open_for(account: Account, customer: str) -> Event:
+def open_for(account: Account, customer: str | None = None, owner: str | None = None) -> Event:
+    """For a registered `customer`, or for an `owner` of whom only the name is known."""
     if account.is_open:
         raise Refused("the account is open already")
-    return Event("Opened", {"customer": customer})
+    return Event("Opened", {"customer": customer, "owner": owner})
 
 
 def deposit(account: Account, cents: int) -> Event:

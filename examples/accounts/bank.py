@@ -38,17 +38,18 @@ def arguments() -> argparse.Namespace:
         if name == "register":
             command.add_argument("name")
         elif name == "open":
-            command.add_argument("customer", type="customer-{}".format)
+            command.add_argument("owner", help="the number of a registered customer, or a name")
         elif name in ("deposit", "withdraw"):
             command.add_argument("amount", type=cents)
     commands.add_parser("richest").add_argument("--file", default="overview.db")
     return parser.parse_args()
 
 
-def decision(options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
+def decision(db: redis.Redis, options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
     match options.command:
         case "open":
-            return lambda state: account.open_for(state, options.customer)
+            customer = Customers(db).find(options.owner)
+            return lambda state: account.open_for(state, customer, None if customer else options.owner)
         case "deposit":
             return lambda state: account.deposit(state, options.amount)
         case "withdraw":
@@ -69,11 +70,9 @@ def run(options: argparse.Namespace) -> None:
         Customers(db).register(f"customer-{options.number}", options.name)
         print(f"customer-{options.number}: {options.name}")
         return
-    if options.command == "open":
-        Customers(db).require(options.customer)
     accounts, stream = Accounts(db), f"account-{options.number}"
     if options.command != "show":
-        accounts.handle(stream, options.cause, decision(options))
+        accounts.handle(stream, options.cause, decision(db, options))
     state, _ = accounts.load(stream)
     print(f"{stream}: {state.cents / 100:.2f}" if state.is_open else f"{stream} isn't open")
 

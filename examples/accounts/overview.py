@@ -2,8 +2,8 @@
 
 It reads `$all`, where a customer comes before the accounts that were opened for them. So the foreign key holds, live
 and in every rebuild. The checkpoint is one position, stored in the same transaction as the rows: each event counts
-exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`, and delete the file: it is
-rebuilt from all events."""
+exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`, and add one to `FORM`: the file
+is then rebuilt from all events."""
 
 from __future__ import annotations
 
@@ -14,13 +14,18 @@ from typing import Any
 import redis
 from store import event_of
 
-TABLES = """
-    PRAGMA secure_delete = ON;
-    PRAGMA foreign_keys = ON;
-    CREATE TABLE IF NOT EXISTS checkpoint AS SELECT '0' AS id;
-    CREATE TABLE IF NOT EXISTS customers (stream TEXT PRIMARY KEY, name TEXT);
-    CREATE TABLE IF NOT EXISTS accounts (stream TEXT PRIMARY KEY, customer TEXT REFERENCES customers,
-                                         cents INTEGER DEFAULT 0, open INTEGER, version INTEGER);
+FORM = 1
+TABLES = f"""
+    BEGIN;
+    DROP TABLE IF EXISTS accounts;
+    DROP TABLE IF EXISTS customers;
+    DROP TABLE IF EXISTS checkpoint;
+    CREATE TABLE checkpoint AS SELECT '0' AS id;
+    CREATE TABLE customers (stream TEXT PRIMARY KEY, name TEXT);
+    CREATE TABLE accounts (stream TEXT PRIMARY KEY, customer TEXT REFERENCES customers, owner TEXT,
+                           cents INTEGER DEFAULT 0, open INTEGER, version INTEGER);
+    PRAGMA user_version = {FORM};
+    COMMIT;
 """
 
 
@@ -28,7 +33,9 @@ class Overview:
     def __init__(self, db: redis.Redis, path: str) -> None:
         self.db = db
         self.sql = sqlite3.connect(path)
-        self.sql.executescript(TABLES)
+        self.sql.executescript("PRAGMA secure_delete = ON; PRAGMA foreign_keys = ON")
+        if self.sql.execute("PRAGMA user_version").fetchone() != (FORM,):
+            self.sql.executescript(TABLES)
 
     def update(self, wait_ms: int | None = None) -> bool:
         """Takes in the next events, and says whether there were any. Without `wait_ms`, False means that the tables
@@ -69,9 +76,9 @@ class Overview:
         event = event_of(entry)
         match event.name:
             case "Opened":
-                self.sql.execute("INSERT INTO accounts (stream, customer, open) VALUES (?, ?, 1)"
-                                 " ON CONFLICT DO UPDATE SET customer = excluded.customer, open = 1",
-                                 (stream, event.data["customer"]))
+                self.sql.execute("INSERT INTO accounts (stream, customer, owner, open) VALUES (?, ?, ?, 1)"
+                                 " ON CONFLICT DO UPDATE SET customer = excluded.customer, owner = excluded.owner,"
+                                 " open = 1", (stream, event.data["customer"], event.data.get("owner")))
             case "Deposited" | "Withdrawn":
                 sign = 1 if event.name == "Deposited" else -1
                 self.sql.execute("UPDATE accounts SET cents = cents + ? WHERE stream = ?",
@@ -80,7 +87,7 @@ class Overview:
                 self.sql.execute("UPDATE accounts SET open = 0 WHERE stream = ?", (stream,))
 
     def richest(self, count: int = 10) -> list[tuple[str, str | None, int]]:
-        """(stream, the customer's name, cents) of the open accounts with the most money."""
-        return self.sql.execute("SELECT accounts.stream, name, cents FROM accounts"
+        """(stream, the owner's name, cents) of the open accounts with the most money."""
+        return self.sql.execute("SELECT accounts.stream, coalesce(name, owner), cents FROM accounts"
                                 " LEFT JOIN customers ON customers.stream = customer WHERE open"
                                 " ORDER BY cents DESC, accounts.stream LIMIT ?", (count,)).fetchall()

@@ -48,10 +48,15 @@ class Customers:
     def register(self, stream: str, name: str) -> None:
         self.db.xadd(stream, {"event_name": "Registered", "payload": json.dumps({"name": name})})
 
-    def require(self, stream: str) -> None:
-        """What is appended through this node afterwards comes after the customer in `$all`."""
-        if not self.db.exists(stream):
+    def find(self, owner: str) -> str | None:
+        """The stream of this customer, or None for a mere name. What is appended through this node afterwards comes
+        after the customer in `$all`."""
+        stream = f"customer-{owner}"
+        if self.db.exists(stream):
+            return stream
+        if owner.isdecimal():
             raise Refused(f"there is no {stream}")
+        return None
 
 
 class Accounts:

@@ -133,7 +133,20 @@ def test_customers_come_before_their_accounts(db: redis.Redis, tmp_path: Path) -
     with pytest.raises(sqlite3.IntegrityError):
         live.apply("account-0", {"event_name": "Opened", "payload": '{"customer": "customer-0"}', "metadata": ""})
     with pytest.raises(Refused, match="there is no customer-0"):
-        Customers(db).require("customer-0")
+        Customers(db).find("0")
+
+
+def test_an_owner_needs_no_registration(db: redis.Redis, stream: str, tmp_path: Path) -> None:
+    assert Customers(db).find("Ann") is None
+    Accounts(db).handle(stream, "form 1", lambda account: open_for(account, owner="Ann"))
+    assert rows(Overview(db, str(tmp_path / "overview.db")))[stream] == ("Ann", 0)
+
+
+def test_tables_of_an_earlier_form_are_rebuilt(db: redis.Redis, stream: str, tmp_path: Path) -> None:
+    path = str(tmp_path / "overview.db")
+    sqlite3.connect(path).executescript("CREATE TABLE accounts (stream TEXT PRIMARY KEY, owner TEXT)")
+    db.xadd(stream, {"event_name": "Opened", "payload": '{"owner": "Ann"}'})
+    assert rows(Overview(db, path))[stream] == ("Ann", 0)
 
 
 @pytest.fixture
