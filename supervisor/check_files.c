@@ -10,6 +10,7 @@
 #include "netd/commands/act_table.h"
 #include "netd/tls/certificate.h"
 #include "netd/users/twins.h"
+#include "supervisor/files/unused.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 
@@ -78,11 +79,14 @@ static bool check_data(struct config *config)
     struct buf error = {0};
     if (access(config->dir, R_OK | X_OK) != 0)
         return true;
-    enum err err = meta_open_existing(config, &meta, &error);
-    if (err == ERR_OK) {
-        meta_close(meta);
-        err = datadir_check_numbers(config->dir, &error);
+    enum err err = unused_check(config, &error);
+    if (err == ERR_NOTFOUND) {
+        err = meta_open_existing(config, &meta, &error);
+        if (err == ERR_OK)
+            meta_close(meta);
     }
+    if (err == ERR_OK)
+        err = datadir_check_numbers(config->dir, &error);
     bool valid = err == ERR_OK || err == ERR_NOTFOUND;
     if (!valid)
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);

@@ -8,6 +8,7 @@
 #include "supervisor/backup/backup.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/check_files.h"
+#include "supervisor/files/unused.h"
 #include "supervisor/files/dump.h"
 #include "supervisor/node/node.h"
 #include "supervisor/operator/append.h"
@@ -174,10 +175,14 @@ static int check_config(const struct options *options)
 static int run_node(const struct options *options)
 {
     struct config config;
+    struct buf error = {0};
     if (load_for_node(options, &config) == ERR_OK) {
         warn_of_readers(options, &config);
-        node_run(&config);
+        if (unused_clear(&config, &error) == ERR_OK)
+            node_run(&config);
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
     }
+    buf_release(&error);
     config_release(&config);
     return EXIT_FAILURE;
 }

@@ -20,7 +20,7 @@ sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_di
   'backup/source.c', 'backup/until.c',
   'backup/adopt.c', 'backup/backup.c', 'backup/copy.c', 'backup/names.c', 'backup/points.c', 'backup/restore.c',
   'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/dump_json.c', 'files/running.c',
-  'files/tree.c',
+  'files/tree.c', 'files/unused.c',
   'files/verify_bucket.c', 'files/verify_streams.c', 'files/whole_end.c',
   'node/control.c', 'node/gather.c', 'node/grow.c', 'node/join.c', 'node/node.c', 'node/ports.c',
   'node/notify.c', 'node/process.c', 'node/report.c',

@@ -406,7 +406,8 @@ static enum err compare(struct meta *meta, const struct config *config, struct b
             continue;
         buf_printf(error,
                    "%s is %u in the configuration, but this data directory was created with %u "
-                   "(%s/meta.json).\n%s: configure %s %u, or use another directory.\n",
+                   "(%s/meta.json).\n%s: configure %s %u, or start with an empty "
+                   "directory.\n",
                    numbers[i].name, numbers[i].configured, numbers[i].here, meta->dir,
                    numbers[i].reason, numbers[i].name, numbers[i].here);
         return ERR_CONFIG;

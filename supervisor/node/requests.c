@@ -144,11 +144,30 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
     return answer->len > 0;
 }
 
+/* Who may do what through a node, and what it keeps, is decided by that node's configuration. */
+static void list_shared_settings(const struct config *config, struct buf *out)
+{
+    static const char *const access_keys[] = {"password",      "password_file", "make_password",
+                                              "users_file",    "tls_cert_file", "tls_key_file",
+                                              "tls_only"};
+    for (unsigned i = 0; i < config_key_count; i++) {
+        const struct config_key *key = &config_keys[i];
+        bool shared = strcmp(key->section, "append") == 0 ||
+                      strcmp(key->section, "deletion") == 0 || strcmp(key->section, "groups") == 0;
+        for (unsigned j = 0; j < sizeof access_keys / sizeof *access_keys; j++)
+            shared |= key == config_key_find("network", access_keys[j]);
+        if (!shared || config_where_of(config, key->section, key->name) == NULL)
+            continue;
+        config_key_print(key, out);
+        buf_printf(out, "\n");
+    }
+}
+
 /* netd has sent its list before. */
 void requests_on_change(struct node *node, const struct msg_change_reply *change)
 {
     const struct config *config = node->config;
-    struct buf answer = {0}, file = {0};
+    struct buf answer = {0}, file = {0}, settings = {0};
     struct msg_change_reply reply = *change;
     if (config->cluster.secret_file[0] != '\0')
         buf_printf(&file, "%s", config->cluster.secret_file);
@@ -156,12 +175,15 @@ void requests_on_change(struct node *node, const struct msg_change_reply *change
         buf_printf(&file, "%s/" CONFIG_SECRET_FILE, config->dir);
     reply.cluster = span_str(config->cluster.name);
     reply.secret_file = buf_span(&file);
+    list_shared_settings(config, &settings);
+    reply.settings = buf_span(&settings);
     if (change->refusal.len > 0)
         refuse_with(&answer, change->refusal);
     else
         msg_pack_change_reply(&answer, &reply);
     answer_awaited(node, change->req_id, &answer);
     buf_release(&file);
+    buf_release(&settings);
 }
 
 void requests_on_report(struct node *node, const struct msg_report_reply *report)

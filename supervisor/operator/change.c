@@ -9,6 +9,7 @@
 #include "common/config_keys.h"
 #include "common/json_quote.h"
 #include "common/limits.h"
+#include "common/lines.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/cluster_status.h"
 #include "supervisor/operator/leaving.h"
@@ -120,6 +121,15 @@ static void print_start(const struct msg_change_reply *reply)
         print_word(reply->cluster);
     }
     printf(" --cluster-secret-file secret -i %lu\n", reply->free_index);
+    if (reply->settings.len > 0)
+        printf("A node applies only its own configuration, so give it these keys of this node, too "
+               "(-c FILE), with the files that they name:\n");
+    for (struct span rest = reply->settings; rest.len > 0;) {
+        struct span key = lines_take(&rest);
+        printf("  %.*s\n", (int)key.len, (const char *)key.ptr);
+    }
+    printf("For the Debian package, put the options into /etc/sierradb/sierradb.yaml (as "
+           "network.peers, cluster.name, cluster.secret_file and node.index), and restart it.\n");
     if (reply->node_count < 3)
         printf("With three nodes, any one of them may fail.\n");
 }
@@ -138,7 +148,12 @@ static void print_start_json(const struct msg_change_reply *reply)
         json_text_quote_any(reply->secret_file, &line);
     else
         buf_printf(&line, "null");
-    printf("%.*s}\n", (int)line.len, (char *)line.ptr);
+    buf_printf(&line, ",\"shared_settings\":[");
+    for (struct span rest = reply->settings; rest.len > 0;) {
+        json_text_quote_any(lines_take(&rest), &line);
+        buf_printf(&line, "%s", rest.len > 0 ? "," : "");
+    }
+    printf("%.*s]}\n", (int)line.len, (char *)line.ptr);
     buf_release(&line);
 }
 

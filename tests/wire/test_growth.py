@@ -137,7 +137,8 @@ def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: Machines) -> Non
         return [json.loads(line) for line in text.splitlines()]
 
     secret = os.path.join(first.dir, "secret")
-    assert said("add") == [{"index": 1, "peers": machines.address, "cluster_name": "the shop", "secret_file": secret}]
+    assert said("add") == [{"index": 1, "peers": machines.address, "cluster_name": "the shop", "secret_file": secret,
+                            "shared_settings": []}]
     for index in 1, 2, 3:
         machines.make(index).start(wait=False)
         wait_for("it is listed", lambda: len(meta_of(first)["nodes"]) == len(machines.nodes), every=0.05)

@@ -1,0 +1,117 @@
+/* Only a log that can be read whole, and has neither an event nor a group, counts as unused. */
+#include "supervisor/files/unused.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "bucketd/core/log/log.h"
+#include "supervisor/files/disk_read.h"
+#include "supervisor/files/tree.h"
+#include "supervisor/node/datadir.h"
+#include "supervisor/node/meta.h"
+
+static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error);
+static bool is_unused(const struct meta *meta, uint32_t bucket);
+static void on_record(void *ctx, uint64_t offset, const struct wal_record *record);
+static enum err clear(struct meta *meta, struct buf *error);
+
+enum err unused_check(const struct config *config, struct buf *error)
+{
+    struct meta *meta;
+    enum err err = open_unused(config, &meta, error);
+    if (err == ERR_OK)
+        meta_close(meta);
+    return err;
+}
+
+enum err unused_clear(const struct config *config, struct buf *error)
+{
+    struct datadir *datadir;
+    struct meta *meta;
+    enum err err = unused_check(config, error);
+    if (err == ERR_OK)
+        err = datadir_open(config, &datadir, error);
+    if (err != ERR_OK)
+        return err == ERR_NOTFOUND ? ERR_OK : err;
+    err = open_unused(config, &meta, error); /* a node may have run until the lock was ours */
+    if (err == ERR_OK) {
+        err = clear(meta, error);
+        meta_close(meta);
+    }
+    datadir_close(datadir);
+    return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
+static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error)
+{
+    struct meta *meta;
+    struct buf ignored = {0}; /* the start reads the file again, and reports it */
+    bool of_cluster = config_joins(config) || config->node.count > 1;
+    enum err err = of_cluster ? meta_read(config->dir, &meta, &ignored) : ERR_NOTFOUND;
+    buf_release(&ignored);
+    if (err != ERR_OK)
+        return ERR_NOTFOUND;
+    if (meta->listed || meta->node_count > 1)
+        err = ERR_NOTFOUND;
+    for (uint32_t bucket = 0; bucket < meta->bucket_count && err == ERR_OK; bucket++)
+        err = is_unused(meta, bucket) ? ERR_OK : ERR_CONFIG;
+    if (err == ERR_CONFIG)
+        buf_printf(error,
+                   "the configuration is for node %u of a cluster, but %s has the data of a single "
+                   "node.\nTo keep the data, start this node as before, and let others join it "
+                   "(`sierradb cluster add`). To give it up, empty the directory.\n",
+                   config->node.index, config->dir);
+    if (err == ERR_OK)
+        *ret_meta = meta;
+    else
+        meta_close(meta);
+    return err;
+}
+
+static bool is_unused(const struct meta *meta, uint32_t bucket)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof path, "%s/buckets/%05" PRIu32, meta->dir, bucket);
+    if (access(path, F_OK) != 0)
+        return errno == ENOENT && !meta_had_log(meta, bucket);
+    bool used = false;
+    struct wal_scan_result result;
+    struct format_salt salt = {.cluster_id = meta->cluster_id, .bucket = bucket};
+    struct wal_scan scan = {.ctx = &used, .on_record = on_record};
+    struct disk *disk = disk_read_open(path);
+    enum err err = wal_scan_segment(disk, 0, &salt, &scan, &result);
+    disk_read_close(disk);
+    if (err == ERR_NOTFOUND)
+        return !meta_had_log(meta, bucket);
+    return err == ERR_OK && !used && !result.sealed && result.problems == 0;
+}
+
+static void on_record(void *ctx, uint64_t offset, const struct wal_record *record)
+{
+    (void)offset;
+    *(bool *)ctx |= record->kind == ENTRY_TX || record->kind == ENTRY_GROUP;
+}
+
+/* meta.json first forgets the logs, so that their absence isn't a loss, and goes last: buckets
+ * without it would be refused. */
+static enum err clear(struct meta *meta, struct buf *error)
+{
+    char buckets[PATH_MAX], file[PATH_MAX];
+    (void)snprintf(buckets, sizeof buckets, "%s/buckets", meta->dir);
+    (void)snprintf(file, sizeof file, "%s/meta.json", meta->dir);
+    for (uint32_t bucket = 0; bucket < meta->bucket_count; bucket++)
+        meta_drop_log(meta, bucket);
+    enum err err = meta_save(meta, error);
+    if (err != ERR_OK)
+        return err;
+    if (!tree_remove(buckets) || !tree_sync(meta->dir) || unlink(file) != 0) {
+        buf_printf(error, "%s is of a single node without data, but can't be cleared: empty it\n",
+                   meta->dir);
+        return ERR_IO;
+    }
+    fprintf(stderr, "sierradb: %s was of a single node without data, and is cleared\n", meta->dir);
+    return ERR_OK;
+}

@@ -1,0 +1,13 @@
+/* The data directory of a single node that is now configured as a node of a cluster. The package
+ * starts a single node when it is installed, so every new machine has one. If nothing was ever
+ * stored in it, it is cleared, and the node starts as on an empty directory. */
+#pragma once
+
+#include "common/config.h"
+
+/* Changes nothing. ERR_NOTFOUND: it is no such directory. ERR_OK: it is, and can be cleared.
+ * ERR_CONFIG: it has data, or can't be read; *error says what the operator can do. */
+enum err unused_check(const struct config *config, struct buf *error) MUST_CHECK;
+/* Under the directory's lock; an interrupted run is finished by the next. ERR_OK also where there
+ * is nothing to clear. */
+enum err unused_clear(const struct config *config, struct buf *error) MUST_CHECK;
