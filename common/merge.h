@@ -17,10 +17,26 @@ struct merge {
 };
 
 void merge_release(struct merge *merge);
+/* Without sources again; it keeps its memory. */
+static inline void merge_clear(struct merge *merge)
+{
+    merge->heap.len = 0;
+}
 void merge_add(struct merge *merge, uint32_t source, uint64_t key);
 /* The first source has moved on to this key, or has ended. */
 void merge_move_first(struct merge *merge, uint64_t key);
 void merge_remove_first(struct merge *merge);
+
+static inline uint32_t merge_count(const struct merge *merge)
+{
+    return (uint32_t)BUF_COUNT(struct merge_entry, &merge->heap);
+}
+
+/* For merging backwards: the key of a value, and the value of a key. */
+static inline uint64_t merge_key(uint64_t value, bool reverse)
+{
+    return reverse ? ~value : value;
+}
 
 /* NULL: no source is left. Valid until the merge changes. */
 static inline const struct merge_entry *merge_first(const struct merge *merge)

@@ -31,14 +31,14 @@ static void save_source(struct old_events *old);
 void old_release(struct old_events *old)
 {
     free(old->partitions);
-    free(old->heads.list);
+    merge_release(&old->merge);
 }
 
 enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *fetcher,
                   struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    struct heads *heads = &old->heads;
+    const struct merge *merge = &old->merge;
     if (!old->ends_known || old->moves != scans->segments->moves) {
         const enum err err = find_ends(scans, old, source);
         if (err != ERR_OK)
@@ -47,13 +47,14 @@ enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *f
     }
     if (!cursor->valid)
         begin(scans, old, source);
-    else if (heads->count > 0 &&
-             (source->reverse ? heads->list[0].key > source->at : heads->list[0].key < source->at))
+    else if (merge_count(merge) > 0 &&
+             merge_first(merge)->key < merge_key(source->at, source->reverse))
         go_on_at(old, old->source.at + (source->reverse ? UINT64_MAX : 1));
     cursor->valid = true;
-    if (heads->count == 0)
+    const uint32_t ways = merge_count(merge);
+    if (ways == 0)
         return ERR_NOTFOUND;
-    source->at = heads->list[0].key;
+    source->at = merge_key(merge_first(merge)->key, source->reverse);
     if (source_is_over(source))
         return ERR_NOTFOUND;
     load_source(old, source->reverse);
@@ -65,9 +66,8 @@ enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *f
     cursor->positions[0] = old->source.cursor.positions[0];
     cursor->count = 1;
     fetcher->source = &old->source;
-    fetcher->no_runs =
-        fetcher->count < RUN_EVENTS_MIN ||
-        (heads->count > 1 && scans->cache_bytes < heads->count * RUN_CACHE_BYTES_MIN);
+    fetcher->no_runs = fetcher->count < RUN_EVENTS_MIN ||
+                       (ways > 1 && scans->cache_bytes < ways * RUN_CACHE_BYTES_MIN);
     return ERR_OK;
 }
 
@@ -79,8 +79,7 @@ static enum err find_ends(struct scans *scans, struct old_events *old, struct so
     const uint32_t slots = share_slot_count(scans);
     if (old->partitions == NULL) {
         old->partitions = calloc(slots, sizeof *old->partitions);
-        old->heads.list = calloc(slots, sizeof *old->heads.list);
-        ASSERT(old->partitions != NULL && old->heads.list != NULL);
+        ASSERT(old->partitions != NULL);
     }
     old->ends_known = false;
     enum err err = seek_position(scans, POSITION_FLOOR, &source->bracket);
@@ -103,8 +102,8 @@ static enum err find_ends(struct scans *scans, struct old_events *old, struct so
 static void begin(struct scans *scans, struct old_events *old, const struct source *source)
 {
     const uint64_t sequence = position_old_sequence(source->at);
-    old->heads.count = 0;
-    old->heads.reverse = source->reverse;
+    merge_clear(&old->merge);
+    old->source.reverse = source->reverse;
     for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
         struct old_partition *p = &old->partitions[slot];
         const uint32_t partition = share_partition(scans, slot);
@@ -114,30 +113,31 @@ static void begin(struct scans *scans, struct old_events *old, const struct sour
                                    : sequence + (position < source->at);
         *p = (struct old_partition){.end = p->end};
         if (first < p->end)
-            old->heads.list[old->heads.count++] =
-                (struct head){position_of_old(partition, first), slot};
+            merge_add(&old->merge, slot,
+                      merge_key(position_of_old(partition, first), source->reverse));
     }
-    heads_build(&old->heads);
 }
 
-/* Of the first head's partition. Backwards, UINT64_MAX comes after 0. */
+/* Of the partition that is first. Backwards, UINT64_MAX comes after 0. */
 static void go_on_at(struct old_events *old, uint64_t sequence)
 {
-    if (sequence < old->partitions[old->heads.list[0].slot].end)
-        heads_advance(&old->heads, position_of_old(old->source.partition, sequence));
+    if (sequence < old->partitions[merge_first(&old->merge)->source].end)
+        merge_move_first(&old->merge, merge_key(position_of_old(old->source.partition, sequence),
+                                                old->source.reverse));
     else
-        heads_drop(&old->heads);
+        merge_remove_first(&old->merge);
 }
 
 /* A whole source for each of up to 65,535 partitions would take too much memory. */
 static void load_source(struct old_events *old, bool reverse)
 {
-    const struct head *head = &old->heads.list[0];
-    const struct old_partition *p = &old->partitions[head->slot];
+    const struct merge_entry *first = merge_first(&old->merge);
+    const struct old_partition *p = &old->partitions[first->source];
+    const uint64_t position = merge_key(first->key, reverse);
     struct source *source = &old->source;
     source->kind = SOURCE_PARTITION;
-    source->partition = position_old_partition(head->key);
-    source->at = position_old_sequence(head->key);
+    source->partition = position_old_partition(position);
+    source->at = position_old_sequence(position);
     source->end = reverse ? 0 : p->end - 1;
     source->watermark = p->end;
     source->reverse = reverse;
@@ -150,7 +150,7 @@ static void load_source(struct old_events *old, bool reverse)
 
 static void save_source(struct old_events *old)
 {
-    struct old_partition *p = &old->partitions[old->heads.list[0].slot];
+    struct old_partition *p = &old->partitions[merge_first(&old->merge)->source];
     const struct source_cursor *cursor = &old->source.cursor;
     p->valid = cursor->valid;
     p->i = cursor->i;

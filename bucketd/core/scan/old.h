@@ -3,14 +3,14 @@
 #pragma once
 
 #include "bucketd/core/scan/fetch.h"
-#include "bucketd/core/scan/heads.h"
+#include "common/merge.h"
 
 struct old_events {
     struct old_partition *partitions; /* by slot; NULL: nobody has asked for old events yet */
     bool ends_known;                  /* and valid until parts move */
     uint64_t moves;
     /* Of the step at hand. */
-    struct heads heads;   /* by position */
+    struct merge merge;   /* of slots, by position */
     struct source source; /* of the first one's partition */
 };
 

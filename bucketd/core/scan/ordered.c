@@ -16,8 +16,8 @@
 /* Steps don't nest, and keep nothing of this from one to the next. So all readers share it. */
 struct ordered {
     bool is_old;          /* the event at hand is */
-    struct heads heads;   /* by offset, in the part of the source's cursor */
-    struct share *shares; /* by slot; `at` is the event of its head */
+    struct merge merge;   /* of slots, by offset, in the part of the source's cursor */
+    struct share *shares; /* by slot; `at` is the event that is in the merge */
     struct old_events old;
 };
 
@@ -82,9 +82,8 @@ static struct ordered *ordered_of(struct scans *scans)
         return scans->ordered;
     struct ordered *ordered = calloc(1, sizeof *ordered);
     ASSERT(ordered != NULL);
-    ordered->heads.list = calloc(share_slot_count(scans), sizeof *ordered->heads.list);
     ordered->shares = calloc(share_slot_count(scans), sizeof *ordered->shares);
-    ASSERT(ordered->heads.list != NULL && ordered->shares != NULL);
+    ASSERT(ordered->shares != NULL);
     scans->ordered = ordered;
     return ordered;
 }
@@ -94,21 +93,22 @@ static enum err seek_stored(struct scans *scans, struct source *source, uint64_t
 {
     struct ordered *ordered = scans->ordered;
     struct source_cursor *cursor = &source->cursor;
-    struct heads *heads = &ordered->heads;
+    struct merge *merge = &ordered->merge;
     enum err err = cursor->valid ? ERR_OK : find_start(scans, source);
-    while (err == ERR_OK && heads->count == 0)
+    while (err == ERR_OK && merge_count(merge) == 0)
         err = cross_seam(scans, source);
     if (err != ERR_OK)
         return err;
-    while (err == ERR_OK && heads->count > 0 && cursor->count <= count &&
+    while (err == ERR_OK && merge_count(merge) > 0 && cursor->count <= count &&
            cursor->count < SOURCE_BATCH_MAX) {
+        const struct merge_entry *first = merge_first(merge);
         uint32_t offset;
-        cursor->positions[cursor->count++] = (uint32_t)heads->list[0].key;
-        err = step_share(&ordered->shares[heads->list[0].slot], source->reverse, &offset);
+        cursor->positions[cursor->count++] = (uint32_t)merge_key(first->key, source->reverse);
+        err = step_share(&ordered->shares[first->source], source->reverse, &offset);
         if (err == ERR_OK)
-            heads_advance(heads, offset);
+            merge_move_first(merge, merge_key(offset, source->reverse));
         else if (err == ERR_NOTFOUND)
-            heads_drop(heads);
+            merge_remove_first(merge);
         err = err == ERR_NOTFOUND ? ERR_OK : err;
     }
     cursor->valid = err == ERR_OK; /* an error is met again when these events are done */
@@ -156,10 +156,9 @@ static enum err cross_seam(struct scans *scans, struct source *source)
  * partitions come in the same round trips. */
 static enum err begin_merge(struct scans *scans, uint32_t part, uint64_t offset, bool reverse)
 {
-    struct heads *heads = &scans->ordered->heads;
+    struct merge *merge = &scans->ordered->merge;
     bool waits = false;
-    heads->count = 0;
-    heads->reverse = reverse;
+    merge_clear(merge);
     for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
         struct share *share = &scans->ordered->shares[slot];
         uint32_t first;
@@ -169,7 +168,7 @@ static enum err begin_merge(struct scans *scans, uint32_t part, uint64_t offset,
             err = step_share(share, reverse, &first);
         }
         if (err == ERR_OK)
-            heads->list[heads->count++] = (struct head){first, slot};
+            merge_add(merge, slot, merge_key(first, reverse));
         if (err == ERR_OK || err == ERR_NOTFOUND) {
             scans_count_lookup(scans);
             continue;
@@ -180,7 +179,6 @@ static enum err begin_merge(struct scans *scans, uint32_t part, uint64_t offset,
         if (scans->segments->list[part].index == NULL || pager_is_full(scans->pager))
             break;
     }
-    heads_build(heads);
     return waits ? ERR_AGAIN : ERR_OK;
 }
 
@@ -221,7 +219,7 @@ enum err ordered_skip_to_names(struct scans *scans, struct source *source, const
                                uint32_t name_count, uint32_t *ret_ways)
 {
     struct ordered *ordered = scans->ordered;
-    const uint32_t ways = ordered->is_old ? ordered->old.heads.count : 1;
+    const uint32_t ways = ordered->is_old ? merge_count(&ordered->old.merge) : 1;
     const enum err err = ordered->is_old
                              ? old_skip_to_names(scans, &ordered->old, source, names, name_count)
                              : skip_stored(scans, source, names, name_count);
@@ -245,10 +243,11 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
         return err;
     cursor->valid = false; /* the merge is needed for the way back from the limit */
     err = begin_merge(scans, cursor->i, limit, !source->reverse);
-    if (err == ERR_OK && ordered->heads.count == 0)
+    const struct merge_entry *first = merge_first(&ordered->merge);
+    if (err == ERR_OK && first == NULL)
         err = ERR_CORRUPT;
     if (err == ERR_OK)
-        err = seek_probe(scans, cursor->i, (uint32_t)ordered->heads.list[0].key, &last);
+        err = seek_probe(scans, cursor->i, (uint32_t)merge_key(first->key, !source->reverse), &last);
     if (err == ERR_AGAIN)
         return err;
     if (scans->segments->moves != moves) {
@@ -289,7 +288,7 @@ void ordered_release(struct scans *scans)
     if (ordered == NULL)
         return;
     old_release(&ordered->old);
-    free(ordered->heads.list);
+    merge_release(&ordered->merge);
     free(ordered->shares);
     free(ordered);
 }
