@@ -1,20 +1,16 @@
-/* Check writes the place of each assertion that holds into a file and reads it again, only to say
- * where a test was when it crashed. In tests with millions of assertions that takes most of the
- * time. So only a test's first places are kept; a later crash is reported as "after" this file.
- * An assertion that fails still names its own place. The linker puts this in between (--wrap). */
+/* Check writes the place of each assertion that holds to a file, to say after which one a test
+ * crashed. With millions of them that takes longer than the tests. The linker sends these calls
+ * here, and only a test's first ones and a sample of the others go on. */
 
-#define MARKS_MAX 10000u
+#define MARKS_FIRST 1000U
+#define MARKS_EVERY 1000U
 
-void __real__mark_point(const char *file, int line);
-void __wrap__mark_point(const char *file, int line);
+void check_mark_point(const char *file, int line) __asm__("__real__mark_point");
+void sample_mark_point(const char *file, int line) __asm__("__wrap__mark_point");
 
-void __wrap__mark_point(const char *file, int line)
+void sample_mark_point(const char *file, int line)
 {
-    static _Thread_local unsigned marks; /* each test is a process of its own */
-    if (marks > MARKS_MAX)
-        return;
-    if (marks++ < MARKS_MAX)
-        __real__mark_point(file, line);
-    else
-        __real__mark_point(__FILE__, __LINE__);
+    static _Thread_local unsigned long count;
+    if (++count <= MARKS_FIRST || count % MARKS_EVERY == 0)
+        check_mark_point(file, line);
 }

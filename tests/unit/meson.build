@@ -139,7 +139,9 @@ unit_tests = [
   ['index_damage', ['bucketd/index_damage_test.c', 'bucketd/index_model.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, common_lib]],
 ]
-unit_dependencies = [check, threads, lz4, xxhash, isal, crypto, msgpack, yaml, jansson, uv, nng]
+unit_check = declare_dependency(dependencies: check, link_args: '-Wl,--wrap=_mark_point',
+  link_whole: static_library('marks', 'marks.c'))
+unit_dependencies = [unit_check, threads, lz4, xxhash, isal, crypto, msgpack, yaml, jansson, uv, nng]
 unit_objects = {} # a source that several tests share is compiled once
 foreach t : unit_tests
   objects = []
@@ -166,6 +168,6 @@ test('threads', executable('threads_test',
 foreach name : ['mdns', 'peers', 'peers_stranger', 'peer_dial', 'peer_flood']
   test(name, executable(name, 'netd' / name + '_test.c', 'netd/peers_support.c',
       include_directories: root, link_with: [peers_lib, netd_core_lib, proto_lib, common_lib],
-      dependencies: [check, uv, threads, lz4, crypto, xxhash]),
+      dependencies: [unit_check, uv, threads, lz4, crypto, xxhash]),
     suite: 'unit', env: test_env, timeout: test_timeout_s)
 endforeach

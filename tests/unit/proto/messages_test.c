@@ -108,9 +108,9 @@ START_TEST(a_changed_byte_never_leads_outside)
         msg_random(&msg, msg_tags[i], next_number, &seed, span_of("0123456789abcdef", 16));
         msg_pack(&out, &msg);
         uint8_t *bytes = malloc(out.len);
+        const unsigned step = 3 * test_stride(); /* all values, in turn */
         for (size_t at = 0; at < out.len; at++)
-            for (unsigned value = (unsigned)(at % 3); value < 256;
-                 value += 3) { /* all of them, in turn */
+            for (unsigned value = (unsigned)(at % step); value < 256; value += step) {
                 memcpy(bytes, out.ptr, out.len);
                 bytes[at] = (uint8_t)value;
                 struct span frame = span_of(bytes, out.len);
