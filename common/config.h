@@ -71,6 +71,7 @@ struct config {
     struct {
         bool cluster_enabled, mdns;
         char *client_address, *cluster_address;
+        char *announced_address, *sentinel_address; /* may be empty */
         struct config_peers peers; /* by node.index */
         char *default_protocol;    /* auto, 2, 3 */
         char *password;            /* given, or read from password_file; may be empty */

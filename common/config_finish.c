@@ -36,6 +36,7 @@ static enum err check_topology(const struct config *config, struct buf *error);
 static enum err check_birth(const struct config *config, struct buf *error);
 static enum err check_cluster(const struct config *config, struct buf *error);
 static enum err check_secrets(const struct config *config, struct buf *error);
+static enum err check_sentinel(const struct config *config, struct buf *error);
 static enum err check_times(const struct config *config, struct buf *error);
 static enum err check_rules(const struct config *config, struct buf *error);
 static enum err check_ids(const struct config *config, const char *section, const uint32_t *ids,
@@ -164,6 +165,8 @@ static enum err check_relations(struct config *config, struct buf *error)
     enum err err = check_topology(config, error);
     if (err == ERR_OK)
         err = check_cluster(config, error);
+    if (err == ERR_OK)
+        err = check_sentinel(config, error);
     if (err == ERR_OK)
         err = check_times(config, error);
     if (err == ERR_OK)
@@ -379,6 +382,34 @@ static enum err check_secrets(const struct config *config, struct buf *error)
                              "%u), got none: give cluster.secret_file (or "
                              "SIERRADB_CLUSTER_SECRET)",
                              nodes);
+    return ERR_OK;
+}
+
+static enum err check_sentinel(const struct config *config, struct buf *error)
+{
+    const char *announced = config->network.announced_address;
+    struct config_peers hosts = {0};
+    struct buf why = {0};
+    bool is_one = config_parse_peers(announced, &hosts, &why) && hosts.count == 1;
+    config_release_peers(&hosts);
+    buf_release(&why);
+    if (announced[0] != '\0' && (!is_one || address_is_any(announced)))
+        return config_refuse(config, error, "network", "announced_address",
+                             "one HOST:PORT that clients can connect to, as in db1:9090 or "
+                             "[fd00::1]:9090, got '%s'",
+                             announced);
+    const char *sentinel = config->network.sentinel_address;
+    struct sockaddr_storage address;
+    socklen_t len;
+    if (sentinel[0] == '\0')
+        return ERR_OK;
+    if (!address_parse(sentinel, &address, &len) || address_port(sentinel) == 0)
+        return config_refuse(config, error, "network", "sentinel_address",
+                             "IP:PORT, as in 0.0.0.0:26379, or nothing, got '%s'", sentinel);
+    if (address_port(sentinel) == address_port(config->network.client_address))
+        return config_refuse(config, error, "network", "sentinel_address",
+                             "a port other than that of network.client_address, got '%s'",
+                             sentinel);
     return ERR_OK;
 }
 

@@ -6,7 +6,7 @@ resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.
   include_directories: root, link_with: common_lib)
 # The parts without sockets, loops and clocks: unit tests link these alone.
 netd_core_lib = static_library('netd_core',
-  'cluster/ranks.c',
+  'clients/channels.c', 'cluster/contact.c', 'cluster/ranks.c',
   'clients/arrivals.c', 'clients/replies.c', 'clients/seen.c', 'clients/strangers.c', 'clients/times.c',
   'clients/transaction.c',
   'commands/args.c', 'commands/args_scan.c', 'commands/args_streams.c', 'commands/args_subscribe.c',
@@ -50,7 +50,7 @@ netd_lib = static_library('netd', 'netd.c', 'services.c', 'shelves.c',
   'commands/range.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c', 'commands/streams.c',
   'commands/stream_report.c', 'commands/subscribe.c', 'commands/table.c', 'commands/unknown.c',
   'commands/deletion.c', 'commands/find.c', 'commands/ordered.c', 'commands/ordered_read.c',
-  'routing/links.c', 'tls/server.c',
+  'commands/sentinel.c', 'routing/links.c', 'tls/server.c',
   include_directories: root, dependencies: [uv, ssl],
   link_with: [certificate_lib, users_file_lib, peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib,
     common_lib])

@@ -11,6 +11,7 @@
 #include "common/retention.h"
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
+#include "netd/commands/sentinel.h"
 
 #define TICK_MS 50u
 /* How often the heap is looked at, and how much memory that it keeps in vain is worth a walk
@@ -274,6 +275,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
     if (err != ERR_OK)
         return err;
     init_formats(netd, args);
+    sentinel_tick(services, services->started_ms);
     /* Else malloc may give back the pages of each large reply, and fetch them for the next. */
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, TRIM_BYTES);
@@ -333,6 +335,7 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                node_clock_ahead_ns(router_clock(netd->services.router), read_clocks(netd)) / 1000);
     buf_printf(out, "order_lag_ms %lu\n",
                live_lag_ms(netd->services.order.live, services_now_ms(&netd->services)));
+    buf_printf(out, "cut_off %d\n", netd->services.contact.is_cut_off);
     print_times_and_refusals(clients, out);
     accounts_print_stats(&clients->accounts, out);
     faults_print(&netd->faults, out);
@@ -356,6 +359,7 @@ static void on_tick(uv_timer_t *timer)
     order_tick(&netd->services.order, now);
     clients_tick(&netd->clients);
     block_tick(&netd->services, now);
+    sentinel_tick(&netd->services, now);
     lines_tick(&netd->services.lines, now, config_has_others(services->config));
     if (now >= netd->trim_at_ms)
         give_back_memory(netd, now);

@@ -36,6 +36,7 @@ struct services {
     struct buf entry;                /* the payload that its XADD builds from fields */
     struct command_stats stats;
     struct blocked blocked;
+    struct contact contact; /* as of the last tick */
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */
     uint8_t random[4096];
     size_t random_left;

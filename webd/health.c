@@ -16,6 +16,7 @@
 static json_t *ask(struct control_client *client, enum msg_tag tag);
 static json_t *ask_once(const struct config *config, enum msg_tag tag);
 static json_t *error_json(struct span text);
+static const char *why_not_writable(const json_t *status);
 
 static uint64_t now_ms(void)
 {
@@ -117,4 +118,33 @@ enum MHD_Result health_ready(struct MHD_Connection *connection, const struct con
     buf_release(&text);
     json_decref(status);
     return result;
+}
+
+enum MHD_Result health_writable(struct MHD_Connection *connection, const struct config *config)
+{
+    json_t *status = ask_once(config, TAG_status_req);
+    const char *why = why_not_writable(status);
+    json_decref(status);
+    return why == NULL ? answer_text(connection, MHD_HTTP_OK, span_str("ok\n"))
+                       : answer_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE, span_str(why));
+}
+
+/* NULL: it is. netd decides, and says so in its statistics. */
+static const char *why_not_writable(const json_t *status)
+{
+    if (json_object_get(status, "error") != NULL)
+        return "the supervisor doesn't answer\n";
+    if (strcmp(json_string_value(json_object_get(status, "state")), "stopping") == 0)
+        return "the node is stopping\n";
+    const json_t *processes = json_object_get(status, "processes");
+    for (size_t i = 0; i < json_array_size(processes); i++) {
+        const json_t *process = json_array_get(processes, i);
+        const json_t *cut_off = json_object_get(json_object_get(process, "stats"), "cut_off");
+        if (cut_off == NULL || !json_is_true(json_object_get(process, "ready")))
+            continue;
+        return json_integer_value(cut_off) == 0
+                   ? NULL
+                   : "the node is cut off: it hears no majority and knows no leader\n";
+    }
+    return "netd doesn't answer\n";
 }

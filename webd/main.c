@@ -201,6 +201,8 @@ static enum MHD_Result get(struct webd *webd, struct MHD_Connection *connection,
         return health_live(connection, webd->config);
     if (strcmp(url, "/readyz") == 0)
         return health_ready(connection, webd->config);
+    if (strcmp(url, "/writez") == 0)
+        return health_writable(connection, webd->config);
     if (strncmp(url, "/api/", 5) != 0)
         return answer_text(connection, MHD_HTTP_NOT_FOUND, span_str("There is no such page.\n"));
     if (!find_login(webd, connection, &login))

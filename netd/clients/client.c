@@ -169,6 +169,8 @@ void client_go_on(struct client *client)
         buf_consume(&client->replies.out, client->out_sent);
         client->out_sent = 0;
     }
+    if (client->is_dismissed && client_is_quiet(client))
+        client_close(client);
     count_unread(client);
     bool room = unsent(client) <= client_share(client, PUSH_BYTES_RESUME);
     if (room)
@@ -232,6 +234,12 @@ bool client_is_quiet(const struct client *client)
         return true;
     return (first == NULL || first->asleep) &&
            (unsent(client) == 0 || client->subscriptions != NULL);
+}
+
+void client_dismiss(struct client *client)
+{
+    client->is_dismissed = client->no_more = true;
+    client_mark(client, false);
 }
 
 void client_trim(struct client *client, uint64_t now_ms)
@@ -343,6 +351,7 @@ void client_end_subscriptions(struct client *client)
 {
     while (client->subscriptions != NULL)
         client_end_subscription(client, client->subscriptions);
+    channels_release(&client->channels);
 }
 
 struct buf *client_push_room(struct client *client)

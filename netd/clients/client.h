@@ -6,6 +6,7 @@
 
 #include "common/buf.h"
 #include "netd/clients/arrivals.h"
+#include "netd/clients/channels.h"
 #include "netd/clients/replies.h"
 #include "netd/clients/seen.h"
 #include "netd/clients/senders.h"
@@ -44,6 +45,9 @@ struct client {
     bool write_blocked; /* the socket took less than it was given */
     struct subscription *subscriptions;
     uint32_t subscription_count;
+    struct channels channels;
+    bool at_sentinel_port; /* it came in on network.sentinel_address */
+    bool is_dismissed;     /* it is closed as soon as it is quiet */
 
     struct session session; /* unused where node.count is 1 */
     int proto;
@@ -97,11 +101,27 @@ void client_give_up(struct client *client);
  * that doesn't read its answers. */
 bool client_is_quiet(const struct client *client);
 
+/* Takes no further request, and closes once it is quiet, as at a stop. */
+void client_dismiss(struct client *client);
+
+/* Its subscriptions to events and to channels. */
+static inline uint32_t client_subscribed(const struct client *client)
+{
+    return client->subscription_count + client->channels.count;
+}
+
+/* The kind of Redis server that HELLO and INFO show to it. */
+static inline const char *client_mode(const struct client *client)
+{
+    return client->at_sentinel_port ? "sentinel" : "standalone";
+}
+
 void client_set_limits(struct client *client);
 void client_set_proto(struct client *client, int proto);
 /* As it is before any HELLO. */
 void client_reset_proto(struct client *client);
 void client_end_subscription(struct client *client, struct subscription *subscription);
+/* Those to channels, too. */
 void client_end_subscriptions(struct client *client);
 /* Pushes may be written: NULL where the output is full, or a reply stands in it that isn't whole
  * yet. */

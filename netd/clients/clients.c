@@ -21,7 +21,8 @@ static struct client *client_of(struct arrival *arrival)
 
 void clients_init(struct clients *clients, uint64_t hash_seed)
 {
-    clients->listeners[0].fd = clients->listeners[1].fd = -1;
+    for (unsigned i = 0; i < LISTENERS_MAX; i++)
+        clients->listeners[i].fd = -1;
     TAILQ_INIT(&clients->trials);
     arrivals_init(&clients->arrivals);
     tls_server_tick(&clients->tls, clients->config, clients->log, uv_now(clients->loop));
@@ -137,6 +138,18 @@ bool clients_are_quiet(const struct clients *clients)
         if (!client_is_quiet(client))
             return false;
     return true;
+}
+
+uint64_t clients_dismiss_waiting(struct clients *clients)
+{
+    uint64_t count = 0;
+    for (struct client *client = clients->first; client != NULL; client = client->next) {
+        if (client->closing || (client->replies.blocked == 0 && client_subscribed(client) == 0))
+            continue;
+        client_dismiss(client);
+        count++;
+    }
+    return count;
 }
 
 void clients_hang_up(struct clients *clients)

@@ -21,8 +21,8 @@ struct client_stats {
     uint64_t surplus[SURPLUS_COUNT]; /* strangers that had to go, by enum surplus */
 };
 
-/* Of network.client_address, and of ::1. */
-#define LISTENERS_MAX 2u
+/* Of network.client_address and network.sentinel_address, and of ::1 for each. */
+#define LISTENERS_MAX 4u
 
 struct clients {
     /* Set by the caller of clients_init. */
@@ -57,6 +57,7 @@ struct clients {
     uint64_t handshake_warning_at_ms;
     struct listener {
         int fd; /* -1: not listening */
+        bool is_sentinel;
         uv_poll_t poll;
     } listeners[LISTENERS_MAX];
     bool accepting;
@@ -77,6 +78,8 @@ void clients_stall(struct clients *clients, struct client *client);
 void clients_stop(struct clients *clients);
 /* All that was asked is answered, and has left. */
 bool clients_are_quiet(const struct clients *clients);
+/* Dismisses those that block or subscribe; returns how many. */
+uint64_t clients_dismiss_waiting(struct clients *clients);
 /* Tells all of them that nothing more comes. */
 void clients_hang_up(struct clients *clients);
 

@@ -30,9 +30,11 @@
 #define KEEPALIVE_PAUSE_S 10
 #define KEEPALIVE_PROBES  3
 
+static bool is_sentinel_port(const struct config *config, int fd);
 static void on_connection(uv_poll_t *handle, int status, int events);
 static void pause_accept(struct clients *clients, int error);
-static void accept_one(struct clients *clients, int fd, const struct sockaddr_storage *address);
+static void accept_one(struct clients *clients, const struct listener *listener, int fd,
+                       const struct sockaddr_storage *address);
 static void tune(int fd);
 
 void clients_limit(struct clients *clients)
@@ -56,6 +58,7 @@ void clients_listen(struct clients *clients, int fd, unsigned count)
     for (unsigned i = 0; i < min_u64(count, LISTENERS_MAX); i++) {
         struct listener *listener = &clients->listeners[i];
         listener->fd = fd + (int)i;
+        listener->is_sentinel = is_sentinel_port(clients->config, listener->fd);
         int error = uv_poll_init(clients->loop, &listener->poll, listener->fd);
         ASSERT(error == 0);
         listener->poll.data = clients;
@@ -84,10 +87,25 @@ void clients_resume_accept(struct clients *clients)
     clients->accepting = true;
 }
 
+/* The configuration gives the two addresses different ports. */
+static bool is_sentinel_port(const struct config *config, int fd)
+{
+    struct sockaddr_storage own = {0};
+    socklen_t len = sizeof own;
+    char text[ADDRESS_TEXT_LEN];
+    if (config->network.sentinel_address[0] == '\0' ||
+        getsockname(fd, (struct sockaddr *)&own, &len) != 0)
+        return false;
+    address_print((const struct sockaddr *)&own, true, text);
+    return address_port(text) == address_port(config->network.sentinel_address);
+}
+
 static void on_connection(uv_poll_t *handle, int status, int events)
 {
     struct clients *clients = handle->data;
-    const struct listener *listener = &clients->listeners[handle == &clients->listeners[1].poll];
+    const struct listener *listener = clients->listeners;
+    while (&listener->poll != handle)
+        listener++;
     (void)events;
     for (unsigned i = 0; status == 0 && i < ACCEPTS_MAX; i++) {
         struct sockaddr_storage address;
@@ -95,7 +113,7 @@ static void on_connection(uv_poll_t *handle, int status, int events)
         int fd =
             accept4(listener->fd, (struct sockaddr *)&address, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
-            accept_one(clients, fd, &address);
+            accept_one(clients, listener, fd, &address);
             continue;
         }
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
@@ -122,7 +140,8 @@ static void pause_accept(struct clients *clients, int error)
              strerror(error));
 }
 
-static void accept_one(struct clients *clients, int fd, const struct sockaddr_storage *address)
+static void accept_one(struct clients *clients, const struct listener *listener, int fd,
+                       const struct sockaddr_storage *address)
 {
     char text[ADDRESS_TEXT_LEN];
     bool own_machine = address_is_own_machine(fd, address);
@@ -137,7 +156,9 @@ static void accept_one(struct clients *clients, int fd, const struct sockaddr_st
     }
     address_print((const struct sockaddr *)address, true, text);
     tune(fd);
-    login_init(client_new(clients, fd, text), address, own_machine, full);
+    struct client *client = client_new(clients, fd, text);
+    client->at_sentinel_port = listener->is_sentinel;
+    login_init(client, address, own_machine, full);
     login_make_room(clients);
 }
 

@@ -4,6 +4,7 @@
  * single node there are no peers, and nothing goes anywhere. */
 #pragma once
 
+#include "netd/cluster/contact.h"
 #include "netd/cluster/view.h"
 #include "netd/peers/peers.h"
 #include "netd/routing/links.h"
@@ -65,4 +66,6 @@ struct peers *cluster_peers(const struct cluster *cluster);
 void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view);
 /* The same for the supervisor. Valid until the next call. */
 void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_report);
+/* Cheap while a majority of the nodes is alive. */
+struct census cluster_census(struct cluster *cluster);
 void cluster_print_stats(struct cluster *cluster, struct buf *out);

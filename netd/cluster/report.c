@@ -142,6 +142,26 @@ static void place_in_view(const struct cluster *cluster, struct cluster_view *vi
     }
 }
 
+struct census cluster_census(struct cluster *cluster)
+{
+    if (cluster->peers == NULL)
+        return (struct census){.nodes = 1, .nodes_alive = 1};
+    struct peers_totals totals;
+    peers_get_totals(cluster->peers, &totals);
+    struct census census = {.nodes = peers_count(cluster->peers),
+                            .nodes_alive = (uint32_t)totals.alive + 1,
+                            .losses = totals.stats.sessions - totals.alive};
+    if (!census_is_cut_off(&census))
+        return census;
+    /* Only the view knows the leaders, and leaves out the nodes that were removed. */
+    struct cluster_view view;
+    cluster_get_view(cluster, &view);
+    census.nodes = view.nodes_shown;
+    census.buckets_led = view.buckets_led;
+    view_release(&view);
+    return census;
+}
+
 void report_measure_speed(struct cluster *cluster, uint64_t now_ms)
 {
     struct speed *speed = &cluster->speed;

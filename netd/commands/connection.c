@@ -20,13 +20,19 @@ static enum handled client_unblock(struct request *request, struct args *args);
 enum handled cmd_ping(struct request *request, struct args *args)
 {
     struct buf *out = request_out(request);
-    struct span message;
-    if (args->left == 0) {
+    struct span message = span_str("");
+    /* In RESP2, a client that listens to channels expects only arrays. */
+    bool listens = request->proto == 2 && request->replies->client->channels.count > 0;
+    if (args->left == 0 && !listens) {
         resp_simple_str(out, "PONG");
         return HANDLED_DONE;
     }
-    if (!take_message(args, &message))
+    if (args->left > 0 && !take_message(args, &message))
         return HANDLED_FAILED;
+    if (listens) {
+        resp_array(out, 2);
+        resp_bulk_str(out, "pong");
+    }
     resp_bulk(out, message);
     return HANDLED_DONE;
 }
@@ -235,7 +241,7 @@ static void hello_reply(struct client *client, struct request *request)
     resp_bulk_str(out, "id");
     resp_number(out, (int64_t)client->id);
     resp_bulk_str(out, "mode");
-    resp_bulk_str(out, "standalone");
+    resp_bulk_str(out, client_mode(client));
     resp_bulk_str(out, "role");
     resp_bulk_str(out, "master");
     resp_bulk_str(out, "modules");
@@ -279,8 +285,8 @@ static bool filter_matches(const struct client_filter *filter, const struct clie
 {
     if (client->closing || filter->none)
         return false;
-    if ((filter->subscribed && client->subscription_count == 0) ||
-        (filter->plain && client->subscription_count > 0))
+    if ((filter->subscribed && client_subscribed(client) == 0) ||
+        (filter->plain && client_subscribed(client) > 0))
         return false;
     return (filter->id == 0 || client->id == filter->id) &&
            (filter->address.ptr == NULL ||
@@ -397,7 +403,7 @@ static void print_client(const struct client *client, struct buf *out)
                "cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d tls=%d\n",
                client->id, client->address, client->fd, client->name,
                (now - client->since_ms) / 1000, (now - client->last_ms) / 1000,
-               client->subscription_count, client->replies.pending,
+               client_subscribed(client), client->replies.pending,
                client->replies.out.len - client->out_sent, client->last_command, client->user,
                client->lib_name, client->lib_version, client->proto, client->tls != NULL);
 }

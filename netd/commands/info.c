@@ -45,7 +45,7 @@ static void on_info(struct request *request);
 static void render_dbsize(struct request *request);
 static void render_cache(struct request *request);
 static void render_text(struct request *request);
-static void print_server(const struct services *services, struct buf *out);
+static void print_server(const struct services *services, const char *mode, struct buf *out);
 static void print_clients(const struct services *services, struct buf *out);
 static void print_statistics(const struct services *services, struct buf *out);
 static void print_cluster(const struct services *services, struct buf *out);
@@ -156,7 +156,7 @@ static void render_text(struct request *request)
     struct services *services = request->services;
     struct buf text = {0};
     if ((request->info_sections & SECTION_SERVER) != 0)
-        print_server(services, &text);
+        print_server(services, client_mode(request->replies->client), &text);
     if ((request->info_sections & SECTION_CLIENTS) != 0)
         print_clients(services, &text);
     if ((request->info_sections & SECTION_MEMORY) != 0) {
@@ -189,18 +189,18 @@ static void render_text(struct request *request)
     buf_release(&text);
 }
 
-static void print_server(const struct services *services, struct buf *out)
+static void print_server(const struct services *services, const char *mode, struct buf *out)
 {
     uint64_t uptime = (services_now_ms(services) - services->started_ms) / 1000;
     buf_printf(
         out,
         "# "
         "Server\r\nserver_name:sierradb\r\nsierradb_version:%s\r\nredis_version:" REDIS_VERSION
-        "\r\nredis_mode:standalone\r\narch_bits:%zu\r\n"
+        "\r\nredis_mode:%s\r\narch_bits:%zu\r\n"
         "process_id:%d\r\nrun_id:%s\r\ntcp_address:%s\r\nuptime_in_seconds:%lu\r\nuptime_in_"
         "days:%lu\r\n"
         "bucket_count:%u\r\npartition_count:%u\r\npositions:%s\r\n\r\n",
-        SIERRADB_VERSION, 8 * sizeof(void *), getpid(), services->node_id,
+        SIERRADB_VERSION, mode, 8 * sizeof(void *), getpid(), services->node_id,
         services->config->network.client_address, uptime, uptime / 86400,
         services->config->bucket.count, services->config->partition.count,
         positions_are_on(&services->positions) ? "on" : "off");

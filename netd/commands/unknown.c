@@ -17,9 +17,8 @@ static const char channels[] = "there are no channels: XADD appends to a stream,
 static const char disk[] = "what is acknowledged is on disk; `sierradb backup` copies it";
 static const char operators[] = "on the node's machine, `sierradb --help` lists the operator's "
                                 "commands";
-static const char cluster[] = "every node serves all streams; ECLUSTER describes the cluster";
-static const char sentinel[] = "there are no sentinels: every node serves all streams, so connect "
-                               "to any node; ECLUSTER NODES lists them";
+static const char cluster[] = "every node serves all streams; ECLUSTER describes the cluster, and "
+                              "clients fail over in Sentinel mode";
 static const char copies[] = "`sierradb tail --json` exports events, and `sierradb append` imports "
                              "them";
 static const char tokens[] = "XADD with IDMP records an idempotency key, and it never expires";
@@ -41,7 +40,7 @@ static const struct {
     {"LASTSAVE", disk},       {"SHUTDOWN", operators},  {"MONITOR", operators},
     {"SLOWLOG", operators},   {"LATENCY", operators},   {"CLUSTER", cluster},
     {"REPLICAOF", cluster},   {"SLAVEOF", cluster},     {"FAILOVER", cluster},
-    {"WAIT", cluster},        {"WAITAOF", cluster},     {"ROLE", cluster},
+    {"WAIT", cluster},        {"WAITAOF", cluster},     {"XIDMPRECORD", tokens},
     {"READONLY", cluster},    {"SET", values},          {"GET", values},
     {"SETEX", values},        {"SETNX", values},        {"MGET", values},
     {"MSET", values},         {"INCR", values},         {"DECR", values},
@@ -50,13 +49,12 @@ static const struct {
     {"LPOP", values},         {"RPOP", values},         {"BLPOP", values},
     {"BRPOP", values},        {"LRANGE", values},       {"SADD", values},
     {"SMEMBERS", values},     {"ZADD", values},         {"ZRANGE", values},
-    {"SENTINEL", sentinel},   {"READWRITE", cluster},   {"ASKING", cluster},
+    {"DEBUG", operators},     {"READWRITE", cluster},   {"ASKING", cluster},
     {"SYNC", copies},         {"PSYNC", copies},        {"DUMP", copies},
     {"RESTORE", copies},      {"MIGRATE", copies},      {"COPY", copies},
     {"PERSIST", expires},     {"EXPIRETIME", expires},  {"PEXPIRETIME", expires},
     {"XCFGSET", tokens},      {"EVAL_RO", scripts},     {"EVALSHA_RO", scripts},
-    {"FCALL_RO", scripts},    {"DEBUG", operators},     {"UNSUBSCRIBE", channels},
-    {"XIDMPRECORD", tokens},
+    {"FCALL_RO", scripts},    {"UNSUBSCRIBE", channels},
 };
 
 void command_print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count)

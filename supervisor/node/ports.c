@@ -15,30 +15,22 @@
 #define PAUSE_MS  50u
 #define NS_PER_MS 1000000l
 
+static bool add_port(struct ports *ports, const char *key, const char *text, struct buf *error);
 static int open_port(const char *key, const char *text, struct buf *error);
 static int try_listen(const struct sockaddr_storage *address, socklen_t len);
 static bool is_here_in_ipv4(const struct sockaddr_storage *address);
 
 enum err ports_listen(const struct config *config, struct ports *ret_ports, struct buf *error)
 {
-    const char *text = config->network.client_address;
-    struct sockaddr_storage address;
-    socklen_t len;
-    struct ports ports = {.fds = {-1, -1}};
+    const char *sentinel = config->network.sentinel_address;
+    struct ports ports = {0};
     if ((config_has_others(config) || config_joins(config)) &&
         ports_try_cluster(config, error) != ERR_OK)
         return ERR_IO;
-    ports.fds[0] = open_port("network.client_address", text, error);
-    if (ports.fds[0] < 0)
+    if (!add_port(&ports, "network.client_address", config->network.client_address, error) ||
+        (sentinel[0] != '\0' && !add_port(&ports, "network.sentinel_address", sentinel, error))) {
+        ports_close(&ports);
         return ERR_IO;
-    ports.count = 1;
-    if (address_parse(text, &address, &len) && is_here_in_ipv4(&address)) {
-        const struct sockaddr_in *in = (const struct sockaddr_in *)&address;
-        struct sockaddr_storage local = {0};
-        *(struct sockaddr_in6 *)&local = (struct sockaddr_in6){
-            .sin6_family = AF_INET6, .sin6_addr = IN6ADDR_LOOPBACK_INIT, .sin6_port = in->sin_port};
-        ports.fds[1] = try_listen(&local, sizeof(struct sockaddr_in6));
-        ports.count += ports.fds[1] >= 0; /* there may be no IPv6 */
     }
     *ret_ports = ports;
     return ERR_OK;
@@ -58,6 +50,27 @@ void ports_close(struct ports *ports)
     for (unsigned i = 0; i < ports->count; i++)
         close(ports->fds[i]);
     ports->count = 0;
+}
+
+/* False: *error says why. */
+static bool add_port(struct ports *ports, const char *key, const char *text, struct buf *error)
+{
+    struct sockaddr_storage address;
+    socklen_t len;
+    int fd = open_port(key, text, error);
+    if (fd < 0)
+        return false;
+    ports->fds[ports->count++] = fd;
+    if (address_parse(text, &address, &len) && is_here_in_ipv4(&address)) {
+        const struct sockaddr_in *in = (const struct sockaddr_in *)&address;
+        struct sockaddr_storage local = {0};
+        *(struct sockaddr_in6 *)&local = (struct sockaddr_in6){
+            .sin6_family = AF_INET6, .sin6_addr = IN6ADDR_LOOPBACK_INIT, .sin6_port = in->sin_port};
+        fd = try_listen(&local, sizeof(struct sockaddr_in6));
+        if (fd >= 0) /* there may be no IPv6 */
+            ports->fds[ports->count++] = fd;
+    }
+    return true;
 }
 
 static bool is_here_in_ipv4(const struct sockaddr_storage *address)

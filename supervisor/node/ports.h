@@ -7,9 +7,9 @@
 /* The clients' port. netd inherits it, and the supervisor keeps it open: clients that come while
  * netd is started again wait instead of being refused. */
 struct ports {
-    /* Of network.client_address, and of ::1 where that is 127.0.0.1 or 0.0.0.0: "localhost" is that
-     * for many programs. */
-    int fds[2];
+    /* Of network.client_address and network.sentinel_address. Each also of ::1 where it is
+     * 127.0.0.1 or 0.0.0.0: "localhost" is that for many programs. */
+    int fds[4];
     unsigned count;
 };
 

@@ -19,6 +19,7 @@ TOUCHES = [
     ("examples/*", "example wire:examples"),
     ("README.md", "clients wire:doc_tables"),
     ("docs/clients.md", "clients wire:doc_tables"),
+    ("docs/connecting.md", "clients wire:doc_tables"),
     ("*.md", "wire:doc_tables"),
     ("docs/*", ""),
     ("web/*", "web wire:http.address"),

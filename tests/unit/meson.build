@@ -41,6 +41,7 @@ unit_tests = [
   ['clock', 'netd/clock_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router_nodes', ['netd/router_nodes_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['cluster_moves', 'netd/cluster_moves_test.c', [cluster_view_lib, proto_lib, common_lib]],
+  ['contact', 'netd/contact_test.c', [netd_core_lib]],
   ['ranks', 'netd/ranks_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['formats', 'netd/formats_test.c', [netd_lib]],
   ['cluster_view', 'netd/cluster_view_test.c', [cluster_view_lib, proto_lib, common_lib]],

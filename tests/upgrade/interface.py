@@ -28,6 +28,7 @@ ROUTES = [
     "GET /metrics",
     "GET /healthz",
     "GET /readyz",
+    "GET /writez",
     "GET /api/watch",
     "GET /api/figures",
     'GET /api/follow?run=["ESUB","s"]',

@@ -32,7 +32,7 @@ def consumers(client, key):
     ("XREADGROUP GROUP g c CLAIM 1 STREAMS s >", "CLAIM", "XAUTOCLAIM"),
     *((f"XCLAIM s g c 0 0-1 {word} 1", word, "XNACK") for word in ("IDLE", "TIME", "RETRYCOUNT", "FORCE", "LASTID")),
     *((f"XNACK s g FAIL IDS 1 0-1 {word}", word, "SILENT") for word in ("RETRYCOUNT", "FORCE")),
-    ("SENTINEL masters", "Sentinel", "any node"), ("CLIENT PAUSE 1", "PAUSE", "KILL"),
+    ("SENTINEL FAILOVER sierradb", "FAILOVER", "automatic"), ("CLIENT PAUSE 1", "PAUSE", "KILL"),
     ("CLIENT KILL MAXAGE 1", "MAXAGE", "ADDR"), ("CLIENT REPLY SKIP", "SKIP", "ON"),
     ("COMMAND GETKEYS XLEN s", "GETKEYS", "INFO"), ("CONFIG SET a b", "SET", "restart"),
     ("ACL GETUSER a", "GETUSER", "ACL HELP"), ("MEMORY STATS", "STATS", "MEMORY HELP"),

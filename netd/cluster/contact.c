@@ -1,0 +1,27 @@
+/* The decision "cut off", and the two timers that follow from it. */
+#include "netd/cluster/contact.h"
+
+bool census_is_cut_off(const struct census *census)
+{
+    return 2 * census->nodes_alive <= census->nodes && census->buckets_led == 0;
+}
+
+enum contact_action contact_update(struct contact *contact, const struct census *census,
+                                   uint64_t now_ms, uint64_t patience_ms)
+{
+    bool is_cut_off = census_is_cut_off(census);
+    if (is_cut_off != contact->is_cut_off)
+        contact->dismiss_at_ms = is_cut_off ? now_ms + patience_ms : 0;
+    contact->is_cut_off = is_cut_off;
+    if (census->losses != contact->losses)
+        contact->invite_at_ms = now_ms + CONTACT_SETTLE_MS;
+    contact->losses = census->losses;
+
+    /* An invitation stays due while the node is cut off: the lost node may still be missing when a
+     * majority is back. */
+    uint64_t *due_ms = is_cut_off ? &contact->dismiss_at_ms : &contact->invite_at_ms;
+    if (*due_ms == 0 || now_ms < *due_ms)
+        return CONTACT_NOTHING;
+    *due_ms = 0;
+    return is_cut_off ? CONTACT_DISMISS : CONTACT_INVITE;
+}

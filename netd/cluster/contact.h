@@ -1,0 +1,37 @@
+/* Whether this node is cut off from its cluster, and when its clients must learn of a change.
+ * Pure. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* A node that loses one connection may be about to lose the others. It invites no client before
+ * that has shown. */
+#define CONTACT_SETTLE_MS 1000U
+
+/* What the node knows of the cluster. It counts itself among the nodes. */
+struct census {
+    uint32_t nodes, nodes_alive;
+    uint32_t buckets_led; /* matters only if the nodes that are alive are no majority */
+    uint64_t losses;      /* changes whenever the node loses contact with another */
+};
+
+/* Zeroed at first. */
+struct contact {
+    bool is_cut_off;
+    uint64_t losses;
+    uint64_t invite_at_ms, dismiss_at_ms; /* 0: not due */
+};
+
+enum contact_action {
+    CONTACT_NOTHING,
+    CONTACT_INVITE,  /* another node was lost: its clients may come here */
+    CONTACT_DISMISS, /* no event will arrive here: clients that wait for one should leave */
+};
+
+/* The node hears no majority and knows no leader. Without a majority, the first of two nodes still
+ * leads, and so may any node if buckets have fewer replicas than there are nodes. */
+bool census_is_cut_off(const struct census *census);
+/* Every 100 ms or more often. Dismisses once, after the node was cut off for patience_ms. */
+enum contact_action contact_update(struct contact *contact, const struct census *census,
+                                   uint64_t now_ms, uint64_t patience_ms);

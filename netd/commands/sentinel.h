@@ -1,0 +1,10 @@
+/* Redis Sentinel's protocol, by which client libraries fail over. Each node names itself as the
+ * master unless it is cut off, so a client uses the first of its addresses that can serve it.
+ * Nothing is elected, gossiped or stored. */
+#pragma once
+
+#include "netd/services.h"
+
+/* Updates services->contact, and tells clients what follows from it. Once before the first command,
+ * then every 100 ms or more often. */
+void sentinel_tick(struct services *services, uint64_t now_ms);
