@@ -13,6 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.dirname(HERE))
 
+import failover  # noqa: E402
 from support.node import Node, first_port  # noqa: E402
 from support.timing import DEADLINE_S  # noqa: E402
 
@@ -130,7 +131,19 @@ def attempt(name, what):
     return True
 
 
+def only_failover(names):
+    libraries = failover.LIBRARIES | failover.RUST
+    if unknown := [name for name in names if name not in libraries]:
+        sys.exit(f"unknown library {unknown[0]!r}: expected some of {list(libraries)}")
+    chosen = {name: libraries[name] for name in names} or failover.LIBRARIES
+    results = [attempt(name, trial) for name, trial in failover.trials(chosen, first_port(9180))]
+    print(f"{sum(results)} passed, {len(results) - sum(results)} failed", flush=True)
+    return 0 if results and all(results) else 1
+
+
 def main():
+    if sys.argv[1:2] == ["--failover"]:
+        return only_failover(sys.argv[2:])
     is_rust, is_quick = "--rust" in sys.argv[1:], "--quick" in sys.argv[1:]
     programs = RUST if is_rust else {name: PROGRAMS[name] for name in QUICK} if is_quick else PROGRAMS
     followers = {} if is_rust else {"newest": FOLLOWERS["newest"]} if is_quick else FOLLOWERS
@@ -156,6 +169,9 @@ def main():
                                        lambda: follow(node, python, environment)))
         if programs is PROGRAMS:
             results.append(attempt("programs of docs/clients.md", run_page))
+    if not is_quick:
+        libraries = failover.RUST if is_rust else failover.LIBRARIES
+        results += [attempt(name, trial) for name, trial in failover.trials(libraries, port + 1)]
     print(f"{sum(results)} passed, {len(results) - sum(results)} failed", flush=True)
     return 0 if all(results) else 1
 
