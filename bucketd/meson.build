@@ -1,6 +1,7 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/outbox.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
+  'core/division.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c',
   'core/events/gate.c', 'core/events/order.c',
@@ -18,7 +19,7 @@ bucket_core_sources = [
   'core/index/read.c',
   'core/index/summaries.c', 'core/index/summary.c', 'core/index/walk.c', 'core/index/write.c',
   'core/log/batch.c', 'core/log/decode.c', 'core/log/deletion.c', 'core/log/event.c',
-  'core/log/front.c', 'core/log/history.c',
+  'core/log/entries.c', 'core/log/front.c', 'core/log/history.c',
   'core/log/log.c', 'core/log/newest.c', 'core/log/recent.c', 'core/log/record.c', 'core/log/recover.c',
   'core/log/scan.c', 'core/log/space.c', 'core/log/start.c', 'core/log/tail.c',
   'core/log/uncommitted.c', 'core/log/verify.c',

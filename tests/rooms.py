@@ -44,7 +44,7 @@ ROOMS = {
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log",
     "supervisor/operator": "supervisor/node supervisor/files",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
-                         " bucketd/core/groups/file.h bucketd/core/index/index.h"
+                         " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
                          " bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
     "webd": "supervisor/operator netd/tls/certificate.h",
 

@@ -86,6 +86,13 @@ enum planted {
     PLANT_ANSWERED_TWICE,     /* an append's answer is given to another one, too */
     PLANT_GAP_AT_SEAM,        /* a subscription's history goes on one event too late */
     PLANT_UNKNOWN_AS_REFUSED, /* an unknown outcome is told as "nothing was stored" */
+    /* Of a bucket's division. */
+    PLANT_DIVIDED_ENTRY_KEPT,   /* "entry" in `$deletions` stays the parent's idx */
+    PLANT_DIVIDED_CHANGES_LOST, /* groups lose their places and pending events */
+    PLANT_DIVIDED_RENUMBERED,   /* groups get other numbers */
+    PLANT_DIVIDED_WITH_CUT,     /* entries that were cut are copied */
+    PLANT_DIVIDED_AS_NEW,       /* segments don't keep the time of their beginning */
+    PLANT_DIVIDED_UNBOUND,      /* bounds are dropped */
     /* Of disks, and of what a bucket answers. */
     PLANT_SYNC_LIES,        /* a sync does nothing */
     PLANT_CUT_TAKES_SYNCED, /* a power cut takes what is durable, too */

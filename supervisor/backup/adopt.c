@@ -154,7 +154,8 @@ static enum err write_segment(struct disk *disk, const struct adoption *adoption
     const struct format_salt salt = wal_salt(adoption->config, start->segment);
     enum err err = rewrite_begin(&rewrite, disk, adoption->config, start, UINT64_MAX, NULL);
     if (err == ERR_OK && adoption->high != 0)
-        rewrite_add_bound(&rewrite, adoption->high);
+        err = rewrite_add_short(&rewrite, ENTRY_BOUND, start->state.term,
+                                span_of(&adoption->high, sizeof adoption->high));
     if (err == ERR_OK)
         err = rewrite_end(&rewrite, start->state.term, 0);
     if (err == ERR_OK)

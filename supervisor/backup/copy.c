@@ -9,12 +9,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "bucketd/core/log/entries.h"
 #include "bucketd/core/groups/file.h"
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
-#include "supervisor/backup/entries.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/sums.h"
 

@@ -1,7 +1,7 @@
 /* Searches a log for a position. */
 #include "supervisor/backup/horizon.h"
 
-#include "supervisor/backup/entries.h"
+#include "bucketd/core/log/entries.h"
 
 static enum err search_segment(const struct horizon_search *search, struct entries *entries,
                                uint64_t last_idx, struct horizon *horizon);

@@ -1,8 +1,8 @@
 /* The first entries of a segment, written anew. */
 #include "supervisor/backup/prefix.h"
 
+#include "bucketd/core/log/entries.h"
 #include "bucketd/core/repair/rewrite.h"
-#include "supervisor/backup/entries.h"
 
 static enum err write_sealed(const struct prefix *prefix, struct entries *entries,
                              struct log_end *ret_end);

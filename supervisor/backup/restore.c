@@ -1,25 +1,23 @@
-/* `sierradb restore`: makes a data directory for a single node of one or more backups. It grows in
- * DIR/restoring; meta.json, without which no node starts there, gets its place last. */
+/* `sierradb restore`: makes a data directory for a single node of one or more backups. */
 #include "supervisor/backup/restore.h"
 
-#include <dirent.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/data_format.h"
+#include "common/partition_map.h"
 #include "supervisor/backup/adopt.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/cut.h"
+#include "supervisor/backup/divide.h"
 #include "supervisor/backup/source.h"
+#include "supervisor/backup/target.h"
 #include "supervisor/backup/until.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
@@ -31,17 +29,20 @@ struct restore {
     struct source *sources;
     size_t count;
     struct choice *buckets;
+    uint64_t bucket_count;               /* of the restored node */
+    uint64_t segments[BUCKET_COUNT_MAX]; /* of its logs; 0: there is none */
     struct until until;
     uint64_t high; /* the highest position or bound in the backups */
     struct log log;
     struct progress progress;
-    char part[4096]; /* DIR/restoring */
+    char part[4096];   /* DIR/restoring */
+    char copies[4200]; /* where logs are copied to and cut: there, or below it to be divided */
     struct buf sequences;
     bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
     struct buf warnings;              /* lines */
 };
 
-/* A bucket's log in DIR/restoring. */
+/* A bucket's log. */
 struct place {
     char dir[8192];
     struct wal_config wal; /* with the node that the backup's files name */
@@ -54,13 +55,14 @@ static bool check_sources(struct restore *restore);
 static bool choose(struct restore *restore);
 static bool check_buckets(struct restore *restore);
 static bool is_expected(const struct restore *restore, uint32_t bucket);
+static bool check_count(struct restore *restore, bool is_given);
+static bool is_divided(const struct restore *restore);
 static bool check_until(struct restore *restore);
-static bool take_dir(struct restore *restore);
-static bool is_free(const char *dir, bool interrupted);
 static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
-static struct place place_of(const struct restore *restore, uint32_t bucket);
+static bool is_copied(const struct restore *restore, uint32_t bucket);
+static struct place place_of(const struct restore *restore, const char *root, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
 static bool adopt_bucket(struct restore *restore, uint32_t bucket);
 static bool restore_files(struct restore *restore, uint32_t bucket);
@@ -69,7 +71,6 @@ static bool truncate_bucket(struct restore *restore, const struct place *place);
 static void warn(struct restore *restore, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static bool write_meta(struct restore *restore);
-static bool publish(const struct restore *restore);
 static void print_result(const struct restore *restore, bool json);
 static void print_json(const struct restore *restore, uint64_t events);
 static void release(struct restore *restore);
@@ -82,6 +83,7 @@ int restore_run(const struct options *options)
         return 2;
     }
     if (!parse_truncate(&restore, options_get(options, "truncate")) ||
+        !divide_parse(options_get(options, "buckets"), &restore.bucket_count) ||
         !until_parse(&restore.until, options_get(options, "until")))
         return 2;
     restore.count = options->words_count - 1;
@@ -93,8 +95,9 @@ int restore_run(const struct options *options)
     bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
     for (size_t i = 0; i < restore.count && good; i++)
         good = source_open(&restore.sources[i]);
-    good = good && choose(&restore) && check_buckets(&restore) && check_until(&restore) &&
-           check_sources(&restore) && take_dir(&restore) && fill_dir(&restore) && publish(&restore);
+    good = good && choose(&restore) && check_buckets(&restore) &&
+           check_count(&restore, options_get(options, "buckets") != NULL) &&
+           check_until(&restore) && check_sources(&restore) && fill_dir(&restore);
     if (good) {
         print_result(&restore, options_get(options, "json") != NULL);
         fflush(stdout);
@@ -261,6 +264,32 @@ static bool is_expected(const struct restore *restore, uint32_t bucket)
     return false;
 }
 
+static bool check_count(struct restore *restore, bool is_given)
+{
+    const struct meta *meta = restore->sources[0].meta;
+    if (!is_given)
+        restore->bucket_count = meta->bucket_count;
+    else if (!divide_check(restore->bucket_count, meta))
+        return false;
+    bool all = true;
+    for (uint32_t i = 0; i < meta->bucket_count && is_divided(restore); i++) {
+        if (!restore->buckets[i].corrupt || restore->truncates[i])
+            continue;
+        fprintf(
+            stderr,
+            "sierradb: bucket %u is corrupt, and can't be divided. Leave out --buckets, or give "
+            "up its events after its first corruption with --truncate %u\n",
+            i, i);
+        all = false;
+    }
+    return all;
+}
+
+static bool is_divided(const struct restore *restore)
+{
+    return restore->bucket_count != restore->sources[0].meta->bucket_count;
+}
+
 static bool check_until(struct restore *restore)
 {
     for (size_t i = 0; i < restore->count; i++) {
@@ -274,70 +303,40 @@ static bool check_until(struct restore *restore)
 
 /* --- the directory --- */
 
-/* Only an empty one, or what an interrupted restore has left of one. */
-static bool take_dir(struct restore *restore)
-{
-    const char *dir = restore->config.dir;
-    char buckets[4096];
-    snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
-    snprintf(buckets, sizeof buckets, "%s/buckets", dir);
-    if (!tree_make(dir))
-        return false;
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) { /* it ends with the process */
-        fprintf(stderr, "sierradb: %s: %s\n", dir,
-                errno == EWOULDBLOCK ? "another restore works on it" : strerror(errno));
-        return false;
-    }
-    bool interrupted = access(restore->part, F_OK) == 0;
-    if (!is_free(dir, interrupted))
-        return false;
-    /* restoring/ goes last: it tells whose the rest is. */
-    return (!interrupted || (tree_remove(buckets) && tree_remove(restore->part))) &&
-           tree_make(restore->part);
-}
-
 static bool fill_dir(struct restore *restore)
 {
-    if (restore_buckets(restore) && write_meta(restore) &&
-        tree_give(restore->part, restore->config.dir) && tree_sync(restore->part))
-        return true;
+    const char *dir = restore->config.dir;
+    snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
+    snprintf(restore->copies, sizeof restore->copies, "%s%s", restore->part,
+             is_divided(restore) ? "/undivided" : "");
+    if (!target_take(dir, restore->part))
+        return false;
+    if (restore_buckets(restore) && write_meta(restore) && tree_give(restore->part, dir) &&
+        tree_sync(restore->part))
+        return target_publish(dir, restore->part);
     (void)tree_remove(restore->part); /* its room may be needed */
     fprintf(stderr, "Nothing was restored.\n");
     return false;
-}
-
-static bool is_free(const char *dir, bool interrupted)
-{
-    DIR *listed = opendir(dir);
-    bool is_empty = listed != NULL;
-    for (struct dirent *entry; is_empty && (entry = readdir(listed)) != NULL;) {
-        const char *name = entry->d_name;
-        is_empty = name[0] == '.' || strcmp(name, "lost+found") == 0 ||
-                   (interrupted &&
-                    (strcmp(name, DATADIR_RESTORE_DIR) == 0 || strcmp(name, "buckets") == 0));
-        if (!is_empty)
-            fprintf(stderr, "sierradb: %s: expected an empty directory, but there is '%s' in it\n",
-                    dir, name);
-    }
-    if (listed != NULL)
-        closedir(listed);
-    return is_empty;
 }
 
 static bool restore_buckets(struct restore *restore)
 {
     const uint32_t count = restore->sources[0].meta->bucket_count;
     uint64_t due = 0;
-    for (uint32_t i = 0; i < count; i++)
-        due += restore->buckets[i].source != NULL ? bucket_bytes(restore, i) : 0;
+    const uint32_t passes = is_divided(restore) ? divide_passes((uint32_t)restore->bucket_count,
+                                                                restore->sources[0].meta)
+                                                : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (restore->buckets[i].source != NULL)
+            due += bucket_bytes(restore, i) * (is_copied(restore, i) + passes);
+    }
     progress_begin(&restore->progress, "restore", due);
     for (uint32_t i = 0; i < count; i++) {
         if (restore->buckets[i].source != NULL && !restore_bucket(restore, i))
             return false;
     }
-    for (uint32_t i = 0; i < count; i++) { /* now that `high` is known */
-        if (restore->buckets[i].source != NULL && !adopt_bucket(restore, i))
+    for (uint32_t i = 0; i < restore->bucket_count; i++) { /* now that `high` is known */
+        if (restore->segments[i] > 0 && !adopt_bucket(restore, i))
             return false;
     }
     progress_end(&restore->progress);
@@ -356,9 +355,17 @@ static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
     return bytes;
 }
 
-static struct place place_of(const struct restore *restore, uint32_t bucket)
+/* A log that is divided whole is read where it is. */
+static bool is_copied(const struct restore *restore, uint32_t bucket)
 {
-    const struct meta *meta = restore->buckets[bucket].source->meta;
+    return !is_divided(restore) || restore->until.position != 0 || restore->buckets[bucket].corrupt;
+}
+
+/* bucket: one of the backup's, or a child of one. */
+static struct place place_of(const struct restore *restore, const char *root, uint32_t bucket)
+{
+    const uint32_t parent = bucket_of(bucket, restore->sources[0].meta->bucket_count);
+    const struct meta *meta = restore->buckets[parent].source->meta;
     struct place place = {.wal = {.cluster_id = meta->cluster_id,
                                   .node = meta->node_index,
                                   .bucket = bucket,
@@ -366,15 +373,17 @@ static struct place place_of(const struct restore *restore, uint32_t bucket)
                                   .partition_count = meta->partition_count,
                                   .segment_bytes = restore->config.segment.size_bytes,
                                   .replica_count = 1}};
-    snprintf(place.dir, sizeof place.dir, "%s/buckets/%05" PRIu32, restore->part, bucket);
+    snprintf(place.dir, sizeof place.dir, "%s/buckets/%05" PRIu32, root, bucket);
     return place;
 }
 
 static bool restore_bucket(struct restore *restore, uint32_t bucket)
 {
     struct choice *choice = &restore->buckets[bucket];
-    const struct place place = place_of(restore, bucket);
-    if (!restore_files(restore, bucket))
+    const bool copies = is_copied(restore, bucket);
+    const struct place place =
+        place_of(restore, copies ? restore->copies : choice->source->dir, bucket);
+    if (copies && !restore_files(restore, bucket))
         return false;
     if (choice->source->meta->format >= DATA_FORMAT_ORDER)
         restore->high =
@@ -383,17 +392,29 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
         return false;
     if (choice->source == NULL)
         return tree_remove(place.dir);
-    return until_cut(&restore->until, place.dir, &place.wal, &restore->log, choice);
+    if (!until_cut(&restore->until, place.dir, &place.wal, &restore->log, choice))
+        return false;
+    restore->segments[bucket] = choice->segments;
+    const struct divide divide = {.from = place.dir,
+                                  .wal = &place.wal,
+                                  .segments = choice->segments,
+                                  .to = restore->part,
+                                  .count = (uint32_t)restore->bucket_count,
+                                  .log = &restore->log,
+                                  .progress = &restore->progress};
+    return !is_divided(restore) ||
+           (divide_bucket(&divide, restore->segments) && tree_remove(restore->copies));
 }
 
 static bool adopt_bucket(struct restore *restore, uint32_t bucket)
 {
-    const struct choice *choice = &restore->buckets[bucket];
-    struct place place = place_of(restore, bucket);
+    struct place place = place_of(restore, restore->part, bucket);
+    const struct choice *choice = &restore->buckets[bucket_of(bucket, place.wal.bucket_count)];
     place.wal.node = 0;
+    place.wal.bucket_count = (uint32_t)restore->bucket_count;
     const struct adoption adoption = {.dir = place.dir,
                                       .config = &place.wal,
-                                      .segments = choice->segments,
+                                      .segments = restore->segments[bucket],
                                       .corrupt = choice->corrupt,
                                       .high = restore->high};
     bool read_only = false;
@@ -415,7 +436,7 @@ static bool restore_files(struct restore *restore, uint32_t bucket)
     for (uint64_t segment = 0; copied && segment < choice->segments; segment++) {
         char name[COPY_NAME_SIZE], dir[8192];
         copy_file_name(bucket, segment, "", name);
-        snprintf(dir, sizeof dir, "%s/%s", restore->part, name);
+        snprintf(dir, sizeof dir, "%s/%s", restore->copies, name);
         copy_segment_name(bucket, segment, name);
         copied = tree_make(dir) && restore_file(restore, choice->source, name);
         if (!choice->corrupt || restore->truncates[bucket] ||
@@ -435,7 +456,7 @@ static bool restore_file(struct restore *restore, const struct source *source, c
     struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
     char from[4096], to[8192];
     snprintf(from, sizeof from, "%s/%s", source->dir, name);
-    snprintf(to, sizeof to, "%s/%s", restore->part, name);
+    snprintf(to, sizeof to, "%s/%s", restore->copies, name);
     return access(from, F_OK) != 0 || tree_copy_file(from, to, &pace);
 }
 
@@ -479,10 +500,12 @@ static bool write_meta(struct restore *restore)
     struct buf error = {0};
     struct meta *meta = restore->sources[0].meta;
     json_t *logs = json_array();
-    for (uint32_t i = 0; i < meta->bucket_count; i++) {
-        if (restore->buckets[i].source != NULL)
+    for (uint32_t i = 0; i < restore->bucket_count; i++) {
+        if (restore->segments[i] > 0)
             json_array_append_new(logs, json_integer(i));
     }
+    json_object_set_new(meta->json, "bucket",
+                        json_pack("{s:i}", "count", (int)restore->bucket_count));
     json_object_del(meta->json, "cluster");
     roster_release(&meta->roster);
     meta_on_roster(meta);
@@ -499,27 +522,6 @@ static bool write_meta(struct restore *restore)
     return written;
 }
 
-static bool publish(const struct restore *restore)
-{
-    static const char *const names[] = {"buckets", "meta.json"};
-    const char *dir = restore->config.dir;
-    for (unsigned i = 0; i < 2; i++) {
-        char from[8192], to[8192];
-        snprintf(from, sizeof from, "%s/%s", restore->part, names[i]);
-        snprintf(to, sizeof to, "%s/%s", dir, names[i]);
-        int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        bool moved = fd >= 0 && rename(from, to) == 0 && fsync(fd) == 0;
-        if (!moved)
-            fprintf(stderr, "sierradb: %s: %s\n", to, strerror(errno));
-        if (fd >= 0)
-            close(fd);
-        if (!moved)
-            return false;
-    }
-    (void)tree_remove(restore->part); /* it is empty */
-    return true;
-}
-
 static void print_result(const struct restore *restore, bool json)
 {
     const struct meta *meta = restore->sources[0].meta;
@@ -530,9 +532,14 @@ static void print_result(const struct restore *restore, bool json)
         print_json(restore, events);
         return;
     }
-    printf("%s: restored %" PRIu64 " events (bucket.count %" PRIu32 ", partition.count %" PRIu32
+    printf("%s: restored %" PRIu64 " events (bucket.count %" PRIu64 ", partition.count %" PRIu32
            ")\n",
-           restore->config.dir, events, meta->bucket_count, meta->partition_count);
+           restore->config.dir, events, restore->bucket_count, meta->partition_count);
+    if (is_divided(restore))
+        printf("The backup had bucket.count %" PRIu32 ". Set it to %" PRIu64
+               " for this node: in its "
+               "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
+               meta->bucket_count, restore->bucket_count);
     if (restore->until.position != 0)
         printf("They are the events up to position %" PRIu64 ". Consumer groups and erasures are "
                "as they were at the cut: at each bucket's last restored event.\n",
@@ -550,9 +557,9 @@ static void print_json(const struct restore *restore, uint64_t events)
     buf_printf(&out, "{\"dir\":");
     json_text_quote_any(span_str(restore->config.dir), &out);
     buf_printf(&out,
-               ",\"events\":%" PRIu64 ",\"bucket_count\":%" PRIu32 ",\"partition_count\":%" PRIu32
+               ",\"events\":%" PRIu64 ",\"bucket_count\":%" PRIu64 ",\"partition_count\":%" PRIu32
                ",\"last_sequences\":{",
-               events, meta->bucket_count, meta->partition_count);
+               events, restore->bucket_count, meta->partition_count);
     /* " 4:17 20:3" becomes "4":17,"20":3. */
     for (size_t i = 0; i < restore->sequences.len; i++) {
         char c = (char)restore->sequences.ptr[i];

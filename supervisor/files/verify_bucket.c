@@ -368,6 +368,7 @@ static void check_entry(struct walk *walk, const struct wal_entry *entry)
     uint32_t partition = entry->head->partition;
     verify_positions_on_entry(&walk->positions, entry->head->term,
                               entry->head->kind == ENTRY_BOUND ? entry->position : 0);
+    walk->positions.inherited |= walk->hole; /* it may hide the bound that says so */
     if (entry->head->kind != ENTRY_TX || partition >= walk->out->partition_count)
         return;
     uint64_t *next_seq = &walk->next_seq[partition];

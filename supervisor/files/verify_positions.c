@@ -3,8 +3,11 @@
 
 void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)
 {
-    if (term != positions->term)
+    if (term != positions->term) {
         positions->floor = positions->high;
+        positions->inherited = false;
+    }
+    positions->inherited |= bound == POSITION_OLD_END;
     positions->term = term;
     positions->high = max_u64(positions->high, bound);
 }
@@ -18,7 +21,8 @@ const char *verify_positions_on_event(struct verify_positions *positions, uint64
     positions->last = position;
     positions->high = max_u64(positions->high, position);
     if (position < POSITION_FLOOR || position > POSITION_MAX ||
-        position % POSITION_TICK - positions->lane.start >= positions->lane.width)
+        (!positions->inherited &&
+         position % POSITION_TICK - positions->lane.start >= positions->lane.width))
         return "a position outside the bucket's lane";
     if (position <= before)
         return "a position that isn't above that of the event before";

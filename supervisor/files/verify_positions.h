@@ -10,6 +10,9 @@ struct verify_positions {
     uint64_t high;  /* the highest position or bound */
     uint64_t term;  /* of the last entry */
     uint64_t floor; /* `high` when that term began */
+    /* That term's events may be those of a divided bucket, whose lane was wider
+     * (bucketd/core/division.h). */
+    bool inherited;
 };
 
 /* For each live entry, before its events. bound: 0 unless it is a BOUND. */

@@ -395,7 +395,8 @@ static enum err compare(struct meta *meta, const struct config *config, struct b
         uint32_t configured, here;
         const char *reason;
     } numbers[] = {
-        {"bucket.count", config->bucket.count, meta->bucket_count, NEVER},
+        {"bucket.count", config->bucket.count, meta->bucket_count,
+         "Only `sierradb restore --buckets` can raise it"},
         {"partition.count", config->partition.count, meta->partition_count, NEVER},
         {"node.count", config->node.count, meta->node_count, OF_BIRTH},
         {"node.index", config->node.index, meta->node_index, NEVER},

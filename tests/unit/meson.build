@@ -71,7 +71,7 @@ unit_tests = [
   ['status', 'supervisor/status_test.c', [supervisor_files_lib, common_lib]],
   ['progress', 'supervisor/progress_test.c', [supervisor_files_lib, common_lib]],
   ['verify_positions', 'supervisor/verify_positions_test.c', [supervisor_files_lib, common_lib]],
-  ['horizon', ['supervisor/horizon_test.c', '../../supervisor/backup/entries.c', '../../supervisor/backup/horizon.c',
+  ['horizon', ['supervisor/horizon_test.c', '../../supervisor/backup/horizon.c',
     'bucketd/wal_support.c', 'bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
   ['cache', 'bucketd/cache_test.c', [bucket_core_lib, common_lib]],
   ['order', 'bucketd/order_test.c', [bucket_core_lib, common_lib]],

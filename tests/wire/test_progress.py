@@ -18,7 +18,7 @@ LINE = re.compile(r"(\w[\w ]*): (\d+) %, [\d.]+ of [\d.]+ \wB, [\d.]+ \wB/s")
 @pytest.fixture(scope="module", name="stored")
 def fixture_stored(start) -> Node:
     """A node with some megabytes that can't be compressed."""
-    node = start({"segment.size_bytes": 1 << 20, "bucket.count": 2, "partition.count": 2})
+    node = start({"segment.size_bytes": 1 << 20, "bucket.count": 2, "partition.count": 4})
     with node.client() as client:
         for number in range(30):
             client.ok("EAPPEND", f"s-{number}", "Stored", "PAYLOAD", os.urandom(100_000))
@@ -66,6 +66,8 @@ def test_restore_and_verify_show_theirs(stored: Node, tmp_path: Path) -> None:
     backup = stored.cli("backup", "-d", stored.dir, str(tmp_path), "--rate", "0").stdout.split(":")[0]
     printed = on_terminal(stored, "restore", backup, "-d", str(tmp_path / "data"), speed=2000)
     assert shares(printed, "check") and shares(printed, "restore")
+    printed = on_terminal(stored, "restore", backup, "--buckets", "4", "-d", str(tmp_path / "four"), speed=2000)
+    assert max(shares(printed, "restore")) > 0
     printed = on_terminal(stored, "verify", backup, speed=2000)
     assert shares(printed, "check of sums") and shares(printed, "verify")
     assert stored.cli("verify", backup).stderr == ""

@@ -33,7 +33,8 @@
  *   ENTRY_NOOP     term
  *   ENTRY_CONFIG   term | config_body | config_voter[voters]
  *   ENTRY_GROUP    term | changes of consumer groups, see groups/changes.h
- *   ENTRY_BOUND    term | u64: leaders of later terms choose positions above it (events/stamps.c)
+ *   ENTRY_BOUND    term | u64: leaders of later terms choose positions above it (events/stamps.c).
+ *                  POSITION_OLD_END also allows its term positions outside the lane (division.h)
  *   RECORD_VOTE    term | voted for
  *   RECORD_CUT     first dead idx | by which term | idx, term and chain (u64) of the entry before:
  *                  the entries from there on that stand before this record are dead. It never

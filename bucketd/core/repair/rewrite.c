@@ -9,6 +9,9 @@
 #define REWRITE_PATH        REWRITE_DIR "/data.evts"
 #define REWRITE_BATCH_BYTES (64u << 10)
 
+static enum err add_record(struct rewrite *rewrite, const struct wal_record *record);
+static enum err begin_entry(struct rewrite *rewrite, uint64_t term, size_t len);
+static void end_entry(struct rewrite *rewrite, const struct wal_record *record);
 static enum err write_batch(struct rewrite *rewrite);
 static void vote_add(struct rewrite *rewrite, uint64_t term, uint64_t voted_for);
 
@@ -90,47 +93,32 @@ enum err rewrite_add(struct rewrite *rewrite, struct span bytes)
                                  .bucket = config->bucket,
                                  .bucket_count = config->bucket_count,
                                  .partition_count = config->partition_count};
-    struct wal_state *state = &rewrite->state;
-    struct batch *batch = &rewrite->batch;
     struct wal_voters voters;
     struct wal_record record;
-    enum err err = wal_entry_follows(&group, state, bytes, &record, &voters);
-    if (err != ERR_OK)
-        return err;
-    const struct entry_head head = record.entry;
-    const struct span records = record.bytes;
-    bool is_tx = head.kind == ENTRY_TX;
-    uint32_t slot = slot_of(head.partition, config->bucket_count);
-    if (is_tx && head.first_seq != state->next_seq[slot])
-        return ERR_CORRUPT;
-    if (batch->records > 0 && batch->bytes.len + records.len > rewrite->batch_bytes)
-        err = write_batch(rewrite);
-    if (err != ERR_OK)
-        return err;
-    if (head.term > state->term)
-        vote_add(rewrite, head.term, 0);
-
-    uint64_t where = batch_next_offset(batch);
-    struct span copy = batch_add_copy(batch, rewrite->base, records);
-    if (rewrite->entries++ == 0)
-        rewrite->first_idx = head.idx;
-    rewrite->events += head.count;
-    wal_state_move(state, &head, record.position, config->bucket_count);
-    struct wal_entry entry = {
-        .segment = rewrite->salt.segment, .offset = where, .head = &head, .bytes = copy};
-    if (is_tx && rewrite->index != NULL)
-        index_add_entry(rewrite->index, &entry);
-    return ERR_OK;
+    enum err err = wal_entry_follows(&group, &rewrite->state, bytes, &record, &voters);
+    return err == ERR_OK ? add_record(rewrite, &record) : err;
 }
 
-void rewrite_add_bound(struct rewrite *rewrite, uint64_t bound)
+enum err rewrite_add_records(struct rewrite *rewrite, struct span records)
+{
+    struct wal_point point = wal_state_point(&rewrite->state);
+    struct wal_record record;
+    if (wal_record_read(records, &point, &record) != NULL ||
+        record.entry.partition >= rewrite->config.partition_count)
+        return ERR_CORRUPT;
+    return add_record(rewrite, &record);
+}
+
+enum err rewrite_add_short(struct rewrite *rewrite, enum record_kind kind, uint64_t term,
+                           struct span body)
 {
     struct wal_record record;
-    batch_add_short(&rewrite->batch, rewrite->base, &rewrite->state, ENTRY_BOUND,
-                    span_of(&bound, sizeof bound), &record);
-    if (rewrite->entries++ == 0)
-        rewrite->first_idx = record.entry.idx;
-    wal_state_move(&rewrite->state, &record.entry, record.position, rewrite->config.bucket_count);
+    enum err err = begin_entry(rewrite, term, body.len);
+    if (err != ERR_OK)
+        return err;
+    batch_add_short(&rewrite->batch, rewrite->base, &rewrite->state, kind, body, &record);
+    end_entry(rewrite, &record);
+    return ERR_OK;
 }
 
 enum err rewrite_sync(struct rewrite *rewrite)
@@ -217,6 +205,46 @@ enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index)
         rewrite->index = NULL;
     }
     return err;
+}
+
+/* --- entries --- */
+
+static enum err add_record(struct rewrite *rewrite, const struct wal_record *record)
+{
+    const struct entry_head *head = &record->entry;
+    bool is_tx = head->kind == ENTRY_TX;
+    uint32_t slot = slot_of(head->partition, rewrite->config.bucket_count);
+    if (is_tx && head->first_seq != rewrite->state.next_seq[slot])
+        return ERR_CORRUPT;
+    enum err err = begin_entry(rewrite, head->term, record->bytes.len);
+    if (err != ERR_OK)
+        return err;
+    uint64_t where = batch_next_offset(&rewrite->batch);
+    struct span copy = batch_add_copy(&rewrite->batch, rewrite->base, record->bytes);
+    end_entry(rewrite, record);
+    struct wal_entry entry = {
+        .segment = rewrite->salt.segment, .offset = where, .head = head, .bytes = copy};
+    if (is_tx && rewrite->index != NULL)
+        index_add_entry(rewrite->index, &entry);
+    return ERR_OK;
+}
+
+static enum err begin_entry(struct rewrite *rewrite, uint64_t term, size_t len)
+{
+    const struct batch *batch = &rewrite->batch;
+    bool is_full = batch->records > 0 && batch->bytes.len + len > rewrite->batch_bytes;
+    enum err err = is_full ? write_batch(rewrite) : ERR_OK;
+    if (err == ERR_OK && term > rewrite->state.term)
+        vote_add(rewrite, term, 0);
+    return err;
+}
+
+static void end_entry(struct rewrite *rewrite, const struct wal_record *record)
+{
+    if (rewrite->entries++ == 0)
+        rewrite->first_idx = record->entry.idx;
+    rewrite->events += record->entry.count;
+    wal_state_move(&rewrite->state, &record->entry, record->position, rewrite->config.bucket_count);
 }
 
 /* --- batches --- */

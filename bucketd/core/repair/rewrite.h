@@ -43,8 +43,12 @@ enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct 
 /* An entry as it travels, from whichever log. ERR_CORRUPT: it doesn't follow, or isn't whole; then
  * nothing has changed. */
 enum err rewrite_add(struct rewrite *rewrite, struct span entry) MUST_CHECK;
-/* A new BOUND entry of the current term, as wal_append_bound makes it. */
-void rewrite_add_bound(struct rewrite *rewrite, uint64_t bound);
+/* The records of a transaction of this bucket, as another log stores them: they get the next idx,
+ * and their chain from this log. ERR_CORRUPT: its sequence doesn't follow. */
+enum err rewrite_add_records(struct rewrite *rewrite, struct span records) MUST_CHECK;
+/* A new entry that isn't a transaction; body: what stands behind its term (format.h). */
+enum err rewrite_add_short(struct rewrite *rewrite, enum record_kind kind, uint64_t term,
+                           struct span body) MUST_CHECK;
 /* Puts what was added on the disk. */
 enum err rewrite_sync(struct rewrite *rewrite) MUST_CHECK;
 /* Completes a segment that another one follows. */

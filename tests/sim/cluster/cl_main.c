@@ -283,7 +283,8 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
            oracle->one_to_three, oracle->released);
     printf("deletions=%lu emptied=%lu searches=%lu\n", oracle->deletions, oracle->emptied,
            oracle->searches);
-    printf("promises=%lu ordered=%lu\n", oracle->promises, oracle->ordered);
+    printf("promises=%lu ordered=%lu divisions=%lu\n", oracle->promises, oracle->ordered,
+           oracle->divisions);
     printf("ops=%lu acked_txs=%lu acked_events=%lu refusals=%lu unknown=%lu reads=%lu shown=%lu "
            "tails=%lu group_answers=%lu; "
            "node-hours per minute of CPU: %.1f, operations per second of CPU: %.0f\n",

@@ -427,4 +427,6 @@ void oracle_at_rest(struct oracle *oracle)
         oracle_delete_at_rest(oracle);
     if (!oracle_failed(oracle) && has_positions(oracle))
         oracle_order_at_rest(oracle);
+    if (!oracle_failed(oracle))
+        oracle_divide_at_rest(oracle);
 }

@@ -9,6 +9,7 @@
  *   cl_oracle_groups.c  consumer groups
  *   cl_oracle_delete.c  what is shown of deleted events, and what is left of them on disks
  *   cl_oracle_order.c   positions, promises, and what ordered readers get
+ *   cl_oracle_divide.c  copies of the logs are divided, as by `restore --buckets`
  *   cl_oracle_rewind.c  old copies of all disks are put back
  *
  * `committed` of a partition is the number of its events that some replica has committed; it is
@@ -306,6 +307,9 @@ void oracle_order_on_tail(struct oracle *oracle, uint32_t node, const struct msg
 /* After a turn of the node. */
 void oracle_order_step(struct oracle *oracle, uint32_t node);
 void oracle_order_at_rest(struct oracle *oracle);
+
+/* --- cl_oracle_divide.c --- */
+void oracle_divide_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_groups.c --- */
 void oracle_groups_release(struct oracle *oracle);

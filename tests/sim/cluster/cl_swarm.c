@@ -144,6 +144,8 @@ static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng)
         plant == PLANT_NONE
             ? prng_below(prng, 3) == 0
             : plant >= PLANT_GROUP_ANSWERS_EARLY && plant <= PLANT_GROUP_LOOKS_TOO_FAR;
+    swarm->workload.groups |=
+        plant == PLANT_DIVIDED_CHANGES_LOST || plant == PLANT_DIVIDED_RENUMBERED;
     config->may_have_groups = swarm->workload.groups;
 }
 
@@ -302,6 +304,10 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
     swarm->faults[CL_DELETE] = plant >= PLANT_RISE_EARLY && plant <= PLANT_IDLE_SEGMENT_STAYS;
     swarm->faults[CL_DELETE] |= plant == PLANT_EMPTIED_UNSTAMPED;
     swarm->faults[CL_ORDER] = plant >= PLANT_LANES && plant <= PLANT_GAP_AT_HUB;
+    swarm->faults[CL_DELETE] |= plant == PLANT_DIVIDED_ENTRY_KEPT;
+    swarm->faults[CL_ORDER] |= plant == PLANT_DIVIDED_UNBOUND;
+    if (plant >= PLANT_DIVIDED_ENTRY_KEPT && plant <= PLANT_DIVIDED_UNBOUND)
+        swarm->config.partition_count = 8;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */
         swarm->faults[CL_GONE] = false;

@@ -15,7 +15,7 @@ struct oracle_totals {
     uint64_t promises, ordered; /* close_reply; events that ordered readers got */
     uint64_t ops, acked_txs, acked_events, refusals, unknown, reads, stale_reads, tails, elections,
         entries, durable_checks, recoveries, group_answers, changes, one_to_three, released,
-        deletions, emptied, searches;
+        deletions, emptied, searches, divisions;
 };
 
 /* After the swarm is drawn. */

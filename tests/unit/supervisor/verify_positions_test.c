@@ -24,6 +24,9 @@ static const struct {
     {{{1, 0, FIRST - 1}}, "lane"},
     {{{1, 0, FIRST + WIDTH}}, "lane"},
     {{{1, 0, FIRST - POSITION_TICK}}, "lane"},
+    {{{1, POSITION_OLD_END, 0}, {1, 0, FIRST - 1}, {1, 0, FIRST + WIDTH}}, NULL},
+    {{{1, POSITION_OLD_END, 0}, {1, 0, FIRST - 1}, {2, 0, FIRST + WIDTH}}, "lane"},
+    {{{1, LATER, 0}, {1, 0, FIRST - 1}}, "lane"},
     {{{1, 0, FIRST}, {1, 0, 0}}, "no position"},
     {{{1, POSITION_OLD_END, 0}, {1, 0, 0}}, "no position"},
 };

@@ -1,5 +1,5 @@
 /* Reads a segment entry by entry. */
-#include "supervisor/backup/entries.h"
+#include "bucketd/core/log/entries.h"
 
 enum err entries_open(struct entries *entries, struct disk *disk, const struct wal_config *wal,
                       uint64_t segment)

@@ -1,0 +1,27 @@
+/* `restore --buckets`: the option, and the directories that bucketd/core/division.h writes to. */
+#pragma once
+
+#include "bucketd/core/log/log.h"
+#include "supervisor/backup/source.h"
+#include "supervisor/operator/progress.h"
+
+/* False, here and below: a message went to stderr. text may be NULL. */
+bool divide_parse(const char *text, uint64_t *ret_count);
+/* Whether the buckets of this backup can become so many. */
+bool divide_check(uint64_t count, const struct meta *meta);
+/* How many times the log of each bucket is read. */
+uint32_t divide_passes(uint32_t count, const struct meta *meta);
+
+struct divide {
+    const char *from;             /* the directory of a backup's bucket ... */
+    const struct wal_config *wal; /* ... whose log it is ... */
+    uint64_t segments;            /* ... all of them sealed */
+    const char *to;               /* gets buckets/N for each child */
+    uint32_t count;               /* of all buckets afterwards */
+    const struct log *log;
+    struct progress *progress;
+};
+
+/* Leaves the children's logs as those of a backup are, and says in segments[bucket] how many
+ * segments each has. */
+bool divide_bucket(const struct divide *divide, uint64_t *segments);

@@ -1,0 +1,73 @@
+/* The directory that a restore fills. */
+#include "supervisor/backup/target.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "supervisor/files/tree.h"
+#include "supervisor/node/datadir.h"
+
+static bool is_free(const char *dir, bool interrupted);
+
+bool target_take(const char *dir, const char *part)
+{
+    char buckets[4096];
+    snprintf(buckets, sizeof buckets, "%s/buckets", dir);
+    if (!tree_make(dir))
+        return false;
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) { /* it ends with the process */
+        fprintf(stderr, "sierradb: %s: %s\n", dir,
+                errno == EWOULDBLOCK ? "another restore works on it" : strerror(errno));
+        return false;
+    }
+    bool interrupted = access(part, F_OK) == 0;
+    if (!is_free(dir, interrupted))
+        return false;
+    /* restoring/ goes last: it tells whose the rest is. */
+    return (!interrupted || (tree_remove(buckets) && tree_remove(part))) && tree_make(part);
+}
+
+bool target_publish(const char *dir, const char *part)
+{
+    static const char *const names[] = {"buckets", "meta.json"};
+    for (unsigned i = 0; i < 2; i++) {
+        char from[8192], to[8192];
+        snprintf(from, sizeof from, "%s/%s", part, names[i]);
+        snprintf(to, sizeof to, "%s/%s", dir, names[i]);
+        int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        bool moved = fd >= 0 && rename(from, to) == 0 && fsync(fd) == 0;
+        if (!moved)
+            fprintf(stderr, "sierradb: %s: %s\n", to, strerror(errno));
+        if (fd >= 0)
+            close(fd);
+        if (!moved)
+            return false;
+    }
+    (void)tree_remove(part); /* it is empty */
+    return true;
+}
+
+static bool is_free(const char *dir, bool interrupted)
+{
+    DIR *listed = opendir(dir);
+    bool is_empty = listed != NULL;
+    for (struct dirent *entry; is_empty && (entry = readdir(listed)) != NULL;) {
+        const char *name = entry->d_name;
+        is_empty = name[0] == '.' || strcmp(name, "lost+found") == 0 ||
+                   (interrupted &&
+                    (strcmp(name, DATADIR_RESTORE_DIR) == 0 || strcmp(name, "buckets") == 0));
+        if (!is_empty)
+            fprintf(stderr, "sierradb: %s: expected an empty directory, but there is '%s' in it\n",
+                    dir, name);
+    }
+    if (listed != NULL)
+        closedir(listed);
+    return is_empty;
+}
