@@ -10,10 +10,14 @@
 # Clients inside the cluster connect to sierradb:9090 and log in with the secret's `password`, which their pods can take
 # as a variable (valueFrom: secretKeyRef).
 #
-# Further pods join by themselves. SIERRADB_NETWORK_PEERS stays as it is: it names the nodes that the cluster began with.
-# Before pods go, move their copies away:
+# For a new image, other settings or more pods, edit this file, and let the script wait for a healthy cluster before
+# each pod. `kubectl apply` doesn't, and it undoes an earlier `kubectl scale`:
 #
-#   kubectl scale statefulset/sierradb --replicas=5
+#   deploy/kubernetes-apply deploy/kubernetes.yaml
+#
+# Further pods join by themselves. SIERRADB_NETWORK_PEERS stays as it is: it names the nodes that the cluster began with.
+# Before pods go, move their replicas away, and afterwards lower `replicas` here, too:
+#
 #   kubectl exec sierradb-0 -- sierradb cluster remove 4
 #   kubectl scale statefulset/sierradb --replicas=4
 
@@ -66,6 +70,7 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   # A node that is ready again runs this long before the next one goes. It leads its buckets again only after 30 s.
+  # Older controllers ignore this with Parallel; deploy/kubernetes-apply doesn't depend on it.
   minReadySeconds: 15
   selector:
     matchLabels: {app.kubernetes.io/name: sierradb}
@@ -91,6 +96,12 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: sierradb}
+        # With SIERRADB_NODE_ZONE below:
+        # - maxSkew: 1
+        #   topologyKey: topology.kubernetes.io/zone
+        #   whenUnsatisfiable: DoNotSchedule
+        #   labelSelector:
+        #     matchLabels: {app.kubernetes.io/name: sierradb}
       containers:
         - name: sierradb
           image: sierradb:latest
@@ -98,6 +109,10 @@ spec:
           env:
             - name: SIERRADB_NODE_INDEX
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            # Spreads each bucket over the zones, and so moves the replicas of a running cluster. Pods have this label
+            # from Kubernetes 1.35 on; before, set node.zone in the `nodes` entries of a configuration file.
+            # - name: SIERRADB_NODE_ZONE
+            #   valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             # In the order of the pods' ordinals.
             - name: SIERRADB_NETWORK_PEERS
               value: sierradb-0.sierradb-peers:9190,sierradb-1.sierradb-peers:9190,sierradb-2.sierradb-peers:9190

@@ -11,6 +11,7 @@ void sample_mark_point(const char *file, int line) __asm__("__wrap__mark_point")
 void sample_mark_point(const char *file, int line)
 {
     static _Thread_local unsigned long count;
-    if (++count <= MARKS_FIRST || count % MARKS_EVERY == 0)
+    count++;
+    if (count <= MARKS_FIRST || count % MARKS_EVERY == 0)
         check_mark_point(file, line);
 }

@@ -247,7 +247,8 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
     if (err == ERR_OK && first == NULL)
         err = ERR_CORRUPT;
     if (err == ERR_OK)
-        err = seek_probe(scans, cursor->i, (uint32_t)merge_key(first->key, !source->reverse), &last);
+        err =
+            seek_probe(scans, cursor->i, (uint32_t)merge_key(first->key, !source->reverse), &last);
     if (err == ERR_AGAIN)
         return err;
     if (scans->segments->moves != moves) {
