@@ -5,6 +5,7 @@
 
 static enum format_answer ask_nodes(const struct formats *formats, uint64_t format,
                                     struct buf *error);
+static bool get_node(const struct formats *formats, uint32_t node, struct peer_info *ret_info);
 static void explain_older(uint32_t node, const struct peer_info *info, struct buf *error);
 static void explain_wait(const struct formats *formats, uint64_t format, struct buf *error);
 
@@ -54,7 +55,7 @@ static enum format_answer ask_nodes(const struct formats *formats, uint64_t form
     enum format_answer answer = FORMAT_READY;
     struct peer_info info;
     for (uint32_t node = 0; formats->peers != NULL && node < peers_count(formats->peers); node++) {
-        if (!peers_get_node(formats->peers, node, &info))
+        if (!get_node(formats, node, &info))
             continue;
         if (formats->own < format && info.boot == 0) {
             buf_printf(error,
@@ -73,11 +74,18 @@ static enum format_answer ask_nodes(const struct formats *formats, uint64_t form
     return answer;
 }
 
+/* A node that was removed and has left stays in the list, but is never heard again. */
+static bool get_node(const struct formats *formats, uint32_t node, struct peer_info *ret_info)
+{
+    return peers_get_node(formats->peers, node, ret_info) &&
+           (ret_info->alive || !ret_info->removed);
+}
+
 bool formats_are_known(const struct formats *formats, uint64_t format, struct buf *error)
 {
     struct peer_info info;
     for (uint32_t node = 0; formats->peers != NULL && node < peers_count(formats->peers); node++)
-        if (peers_get_node(formats->peers, node, &info) && info.boot != 0 && info.knows < format) {
+        if (get_node(formats, node, &info) && info.boot != 0 && info.knows < format) {
             explain_older(node, &info, error);
             return false;
         }
@@ -89,7 +97,7 @@ enum format_known formats_who_knows(const struct formats *formats, uint64_t form
     enum format_known known = KNOWN_BY_ALL;
     struct peer_info info;
     for (uint32_t node = 0; formats->peers != NULL && node < peers_count(formats->peers); node++) {
-        if (!peers_get_node(formats->peers, node, &info))
+        if (!get_node(formats, node, &info))
             continue;
         if (info.boot == 0)
             known = KNOWN_BY_THOSE_HEARD;

@@ -142,6 +142,7 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->users = gossip->users;
     node->rules = gossip->rules;
     node->faults = gossip->faults;
+    node->list = gossip->list;
     node->has_told = true;
     node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
     peers_take_format(node, gossip->format, gossip->sends);
@@ -235,6 +236,8 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .users = at->users,
         .rules = at->rules,
         .faults = at->faults,
+        .list = at->list,
+        .removed = at->removed,
         .has_told = at->has_told,
         .directory = at->directory,
         .stats = at->stats,

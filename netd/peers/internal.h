@@ -49,7 +49,7 @@ struct peer_node {
     size_t version_len;
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
-    uint64_t users, rules, faults;
+    uint64_t users, rules, faults, list;
     bool has_told; /* a gossip has come in this session */
     struct rec_gossip_bucket *buckets;
     unsigned bucket_count;

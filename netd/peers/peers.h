@@ -89,6 +89,8 @@ struct peer_info {
     uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
     uint64_t users, rules;  /* as in gossip */
     uint64_t faults;        /* as in gossip */
+    uint64_t list;          /* as in gossip */
+    bool removed;           /* as the list of nodes says */
     bool has_told;          /* its last gossip is of this session */
     uint64_t directory;     /* of its last session */
     struct peer_stats stats;

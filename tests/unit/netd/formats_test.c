@@ -102,6 +102,17 @@ START_TEST(a_command_waits_until_all_directories_say_so)
 }
 END_TEST
 
+START_TEST(a_node_that_was_removed_and_has_left_is_not_waited_for)
+{
+    nodes[2].removed = true;
+    nodes[2].knows = DATA_FORMAT_FIRST;
+    check_refused(1, "node 2 runs 0.1.0: upgrade it first");
+    nodes[2] = (struct peer_info){.removed = true};
+    ck_assert_int_eq(ask(2), FORMAT_WAIT);
+    ck_assert_int_eq(formats_who_knows(&formats, NEWER), KNOWN_BY_ALL);
+}
+END_TEST
+
 START_TEST(a_refusal_says_what_to_do)
 {
     nodes[2].boot = 0;
@@ -308,6 +319,7 @@ int main(void)
     TCase *tcase = tcase_create("formats");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, a_command_waits_until_all_directories_say_so);
+    tcase_add_test(tcase, a_node_that_was_removed_and_has_left_is_not_waited_for);
     tcase_add_test(tcase, a_refusal_says_what_to_do);
     tcase_add_test(tcase, a_wait_that_was_given_up_does_not_count);
     tcase_add_test(tcase, only_known_formats_are_asked_for);
