@@ -447,9 +447,12 @@ static bool is_service_link(const char *name, size_t len, const char *value)
     return link;
 }
 
-/* For other keys an empty variable is none, as ${COUNT:-} leaves it in a compose file. */
+/* For other keys an empty variable is none, as ${COUNT:-} leaves it in a compose file, and as
+ * Kubernetes leaves the zone of a pod without that label. */
 static bool may_be_empty(const struct config_key *key)
 {
+    if (key == config_key_find("node", "zone"))
+        return false;
     return key->type == CONFIG_text || key->type == CONFIG_path || key->type == CONFIG_secret ||
            key->type == CONFIG_peers;
 }

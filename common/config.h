@@ -52,6 +52,7 @@ struct config {
         char *secret; /* given, or read from secret_file; may be empty */
         char *old_secret; /* as secret */
         char *secret_file;
+        char *leader_zone;
         bool balance_leaders;
         uint64_t replace_after_ms, copy_bytes_per_s;
     } cluster;
@@ -94,6 +95,7 @@ struct config {
     } network;
     struct {
         uint32_t count, index;
+        char *zone;
     } node;
     struct {
         uint32_t count;
@@ -141,6 +143,13 @@ static inline bool config_has_others(const struct config *config)
 static inline bool config_joins(const struct config *config)
 {
     return config->network.peers.count > 0 && config->node.index >= config->network.peers.count;
+}
+
+/* This node is in the zone that should lead. */
+static inline bool config_is_preferred(const struct config *config)
+{
+    return config->node.zone[0] != '\0' &&
+           strcmp(config->node.zone, config->cluster.leader_zone) == 0;
 }
 
 /* Fills in defaults. */

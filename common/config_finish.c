@@ -13,6 +13,7 @@
 #include "common/config_keys.h"
 #include "common/limits.h"
 #include "common/retention.h"
+#include "common/roster.h"
 
 /* A shorter one could be guessed from a single recorded frame. */
 #define SECRET_LEN_MIN        16u
@@ -35,6 +36,8 @@ static enum err check_relations(struct config *config, struct buf *error);
 static enum err check_topology(const struct config *config, struct buf *error);
 static enum err check_birth(const struct config *config, struct buf *error);
 static enum err check_cluster(const struct config *config, struct buf *error);
+static enum err check_zone(const struct config *config, const char *section, const char *name,
+                           const char *zone, struct buf *error);
 static enum err check_secrets(const struct config *config, struct buf *error);
 static enum err check_sentinel(const struct config *config, struct buf *error);
 static enum err check_times(const struct config *config, struct buf *error);
@@ -361,7 +364,21 @@ static enum err check_cluster(const struct config *config, struct buf *error)
                              "node.count (%u) entries, one for each node in the order of "
                              "node.index, got %u%s",
                              nodes, peers, peers == 0 ? "; or network.mdns true" : "");
+    if (check_zone(config, "node", "zone", config->node.zone, error) != ERR_OK ||
+        check_zone(config, "cluster", "leader_zone", config->cluster.leader_zone, error) != ERR_OK)
+        return ERR_CONFIG;
     return check_secrets(config, error);
+}
+
+static enum err check_zone(const struct config *config, const char *section, const char *name,
+                           const char *zone, struct buf *error)
+{
+    if (roster_set_zone(&(struct roster_entry){0}, span_str(zone), false))
+        return ERR_OK;
+    return config_refuse(config, error, section, name,
+                         "a zone of 1 to %u characters from A-Z, a-z, 0-9, '.', '_' and '-', got "
+                         "'%.80s'",
+                         ROSTER_ZONE_LEN - 1, zone);
 }
 
 static enum err check_secrets(const struct config *config, struct buf *error)

@@ -2,21 +2,13 @@
 #include "common/placement.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
 #include "common/bytes.h"
+#include "common/placement_zones.h"
 
 /* So many copies outlive the loss of one. */
 #define GROWN_COPIES_MIN 3u
-
-static uint64_t score_of(uint32_t bucket, uint32_t node)
-{
-    uint8_t key[8];
-    memcpy(key, &bucket, sizeof bucket);
-    memcpy(key + 4, &node, sizeof node);
-    return XXH3_64bits(key, sizeof key);
-}
 
 /* ranks NULL: all nodes are wanted. */
 static unsigned choose(uint32_t bucket, const enum placement_rank *ranks, uint32_t node_count,
@@ -29,7 +21,8 @@ static unsigned choose(uint32_t bucket, const enum placement_rank *ranks, uint32
     } best[REPLICAS_MAX];
     unsigned count = 0;
     for (uint32_t node = 0; node < node_count; node++) {
-        struct standing its = {ranks != NULL ? ranks[node] : RANK_WANTED, score_of(bucket, node)};
+        struct standing its = {ranks != NULL ? ranks[node] : RANK_WANTED,
+                               placement_score(bucket, node)};
         unsigned at = count;
         /* Behind its equals: of the same score the lower node comes first. */
         while (at > 0 && (best[at - 1].rank != its.rank ? best[at - 1].rank > its.rank
@@ -114,6 +107,18 @@ void placement_wanted(const enum placement_rank *ranks, uint32_t node_count, uin
     }
 }
 
+void placement_of_roster(const enum placement_rank *ranks, const struct roster *roster,
+                         uint32_t factor, uint32_t bucket_count, struct placement *ret_buckets)
+{
+    uint32_t wanted = 0, copies = (uint32_t)max_u64(factor, GROWN_COPIES_MIN);
+    for (uint32_t node = 0; node < roster->count; node++)
+        wanted += ranks[node] == RANK_WANTED;
+    if (wanted >= copies && roster_is_zoned(roster))
+        placement_by_zones(ranks, roster, copies, bucket_count, ret_buckets);
+    else
+        placement_wanted(ranks, roster->count, factor, bucket_count, ret_buckets);
+}
+
 bool placement_has(const struct placement *placement, uint32_t node)
 {
     for (uint32_t i = 0; i < placement->count; i++) {
@@ -132,7 +137,7 @@ unsigned placement_own_count(const struct config *c, const struct roster *roster
     }
     struct placement *wanted = calloc(c->bucket.count, sizeof *wanted);
     ASSERT(wanted != NULL);
-    placement_wanted(ranks, roster->count, c->replication.factor, c->bucket.count, wanted);
+    placement_of_roster(ranks, roster, c->replication.factor, c->bucket.count, wanted);
     unsigned count = 0;
     for (uint32_t bucket = 0; bucket < c->bucket.count; bucket++)
         count += placement_has(&wanted[bucket], c->node.index);

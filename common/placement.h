@@ -2,7 +2,7 @@
  * places, routes or counts replicas asks here. The result depends only on the arguments, so that
  * all nodes agree without asking each other.
  *
- * When a node is added, buckets move only to it, never between older nodes. */
+ * Without zones, buckets move only to a node that is added, never between older nodes. */
 #pragma once
 
 #include <stdbool.h>
@@ -51,6 +51,10 @@ struct placement {
  * the birth; 3 copies are the least. */
 void placement_wanted(const enum placement_rank *ranks, uint32_t node_count, uint32_t factor,
                       uint32_t bucket_count, struct placement *ret_buckets);
+/* The same for the nodes of a list. Where its zones count and enough nodes are wanted, each
+ * bucket's replicas are spread over the zones, and nodes hold and lead equally many. */
+void placement_of_roster(const enum placement_rank *ranks, const struct roster *roster,
+                         uint32_t factor, uint32_t bucket_count, struct placement *ret_buckets);
 bool placement_has(const struct placement *placement, uint32_t node);
 /* How many buckets this node should hold while all nodes of the list are there. */
 unsigned placement_own_count(const struct config *config, const struct roster *roster);

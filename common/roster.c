@@ -54,14 +54,39 @@ uint64_t roster_hash(const struct roster *roster)
                                     entry->directory};
         hash = XXH3_64bits_withSeed(numbers, sizeof numbers, hash);
         hash = XXH3_64bits_withSeed(entry->address, strlen(entry->address), hash) | 1U;
+        if (entry->zone[0] == '\0')
+            continue; /* as programs hash it that know no zones */
+        hash = XXH3_64bits_withSeed(entry->zone, strlen(entry->zone), hash + entry->preferred) | 1U;
     }
     return hash;
+}
+
+bool roster_is_zoned(const struct roster *roster)
+{
+    bool any = false;
+    for (uint32_t node = 0; node < roster->count; node++) {
+        const struct roster_entry *entry = &roster->entries[node];
+        if (!entry->listed || entry->removed)
+            continue;
+        if (entry->zone[0] == '\0')
+            return false;
+        any = true;
+    }
+    return any;
+}
+
+bool roster_share_zone(const struct roster *roster, uint32_t a, uint32_t b)
+{
+    const struct roster_entry *of_a = roster_find(roster, a);
+    const struct roster_entry *of_b = roster_find(roster, b);
+    return of_a != NULL && of_b != NULL && of_a->zone[0] != '\0' &&
+           strcmp(of_a->zone, of_b->zone) == 0;
 }
 
 bool roster_set_address(struct roster_entry *entry, struct span address)
 {
     char text[ROSTER_ADDRESS_LEN] = {0};
-    if (address.len >= sizeof text)
+    if (address.len >= sizeof text || address.len + strlen(entry->zone) > ROSTER_TEXTS_LEN_MAX)
         return false;
     for (size_t i = 0; i < address.len; i++) {
         if (address.ptr[i] <= ' ' || address.ptr[i] > '~' || address.ptr[i] == ',')
@@ -76,6 +101,30 @@ bool roster_set_address(struct roster_entry *entry, struct span address)
     config_release_peers(&parsed);
     buf_release(&why);
     return valid;
+}
+
+bool roster_set_zone(struct roster_entry *entry, struct span zone, bool preferred)
+{
+    static const char allowed[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-";
+    char text[ROSTER_ZONE_LEN] = {0};
+    if (zone.len >= sizeof text || zone.len + strlen(entry->address) > ROSTER_TEXTS_LEN_MAX)
+        return false;
+    if (zone.len > 0)
+        memcpy(text, zone.ptr, zone.len);
+    if (strspn(text, allowed) != zone.len)
+        return false;
+    memcpy(entry->zone, text, sizeof text);
+    entry->preferred = preferred && zone.len > 0;
+    return true;
+}
+
+bool roster_lacks_zone(const struct roster *roster, const struct config *config)
+{
+    const struct roster_entry *own = roster_find(roster, config->node.index);
+    return config->node.zone[0] != '\0' &&
+           (own == NULL || strcmp(own->zone, config->node.zone) != 0 ||
+            own->preferred != config_is_preferred(config));
 }
 
 void roster_change(struct roster *roster, uint32_t node, struct roster_entry entry)
@@ -121,5 +170,9 @@ static bool is_later(const struct roster_entry *a, const struct roster_entry *b)
         return a->directory > b->directory;
     if (a->removed != b->removed)
         return a->removed;
+    if (strcmp(a->zone, b->zone) != 0)
+        return strcmp(a->zone, b->zone) > 0;
+    if (a->preferred != b->preferred)
+        return a->preferred;
     return strcmp(a->address, b->address) > 0;
 }

@@ -8,8 +8,12 @@
 #include "common/config.h"
 #include "common/limits.h"
 
-/* With the terminating NUL. A list of NODE_COUNT_MAX such nodes fits a frame between nodes. */
+/* With the terminating NUL. */
 #define ROSTER_ADDRESS_LEN 200U
+#define ROSTER_ZONE_LEN    64U
+/* Characters of a node's address and zone together. A list of NODE_COUNT_MAX such nodes fits a
+ * frame between nodes. */
+#define ROSTER_TEXTS_LEN_MAX 224U
 /* Versions and directories are below it: whoever reads JSON can hold them. */
 #define ROSTER_NUMBER_MAX (1ULL << 53U)
 
@@ -19,6 +23,8 @@ struct roster_entry {
     uint64_t version;
     uint64_t directory;               /* the number of its data directory; 0: any will do */
     char address[ROSTER_ADDRESS_LEN]; /* HOST:PORT; empty: not known */
+    char zone[ROSTER_ZONE_LEN];       /* its node.zone; empty: it has told none */
+    bool preferred;                   /* that is its cluster.leader_zone, too */
 };
 
 /* A zeroed struct is "no list". */
@@ -36,9 +42,17 @@ const struct roster_entry *roster_find(const struct roster *roster, uint64_t nod
 uint32_t roster_size(const struct roster *roster);
 /* Equal lists have equal hashes. 0: no list. */
 uint64_t roster_hash(const struct roster *roster);
+/* Zones count: all nodes that aren't removed have one. */
+bool roster_is_zoned(const struct roster *roster);
+/* Both nodes are in the list, and have the same zone. */
+bool roster_share_zone(const struct roster *roster, uint32_t a, uint32_t b);
 
 /* False, and nothing is changed: the text is too long, or not one HOST:PORT in ASCII. */
 bool roster_set_address(struct roster_entry *entry, struct span address);
+/* False, and nothing is changed: the text is too long, or has others than A-Za-z0-9._- in it. */
+bool roster_set_zone(struct roster_entry *entry, struct span zone, bool preferred);
+/* The node's keys name a zone, and the list says something else, or nothing. */
+bool roster_lacks_zone(const struct roster *roster, const struct config *config);
 /* Makes this the node's entry, in the next version. */
 void roster_change(struct roster *roster, uint32_t node, struct roster_entry entry);
 /* Keeps the later one of the list's entry and this one. True: the list has changed. */

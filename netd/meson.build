@@ -36,7 +36,7 @@ peers_lib = static_library('peers',
   include_directories: root, dependencies: [uv, xxhash, ssl],
   link_with: [netd_core_lib, proto_lib, common_lib])
 # What ECLUSTER answers.
-cluster_view_lib = static_library('cluster_view', 'cluster/view.c',
+cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/zone_notes.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 netd_lib = static_library('netd', 'netd.c', 'services.c', 'shelves.c',
   'clients/accounts.c', 'clients/client.c', 'clients/clients.c', 'clients/listener.c', 'clients/login.c',

@@ -13,7 +13,9 @@ static inline void roster_pack(const struct roster *roster, struct buf *out)
                                                               .version = entry->version,
                                                               .directory = entry->directory,
                                                               .address = span_str(entry->address),
-                                                              .removed = entry->removed});
+                                                              .removed = entry->removed,
+                                                              .zone = span_str(entry->zone),
+                                                              .preferred = entry->preferred});
     }
 }
 
@@ -38,7 +40,8 @@ static inline bool roster_take_records(struct roster *roster, struct span record
                                      .version = record.version,
                                      .directory = record.directory};
         if (record.node < NODE_COUNT_MAX && record.version < ROSTER_NUMBER_MAX &&
-            record.directory < ROSTER_NUMBER_MAX && roster_set_address(&entry, record.address))
+            record.directory < ROSTER_NUMBER_MAX && roster_set_address(&entry, record.address) &&
+            roster_set_zone(&entry, record.zone, record.preferred != 0))
             changed |= roster_take(roster, (uint32_t)record.node, &entry);
     }
     return changed;

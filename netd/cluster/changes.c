@@ -1,12 +1,18 @@
-/* Changes of the list of nodes: by nodes that join, by the operator, and by other nodes' lists. */
+/* Changes of the list of nodes: by nodes that join, by the operator, by this node's zone, and by
+ * other nodes' lists. */
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"
 #include "proto/roster_records.h"
 
+/* A start takes a few seconds, and the zone is expected to wait that long. */
+#define ZONE_QUIET_MS 10000U
+
 static void publish(struct cluster *cluster);
 static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why);
 static void begin_list(struct cluster *cluster);
+static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why);
+static bool has_newest_list(const struct cluster *cluster, struct buf *why);
 static void set_removed(struct cluster *cluster, uint64_t node, bool removed, struct buf *why);
 static bool fits(const struct cluster *cluster, const struct msg_join_req *request,
                  struct buf *why);
@@ -86,6 +92,65 @@ static void begin_list(struct cluster *cluster)
         roster_add_birth(&cluster->roster, cluster->config.config);
 }
 
+/* --- This node's zone --- */
+
+void changes_tell_zone(struct cluster *cluster, uint64_t now_ms)
+{
+    const struct config *config = cluster->config.config;
+    struct buf *why = &cluster->zone_wait;
+    why->len = 0;
+    if (cluster->stopping || !roster_lacks_zone(&cluster->roster, config))
+        return;
+    if (record_zone(cluster, now_ms, why)) {
+        log_info(cluster->config.log, "cluster.zone_set", "zone=%s preferred=%d", config->node.zone,
+                 config_is_preferred(config));
+    } else if (why->len > 0 && !cluster->zone_wait_logged &&
+               now_ms - cluster->started_ms >= ZONE_QUIET_MS) {
+        cluster->zone_wait_logged = true;
+        log_warn(cluster->config.log, "cluster.zone_waits", "zone=%s reason=\"%.*s\"",
+                 config->node.zone, (int)why->len, (char *)why->ptr);
+    }
+}
+
+/* The format is asked for last: it shuts older programs out. */
+static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why)
+{
+    const struct config *config = cluster->config.config;
+    if (!may_change(cluster, NODE_COUNT_MAX, why) || !has_newest_list(cluster, why) ||
+        formats_ask(cluster->config.formats, DATA_FORMAT_ZONES, now_ms, why) != FORMAT_READY)
+        return false;
+    begin_list(cluster);
+    struct roster_entry entry = cluster->roster.entries[cluster->self];
+    bool fits = roster_set_zone(&entry, span_str(config->node.zone), config_is_preferred(config));
+    if (fits)
+        roster_change(&cluster->roster, cluster->self, entry);
+    else
+        buf_printf(why, "address and zone have over %u characters together: shorten one",
+                   ROSTER_TEXTS_LEN_MAX);
+    if (fits || config->listed == 0)
+        publish(cluster);
+    return fits;
+}
+
+/* While this node was away, the operator may have kept or replaced it. A new version of its old
+ * entry could undo that. */
+static bool has_newest_list(const struct cluster *cluster, struct buf *why)
+{
+    const uint64_t hash = roster_hash(&cluster->roster);
+    bool alone = true;
+    bool confirmed = false;
+    struct peer_info info;
+    for (uint32_t node = 0; node < peers_count(cluster->peers); node++) {
+        if (!peers_get_node(cluster->peers, node, &info))
+            continue;
+        alone &= info.removed;
+        confirmed |= info.has_told && info.list == hash;
+    }
+    if (!alone && !confirmed)
+        buf_printf(why, "no other node has confirmed its membership list yet");
+    return alone || confirmed;
+}
+
 /* --- The operator --- */
 
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request)
@@ -126,6 +191,11 @@ static void set_removed(struct cluster *cluster, uint64_t node, bool removed, st
         buf_printf(why, "there is no node %lu: `sierradb cluster status` shows all", node);
         return;
     }
+    if (!removed && roster_is_zoned(&cluster->roster) &&
+        cluster->roster.entries[node].zone[0] == '\0') {
+        buf_printf(why, "all other nodes have a zone: first restart node %lu with node.zone", node);
+        return;
+    }
     if (!may_change(cluster, removed ? node : NODE_COUNT_MAX, why))
         return;
     begin_list(cluster);
@@ -154,6 +224,9 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
         reply.again = !may_change(cluster, request->node, &why);
     if (why.len == 0) {
         begin_list(cluster);
+        /* Older programs may still be there. The new node tells its zone when they aren't. */
+        if (cluster->config.format < DATA_FORMAT_ZONES && !roster_is_zoned(&cluster->roster))
+            roster_set_zone(&entry, span_str(""), false);
         roster_change(&cluster->roster, (uint32_t)request->node, entry);
         complete_addresses(cluster, request->reached);
         log_info(cluster->config.log, "cluster.node_joins", "node=%lu address=%s", request->node,
@@ -189,6 +262,8 @@ static bool read_entry(const struct msg_join_req *request, const char *ip,
         return false;
     if (address_is_any(entry.address))
         address_join(ip, address_port(entry.address), entry.address);
+    if (!roster_set_zone(&entry, request->zone, request->preferred != 0))
+        return false;
     *ret_entry = entry;
     return true;
 }
@@ -220,6 +295,8 @@ static bool fits(const struct cluster *cluster, const struct msg_join_req *reque
     if (why->len == 0 && request->knows < cluster->config.format)
         buf_printf(why, "the cluster's data has format %lu: upgrade the new node to %s",
                    cluster->config.format, SIERRADB_VERSION);
+    if (why->len == 0 && request->zone.len == 0 && roster_is_zoned(&cluster->roster))
+        buf_printf(why, "all nodes of the cluster have a zone: set node.zone on the new node");
     if (why->len == 0 && taken)
         buf_printf(why, "node %lu runs at %.*s: give the new node the index %u", request->node,
                    (int)info.address.len, (const char *)info.address.ptr, free_index(cluster));

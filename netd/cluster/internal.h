@@ -73,7 +73,10 @@ struct cluster {
     uint64_t tick_at_ms, load_at_ms, load, commands, users, rules;
     uint64_t started_ms; /* loop time */
 
-    struct buf report_nodes, report_replicas, report_problems, report_moving;
+    struct buf zone_wait; /* why this node's zone isn't in the list yet; empty: it is */
+    bool zone_wait_logged;
+
+    struct buf report_nodes, report_replicas, report_problems, report_moving, report_notes;
     struct cluster_stats stats;
     struct speed speed;
     struct moves moves;
@@ -104,6 +107,8 @@ void report_measure_speed(struct cluster *cluster, uint64_t now_ms);
 /* --- changes.c --- */
 /* Merges node_entry records into the list. */
 void changes_take(struct cluster *cluster, struct span records);
+/* Keeps this node's entry as node.zone and cluster.leader_zone have it. At each tick. */
+void changes_tell_zone(struct cluster *cluster, uint64_t now_ms);
 /* Answers the supervisor. */
 void changes_on_request(struct cluster *cluster, const struct msg_change_req *request);
 /* As peers_callbacks has them. */

@@ -93,9 +93,9 @@ static void rank(struct cluster *cluster)
 static void place(struct cluster *cluster)
 {
     struct moves *moves = &cluster->moves;
-    placement_wanted(moves->ranks.list, cluster->roster.count,
-                     cluster->config.config->replication.factor, cluster->bucket_count,
-                     moves->wanted);
+    placement_of_roster(moves->ranks.list, &cluster->roster,
+                        cluster->config.config->replication.factor, cluster->bucket_count,
+                        moves->wanted);
     moves->stale = true;
     for (uint32_t i = 0; i < cluster->bucket_count; i++)
         tell_wanted(cluster, i);
@@ -184,6 +184,11 @@ static void route(struct cluster *cluster, uint32_t bucket)
     for (uint32_t i = 0; i < wanted->count; i++) {
         if (!is_alive(cluster, wanted->nodes[i]))
             add_node(&nodes, wanted->nodes[i], false);
+    }
+    for (uint32_t i = 0; i < nodes.count; i++) { /* a learner can't serve reads yet */
+        uint32_t node = nodes.list[i].node;
+        nodes.list[i].near = votes(cluster, bucket, node) &&
+                             roster_share_zone(&cluster->roster, cluster->self, node);
     }
     router_set_nodes(cluster->config.router, bucket, &nodes);
 }

@@ -427,6 +427,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
         cluster->gossip_changed = true;
         report_measure_speed(cluster, now);
     }
+    changes_tell_zone(cluster, now);
     if (cluster_is_listed(cluster))
         moves_tick(cluster, now);
     cluster->users = users;

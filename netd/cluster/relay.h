@@ -5,6 +5,7 @@
 #pragma once
 
 #include "netd/cluster/contact.h"
+#include "netd/cluster/formats.h"
 #include "netd/cluster/view.h"
 #include "netd/peers/peers.h"
 #include "netd/routing/links.h"
@@ -20,6 +21,7 @@ struct cluster_config {
     struct links *links;
     struct router *router;
     const struct faults *faults; /* of this node; the caller keeps them up to date */
+    struct formats *formats;     /* ready by the first cluster_tick */
     struct uuid cluster_id;
     uint64_t boot;   /* of this netd */
     uint64_t age_ms; /* when this node started, ms since the epoch */

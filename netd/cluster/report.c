@@ -3,6 +3,7 @@
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
+#include "netd/cluster/zone_notes.h"
 
 #define GOSSIP_KEEP_BYTES 65536U
 /* A new measurement of speed counts for a quarter. */
@@ -187,7 +188,9 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
     const struct config *c = cluster->config.config;
     node->self = node->alive = true;
     node->name = span_str(c->network.client_address);
-    if (cluster->peers != NULL) {
+    if (cluster->peers == NULL) {
+        node->zone = span_str(c->node.zone);
+    } else {
         struct peers_totals totals;
         peers_get_totals(cluster->peers, &totals);
         node->bytes_in = totals.stats.bytes_in;
@@ -259,6 +262,9 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     buf_clear(&cluster->report_replicas, 0);
     buf_clear(&cluster->report_problems, 0);
     buf_clear(&cluster->report_moving, 0);
+    buf_clear(&cluster->report_notes, 0);
+    zone_notes_pack(&view, cluster->config.config, buf_span(&cluster->zone_wait),
+                    &cluster->report_notes);
     for (uint32_t i = 0; i < view.node_count; i++) {
         if (view_shows(&view, i))
             rec_pack_report_node(&cluster->report_nodes, &view.nodes[i]);
@@ -277,7 +283,8 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
                                             .state = view.state,
                                             .node_count = view.nodes_shown,
                                             .copies = view.copies,
-                                            .moving = buf_span(&cluster->report_moving)};
+                                            .moving = buf_span(&cluster->report_moving),
+                                            .notes = buf_span(&cluster->report_notes)};
     view_release(&view);
 }
 

@@ -62,8 +62,11 @@ void view_init_listed(struct cluster_view *view, const struct roster *roster, ui
 {
     begin(view, roster->count, bucket_count, (uint32_t)min_u64(roster->count, HOLDERS_MAX));
     view->roster = roster;
-    for (uint32_t i = 0; i < roster->count; i++)
+    for (uint32_t i = 0; i < roster->count; i++) {
         view->nodes[i].removed = roster->entries[i].removed;
+        view->nodes[i].zone = span_str(roster->entries[i].zone);
+        view->nodes[i].preferred = roster->entries[i].preferred;
+    }
 }
 
 void view_add_bucket(struct cluster_view *view, uint32_t bucket, const struct placement *wanted)

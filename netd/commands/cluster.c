@@ -107,7 +107,7 @@ static void write_nodes(struct buf *out, int proto, const struct cluster_view *v
 static void write_node(struct buf *out, int proto, const struct rec_report_node *node)
 {
     bool heard = node->boot != 0;
-    resp_map(out, proto, 19);
+    resp_map(out, proto, 20);
     put_number(out, "node", node->node);
     put_span(out, "name", node->name);
     put_span(out, "address", node->address);
@@ -127,6 +127,7 @@ static void write_node(struct buf *out, int proto, const struct rec_report_node 
     put_number(out, "bytes_out", node->bytes_out);
     put_number(out, "items_dropped", node->items_dropped);
     put_span(out, "found", node->found);
+    put_span(out, "zone", node->zone);
 }
 
 /* Like CLUSTER SHARDS: one entry for each bucket, with the nodes that hold it. */

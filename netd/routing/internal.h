@@ -29,6 +29,7 @@ struct target {
     struct route *route;
     uint32_t node; /* TARGET_VACANT: none; then it isn't up */
     bool local;
+    bool near; /* as in struct router_node */
     bool up;
     struct buf out; /* another node's: this turn's messages */
     /* It said "not I", or "not now": it isn't asked before. */

@@ -60,6 +60,12 @@ struct target *route_append_target(struct route *route, uint64_t now_ms)
     return NULL;
 }
 
+/* This node, its zone, any other. */
+static unsigned distance_of(const struct target *target)
+{
+    return target->local ? 0 : target->near ? 1 : 2;
+}
+
 struct target *route_read_target(struct route *route, const struct call *call, uint64_t now_ms)
 {
     if (call_needs_leader(call))
@@ -76,7 +82,8 @@ struct target *route_read_target(struct route *route, const struct call *call, u
             continue;
         if (target->local)
             return target;
-        if (best == NULL || route->leader == target->node + 1)
+        if (best == NULL || distance_of(target) < distance_of(best) ||
+            (distance_of(target) == distance_of(best) && route->leader == target->node + 1))
             best = target;
     }
     return best;
@@ -91,10 +98,10 @@ struct target *route_follow_target(struct route *route, uint64_t now_ms)
             continue;
         bool rests = now_ms < target->follows_rest_until_ms;
         bool better = best == NULL || now_ms < best->follows_rest_until_ms;
-        if (best == NULL || (!rests && (better || target->local)))
+        if (best == NULL || (!rests && (better || distance_of(target) < distance_of(best))))
             best = target;
-        /* The one that is followed stays, unless this node has a replica of its own. */
-        if (!rests && target == route->follow && (best == NULL || !best->local))
+        /* The one that is followed stays, unless another is nearer. */
+        if (!rests && target == route->follow && distance_of(target) <= distance_of(best))
             best = target;
     }
     return best;

@@ -96,8 +96,13 @@ void router_set_nodes(struct router *router, uint32_t bucket, const struct route
             drop_target(&route->targets[i]);
     }
     for (uint32_t k = 0; k < nodes->count; k++) {
-        if (route_find_target(route, nodes->list[k].node) == NULL)
+        struct target *target = route_find_target(route, nodes->list[k].node);
+        if (target == NULL) {
             add_target(route, &nodes->list[k]);
+        } else if (target->near != nodes->list[k].near) {
+            target->near = nodes->list[k].near;
+            route_follow_best(route);
+        }
     }
     while (route->target_count > 0 && route->targets[route->target_count - 1].node == TARGET_VACANT)
         route->target_count--;
@@ -122,6 +127,7 @@ static void add_target(struct route *route, const struct router_node *node)
     ASSERT(route->target_count <= ROUTER_NODES_MAX);
     *target = (struct target){.route = route,
                               .node = node->node,
+                              .near = node->near,
                               .local = node->node == route->router->config->node.index};
     route_mark(route);
     if (target->local)

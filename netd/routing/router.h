@@ -37,6 +37,7 @@ struct router_nodes {
     struct router_node {
         uint32_t node;
         bool alive; /* as router_node_state would say it; of this node it means nothing */
+        bool near;  /* in this node's zone: it is asked for reads before those that aren't */
     } list[ROUTER_NODES_MAX];
 };
 

@@ -67,6 +67,8 @@ static struct msg_join_req make_request(const struct config *config)
         .bucket_count = given(config, "bucket", config->bucket.count),
         .partition_count = given(config, "partition", config->partition.count),
         .replication_factor = config->replication.factor,
+        .zone = span_str(config->node.zone),
+        .preferred = config_is_preferred(config),
     };
 }
 

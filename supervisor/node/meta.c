@@ -173,11 +173,18 @@ void meta_on_roster(struct meta *meta)
     json_t *nodes = json_array();
     for (uint32_t i = 0; i < meta->roster.count; i++) {
         const struct roster_entry *entry = &meta->roster.entries[i];
-        if (entry->listed)
-            json_array_append_new(nodes, json_pack(NODE_JSON, "index", (json_int_t)i, "version",
-                                                   (json_int_t)entry->version, "directory",
-                                                   (json_int_t)entry->directory, "address",
-                                                   entry->address, "removed", entry->removed));
+        if (!entry->listed)
+            continue;
+        json_t *node = json_pack(NODE_JSON, "index", (json_int_t)i, "version",
+                                 (json_int_t)entry->version, "directory",
+                                 (json_int_t)entry->directory, "address", entry->address, "removed",
+                                 entry->removed);
+        json_array_append_new(nodes, node);
+        if (entry->zone[0] == '\0')
+            continue;
+        json_object_set_new(node, "zone", json_string(entry->zone));
+        json_object_set_new(node, "preferred", json_boolean(entry->preferred));
+        meta_raise_format(meta, DATA_FORMAT_ZONES);
     }
     json_object_set_new(meta->json, "directory", json_integer((json_int_t)meta->directory));
     json_object_set_new(meta->json, "nodes", nodes);
@@ -332,15 +339,18 @@ static enum err take_nodes(struct meta *meta, const char *path, struct buf *erro
         return ERR_OK;
     for (size_t i = 0; valid && i < json_array_size(nodes); i++) {
         json_int_t index, version, directory;
-        const char *address;
-        int removed;
+        const char *address, *zone = "";
+        int removed, preferred = 0;
         struct roster_entry entry = {.listed = true};
         valid =
             json_unpack(json_array_get(nodes, i), NODE_JSON, "index", &index, "version", &version,
                         "directory", &directory, "address", &address, "removed", &removed) == 0 &&
             is_number(index, NODE_COUNT_MAX) && is_number(version, ROSTER_NUMBER_MAX) &&
             is_number(directory, ROSTER_NUMBER_MAX) &&
-            roster_set_address(&entry, span_str(address));
+            roster_set_address(&entry, span_str(address)) &&
+            json_unpack(json_array_get(nodes, i), "{s?s, s?b}", "zone", &zone, "preferred",
+                        &preferred) == 0 &&
+            roster_set_zone(&entry, span_str(zone), preferred != 0);
         if (!valid)
             break;
         entry.version = (uint64_t)version;

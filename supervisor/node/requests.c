@@ -199,7 +199,8 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .nodes = report->nodes,
                                       .replicas = report->replicas,
                                       .problems = report->problems,
-                                      .moving = report->moving};
+                                      .moving = report->moving,
+                                      .notes = report->notes};
     struct buf answer = {0}, problems = {0};
     if (report_hidden_faults(node, &problems) > 0)
         reply.state = max_u64(reply.state, VIEW_DEGRADED);

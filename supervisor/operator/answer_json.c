@@ -155,6 +155,7 @@ json_t *cluster_json(const struct msg_cluster_reply *m)
         "nodes", nodes_json(m->nodes), "buckets", buckets_json(m->replicas), "problems",
         texts_json(m->problems));
     ASSERT(status != NULL);
+    json_object_set_new(status, "notes", texts_json(m->notes));
     struct span list = m->moving;
     struct rec_report_moving moving;
     if (rec_next_report_moving(&list, &moving) == ERR_OK)
@@ -187,6 +188,8 @@ static json_t *nodes_json(struct span list)
         json_object_set_new(
             node, "clock_skew_ms",
             json_integer((json_int_t)n.clock_ahead_ms - (json_int_t)n.clock_behind_ms));
+        json_object_set_new(node, "zone", text_json(n.zone));
+        json_object_set_new(node, "preferred", json_boolean(n.preferred != 0));
         if (n.removed != 0)
             json_object_set_new(node, "removed", json_true());
         json_array_append_new(nodes, node);

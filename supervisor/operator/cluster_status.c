@@ -13,6 +13,7 @@ enum {
     NODE,
     NAME,
     ADDRESS,
+    ZONE,
     STATE,
     SINCE,
     VERSION,
@@ -24,10 +25,11 @@ enum {
     OUT,
     NODE_COLUMNS
 };
-static const char *const node_titles[NODE_COLUMNS] = {"NODE",  "NAME",       "ADDRESS", "STATE",
-                                                      "FOR",   "VERSION",    "RTT",     "BUCKETS",
-                                                      "LEADS", "COMMANDS/S", "IN",      "OUT"};
-#define NODE_LEFT (1u << NODE | 1u << NAME | 1u << ADDRESS | 1u << STATE | 1u << VERSION)
+static const char *const node_titles[NODE_COLUMNS] = {
+    "NODE", "NAME",    "ADDRESS", "ZONE",       "STATE", "FOR", "VERSION",
+    "RTT",  "BUCKETS", "LEADS",   "COMMANDS/S", "IN",    "OUT"};
+#define NODE_LEFT                                                                                  \
+    (1u << NODE | 1u << NAME | 1u << ADDRESS | 1u << ZONE | 1u << STATE | 1u << VERSION)
 
 enum { BUCKET, LEADER, TERM, COMMIT, REPLICAS, BUCKET_COLUMNS };
 static const char *const bucket_titles[BUCKET_COLUMNS] = {"BUCKET", "LEADER", "TERM", "COMMIT",
@@ -38,7 +40,7 @@ static const char *const bucket_titles[BUCKET_COLUMNS] = {"BUCKET", "LEADER", "T
 #define CLOCK_SKEW_MS_MAX 1000
 
 /* The least needed first. */
-static const uint8_t node_spare[] = {IN, OUT, VERSION, RTT, LOAD, NAME, SINCE, BUCKETS};
+static const uint8_t node_spare[] = {IN, OUT, VERSION, RTT, LOAD, NAME, SINCE, BUCKETS, ZONE};
 static const uint8_t bucket_spare[] = {TERM, COMMIT};
 
 static void print_nodes(const json_t *nodes, unsigned columns, struct buf *out);
@@ -49,6 +51,7 @@ static size_t add_replica(const json_t *replica, const char *gap, char *cell, si
 static void print_spare(const json_t *status, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *buckets, unsigned columns, struct buf *out);
 static void print_clocks(const json_t *nodes, unsigned columns, struct buf *out);
+static void print_notes(const json_t *notes, unsigned columns, struct buf *out);
 static void print_problems(const json_t *problems, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
@@ -84,6 +87,7 @@ void cluster_status_print(const json_t *status, unsigned columns, struct buf *ou
     for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
     print_clocks(json_object_get(status, "nodes"), columns, out);
+    print_notes(json_object_get(status, "notes"), columns, out);
     print_problems(json_object_get(status, "problems"), columns, out);
 }
 
@@ -93,8 +97,13 @@ static void print_nodes(const json_t *nodes, unsigned columns, struct buf *out)
     table_init(&table, node_titles, NODE_COLUMNS, NODE_LEFT);
     table.spare = node_spare;
     table.spare_count = sizeof node_spare;
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        fill_node(json_array_get(nodes, i), table_row(&table));
+    table.hidden = 1u << ZONE;
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        if (json_string_length(json_object_get(node, "zone")) > 0)
+            table.hidden = 0;
+        fill_node(node, table_row(&table));
+    }
     table_print(&table, columns, out);
     table_release(&table);
 }
@@ -110,6 +119,8 @@ static void fill_node(const json_t *node, char row[NODE_COLUMNS][TABLE_CELL_LEN]
     snprintf(row[ADDRESS], TABLE_CELL_LEN, "%s%s%s", text_of(node, "address"),
              strcmp(text_of(node, "found"), "mdns") == 0 ? " (mdns)" : "",
              is_true(node, "plain") ? " (not encrypted)" : "");
+    snprintf(row[ZONE], TABLE_CELL_LEN, "%s%s", text_of(node, "zone"),
+             is_true(node, "preferred") ? " (preferred)" : "");
     snprintf(row[STATE], TABLE_CELL_LEN, "%s%s",
              alive     ? text_of(node, "health")
              : refused ? "refused"
@@ -255,6 +266,12 @@ static void print_clocks(const json_t *nodes, unsigned columns, struct buf *out)
                    "note: the clock of node %lld is %s %s the cluster's time: check NTP there",
                    number_of(node, "node"), skew, skew_ms > 0 ? "ahead of" : "behind");
     }
+}
+
+static void print_notes(const json_t *notes, unsigned columns, struct buf *out)
+{
+    for (size_t i = 0; i < json_array_size(notes); i++)
+        text_print(out, columns, "note: %s", json_string_value(json_array_get(notes, i)));
 }
 
 static void print_problems(const json_t *problems, unsigned columns, struct buf *out)

@@ -334,7 +334,7 @@ class Trial:
                 self.lines.append({"op": "raft", "replica": f"node {node.index}", "bucket": bucket,
                                    "entries": log.raft()})
                 partitions = log.partitions()
-                for p in range(bucket, ACTIVE, BUCKETS):
+                for p in range(bucket, ACTIVE, self.cluster.config.get("bucket.count", BUCKETS)):
                     self.lines.append({"op": "final", "replica": f"node {node.index}", "p": p,
                                        "log": partitions.get(p, [])})
             clean, output = node.verify()

@@ -166,7 +166,7 @@ void netd_init(struct cl_client *client)
 static void link_neighbour(struct cl_client *client)
 {
     const uint32_t bucket = cl_neighbour_bucket(client->cluster);
-    const struct router_nodes here = {1, {{client->netd.config.node.index, true}}};
+    const struct router_nodes here = {1, {{.node = client->netd.config.node.index, .alive = true}}};
     router_set_nodes(client->netd.router, bucket, &here);
     router_local_state(client->netd.router, bucket, true);
     cl_neighbour_link(client->cluster->neighbour, client->index);

@@ -27,16 +27,18 @@ static struct roster_entry entry_at(const char *address)
     return entry;
 }
 
-/* A join, a removal, a `keep` or a new address. Returns the version that it made. */
+/* A join, a removal, a `keep`, a zone or a new address. Returns the version that it made. */
 static uint64_t change(struct roster *roster, uint32_t node, uint64_t *random)
 {
     const struct roster_entry *old = roster_find(roster, node);
     struct roster_entry entry = old != NULL ? *old : (struct roster_entry){0};
-    uint32_t what = below(random, 3);
+    uint32_t what = below(random, 4);
     if (old == NULL || what == 0)
         entry = (struct roster_entry){.directory = 1 + below(random, 3)};
     else if (what == 1)
         entry.removed = below(random, 2) == 0;
+    else if (what == 2)
+        roster_set_zone(&entry, span_str(below(random, 2) == 0 ? "a" : "b"), below(random, 2) == 0);
     else
         (void)snprintf(entry.address, sizeof entry.address, "db%u:9190", below(random, 3));
     roster_change(roster, node, entry);
@@ -103,7 +105,10 @@ START_TEST(what_is_no_entry_is_passed_over)
         {.address = span_str("a\n:1")},
         {.address = span_of("a:1\0", 4)},
         {.address = span_str(too_long)},
-        {.node = 2, .address = span_str("[::1]:9190")},
+        {.zone = span_str("eu 1")},
+        {.zone = span_of("eu\0", 3)},
+        {.zone = span_of(too_long, ROSTER_ZONE_LEN)},
+        {.node = 2, .address = span_str("[::1]:9190"), .zone = span_str("eu-1_A.b")},
     };
     struct buf packed = {0};
     struct roster roster = {0};
@@ -112,6 +117,7 @@ START_TEST(what_is_no_entry_is_passed_over)
     ck_assert(roster_take_records(&roster, buf_span(&packed)));
     ck_assert_uint_eq(roster_size(&roster), 1);
     ck_assert_str_eq(roster_find(&roster, 2)->address, "[::1]:9190");
+    ck_assert_str_eq(roster_find(&roster, 2)->zone, "eu-1_A.b");
     roster_release(&roster);
     buf_release(&packed);
 }
@@ -123,6 +129,9 @@ START_TEST(the_longest_list_fits_a_frame)
     (void)snprintf(address, sizeof address, "a%060d.a%060d.a%060d.aaaaaaa:65535", 0, 0, 0);
     ck_assert_uint_eq(strlen(address), ROSTER_ADDRESS_LEN - 1);
     struct roster_entry entry = entry_at(address);
+    const size_t zone_len = ROSTER_TEXTS_LEN_MAX - strlen(address);
+    ck_assert(!roster_set_zone(&entry, span_of(address, zone_len + 1), true));
+    ck_assert(roster_set_zone(&entry, span_of(address, zone_len), true));
     entry.version = entry.directory = ROSTER_NUMBER_MAX - 1;
     struct roster roster = {0};
     struct buf packed = {0};

@@ -94,6 +94,44 @@ START_TEST(after_a_start_the_nodes_of_a_bucket_are_waited_for)
 }
 END_TEST
 
+static void check_asked(enum msg_tag tag, uint32_t node)
+{
+    struct test_call call;
+    world_forget();
+    world_submit(&call, tag, 0);
+    world_flush();
+    const struct sent *sent = world_next_of(tag);
+    ck_assert_uint_eq(sent->node, node);
+    if (tag == TAG_follow_req)
+        world_followed(sent, 0);
+    else
+        world_number(sent, 0);
+    ck_assert_uint_eq(call.done, 1);
+}
+
+/* Replica 1 leads, and replica _i is in this node's zone. */
+START_TEST(reads_and_follows_stay_in_the_zone_while_it_has_a_replica)
+{
+    struct router_nodes list = {.count = 3};
+    for (int i = 0; i < 3; i++)
+        list.list[i] =
+            (struct router_node){.node = world.replicas[i], .alive = true, .near = i == _i};
+    router_hint(world.router, 0, world.replicas[1] + 1, 1);
+    router_set_nodes(world.router, 0, &list);
+    world_flush();
+    check_asked(TAG_sequence_req, world.replicas[_i]);
+    check_asked(TAG_follow_req, world.replicas[_i]);
+    if (_i == 1)
+        return;
+    router_node_state(world.router, world.replicas[_i], false);
+    world_flush();
+    check_asked(TAG_sequence_req, world.replicas[1]);
+    router_node_state(world.router, world.replicas[_i], true);
+    world_flush();
+    check_asked(TAG_follow_req, world.replicas[_i]);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_nodes");
@@ -102,5 +140,6 @@ int main(void)
     tcase_add_test(tcase, a_replica_that_stays_is_not_asked_again);
     tcase_add_test(tcase, subscriptions_follow_the_bucket);
     tcase_add_loop_test(tcase, after_a_start_the_nodes_of_a_bucket_are_waited_for, 0, 2);
+    tcase_add_loop_test(tcase, reads_and_follows_stay_in_the_zone_while_it_has_a_replica, 0, 3);
     return run_case(tcase);
 }

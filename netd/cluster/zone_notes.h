@@ -1,0 +1,10 @@
+/* Advice on zones for `sierradb cluster status`: what keeps them from counting, and which zone the
+ * cluster wouldn't survive. None of it is a problem, so the state stays as it is. Pure. */
+#pragma once
+
+#include "netd/cluster/view.h"
+
+/* Appends report_problem records. view: after view_finish. wait: why this node's zone isn't in the
+ * list yet; empty: it is. */
+void zone_notes_pack(const struct cluster_view *view, const struct config *config, struct span wait,
+                     struct buf *out);
