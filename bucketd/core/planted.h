@@ -93,6 +93,11 @@ enum planted {
     PLANT_DIVIDED_WITH_CUT,     /* entries that were cut are copied */
     PLANT_DIVIDED_AS_NEW,       /* segments don't keep the time of their beginning */
     PLANT_DIVIDED_UNBOUND,      /* bounds are dropped */
+    /* Of placement with zones. */
+    PLANT_ZONES_COUNT_EARLY,   /* zones count before all nodes have one */
+    PLANT_LEVEL_BEYOND_LIMIT,  /* levelling ignores the limit per zone */
+    PLANT_ZONE_NOT_HASHED,     /* lists that differ only in a zone have the same hash */
+    PLANT_SILENT_STAYS_WANTED, /* a silent node keeps its replicas */
     /* Of disks, and of what a bucket answers. */
     PLANT_SYNC_LIES,        /* a sync does nothing */
     PLANT_CUT_TAKES_SYNCED, /* a power cut takes what is durable, too */

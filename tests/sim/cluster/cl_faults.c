@@ -54,6 +54,7 @@ static const struct fault_row rows[] = {
     {CL_RESTORE, offsetof(struct cl_swarm, restore_mean_ns), strike_restore},
     {CL_RETURN, offsetof(struct cl_swarm, copy_mean_ns), strike_copy},
     {CL_GROW, offsetof(struct cl_swarm, grow_mean_ns), cl_grow_strike},
+    {CL_ZONES, offsetof(struct cl_swarm, grow_mean_ns), cl_zones_strike},
 };
 #define ROWS (sizeof rows / sizeof rows[0])
 

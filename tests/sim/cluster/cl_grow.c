@@ -14,7 +14,6 @@ static void change(struct cluster *cluster, struct prng *prng, struct cl_nodes *
 static void add_any(const struct cluster *cluster, struct prng *prng, struct cl_nodes *nodes);
 static void remove_at(struct cl_nodes *nodes, uint32_t at);
 static void publish(struct cluster *cluster);
-static void hear_later(struct cl_node *node);
 static void on_heard(void *ctx, uint64_t unused);
 static void on_hold(void *ctx, uint64_t unused);
 static void hold_wanted(struct cl_node *leader);
@@ -34,7 +33,7 @@ void cl_grow_begin(struct cluster *cluster)
 void cl_grow_strike(struct cluster *cluster, struct prng *prng)
 {
     struct cl_grow *grow = &cluster->grow;
-    if (grow->changes == CHANGES_MAX)
+    if (grow->changes == CHANGES_MAX || cl_has(cluster, CL_ZONES))
         return;
     struct cl_nodes nodes = grow->before;
     grow->before = cluster->wanted;
@@ -100,12 +99,12 @@ static void publish(struct cluster *cluster)
     cluster->grow.published = true;
     cluster->totals.lists++;
     for (uint32_t i = 0; i < cluster->swarm.nodes; i++)
-        hear_later(&cluster->nodes[i]);
+        cl_grow_hear_later(&cluster->nodes[i]);
 }
 
 /* --- what a node does --- */
 
-static void hear_later(struct cl_node *node)
+void cl_grow_hear_later(struct cl_node *node)
 {
     struct cluster *cluster = node->cluster;
     uint64_t delay = prng_range(cl_prng(cluster, CL_GROW), 1, cluster->swarm.gossip_ns_max);
@@ -119,7 +118,7 @@ static void on_heard(void *ctx, uint64_t unused)
     (void)unused;
     if (node->cluster->over)
         return;
-    node->wanted = node->cluster->wanted;
+    node->wanted = cl_has(node->cluster, CL_ZONES) ? cl_zones_wanted(node) : node->cluster->wanted;
     if (bucket != NULL && raft_is_alone(bucket->raft))
         cl_node_stop(node); /* its next process is a replica */
     else if (node->state == CL_UP)
@@ -146,7 +145,7 @@ void cl_grow_on_up(struct cl_node *node)
                                                  .waits = waits});
     buf_release(&nodes);
     if (waits)
-        hear_later(node);
+        cl_grow_hear_later(node);
     cl_node_take(node, INPUT_NOTICE, 0, 0, &frame);
 }
 
@@ -169,7 +168,7 @@ static void hold_wanted(struct cl_node *leader)
     struct cluster *cluster = leader->cluster;
     for (uint32_t i = 0; i < leader->wanted.count; i++) {
         struct cl_node *node = &cluster->nodes[leader->wanted.list[i]];
-        if (node->replica || node->wanted.count == 0 || node->index + 1 == cluster->grow.lost ||
+        if (node->replica || node->wanted.count == 0 || cl_grow_is_lost(cluster, node->index) ||
             cl_net_is_cut(cluster, leader->index, node->index))
             continue;
         trace_line(&cluster->trace, "n%u is to hold the bucket", node->index);
@@ -195,7 +194,7 @@ void cl_grow_on_wipe(struct cl_node *node)
     if (node->wanted.count == 0 || birth->count < WANTED_MIN || !cl_nodes_have(birth, node->index))
         return;
     node->wanted.count = 0;
-    hear_later(node);
+    cl_grow_hear_later(node);
 }
 
 /* --- a node that never comes back --- */
@@ -220,9 +219,19 @@ static void on_loss(void *ctx, uint64_t unused)
     (void)unused;
     if (cluster->over || cluster->phase == CL_END || !may_be_lost(node))
         return;
-    trace_line(&cluster->trace, "n%u is gone for good", node->index);
     cluster->grow.lost = node->index + 1;
     cluster->totals.gone++;
+    cl_grow_end_for_good(node);
+}
+
+bool cl_grow_is_lost(const struct cluster *cluster, uint32_t node)
+{
+    return node + 1 == cluster->grow.lost || (cluster->grow.lost_zone >> node & 1U) != 0;
+}
+
+void cl_grow_end_for_good(struct cl_node *node)
+{
+    trace_line(&node->cluster->trace, "n%u is gone for good", node->index);
     cl_node_end_now(node, NODE_POWER_CUT);
     cl_node_stay_down(node);
     node->replica = false;
@@ -251,7 +260,7 @@ bool cl_grow_is_done(struct cluster *cluster, struct buf *why)
         struct cl_node *node = &cluster->nodes[i];
         bool wanted = cl_nodes_have(&cluster->wanted, i);
         uint32_t files = 0;
-        if (!node->replica && i + 1 != cluster->grow.lost)
+        if (!node->replica && !cl_grow_is_lost(cluster, i))
             sim_disk_each_file(node->node.disk, count_file, &files);
         if (node->replica != wanted || files > 0) {
             buf_printf(why, "n%u %s", i,
@@ -259,10 +268,13 @@ bool cl_grow_is_done(struct cluster *cluster, struct buf *why)
             return false;
         }
     }
-    if (cluster->grow.lost == 0 || !oracle_is_voter(cluster->oracle, cluster->grow.lost - 1))
-        return true;
-    buf_printf(why, "n%u is gone, and still a voter", cluster->grow.lost - 1);
-    return false;
+    for (uint32_t i = 0; i < cluster->swarm.nodes; i++) {
+        if (cl_grow_is_lost(cluster, i) && oracle_is_voter(cluster->oracle, i)) {
+            buf_printf(why, "n%u is gone, and still a voter", i);
+            return false;
+        }
+    }
+    return true;
 }
 
 static void count_file(void *ctx, const char *path, uint64_t size)

@@ -144,10 +144,25 @@ void cl_grow_on_release(struct cl_node *node);
 void cl_grow_on_wipe(struct cl_node *node);
 /* A turn of the node is over, and nothing of it has left yet. */
 void cl_grow_look(struct cl_node *node);
+/* The node will hear which nodes are wanted. */
+void cl_grow_hear_later(struct cl_node *node);
+/* It never comes back. */
+bool cl_grow_is_lost(const struct cluster *cluster, uint32_t node);
+void cl_grow_end_for_good(struct cl_node *node);
 /* The group survives harm to one of its disks. */
 bool cl_grow_stands_harm(const struct cluster *cluster);
 /* The wanted nodes hold a copy, and no other one has a file of it. */
 bool cl_grow_is_done(struct cluster *cluster, struct buf *why);
+
+/* --- cl_zones.c --- */
+struct cl_zones *cl_zones_new(struct cluster *cluster);
+void cl_zones_free(struct cl_zones *zones);
+/* Some nodes are started with their zone. */
+void cl_zones_strike(struct cluster *cluster, struct prng *prng);
+/* As this node's netd has placed the bucket; none: it has no list. */
+struct cl_nodes cl_zones_wanted(const struct cl_node *node);
+/* After the last storm, again and again. True: a zone is lost, and no longer wanted. */
+bool cl_zones_finish(struct cluster *cluster);
 
 /* --- cl_copies.c --- */
 void cl_copies_take(struct cl_node *node, struct prng *prng);

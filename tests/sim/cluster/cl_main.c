@@ -279,8 +279,8 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
            sum->resets, sum->pauses, sum->jumps, sum->rots, sum->wipes, sum->lost_files,
            sum->fronts, sum->restores, sum->returns, sum->gone, sum->transfers, sum->lost_links,
            sum->notices, oracle->elections);
-    printf("lists=%lu changes=%lu one_to_three=%lu released=%lu\n", sum->lists, oracle->changes,
-           oracle->one_to_three, oracle->released);
+    printf("lists=%lu changes=%lu one_to_three=%lu released=%lu zones_lost=%lu\n", sum->lists,
+           oracle->changes, oracle->one_to_three, oracle->released, sum->zones_lost);
     printf("deletions=%lu emptied=%lu searches=%lu\n", oracle->deletions, oracle->emptied,
            oracle->searches);
     printf("promises=%lu ordered=%lu divisions=%lu\n", oracle->promises, oracle->ordered,

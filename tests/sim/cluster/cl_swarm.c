@@ -39,6 +39,7 @@ const char *const cl_fault_names[CL_FAULT_COUNT] = {
     [CL_GROW] = "grow",
     [CL_DELETE] = "delete",
     [CL_ORDER] = "order",
+    [CL_ZONES] = "zones",
 };
 
 /* Chance in a million that a seed has the class at all. */
@@ -54,7 +55,7 @@ static const uint64_t fault_chances[CL_FAULT_COUNT] = {
     [CL_JUMP] = 250000,      [CL_NARROW] = 300000,     [CL_LOSE] = 250000,
     [CL_FRONT] = 150000,     [CL_RESTORE] = 200000,    [CL_RETURN] = 200000,
     [CL_GONE] = 100000,      [CL_GROW] = 200000,       [CL_DELETE] = 200000,
-    [CL_ORDER] = 400000,
+    [CL_ORDER] = 400000,     [CL_ZONES] = 60000,
 };
 
 static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
@@ -76,6 +77,7 @@ static void draw_classes(struct cl_swarm *swarm, struct prng *prng);
 static void suit_plant(struct cl_swarm *swarm, int plant);
 static void prepare_order(struct cl_swarm *swarm, int plant, struct prng *prng);
 static void prepare_gone(struct cl_swarm *swarm);
+static void prepare_zones(struct cl_swarm *swarm);
 static void prepare_grow(struct cl_swarm *swarm, struct prng *prng);
 
 void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
@@ -102,6 +104,7 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     draw_processes(swarm, &parts[3]);
     draw_disks(swarm, &parts[4]);
     draw_classes(swarm, &parts[5]);
+    swarm->faults[CL_ZONES] = prng_chance(&parts[0], fault_chances[CL_ZONES]);
     if (options->plant != PLANT_NONE)
         suit_plant(swarm, options->plant);
     if (options->ops_max < swarm->ops)
@@ -112,6 +115,9 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
         swarm->crashes_max = options->crashes_max;
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
         swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
+    swarm->faults[CL_ZONES] &= !options->without[CL_GROW];
+    if (swarm->faults[CL_ZONES])
+        prepare_zones(swarm);
     if (swarm->faults[CL_DELETE]) /* files that are written anew take the time of the others */
         swarm->ops = min_u64(swarm->ops, 500);
     if (swarm->faults[CL_ORDER])
@@ -286,8 +292,8 @@ static void draw_disks(struct cl_swarm *swarm, struct prng *prng)
 static void draw_classes(struct cl_swarm *swarm, struct prng *prng)
 {
     bool none = prng_chance(prng, 30000);
-    for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
-        swarm->faults[i] = prng_chance(prng, fault_chances[i]) && !none;
+    for (unsigned i = 0; i < CL_FAULT_COUNT; i++) /* zones come from another generator */
+        swarm->faults[i] = i != CL_ZONES && prng_chance(prng, fault_chances[i]) && !none;
     /* A disk that is lost or rots needs a minority to be in. A single replica shows what it has
      * left. */
     uint32_t replicas = swarm->config.replica_count;
@@ -308,6 +314,8 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
     swarm->faults[CL_ORDER] |= plant == PLANT_DIVIDED_UNBOUND;
     if (plant >= PLANT_DIVIDED_ENTRY_KEPT && plant <= PLANT_DIVIDED_UNBOUND)
         swarm->config.partition_count = 8;
+    swarm->faults[CL_ZONES] =
+        plant >= PLANT_ZONES_COUNT_EARLY && plant <= PLANT_SILENT_STAYS_WANTED;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */
         swarm->faults[CL_GONE] = false;
@@ -367,12 +375,24 @@ static void prepare_gone(struct cl_swarm *swarm)
     swarm->faults[CL_RESTORE] = swarm->faults[CL_RETURN] = false;
 }
 
+/* The lost zone is all the harm that a bucket has to stand. */
+static void prepare_zones(struct cl_swarm *swarm)
+{
+    swarm->faults[CL_GROW] = true;
+    swarm->faults[CL_ROT] = swarm->faults[CL_WIPE] = swarm->faults[CL_GONE] = false;
+    swarm->faults[CL_LOSE] = swarm->faults[CL_FRONT] = false;
+}
+
 static void prepare_grow(struct cl_swarm *swarm, struct prng *prng)
 {
     struct bucket_config *config = &swarm->config;
     uint32_t first = (uint32_t)PICK(prng, 1, 1, 1, 2, 3, 3, 3, 5);
     swarm->nodes = (uint32_t)prng_range(prng, max_u64(first, 4), CL_NODES_MAX);
     swarm->birth.count = placement_replicas(config->bucket, first, first, swarm->birth.list);
+    if (swarm->faults[CL_ZONES]) { /* three nodes remain without some zone */
+        swarm->nodes = (uint32_t)max_u64(swarm->nodes, 5);
+        swarm->birth.count = placement_replicas(config->bucket, swarm->nodes, 3, swarm->birth.list);
+    }
     config->replica_count =
         placement_replicas(config->bucket, swarm->nodes, swarm->nodes, config->replicas);
     swarm->grow_mean_ns = PICK(prng, 200, 1000, 3000) * MS;

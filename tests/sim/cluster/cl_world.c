@@ -50,6 +50,7 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
     for (unsigned i = 0; i < CL_DELETE; i++) /* clients draw the deletions */
         cluster->fault_prng[i] = prng_fork(&cluster->prng);
     cluster->fault_prng[CL_ORDER].state = ~cluster->prng.state;
+    cluster->fault_prng[CL_ZONES].state = cluster->prng.state * 3;
     cl_swarm_draw(&cluster->swarm, options);
     cluster->trace = (struct trace){
         .hash = options->seed, .now_ns = &cluster->sched.now_ns, .print = options->trace};
@@ -59,6 +60,8 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
     cluster->oracle = oracle_new(cluster);
     begin(cluster);
     cl_grow_begin(cluster);
+    if (cl_has(cluster, CL_ZONES))
+        cluster->zones = cl_zones_new(cluster);
 }
 
 /* The network, the clients, and the first starts of processes. */
@@ -108,6 +111,7 @@ static void cluster_release(struct cluster *cluster)
     for (uint32_t i = 0; i < cluster->swarm.clients; i++)
         cl_client_free(cluster->clients[i]);
     cl_copies_forget(cluster);
+    cl_zones_free(cluster->zones);
     oracle_free(cluster->oracle);
     cl_neighbour_free(cluster->neighbour);
     cl_links_free(cluster->links);
@@ -165,6 +169,8 @@ static void on_phase_end(void *ctx, uint64_t unused)
         cluster->phase = CL_STORM;
         cl_faults_begin_storm(cluster);
         most = swarm->storm_ns_max;
+    } else if (cl_has(cluster, CL_ZONES) && !cl_zones_finish(cluster)) {
+        most = 200 * MS;
     } else {
         begin_end(cluster);
         return;

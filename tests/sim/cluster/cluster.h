@@ -14,6 +14,7 @@
  *   cl_harm.c        how much harm the replicas must stand at a time
  *   cl_gone.c        one of them is gone for good, at the worst moment
  *   cl_grow.c        other nodes are wanted: copies come and go
+ *   cl_zones.c       placement wants them, by zones; in the end a zone is lost
  *   cl_neighbour.c   a second bucket, for the order of all events
  *   cl_planted.c     bugs that are planted to see whether the oracle finds them
  *   cl_main.c        the command line; cl_run.c: a process for each seed, and shrinking
@@ -72,6 +73,7 @@ enum cl_fault {
     CL_GROW,    /* the wanted nodes change; with CL_GONE a node may never come back */
     CL_DELETE,  /* clients trim and erase, and replicas write their files anew */
     CL_ORDER,   /* events get positions, and clients read by them */
+    CL_ZONES,   /* nodes get zones, which decide the wanted nodes; in the end one zone is lost */
     CL_FAULT_COUNT
 };
 extern const char *const cl_fault_names[CL_FAULT_COUNT];
@@ -147,7 +149,7 @@ struct cl_totals {
     uint64_t hash, steps;
     uint64_t peer_messages, dropped, duplicated, overtaken, cuts, resets, pauses, jumps, rots,
         wipes, lost_files, fronts, restores, returns, gone, transfers, lost_links, notices, shown,
-        lists;
+        lists, zones_lost;
     struct node_counters node;
     struct oracle_totals oracle;
 };
@@ -237,6 +239,7 @@ struct cl_grow {
     uint32_t changes;
     bool published; /* the nodes are being told of cluster->wanted */
     uint32_t lost;  /* node + 1 that never comes back; 0: none */
+    uint32_t lost_zone; /* a bit for each node of a zone that never does */
 };
 
 /* What the netds of a store with positions have in common. */
@@ -249,6 +252,7 @@ struct cl_store_positions {
 struct cl_neighbour;
 struct cl_net;
 struct cl_links;
+struct cl_zones;
 
 struct cluster {
     struct cl_options options;
@@ -277,6 +281,7 @@ struct cluster {
     struct cl_gone gone; /* the calm lasts until its last step */
     struct cl_nodes wanted; /* hold the bucket in the end, unless this changes again */
     struct cl_grow grow;
+    struct cl_zones *zones; /* NULL without CL_ZONES */
     bool over;
     struct cl_totals totals;
 };
