@@ -21,7 +21,7 @@ const LAG_MAX = 100;
 export function update(main) {
   const {cluster, status} = node;
   show(main, make("h1", title),
-    cluster ? [make("p.lead", summary(cluster)), moving(cluster), map(cluster), legend(cluster)]
+    cluster ? [make("p.lead", summary(cluster)), notes(cluster), moving(cluster), map(cluster), legend(cluster)]
             : make("p.lead", unknown(status)),
     status && [make("h2", "Processes of this node"), processes(status)]);
 }
@@ -44,6 +44,9 @@ function summary(c) {
   if (!copies(c).some(({replica}) => replica.change === "spare")) return shared;
   return [shared, " The second node has no vote. With a third one, any one may fail: ", add];
 }
+
+// Advice, as `cluster status` prints it.
+const notes = c => c.notes.map(text => make("p.advice", make("span.sign.soon"), make("span", `Note: ${text}`)));
 
 function moving(c) {
   if (!c.moving) return null;
@@ -86,15 +89,23 @@ function reach(n) {
   return make("span.wrong", n.boot ? `unreachable for ${seconds(n.since_ms / 1000)}` : "never seen");
 }
 
+const zoneOf = n => make("span.zone", n.zone || "none", n.preferred && make("small", "preferred for leaders"));
+
+// The nodes of a zone stand together, and those without one last.
+const byZone = (a, b) => !a.zone - !b.zone || a.zone.localeCompare(b.zone) || a.node - b.node;
+
 function map(c) {
   const all = copies(c);
-  return table("Nodes and their buckets", ["Node", "Buckets", "Leads#", "Round trip#"], c.nodes.map(n => {
+  const zoned = c.nodes.some(n => n.zone);
+  const columns = ["Node", ...(zoned ? ["Zone"] : []), "Buckets", "Leads#", "Round trip#"];
+  return table("Nodes and their buckets", columns, [...c.nodes].sort(byZone).map(n => {
     const held = all.filter(({replica}) => replica.node === n.node);
     const note = noteOf(n, held);
     const sign = note ? "soon" : "good";
     return [
       make("span.who", make(`span.sign.${n.alive ? sign : "bad"}`), `Node ${n.node}`,
         make("small", n.name || node.status?.client_address), note && make("small", note)),
+      ...(zoned ? [zoneOf(n)] : []),
       make("span.cells", held.map(cell)),
       held.filter(({bucket, replica}) => roleOf(bucket, replica) === "leads").length,
       reach(n),

@@ -1,4 +1,4 @@
-"""The screen Cluster while nodes come and go."""
+"""The screen Cluster while nodes come and go, and with zones."""
 
 import os
 import re
@@ -7,7 +7,7 @@ from typing import Any
 
 from conftest import next_port
 from support.node import Node
-from test_console import findings, go
+from test_console import findings, go, picture
 
 EVENTS, EVENT_BYTES = 640, 65536
 # The first move would take a minute. With small segments, little is in memory, which has no limit.
@@ -58,6 +58,35 @@ def test_nodes_come_and_go(start: Callable[..., Any], open_page: Callable[..., A
         shows(2, "unreachable for")
         nodes[1].stop()
         page.locator("tr", has_text="Node 1").wait_for(state="detached")
+    finally:
+        for node in nodes:
+            node.kill()
+
+
+def test_zones(start: Callable[..., Any], open_page: Callable[..., Any]) -> None:
+    addresses = [f"127.0.0.1:{next_port()}" for _ in range(4)]
+    shared = {"network.peers": ",".join(addresses), "cluster.secret": "x" * 16, "cluster.leader_zone": "eu-1a"}
+    nodes = [
+        start(shared | {"node.index": i, "network.cluster_address": addresses[i], "node.zone": zone}, wait=False)
+        for i, zone in enumerate(["eu-1a", "eu-1b", "", "eu-1a"])
+    ]
+    try:
+        nodes[0].wait_ready()
+        nodes[0].hurry_webd()
+        page = open_page(nodes[0].url)
+        go(page, "cluster")
+        page.get_by_text("Note: node 2 has no zone").wait_for()
+        assert findings(page, None) == []
+        picture(page, "zones-note")
+        nodes[2].stop()
+        nodes[2].config["node.zone"] = "eu-1c"
+        nodes[2].start()
+        page.get_by_text("eu-1c", exact=True).wait_for()
+        page.wait_for_function("() => !document.querySelector('.advice')")
+        rows = page.get_by_role("region", name="Nodes and their buckets").locator("tbody tr").all_inner_texts()
+        shown = [re.findall(r"Node \d|eu-1.|preferred", row) for row in rows]
+        preferred = ["eu-1a", "preferred"]
+        assert shown == [["Node 0", *preferred], ["Node 3", *preferred], ["Node 1", "eu-1b"], ["Node 2", "eu-1c"]]
     finally:
         for node in nodes:
             node.kill()
