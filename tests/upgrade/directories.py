@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import Any, Self
 
 from answers import Answer, ask, corrected, difference, everything
-from make_directories import SEGMENTS_MIN
+from make_directories import SEGMENTS_MIN, placement
 from network import Loopback
 from nodes import Cluster, ClusterNode
 from released import Release
@@ -39,7 +39,8 @@ def archives(release: Release) -> Iterator[tuple[str, str]]:
 
 def about(archive: str) -> dict[str, Any]:
     """config, nodes: how to start it. joined: nodes that came later. format: of its data. unacknowledged: ids by the
-    key of each group. marks_kept: those of support/marks.py that aren't erased."""
+    key of each group. marks_kept: those of support/marks.py that aren't erased. placed: the replicas' nodes and
+    their zones."""
     with tarfile.open(archive) as file:
         return {"format": 1, "joined": [], "unacknowledged": {}} | json.load(file.extractfile("about.ndjson"))
 
@@ -115,6 +116,8 @@ class Directory:
             self.compare(node, self.lines("answers"), "the old version")
             self.send_again(node)
             self.result.expect(node.data_format() == self.about["format"], f"node {node.index} keeps its format")
+            if "placed" in self.about:
+                self.result.expect(placement(node) == self.about["placed"], f"node {node.index} moves no replica")
         self.drain_groups()
 
     def drain_groups(self) -> None:

@@ -13,8 +13,9 @@ from typing import Self
 from answers import Answer, ask, everything, plain
 from entries import Command, entries, filling, is_repeatable
 from network import Loopback
-from nodes import Cluster
+from nodes import Cluster, ClusterNode
 from scenarios_grow import join, wait_placed
+from scenarios_zones import wait_zones, zone_of
 from support import ids, resp
 from support.groups import Group
 from support.marks import Marks, on_disk, wait_gone
@@ -254,6 +255,34 @@ def ordered(build: str, port: int, folder: str) -> None:
         maker.pack("ordered", answers)
 
 
+def zoned(build: str, port: int, folder: str) -> None:
+    """Format 10: three nodes with zones, and a fourth that has joined, so replicas have moved by them."""
+    config = {"segment.size_bytes": 1 << 20, "cluster.leader_zone": zone_of(0)}
+    maker = Maker(build, port, folder, 3, config)
+    for node in maker.cluster.nodes:
+        node.config["node.zone"] = zone_of(node.index)
+    with maker:
+        units = list(entries())
+        maker.store(units[:25])
+        wait_zones(maker.cluster, 3)
+        maker.cluster.config["node.zone"] = zone_of(3)
+        join(maker.cluster, 3)
+        wait_placed(maker.cluster, 0, 1, 2, 3)
+        maker.store(units[25:])
+        maker.cluster.wait_settled(lag_max=0)
+        answers, placed = maker.answers(), placement(maker.cluster.nodes[0])
+        for node in maker.cluster.nodes:
+            node.kill()
+        maker.pack("zoned", answers, ["n0", "n1", "n2", "n3"], joined=[3], placed=placed)
+
+
+def placement(node: ClusterNode) -> list[list[list[object]]]:
+    """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
+    report = wait_for("a report", node.report)
+    zones = {each["node"]: each["zone"] for each in report["nodes"]}
+    return [[[each["node"], zones[each["node"]]] for each in bucket["replicas"]] for bucket in report["buckets"]]
+
+
 def make(build: str, port: int, folder: str) -> None:
-    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered:
+    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned:
         kind(build, port, folder)

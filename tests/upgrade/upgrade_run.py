@@ -15,14 +15,15 @@ import make_directories
 import mixed
 import positions
 import rolling
+import zones
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
 from support.node import build_dir, first_port
 from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "mixed"]
+PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "mixed"]
 QUICK_PARTS = PARTS[:2]
-BEFORE_ORDER = BY_VERSION["0.2.0"]
+BEFORE_ORDER = BEFORE_ZONES = BY_VERSION["0.2.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -60,6 +61,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
                        options.seed)
         case "growth":
             yield case(f"{FIRST.version}/growth", FIRST, growth.run, options.seed)
+        case "zones":
+            yield case(f"{BEFORE_ZONES.version}/zones", BEFORE_ZONES, zones.run, BEFORE_ZONES, options.seed)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:
