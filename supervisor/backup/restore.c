@@ -61,6 +61,7 @@ static bool check_until(struct restore *restore);
 static bool fill_dir(struct restore *restore);
 static bool restore_buckets(struct restore *restore);
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
+static uint32_t count_readings(const struct restore *restore, uint32_t bucket);
 static bool is_copied(const struct restore *restore, uint32_t bucket);
 static struct place place_of(const struct restore *restore, const char *root, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
@@ -114,7 +115,7 @@ static void release(struct restore *restore)
 {
     for (size_t i = 0; i < restore->count; i++)
         source_close(&restore->sources[i]);
-    buf_release(&restore->until.erasures);
+    until_release(&restore->until);
     free(restore->sources);
     free(restore->buckets);
     buf_release(&restore->sequences);
@@ -323,14 +324,18 @@ static bool restore_buckets(struct restore *restore)
 {
     const uint32_t count = restore->sources[0].meta->bucket_count;
     uint64_t due = 0;
-    const uint32_t passes = is_divided(restore) ? divide_passes((uint32_t)restore->bucket_count,
-                                                                restore->sources[0].meta)
-                                                : 0;
     for (uint32_t i = 0; i < count; i++) {
         if (restore->buckets[i].source != NULL)
-            due += bucket_bytes(restore, i) * (is_copied(restore, i) + passes);
+            due += bucket_bytes(restore, i) * count_readings(restore, i);
     }
     progress_begin(&restore->progress, "restore", due);
+    for (uint32_t i = 0; i < count && restore->until.position != 0; i++) {
+        const struct choice *choice = &restore->buckets[i];
+        if (choice->source == NULL)
+            continue;
+        const struct place place = place_of(restore, choice->source->dir, i);
+        until_add_log(&restore->until, place.dir, &place.wal, choice, &restore->progress);
+    }
     for (uint32_t i = 0; i < count; i++) {
         if (restore->buckets[i].source != NULL && !restore_bucket(restore, i))
             return false;
@@ -353,6 +358,16 @@ static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
         bytes += tree_data_end(from);
     }
     return bytes;
+}
+
+static uint32_t count_readings(const struct restore *restore, uint32_t bucket)
+{
+    uint32_t readings = is_copied(restore, bucket) ? 1 : 0;
+    if (restore->until.position != 0)
+        readings++;
+    if (is_divided(restore))
+        readings += divide_passes((uint32_t)restore->bucket_count, restore->sources[0].meta);
+    return readings;
 }
 
 /* A log that is divided whole is read where it is. */

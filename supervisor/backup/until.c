@@ -11,6 +11,7 @@
 #include "common/config_keys.h"
 #include "supervisor/backup/horizon.h"
 #include "supervisor/backup/prefix.h"
+#include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
 #include "supervisor/operator/time_text.h"
 
@@ -78,6 +79,14 @@ bool until_check(const struct until *until)
     return false;
 }
 
+void until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
+                   const struct choice *choice, struct progress *progress)
+{
+    struct disk *disk = disk_read_open(dir);
+    lifetimes_read(&until->lifetimes, disk, wal, choice->segments, until->position, progress);
+    disk_read_close(disk);
+}
+
 bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
                const struct log *log, struct choice *choice)
 {
@@ -121,6 +130,12 @@ void until_warn(const struct until *until)
                 until->lowest);
     fprintf(stderr, "To keep all these events, move the groups back with XGROUP SETID, so that "
                     "they repeat that work.\n");
+}
+
+void until_release(struct until *until)
+{
+    buf_release(&until->erasures);
+    lifetimes_release(&until->lifetimes);
 }
 
 /* Or its id, as XRANGE shows it. */
@@ -171,6 +186,12 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
         return err;
     if (horizon.last.idx == 0)
         horizon.last = (struct wal_point){.idx = LOG_BEGUN_IDX, .chain = horizon.first_chain};
+    const struct lifetime_edge *edge =
+        lifetimes_last_kept(&until->lifetimes, wal->bucket, choice->idx);
+    if (edge != NULL && edge->entry.idx > horizon.last.idx) {
+        horizon.last = edge->entry;
+        horizon.segment = edge->segment;
+    }
     const struct prefix prefix = {.from = disk,
                                   .to = disk,
                                   .wal = wal,

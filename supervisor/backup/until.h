@@ -2,9 +2,10 @@
 #pragma once
 
 #include "bucketd/core/log/log.h"
+#include "supervisor/backup/lifetimes.h"
 #include "supervisor/backup/source.h"
 
-/* Starts zeroed. The owner releases `erasures`. */
+/* Starts zeroed. */
 struct until {
     uint64_t position; /* 0: there is no --until */
     /* Of the backups that are used: */
@@ -14,6 +15,7 @@ struct until {
     /* Those behind the cut; a line for each. */
     struct buf erasures;
     uint64_t erasure_count;
+    struct lifetimes lifetimes;
 };
 
 /* False, here and below: a message went to stderr. text: a position, an id, a time, or NULL. */
@@ -22,8 +24,12 @@ bool until_parse(struct until *until, const char *text);
 void until_add_backup(struct until *until, const char *dir, uint64_t position);
 /* All of them have every event up to the position. */
 bool until_check(const struct until *until);
+/* Each log of the backups, before the first is cut. dir: the bucket's in its backup. */
+void until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
+                   const struct choice *choice, struct progress *progress);
 /* Cuts the log in this bucket's directory, and brings *choice up to date. */
 bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
                const struct log *log, struct choice *choice);
 /* Says on stderr which erasures were undone, or that the buckets are of different times. */
 void until_warn(const struct until *until);
+void until_release(struct until *until);

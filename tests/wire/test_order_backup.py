@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.groups import Group
 from support.node import Node, wait_for
 from support.ordered import FLOOR, PER_MS, Stored, append, read_all, start_old
 from support.resp import as_dict
@@ -273,8 +274,35 @@ def test_groups_are_as_they_were_at_the_cut(start: Start, tmp_path: Path) -> Non
     with restore(start, path, "--until", last.position)[0].start().client() as client:
         assert client.ok(*read) is None
     with restore(start, path, "--until", first.position)[0].start().client() as client:
-        client.cmd("XGROUP", "CREATE", "$all", "workers", "0")  # in buckets whose cut is before it
         assert [as_dict(fields)["stream_id"] for _, fields in client.ok(*read)["$all"]] == [b"order-1"]
+
+
+@pytest.mark.slow
+def test_a_group_is_restored_in_all_buckets_or_in_none(start: Start, tmp_path: Path) -> None:
+    """Only one bucket has an event between these changes of groups and the cut."""
+    node = start(CONFIG)
+    with node.client() as client:
+        Group(client, "$all", "retired").create()
+        Group(client, "$all", "renewed").create()
+        append(client, spread(50))
+        Group(client, "$all", "renewed").drain()
+        client.ok("XGROUP", "DESTROY", "$all", "retired")
+        client.ok("XGROUP", "DESTROY", "$all", "renewed")
+        Group(client, "$all", "renewed").create()
+        Group(client, "$all", "fresh").create("$")
+        [last] = append(client, [("order-1", "Paid")])
+        Group(client, "$all", "renewed").drain()
+        Group(client, "$all", "late").create()
+        client.ok("XGROUP", "DESTROY", "$all", "fresh")
+        append(client, spread(50))
+    restored = restore(start, backup(node, tmp_path)["path"], "--until", last.position)[0]
+    with restored.start().client() as client:
+        append(client, spread(50))
+        assert len(Group(client, "$all", "fresh").drain()) == 1 + 50
+        assert len(Group(client, "$all", "renewed").drain()) == 50 + 1 + 50
+        assert [client.ok("XGROUP", "DESTROY", "$all", name) for name in ("retired", "late")] == [0, 0]
+    restored.stop()
+    assert restored.verify()[0]
 
 
 @pytest.mark.slow
