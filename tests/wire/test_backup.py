@@ -188,7 +188,7 @@ def test_nothing_restored_meets_a_cluster(stored, tmp_path, next_port):
     assert done.returncode == 1 and "only a single node" in done.stderr and not os.path.exists(member.dir)
     node.cli("restore", path, "-d", member.dir)
     done = member.cli("-d", member.dir, check=False)
-    assert done.returncode == 1 and "node.count" in done.stderr
+    assert done.returncode == 1 and "the configuration is for node 0 of a cluster" in done.stderr
     for config in CONFIG, CONFIG | CLUSTER:
         member.config = config | {"run_dir": "/tmp/sierradb-is-never-made"}
         done = member.cli("-d", path, check=False)

@@ -50,8 +50,8 @@ void oracle_divide_at_rest(struct oracle *oracle)
     const struct bucket_config *config = &cluster->swarm.config;
     const uint32_t most = config->partition_count / config->bucket_count;
     const uint64_t seed = cluster->options.seed;
-    const bool is_planted =
-        config->planted >= PLANT_DIVIDED_ENTRY_KEPT && config->planted <= PLANT_DIVIDED_UNBOUND;
+    const int plant = cluster->options.plant;
+    const bool is_planted = plant >= PLANT_DIVIDED_ENTRY_KEPT && plant <= PLANT_DIVIDED_UNBOUND;
     if (most < 2 || (seed % SEED_SHARE != 0 && !is_planted))
         return;
     for (uint32_t i = 0; i < cluster->wanted.count && !oracle_failed(oracle); i++) {
@@ -63,8 +63,10 @@ void oracle_divide_at_rest(struct oracle *oracle)
                                               .bucket_count = config->bucket_count,
                                               .partition_count = config->partition_count,
                                               .segment_bytes = config->segment_bytes,
-                                              .replica_count = config->replica_count,
-                                              .planted = config->planted}};
+                                              .replica_count = config->replica_count}};
+#ifdef PLANTED_BUGS
+        parent.config.planted = plant;
+#endif
         /* Damage that the replica hasn't met yet would end a backup. */
         if (read_log(&parent) == NULL)
             divide(oracle, &parent, (uint32_t)min_u64(most, 2U << (seed / SEED_SHARE + i) % 3));
