@@ -75,6 +75,7 @@ struct config {
         char *announced_address, *sentinel_address; /* may be empty */
         struct config_peers peers; /* by node.index */
         char *default_protocol;    /* auto, 2, 3 */
+        bool linearizable_reads;
         char *password;            /* given, or read from password_file; may be empty */
         char *password_file;
         bool make_password; /* password.h of the supervisor does it */

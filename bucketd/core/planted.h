@@ -98,6 +98,13 @@ enum planted {
     PLANT_LEVEL_BEYOND_LIMIT,  /* levelling ignores the limit per zone */
     PLANT_ZONE_NOT_HASHED,     /* lists that differ only in a zone have the same hash */
     PLANT_SILENT_STAYS_WANTED, /* a silent node keeps its replicas */
+    /* Of the freshness of reads. */
+    PLANT_ACKS_FORGOTTEN,     /* a read needs nothing that other connections were acknowledged */
+    PLANT_START_KNOWS_ALL,    /* a new netd doesn't ask for what the last one acknowledged */
+    PLANT_NO_WITNESS,         /* any replica lists streams right after a write */
+    PLANT_LATEST_FROM_HUB,    /* LATEST is where the replica that is followed has come to */
+    PLANT_ROUND_JOINED,       /* a linearizable read takes the answer to an earlier question */
+    PLANT_INDEX_UNPROVEN,     /* ... or that of a replica which hasn't proven that it leads */
     /* Of disks, and of what a bucket answers. */
     PLANT_SYNC_LIES,        /* a sync does nothing */
     PLANT_CUT_TAKES_SYNCED, /* a power cut takes what is durable, too */

@@ -57,6 +57,7 @@ struct client *client_new(struct clients *clients, int fd, const char *address)
     client->id = ++clients->next_id;
     client->since_ms = client->last_ms = uv_now(clients->loop);
     client_reset_proto(client);
+    client->linearizable = clients->config->network.linearizable_reads;
     client->last_command = "";
     client->input_done = true;
     client->is_open = !certificate_is_configured(clients->config);
@@ -326,6 +327,14 @@ void client_reset_proto(struct client *client)
     const char *protocol = client->clients->config->network.default_protocol;
     client->proto_chosen = protocol[0] != 'a';
     client_set_proto(client, protocol[0] == '3' ? 3 : 2);
+}
+
+/* A single node has nothing to miss. */
+enum consistency client_consistency(const struct client *client)
+{
+    if (!config_has_others(client->clients->config))
+        return CONSISTENCY_ANY;
+    return client->linearizable ? CONSISTENCY_LINEARIZABLE : CONSISTENCY_NODE;
 }
 
 void client_end_subscription(struct client *client, struct subscription *subscription)

@@ -50,6 +50,7 @@ struct client {
     bool is_dismissed;     /* it is closed as soon as it is quiet */
 
     struct session session; /* unused where node.count is 1 */
+    bool linearizable;      /* its reads are */
     int proto;
     bool proto_chosen; /* by HELLO, or by the configuration */
     struct transaction transaction;
@@ -120,6 +121,8 @@ void client_set_limits(struct client *client);
 void client_set_proto(struct client *client, int proto);
 /* As it is before any HELLO. */
 void client_reset_proto(struct client *client);
+/* What its reads must see. */
+enum consistency client_consistency(const struct client *client);
 void client_end_subscription(struct client *client, struct subscription *subscription);
 /* Those to channels, too. */
 void client_end_subscriptions(struct client *client);

@@ -33,6 +33,7 @@ enum command_flags {
     COMMAND_AT_ONCE = 64,   /* not queued between MULTI and EXEC */
     COMMAND_NO_MULTI = 128, /* refused there */
     COMMAND_ACKS = 256,     /* there it is a part of the appends, if there are any */
+    COMMAND_ANY_REPLICA = 512, /* it tells of the replicas that it finds, however old they are */
 };
 
 struct command {

@@ -1,4 +1,5 @@
-/* What clients say about their connection: HELLO, AUTH, CLIENT, PING, ECHO, QUIT, RESET, SELECT. */
+/* What clients say about their connection: HELLO, AUTH, CLIENT, PING, ECHO, QUIT, RESET, SELECT,
+ * ECONSISTENCY. */
 #include <stdlib.h>
 
 #include "netd/clients/login.h"
@@ -64,6 +65,7 @@ enum handled cmd_reset(struct request *request, struct args *args)
     transaction_end(&client->transaction);
     client->name[0] = '\0';
     client_reset_proto(client);
+    client->linearizable = request->services->config->network.linearizable_reads;
     login_begin(client);
     resp_simple_str(request_out(request), "RESET");
     return HANDLED_DONE;
@@ -76,6 +78,24 @@ enum handled cmd_select(struct request *request, struct args *args)
         return HANDLED_FAILED;
     if (index != 0)
         return command_refuse(request, "ERR", "DB index is out of range: expected 0, the only one");
+    resp_simple_str(request_out(request), "OK");
+    return HANDLED_DONE;
+}
+
+/* It is a barrier, so each read of a pipeline has the level that was set before it. */
+enum handled cmd_econsistency(struct request *request, struct args *args)
+{
+    struct client *client = request->replies->client;
+    if (args->left == 0) {
+        resp_simple_str(request_out(request), client->linearizable ? "linearizable" : "node");
+        return HANDLED_DONE;
+    }
+    const bool linearizable = args_take_word(args, "LINEARIZABLE");
+    if (!linearizable && !args_take_word(args, "NODE"))
+        return args_unexpected(args, "NODE or LINEARIZABLE"), HANDLED_FAILED;
+    if (!args_end(args))
+        return HANDLED_FAILED;
+    client->linearizable = linearizable;
     resp_simple_str(request_out(request), "OK");
     return HANDLED_DONE;
 }

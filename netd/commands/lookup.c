@@ -65,6 +65,15 @@ static bool is_next(struct call *call)
            (before == 0 || before + request->lookups_left == request->lookup_count);
 }
 
+/* A read that is woken has asked the leader when it began. */
+static enum consistency consistency_of(const struct request *request)
+{
+    const enum consistency asked = client_consistency(request->replies->client);
+    if (asked == CONSISTENCY_ANY || (request->command->flags & COMMAND_ANY_REPLICA) != 0)
+        return CONSISTENCY_ANY;
+    return request->wait != NULL ? CONSISTENCY_NODE : asked;
+}
+
 void lookup_send(struct lookup *lookup, void (*done)(struct call *, const struct msg *))
 {
     struct request *request = lookup->request;
@@ -77,6 +86,7 @@ void lookup_send(struct lookup *lookup, void (*done)(struct call *, const struct
         lookup->bucket = bucket_of(lookup->partition, config->bucket.count);
     lookup->call.done = done;
     lookup->call.is_next = is_next;
+    lookup->call.consistency = consistency_of(request);
     lookup->call.deadline_ms = request->deadline_ms != 0
                                    ? request->deadline_ms
                                    : services_now_ms(services) + config->network.request_timeout_ms;

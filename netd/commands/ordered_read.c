@@ -62,6 +62,7 @@ void ordered_read_start(struct request *request, const struct ordered_args *aske
                     .range = asked->range,
                     .filters = {read->filters.list[0], read->filters.list[1]},
                     .omit = reply_omits(&asked->form),
+                    .consistency = client_consistency(request->replies->client),
                     .wake = on_wake,
                     .ctx = read,
                 });
@@ -133,7 +134,8 @@ static void gather(struct ordered_read *read)
     const bool looks_on = asked->reply == ORDERED_ESCAN || asked->count == 0;
     const uint64_t bytes_max = body_bytes_max(read);
     if (asked->block && !reader->follows && !asked->range.reverse && read->found == 0 &&
-        reader->history == NULL && reader_could_follow(reader)) {
+        reader->history == NULL && reader->config.consistency != CONSISTENCY_LINEARIZABLE &&
+        reader_could_follow(reader)) {
         begin_blocking(read);
         return;
     }

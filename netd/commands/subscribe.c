@@ -8,7 +8,7 @@
 #define SOURCES_MAX       100000u
 
 static enum handled subscribe(struct client *client, struct request *request, struct args *args,
-                              const struct subscribe_args *parsed);
+                              struct subscribe_args *parsed);
 static bool has_room(const struct client *client, uint32_t sources, struct buf *error);
 static bool node_has_room(const struct hubs *hubs, const struct subscribe_args *parsed,
                           struct buf *error);
@@ -104,9 +104,10 @@ static void print_ahead(const struct subscription *subscription, struct buf *out
 }
 
 static enum handled subscribe(struct client *client, struct request *request, struct args *args,
-                              const struct subscribe_args *parsed)
+                              struct subscribe_args *parsed)
 {
     struct services *services = request->services;
+    parsed->consistency = client_consistency(client);
     if (!has_room(client, parsed->count, args->error) ||
         !node_has_room(services->hubs, parsed, args->error))
         return HANDLED_TOO_BIG;

@@ -40,6 +40,7 @@ struct history {
     struct order_waiter *waiter;
     struct order_range range;      /* what is left */
     uint64_t wanted, held, coming; /* events */
+    enum consistency consistency;
     bool has_begun;
     /* The newest event that was known when a log first ended; 0: none has. Beyond it the end of the
      * store is looked for, so that a read doesn't chase the writers. */
@@ -62,7 +63,7 @@ static void take_chunk(struct source *source, const struct msg_events_reply *chu
 
 struct history *history_new(struct order_base *base, struct promises *promises,
                             struct order_range range, struct span filter, uint64_t omit,
-                            struct order_waiter *waiter)
+                            enum consistency consistency, struct order_waiter *waiter)
 {
     struct history *history =
         calloc(1, sizeof *history + (base->bucket_count * sizeof history->sources[0]));
@@ -71,6 +72,7 @@ struct history *history_new(struct order_base *base, struct promises *promises,
     history->promises = promises;
     history->waiter = waiter;
     history->range = range;
+    history->consistency = consistency;
     base->histories++;
     for (uint32_t bucket = 0; bucket < base->bucket_count; bucket++) {
         struct source *source = &history->sources[bucket];
@@ -293,6 +295,10 @@ static void ask(struct source *source)
     scan->to = history->range.to;
     scan->count = min_u64(max_u64(share + (share / 8) + SPARE_EVENTS, 2 * scan->count), wanted);
     scan->bytes = min_u64(history_share_bytes(history->base) / 2 / bucket_count, SCAN_CHUNK_BYTES);
+    /* The first chunk comes from a replica that is fresh enough, and no later one from an older. */
+    source->call.consistency = source->reached == 0 ? history->consistency : CONSISTENCY_ANY;
+    if (history->consistency != CONSISTENCY_ANY)
+        scan->need = max_u64(scan->need, source->reached);
     scan_cursor_request(scan, &source->call.msg);
     source->state = SOURCE_ASKED;
     history->coming += scan->count;

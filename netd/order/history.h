@@ -18,7 +18,7 @@ struct order_range {
 /* filter: as it travels; it must outlive the history, as must the waiter. */
 struct history *history_new(struct order_base *base, struct promises *promises,
                             struct order_range range, struct span filter, uint64_t omit,
-                            struct order_waiter *waiter);
+                            enum consistency consistency, struct order_waiter *waiter);
 /* NULL: nothing. */
 void history_free(struct history *history);
 

@@ -149,7 +149,7 @@ static void open_history(struct order_reader *reader)
         &order->base, order->promises, range,
         config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},
         config->filters[1] != NULL ? config->omit & ~(uint64_t)PART_STREAM : config->omit,
-        &reader->waiter);
+        config->consistency, &reader->waiter);
 }
 
 static void close_history(struct order_reader *reader)

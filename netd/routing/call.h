@@ -6,6 +6,13 @@
 
 struct call_list;
 
+/* What a read must see, beyond the `need` in its request (fresh.h). */
+enum consistency {
+    CONSISTENCY_ANY,          /* nothing */
+    CONSISTENCY_NODE,         /* all that this node had acknowledged when the call was submitted */
+    CONSISTENCY_LINEARIZABLE, /* all that was committed by then */
+};
+
 struct call {
     struct call *prev, *next;
     struct call_list *list; /* the list it waits in, NULL outside the router */
@@ -16,11 +23,15 @@ struct call {
      * than an earlier answer that a bucket still owes to the same client. */
     bool (*is_next)(struct call *call);
     uint64_t deadline_ms; /* loop time; 0: waits as long as it takes */
+    uint64_t need;        /* with `is_bound`: the part of its request's that is never given up */
+    enum consistency consistency; /* of a read; the owner sets it */
     uint32_t bucket;
     uint32_t slot;
     uint32_t bytes;   /* appends: of the events, for the queue's bound */
     uint64_t sent_ms; /* loop time of the last sending */
     uint8_t tried;    /* targets whose data for it is damaged, a bit each */
+    bool is_bound;    /* by `consistency` */
+    bool at_witness;  /* only one replica is known to have what it must see */
     bool in_flight;
     bool sent;      /* at least once: its outcome is unknown until answered */
     bool maybe;     /* a replica may have taken it, and nobody has said what became of it */
@@ -56,4 +67,19 @@ static inline void call_list_remove(struct call *call)
         list->last = call->prev;
     call->prev = call->next = NULL;
     call->list = NULL;
+}
+
+static inline void call_list_prepend(struct call_list *to, struct call_list *from)
+{
+    if (from->first == NULL)
+        return;
+    for (struct call *call = from->first; call != NULL; call = call->next)
+        call->list = to;
+    from->last->next = to->first;
+    if (to->first != NULL)
+        to->first->prev = from->last;
+    else
+        to->last = from->last;
+    to->first = from->first;
+    *from = (struct call_list){0};
 }

@@ -1,10 +1,11 @@
 /* What the router's files share. router.c (all buckets) uses route.c (the calls of one bucket),
  * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
- * when a frame waits, and clock.c proposes positions. */
+ * when a frame waits, clock.c proposes positions, and fresh.c says what a read must see. */
 #pragma once
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "netd/routing/fresh.h"
 #include "netd/routing/gather.h"
 #include "netd/routing/router.h"
 #include "proto/groups.h"
@@ -58,6 +59,11 @@ struct route {
     uint32_t frame_pending; /* answers the frame still owes, cancelled calls included */
     uint64_t epoch, number; /* of the next append */
     struct call_list reads, reading;
+    struct fresh fresh;
+    /* While calls expire: those left to look at. The owner of one may cancel others. */
+    struct {
+        struct call *next, *last;
+    } expiry;
     struct shelf shelf; /* of the local process: proto/shelf.h */
     bool has_shelf;
     uint64_t shown;         /* reads answered from it that the process hasn't heard of yet */
@@ -91,7 +97,7 @@ struct router {
     bool *marks;
     bool marked; /* any of them */
     struct router_stats stats;
-    struct call_list fresh; /* reads that a shelf may answer, since the last flush */
+    struct call_list to_show; /* reads that a shelf may answer, since the last flush */
     struct buf events;      /* from a shelf, on their way to who asked */
     struct node_clock clock;
     struct route routes[];
@@ -118,6 +124,7 @@ static inline bool call_is_append(const struct call *call)
 static inline bool call_needs_leader(const struct call *call)
 {
     return call->msg.tag == TAG_close_req ||
+           (call->msg.tag == TAG_sequence_req && call->msg.u.sequence_req.mode == READ_STRONG) ||
            (call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT);
 }
 
@@ -159,8 +166,6 @@ void route_send_reads(struct route *route);
 /* --- shelves.c --- */
 /* To those that the local process's shelf may answer, or else to the route's reads. */
 void route_add_read(struct route *route, struct call *call);
-/* Tells the local process how many reads it was spared. */
-void route_tell_shown(struct route *route);
 void route_on_message(struct target *target, const struct msg *msg);
 /* This target won't answer any more: its calls wait again, in order, before newer ones. */
 void route_take_back(struct route *route, struct target *target);

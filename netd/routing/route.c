@@ -32,7 +32,6 @@ static bool is_refused_read(struct target *target, struct call *call,
                             const struct msg_fail_reply *reply);
 static void requeue_refused(struct route *route, struct call *call);
 static void end_frame(struct route *route);
-static void prepend(struct call_list *to, struct call_list *from);
 static bool waits_for_appends(const struct route *route, const struct call *call);
 static void fail_leaderless(struct route *route, struct call *call);
 static void send_call(struct target *target, struct call *call, enum slot_kind kind);
@@ -108,6 +107,10 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     if (msg->tag == TAG_append_reply ||
         (msg->tag != TAG_fail_reply && call != NULL && call_needs_leader(call)))
         route->leader = target->node + 1;
+    if (refused && call->is_bound)
+        fresh_on_refusal(target, call, (enum err)msg->u.fail_reply.error);
+    else if (!refused && call != NULL && route->router->origin != 0)
+        fresh_on_answer(target, call, msg);
     if (refused)
         requeue_refused(route, call);
     else if (call != NULL)
@@ -138,7 +141,7 @@ static void end_frame(struct route *route)
 {
     if (route->frame.first == NULL)
         return;
-    prepend(&route->appends, &route->frame);
+    call_list_prepend(&route->appends, &route->frame);
     route->epoch++;
     route->number = 0;
 }
@@ -174,6 +177,7 @@ static bool is_refused_append(struct target *target, struct call *call,
     case ERR_UNKNOWN:
         call->maybe = true;
         /* fallthrough */
+    case ERR_NOT_READY: /* a strong read: no quorum has confirmed that it leads */
     case ERR_NOT_LEADER:
         target->appends_rest_until_ms = now_ms + NOT_LEADER_REST_MS;
         if (route->leader == target->node + 1)
@@ -217,6 +221,8 @@ static bool is_refused_read(struct target *target, struct call *call,
     case ERR_IO:
         /* Another replica's copy may be whole. */
         call->tried |= target_bit(target);
+        if (call->at_witness && call->consistency == CONSISTENCY_LINEARIZABLE)
+            return false;
         return call->msg.tag != TAG_follow_req &&
                route_read_target(route, call, UINT64_MAX) != NULL;
     default:
@@ -242,6 +248,7 @@ void route_take_back(struct route *route, struct target *target)
 {
     struct call_list reading = {0};
     route_mark(route);
+    fresh_on_lost(target);
     for (struct call *call = route->reading.first, *next; call != NULL; call = next) {
         next = call->next;
         if (route->slots[call->slot].target != target)
@@ -255,7 +262,7 @@ void route_take_back(struct route *route, struct target *target)
         if (route->slots[i].used && route->slots[i].target == target)
             route_release_slot(route, i);
     }
-    prepend(&route->reads, &reading);
+    call_list_prepend(&route->reads, &reading);
     if (route->frame_target != target)
         return;
     route->frame_pending = 0;
@@ -308,21 +315,6 @@ void route_fail_without_quorum(struct route *route)
     }
 }
 
-static void prepend(struct call_list *to, struct call_list *from)
-{
-    if (from->first == NULL)
-        return;
-    for (struct call *call = from->first; call != NULL; call = call->next)
-        call->list = to;
-    from->last->next = to->first;
-    if (to->first != NULL)
-        to->first->prev = from->last;
-    else
-        to->last = from->last;
-    to->first = from->first;
-    *from = (struct call_list){0};
-}
-
 void route_send_frame(struct route *route, struct target *target)
 {
     struct router *router = route->router;
@@ -364,14 +356,18 @@ void route_send_reads(struct route *route)
         next = call->next;
         enum slot_kind kind = read_kind(call);
         bool waits = waits_for_appends(route, call);
-        struct target *target =
-            waits ? NULL : route_read_target(route, call, route->router->now_ms);
+        const bool at_witness = call->at_witness;
+        struct target *target = NULL;
+        if (at_witness)
+            target = fresh_witness(route, call);
+        else if (!waits)
+            target = route_read_target(route, call, route->router->now_ms);
         if (target == NULL && call_needs_leader(call) &&
             route_has_no_quorum(route, route->router->now_ms)) {
             fail_leaderless(route, call);
             continue;
         }
-        if (waits || (target == NULL && route->target_count > 1))
+        if (waits || (target == NULL && (at_witness || route->target_count > 1)))
             continue; /* others may have somebody to ask */
         if (target == NULL || route->slots_used[kind] >=
                                   (kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX))
@@ -428,6 +424,8 @@ static void send_call(struct target *target, struct call *call, enum slot_kind k
     call->sent_ms = route->router->now_ms;
     if (kind != SLOT_APPEND)
         tell_of_appends(route->router, &call->msg);
+    if (call->is_bound)
+        fresh_on_send(route, call);
     if (call->msg.tag == TAG_follow_req && call->msg.u.follow_req.partition == FOLLOW_BUCKET)
         route->follows_bucket = true;
     msg_pack(target_outbox(target), &call->msg);
@@ -436,6 +434,10 @@ static void send_call(struct target *target, struct call *call, enum slot_kind k
 /* Takes a call out of its list. If it is in flight, its slot stays until the answer comes. */
 void route_remove(struct route *route, struct call *call)
 {
+    if (call == route->expiry.next)
+        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+    if (call == route->expiry.last)
+        route->expiry.last = call->prev;
     if (call->in_flight) {
         route->slots[call->slot].call = NULL;
         call->in_flight = false;
@@ -455,6 +457,8 @@ void route_expire(struct route *route, uint64_t now_ms, bool all)
     expire(route, &route->appends, now_ms, all);
     expire(route, &route->reading, now_ms, all);
     expire(route, &route->reads, now_ms, all);
+    expire(route, &route->fresh.asked, now_ms, all);
+    expire(route, &route->fresh.unasked, now_ms, all);
 }
 
 /* Fails the calls whose deadline has passed. Most calls stand in the order of their deadlines, so
@@ -463,17 +467,18 @@ void route_expire(struct route *route, uint64_t now_ms, bool all)
  * its bucket whenever it comes back. */
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all)
 {
-    struct call *last = list->last, *next; /* what is submitted meanwhile isn't looked at */
-    for (struct call *call = list->first; call != NULL; call = next) {
-        next = call == last ? NULL : call->next;
+    route->expiry.last = list->last; /* what is submitted meanwhile isn't looked at */
+    for (struct call *call = list->first; call != NULL; call = route->expiry.next) {
+        route->expiry.next = call == route->expiry.last ? NULL : call->next;
         if (call->deadline_ms > now_ms && !all)
-            return;
+            break;
         if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
             continue;
         bool unknown = call->sent && call_writes(call);
         fail(route, call, unknown ? ERR_TIMEOUT : ERR_DOWN,
              unknown ? "outcome unknown" : "partition unavailable");
     }
+    route->expiry.next = route->expiry.last = NULL;
 }
 
 static void fail(struct route *route, struct call *call, enum err err, const char *text)

@@ -29,6 +29,7 @@ static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
 static uint32_t frames_at_work(const struct router *router);
 static bool are_appends_few(const struct router *router);
+static void tell_shown(struct route *route);
 
 struct router *router_new(const struct config *config, const struct log *log, uint64_t own_boot,
                           uint32_t processors, const struct router_callbacks *callbacks)
@@ -61,6 +62,7 @@ void router_free(struct router *router)
         for (uint32_t k = 0; k < router->routes[i].target_count; k++)
             buf_release(&router->routes[i].targets[k].out);
         free(router->routes[i].slots);
+        fresh_release(&router->routes[i]);
     }
     buf_release(&router->events);
     free(router->marks);
@@ -72,6 +74,7 @@ static void init_route(struct router *router, struct route *route, uint32_t buck
     const struct config *config = router->config;
     uint32_t nodes[REPLICAS_MAX];
     *route = (struct route){.router = router, .bucket = bucket, .slot_free = SLOT_NONE, .epoch = 1};
+    fresh_init(route);
     route->lane = position_lane(bucket, config->bucket.count);
     route->target_count =
         placement_replicas(bucket, config->node.count, config->replication.factor, nodes);
@@ -260,7 +263,7 @@ void router_submit(struct router *router, uint32_t bucket, struct call *call)
     ASSERT(call->list == NULL && !call->in_flight);
     struct route *route = &router->routes[bucket];
     call->bucket = bucket;
-    call->sent = call->maybe = false;
+    call->sent = call->maybe = call->is_bound = call->at_witness = false;
     call->tried = 0;
     route_mark(route);
     if (call_is_append(call)) {
@@ -270,7 +273,7 @@ void router_submit(struct router *router, uint32_t bucket, struct call *call)
         route->queued_appends++;
         call_list_add(&route->appends, call);
     } else {
-        route_add_read(route, call);
+        fresh_add_read(route, call);
     }
 }
 
@@ -335,7 +338,7 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
     if (!router->marked)
         return;
     router->marked = false;
-    for (struct call *call; (call = router->fresh.first) != NULL;) {
+    for (struct call *call; (call = router->to_show.first) != NULL;) {
         call_list_remove(call);
         call_list_add(&router->routes[call->bucket].reads, call);
     }
@@ -381,6 +384,8 @@ static void flush_route(struct route *route)
 {
     if (route->reads.first != NULL)
         route_send_reads(route);
+    if (route->fresh.unasked.first != NULL && fresh_begin_round(route))
+        route_send_reads(route);
     for (uint32_t k = 0; k < route->target_count; k++) {
         struct target *target = &route->targets[k];
         if (target->up && !target_flush(target))
@@ -421,7 +426,8 @@ void router_tick(struct router *router, uint64_t now_ms)
         if (route_is_up(route))
             route->up_ms = now_ms;
         if (route->shown > 0)
-            route_tell_shown(route);
+            tell_shown(route);
+        fresh_tick(route, now_ms);
         if (route->target_count > 1) {
             route_take_back_silent(route, now_ms);
             route_follow_best(route);
@@ -431,6 +437,15 @@ void router_tick(struct router *router, uint64_t now_ms)
         else
             route_expire(route, now_ms, all);
     }
+}
+
+/* Tells the local process how many reads it was spared. */
+static void tell_shown(struct route *route)
+{
+    if (route->local == NULL || !route->local->up)
+        return;
+    msg_pack_shown(target_outbox(route->local), &(struct msg_shown){.count = route->shown});
+    route->shown = 0;
 }
 
 void router_get_stats(const struct router *router, struct router_stats *ret_stats)

@@ -3,7 +3,7 @@
  * A bucket has one target for each of its replicas (common/placement.h): the local process, behind
  * a link (links.h), or another node, behind that node's netd. Appends go to the one that leads, as
  * far as is known: replicas that don't lead say who does. Reads and follows go to the local one
- * where it is up to date, else to any.
+ * where it is up to date, else to any. A read sees what its call's `consistency` asks (fresh.h).
  *
  * Appends: one frame in flight for each bucket; what comes meanwhile gathers and leaves as the next
  * frame when all of the last one's appends have been answered, so that a group commit covers as

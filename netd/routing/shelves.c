@@ -30,7 +30,7 @@ static bool may_show(const struct route *route, const struct call *call)
  * has none before it, so its events are fetched now. */
 void route_add_read(struct route *route, struct call *call)
 {
-    struct call_list *list = may_show(route, call) ? &route->router->fresh : &route->reads;
+    struct call_list *list = may_show(route, call) ? &route->router->to_show : &route->reads;
     call_list_add(list, call);
     if (list == &route->reads || call->msg.tag != TAG_scan_stream_req)
         return;
@@ -43,7 +43,7 @@ void route_add_read(struct route *route, struct call *call)
 struct call *router_take_shown(struct router *router, uint64_t now_ns, struct msg *ret_reply)
 {
     struct call *call;
-    while ((call = router->fresh.first) != NULL) {
+    while ((call = router->to_show.first) != NULL) {
         struct route *route = &router->routes[call->bucket];
         const struct call *next = call->next;
         if (next != NULL && next->msg.tag == TAG_scan_stream_req)
@@ -74,13 +74,4 @@ static bool answer(struct route *route, struct call *call, uint64_t now_ns, stru
     ret_reply->tag = TAG_events_reply;
     return shelf_scan(&route->shelf, &call->msg.u.scan_stream_req, now_ns, events,
                       &ret_reply->u.events_reply);
-}
-
-void route_tell_shown(struct route *route)
-{
-    if (!runs_here(route))
-        return;
-    msg_pack_shown(target_outbox(route->local), &(struct msg_shown){.count = route->shown});
-    route->shown = 0;
-    route_mark(route);
 }

@@ -27,9 +27,9 @@ struct tail_ops {
     void (*cancel)(void *ctx, struct call *call);
     void (*unfollow)(void *ctx, uint32_t partition);
     bool (*partition_is_down)(void *ctx, uint32_t partition);
-    /* All positions are known (ERR_OK), or won't be (ERR_DOWN), or a checkpoint is beyond its
-     * partition's end (ERR_INVALID): the command can be answered. The subscription stays silent
-     * until subscription_activate. */
+    /* All positions are known (ERR_OK), or won't be (ERR_DOWN, ERR_NO_QUORUM), or a checkpoint is
+     * beyond its partition's end (ERR_INVALID): the command can be answered. The subscription stays
+     * silent until subscription_activate. */
     void (*created)(void *ctx, struct subscription *subscription, enum err err);
     /* Where the owner's pushes go; NULL: its buffer is full, subscription_resume is called when it
      * has room. */

@@ -54,6 +54,7 @@ struct ordered_source *ordered_source_new(struct subscription *subscription,
                     .range = {.from = args->start.position, .to = POSITION_MAX},
                     .filters = {source->filters.list[0], source->filters.list[1]},
                     .omit = reply_omits(&args->form),
+                    .consistency = subscription_history_consistency(subscription),
                     .wake = on_wake,
                     .ctx = source,
                 });

@@ -4,6 +4,7 @@
 #include "common/buf.h"
 #include "common/uuid.h"
 #include "netd/resp/events.h"
+#include "netd/routing/call.h"
 #include "proto/key.h"
 
 /* Where a subscription's source starts. */
@@ -27,6 +28,7 @@ struct partition_source_args {
 
 struct subscribe_args {
     uint64_t window; /* 0: not given */
+    enum consistency consistency; /* what LATEST lies behind; the connection's */
     struct event_form form;
     struct buf filter; /* filter_word records (proto/filter.h) */
     uint32_t count;

@@ -52,8 +52,8 @@ static void init_source(struct subscription *subscription, const struct subscrib
                         uint32_t i, uint32_t partition_count, uint8_t **names);
 static void source_known(struct source *source);
 static void set_state(struct source *source, enum source_state state);
-static void ask_version(struct source *source);
-static void on_version(struct call *call, const struct msg *reply);
+static void ask_last(struct source *source);
+static void on_last(struct call *call, const struct msg *reply);
 static void pump(struct subscription *subscription);
 static void tell_position(struct source *source);
 static void read_chunk(struct source *source, uint64_t count);
@@ -90,6 +90,7 @@ struct subscription *subscription_new(struct hubs *hubs, void *owner, const stru
     s->owner = owner;
     s->id = *id;
     s->form = args->form;
+    s->consistency = args->consistency;
     s->window = args->window != 0 ? args->window : window_default;
     s->deadline_ms = deadline_ms;
     subscription_set_proto(s, proto);
@@ -240,9 +241,9 @@ static void on_followed(struct follower *follower)
     switch (source->state) {
     case SOURCE_UNKNOWN:
         if (source->busy)
-            return; /* the version's answer decides */
-        if (source->is_stream) {
-            ask_version(source);
+            return; /* the answer decides */
+        if (source->is_stream || source->subscription->consistency != CONSISTENCY_ANY) {
+            ask_last(source);
             return;
         }
         source->next = hub->next;
@@ -379,23 +380,38 @@ static uint64_t seen(const struct hub *hub)
     return hub->state == HUB_LIVE ? hub->next : 0;
 }
 
-/* LATEST of a stream: its last version now, complete up to the answer's watermark. */
-static void ask_version(struct source *source)
+/* LATEST: the last version or sequence now, complete up to the answer's watermark. In a cluster the
+ * hub may not have heard yet of an event that is acknowledged. */
+static void ask_last(struct source *source)
 {
-    source->call = (struct call){.done = on_version, .msg.tag = TAG_version_req};
-    source->call.msg.u.version_req = (struct msg_version_req){
-        .partition = source->hub->partition,
-        .partition_key = source->key,
-        .stream = span_of(source->stream, source->stream_len),
-        .need = seen(source->hub),
-    };
+    struct msg *msg = &source->call.msg;
+    source->call = (struct call){.done = on_last, .consistency = source->subscription->consistency};
+    if (source->is_stream) {
+        msg->tag = TAG_version_req;
+        msg->u.version_req = (struct msg_version_req){
+            .partition = source->hub->partition,
+            .partition_key = source->key,
+            .stream = span_of(source->stream, source->stream_len),
+            .need = seen(source->hub),
+        };
+    } else {
+        msg->tag = TAG_sequence_req;
+        msg->u.sequence_req = (struct msg_sequence_req){.partition = source->hub->partition,
+                                                        .need = seen(source->hub)};
+    }
     submit(source);
 }
 
-static void on_version(struct call *call, const struct msg *reply)
+static void on_last(struct call *call, const struct msg *reply)
 {
     struct source *source = (struct source *)((char *)call - offsetof(struct source, call));
+    struct subscription *s = source->subscription;
     source->busy = false;
+    if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_NO_QUORUM && s->creating) {
+        leave_creating(s);
+        s->hubs->ops.created(s->hubs->ops.ctx, s, ERR_NO_QUORUM);
+        return;
+    }
     if (reply->tag != TAG_number_reply) {
         fail_read(source, reply);
         return;
@@ -448,7 +464,8 @@ static void read_chunk(struct source *source, uint64_t count)
         scan.omit &= ~(uint64_t)PART_STREAM; /* it is looked at here, too */
         scan.filter = s->filter->packed;
     }
-    source->call = (struct call){.done = on_chunk};
+    source->call =
+        (struct call){.done = on_chunk, .consistency = subscription_history_consistency(s)};
     scan_cursor_request(&scan, &source->call.msg);
     source->subscription->reading++;
     submit(source);

@@ -25,6 +25,7 @@ struct subscription {
     struct subscription *creating_prev, *creating_next;
     uint64_t deadline_ms;
     bool creating, active;
+    enum consistency consistency;
     struct event_form form;
     struct filter *filter; /* NULL: all events */
     struct clue_set clues; /* of the filter */
@@ -42,6 +43,12 @@ struct subscription {
     struct source *sources;
     struct ordered_source *ordered; /* in place of sources, filter and clues */
 };
+
+/* Of its history. Later events follow anyway, so it needs no leader. */
+static inline enum consistency subscription_history_consistency(const struct subscription *s)
+{
+    return s->consistency == CONSISTENCY_ANY ? CONSISTENCY_ANY : CONSISTENCY_NODE;
+}
 
 /* The memory that one with these arguments takes. */
 uint64_t subscription_bytes(const struct subscribe_args *args);

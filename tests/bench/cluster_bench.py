@@ -4,7 +4,9 @@ medians of several rounds.
 All run on this machine, client included, so three nodes share the processors and the disk that one has for itself.
 The appends are those of tests/bench/run, sent to one node of the three: what others lead goes there first. Each node
 has its turn at that, so it doesn't matter where the leaders are.
-Bytes on peer links are those that the nodes have counted themselves, heartbeats included."""
+Bytes on peer links are those that the nodes have counted themselves, heartbeats included.
+Reads are XRANGE of cached streams of ten events, with each consistency; writers beside them append to other streams
+through the same node. Of an older build only default reads are measured, and both kinds are compared with these."""
 
 import argparse
 import contextlib
@@ -13,6 +15,7 @@ import statistics
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [ROOT, os.path.join(ROOT, "tests"), os.path.join(ROOT, "tests", "cluster")]
@@ -22,36 +25,49 @@ from network import Loopback  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from support.node import build_dir, first_port  # noqa: E402
 from tests.bench.report import hardware, paired, print_table  # noqa: E402
-from tests.bench.stores import Commands, as_time, bench_load, other_build  # noqa: E402
+from tests.bench.stores import READ_EVENTS, READ_STREAMS, Commands, as_time, bench_load, other_build  # noqa: E402
 
 # name: connections, in flight on each
 APPENDS = {"1 connection": (1, 1), "50 connections": (50, 1), "50 connections, 16 in flight each": (50, 16),
            "500 connections": (500, 1)}
+# name: connections, in flight on each, writers beside them
+READS = {"cached reads, 1 connection": (1, 1, 0), "cached reads, 16 connections": (16, 1, 0),
+         "cached reads, 16 connections, 16 in flight each": (16, 16, 0),
+         "cached reads, 16 connections, beside 16 writers": (16, 1, 16)}
 CONFIG = {"segment.size_bytes": 256 << 20}
 
 
 class Size:
     """One size of cluster of one build, through all rounds."""
 
-    def __init__(self, options, folder, commands, name, count, build):
+    def __init__(self, options, folder, commands, name, count, build, linearizable=False):
         self.options, self.folder, self.commands = options, folder, commands
         self.name, self.count, self.build = name, count, build
-        self.results = {case: [] for case in APPENDS if not options.only or any(word in case for word in options.only)}
+        self.config = CONFIG | ({"network.linearizable_reads": True} if linearizable else {}) | dict(options.set)
+        self.results = {case: [] for case in chosen(options, READS if linearizable else APPENDS | READS)}
         self.cluster = None
 
     @contextlib.contextmanager
     def running(self, port):
         """A new cluster for each round: where its files and its leaders are, changes the figures."""
         with tempfile.TemporaryDirectory(dir=self.folder) as folder, Cluster(
-                Loopback(self.count, port), folder, CONFIG | dict(self.options.set), self.build) as self.cluster:
+                Loopback(self.count, port), folder, self.config, self.build) as self.cluster:
             self.cluster.start()
             for part in range(self.count):
                 self.append(part, 10, 1, 0.1)
             yield
 
+    def fill(self):
+        """The streams that are read, and each node's cache of them."""
+        bench_load(self.options.build, "requests", self.cluster.nodes[0].port, self.commands.fill, 4, 250, READ_EVENTS)
+        self.cluster.wait_settled(lag_max=0)
+        for node in self.cluster.nodes:
+            bench_load(self.options.build, "requests", node.port, self.commands.streams, 4, 16, READ_STREAMS)
+
     def measure(self, part, case):
         before = sent_bytes(self.cluster)
-        result = self.append(part, *APPENDS[case], self.options.seconds / self.options.slices)
+        work, shape = (self.append, APPENDS[case]) if case in APPENDS else (self.read, READS[case])
+        result = work(part, *shape, self.options.seconds / self.options.slices)
         result["peer_bytes"] = (sent_bytes(self.cluster) - before) / result["done"]
         self.results[case].append(result)
         print(f"  {self.name}, {case}: {result['rate']:,.0f}/s, p99 {result['p99_ms']:.2f} ms",
@@ -61,11 +77,24 @@ class Size:
         return bench_load(self.options.build, "requests", self.cluster.nodes[part % self.count].port,
                           self.commands.append, connections, in_flight, as_time(seconds))
 
+    def read(self, part, connections, in_flight, writers, seconds):
+        with ThreadPoolExecutor() as pool:
+            beside = [pool.submit(self.append, part, writers, 1, seconds)] if writers else []
+            result = bench_load(self.options.build, "requests", self.cluster.nodes[part % self.count].port,
+                                self.commands.streams, connections, in_flight, as_time(seconds))
+            for appends in beside:
+                appends.result()
+        return result
+
     def median(self, case, key):
         return statistics.median(result[key] for result in self.results[case])
 
     def times(self, other, case):
         return paired(*([result["rate"] for result in size.results[case]] for size in (self, other)))
+
+
+def chosen(options, cases):
+    return [case for case in cases if not options.only or any(word in case for word in options.only)]
 
 
 def run_round(number, sizes, port, slices):
@@ -74,10 +103,15 @@ def run_round(number, sizes, port, slices):
     with contextlib.ExitStack() as stack:
         for place, size in enumerate(sizes):
             stack.enter_context(size.running(port + 2 * max(size.count for size in sizes) * place))
-        for case in sizes[0].results:
-            for part in range(slices):
-                for size in sizes if part % 2 else sizes[::-1]:
-                    size.measure(part, case)
+        for cases in APPENDS, READS:
+            rows = chosen(sizes[0].options, cases)
+            for size in sizes if rows and cases is READS else ():
+                size.fill()
+            for case in rows:
+                for part in range(slices):
+                    for size in sizes if part % 2 else sizes[::-1]:
+                        if case in size.results:
+                            size.measure(part, case)
 
 
 def sent_bytes(cluster):
@@ -96,7 +130,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=2, help="for each row in a round; default 2")
     parser.add_argument("--slices", type=int, default=12,
                         help="all take turns so often within these seconds, each time at the next node; default 12")
-    parser.add_argument("--publish", action="store_true", help="put the table into docs/performance.md")
+    parser.add_argument("--publish", action="store_true", help="put the tables into docs/performance.md")
     parser.add_argument("--only", action="append", metavar="TEXT", help="cases whose name holds TEXT; may be repeated")
     parser.add_argument("--nodes", type=int, default=3, help="default 3")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
@@ -114,21 +148,50 @@ def main():
         kinds = [("1 node", 1, options.build), (f"{options.nodes} nodes", options.nodes, options.build)]
         kinds += [("before", options.nodes, options.before)] if options.before else []
         one, many, *before = sizes = [Size(options, folder, commands, *kind) for kind in kinds]
+        strict = Size(options, folder, commands, "linearizable", options.nodes, options.build, linearizable=True)
+        if not one.results:
+            parser.error(f"--only matches none of: {'; '.join(APPENDS | READS)}")
         for number in range(1, options.rounds + 1):
-            run_round(number, sizes, options.port, options.slices)
+            run_round(number, sizes + ([strict] if strict.results else []), options.port, options.slices)
+    show(options, "cluster", append_table(options, one, many, before), 5)
+    show(options, "cluster-reads", read_table(options, one, many, strict, before), 6)
+
+
+def latencies(size, case):
+    return f"{size.median(case, 'p50_ms'):.2f} / {size.median(case, 'p99_ms'):.2f} ms"
+
+
+def append_table(options, one, many, before):
     table = [["appends/s", one.name, many.name, f"{many.name}: p50 / p99", "bytes between nodes for each event",
               *(["× before"] if before else [])]]
-    for case in one.results:
-        table.append([case, *(f"{size.median(case, 'rate'):,.0f}" for size in (one, many)),
-                      f"{many.median(case, 'p50_ms'):.2f} / {many.median(case, 'p99_ms'):.2f} ms",
+    for case in chosen(options, APPENDS):
+        table.append([case, *(f"{size.median(case, 'rate'):,.0f}" for size in (one, many)), latencies(many, case),
                       f"{many.median(case, 'peer_bytes'):,.0f}", *(f"{many.times(size, case):.2f}" for size in before)])
+    return table
+
+
+def read_table(options, one, many, strict, before):
+    table = [["reads/s", one.name, many.name, "p50 / p99", f"{many.name}, linearizable", "p50 / p99",
+              *(["× before", "linearizable × before"] if before else [])]]
+    for case in chosen(options, READS):
+        table.append([case, f"{one.median(case, 'rate'):,.0f}",
+                      *(text for size in (many, strict)
+                        for text in (f"{size.median(case, 'rate'):,.0f}", latencies(size, case))),
+                      *(f"{size.times(old, case):.2f}" for old in before for size in (many, strict))])
+    return table
+
+
+def show(options, name, table, columns):
+    """columns: so many are published, which leaves out an older build."""
+    if len(table) == 1:
+        return
     print()
     print_table(table)
     if options.publish:
-        lines = [f"| {' | '.join(line[:5])} |" for line in table]  # without an older build
-        replace_table("docs/performance.md", "cluster", [
+        lines = [f"| {' | '.join(line[:columns])} |" for line in table]
+        replace_table("docs/performance.md", name, [
             f"{time.strftime('%Y-%m-%d')}, {hardware(options.folder or ROOT)}; medians of {options.rounds} rounds:", "",
-            lines[0], "|---" * 5 + "|", *lines[1:]])
+            lines[0], "|---" * columns + "|", *lines[1:]])
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
 # Whole clusters in a simulated world (tests/sim/run), with a core that bugs can be planted in.
 csim = executable('csim',
   'cluster/cl_client.c', 'cluster/cl_copies.c', 'cluster/cl_damage.c', 'cluster/cl_durable.c',
-  'cluster/cl_faults.c', 'cluster/cl_filter.c', 'cluster/cl_finish.c', 'cluster/cl_gone.c', 'cluster/cl_grow.c',
+  'cluster/cl_faults.c', 'cluster/cl_filter.c', 'cluster/cl_finish.c',
+  'cluster/cl_fresh.c', 'cluster/cl_planted_router.c', 'cluster/cl_gone.c', 'cluster/cl_grow.c',
   'cluster/cl_delete.c', 'cluster/cl_harm.c', 'cluster/cl_oracle_delete.c', 'cluster/model_delete.c',
   'cluster/cl_links.c', 'cluster/cl_lose.c', 'cluster/cl_main.c', 'cluster/cl_net.c', 'cluster/cl_netd.c',
   'cluster/cl_node.c', 'cluster/cl_neighbour.c', 'cluster/cl_oracle_order.c', 'cluster/cl_positions.c',

@@ -186,7 +186,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
     plain = [
         "PING", "ECHO", "HELLO", "AUTH", "SELECT", "MULTI", "DISCARD", "UNWATCH", "EXEC", "CLIENT", "COMMAND",
         "HELP", "INFO", "ECLUSTER", "DBSIZE", "TIME", "CONFIG", "ACL", "RESET", "QUIT", "EPOSITION",
-        "SENTINEL", "ROLE", "SUBSCRIBE", "UNSUBSCRIBE",
+        "SENTINEL", "ROLE", "SUBSCRIBE", "UNSUBSCRIBE", "ECONSISTENCY",
     ]
     ways.update({name: [""] for name in plain})
     ways.update({"CLIENT": ["LIST", "INFO"], "CONFIG": ["GET *"], "ACL": ["LIST", "USERS", "WHOAMI", "CAT"],

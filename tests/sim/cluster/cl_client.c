@@ -28,6 +28,7 @@ struct cl_client *cl_client_new(struct cluster *cluster, uint32_t index)
                                  .index = index};
     client->prng = prng_fork(&cluster->prng);
     client->filter_prng = (struct prng){.state = ~client->prng.state};
+    client->freshness.prng = (struct prng){.state = client->prng.state * 3};
     netd_init(client);
     subscriptions_init(client);
     if (cl_has(cluster, CL_ORDER))
@@ -163,6 +164,7 @@ static void on_answer(struct call *call, const struct msg *reply)
     struct cl_request *request = (struct cl_request *)call;
     struct cl_client *client = request->client;
     oracle_on_told(client->cluster->oracle, client->index, &call->msg, reply, request->least);
+    freshness_check(request, reply);
     positions_on_answer(client, reply);
     bool again =
         request->tx != NO_TX ? on_append_answer(request, reply) : on_read_answer(request, reply);
@@ -181,8 +183,11 @@ static bool on_append_answer(struct cl_request *request, const struct msg *reply
     struct cl_client *client = request->client;
     struct msg_append_req *req = &request->call.msg.u.append_req;
     if (reply->tag == TAG_append_reply) {
-        if (reply->u.append_reply.count > 0)
-            saw(request, reply->u.append_reply.first_sequence + req->count);
+        const uint64_t watermark = reply->u.append_reply.first_sequence + req->count;
+        if (reply->u.append_reply.count > 0) {
+            saw(request, watermark);
+            freshness_on_ack(client, client->model->txs[request->tx], watermark);
+        }
         return false;
     }
     enum err err = (enum err)reply->u.fail_reply.error;

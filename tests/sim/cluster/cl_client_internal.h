@@ -3,6 +3,7 @@
  *   cl_netd.c       its netd: the real router and subscriptions, between links and time
  *   cl_client.c     its users: what they do in each turn, and what they make of answers
  *   cl_requests.c   the requests that they make up
+ *   cl_fresh.c      how fresh their reads must be
  *   cl_delete.c     what these delete
  *   cl_subscribe.c  their subscriptions
  *   cl_worker.c     their consumer
@@ -44,6 +45,24 @@ struct cl_netd {
     uint32_t only;              /* it reaches this node alone; CL_NO_NODE: every one */
 };
 
+/* What a read must see, by its consistency. */
+struct cl_demand {
+    enum consistency consistency;
+    uint64_t least;     /* a watermark */
+    uint64_t raised_ns; /* when its node had last acknowledged more of the partition */
+};
+
+/* What a node has acknowledged to any of its users, as watermarks. It outlives the node's netd. */
+struct cl_freshness {
+    struct prng prng;
+    uint64_t streams[MODEL_STREAMS_MAX];
+    struct cl_acked {
+        uint64_t last, deleted, raised_ns;
+    } partitions[MODEL_STREAMS_MAX];
+    uint32_t last_tx;
+    uint64_t last_tx_end;
+};
+
 /* An append or a read, until its user knows the outcome. */
 struct cl_request {
     struct call call; /* first */
@@ -52,6 +71,8 @@ struct cl_request {
     uint32_t partition;
     uint64_t mode;     /* of a read: enum read_mode */
     uint64_t least;    /* of a read: its answer must know so many of the partition's events */
+    struct cl_demand demand; /* of a read */
+    uint32_t stream;   /* ... about which it is */
     uint32_t tx;       /* an append's; NO_TX */
     struct buf events; /* an append's */
     struct buf guards; /* ... streams that it watches */
@@ -69,6 +90,7 @@ struct cl_source {
     bool latest;                /* it began with what is new, and nothing has come yet */
     uint64_t next;              /* position of the next event: a sequence or a version */
     uint64_t known; /* latest: events that were committed when the subscription was there */
+    struct cl_demand demand; /* latest: it begins behind these */
 };
 
 struct cl_subscription {
@@ -152,6 +174,7 @@ struct cl_client {
     uint32_t request_count;
     struct session sessions[CL_SESSIONS_MAX];
     struct cl_subscription subscriptions[2]; /* to partitions, to streams */
+    struct cl_freshness freshness;
     struct cl_worker worker;
     struct cl_positions positions;
     struct cl_readers readers;
@@ -197,8 +220,20 @@ struct tx *request_invent_tx(struct cl_client *client);
 struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream);
 /* NULL: none now. */
 struct cl_request *request_invent_read(struct cl_client *client);
+/* Of a stream, its partition, or the names of all streams. */
+struct cl_request *request_invent_read_of(struct cl_client *client, uint32_t stream);
 /* All that is committed of a partition. */
 struct cl_request *request_new_log_scan(struct cl_client *client, uint32_t partition);
+
+/* --- cl_fresh.c --- */
+void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t watermark);
+/* For a read whose message is set: of this stream or its partition, or of an event of `tx`. */
+void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx);
+enum consistency freshness_choose_start(struct cl_subscription *sub);
+void freshness_check(const struct cl_request *request, const struct msg *reply);
+/* An answer that comes now must meet the demand. */
+bool freshness_is_owed(const struct cl_client *client, const struct cl_demand *demand,
+                       bool may_be_stale);
 
 /* --- cl_delete.c --- */
 /* The one event of this transaction becomes a deletion. */
@@ -211,6 +246,8 @@ void delete_pack_asks(const struct model *model, const struct tx *tx, struct buf
 void subscriptions_init(struct cl_client *client);
 void subscriptions_release(struct cl_client *client);
 void subscriptions_turn(struct cl_client *client);
+/* It ends, and all its sources begin with what is new. */
+void subscription_begin_anew(struct cl_subscription *sub);
 /* For struct tail_ops. */
 void subscription_created(void *ctx, struct subscription *subscription, enum err err);
 struct buf *subscription_push_room(void *ctx, void *owner);

@@ -62,6 +62,8 @@ void cl_net_notice(struct cluster *cluster, uint32_t node, uint64_t boot);
 struct cl_links *cl_links_new(struct cluster *cluster);
 void cl_links_free(struct cl_links *links);
 void cl_links_on_node_up(struct cluster *cluster, uint32_t node);
+/* The client's netd is new: it doesn't wait with its first tries. */
+void cl_links_dial(struct cluster *cluster, uint32_t client);
 /* abrupt: the clients don't hear of it at once. */
 void cl_links_on_node_down(struct cluster *cluster, uint32_t node, bool abrupt);
 /* Messages leave a node's bucket on this link. */

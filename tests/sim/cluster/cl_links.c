@@ -105,6 +105,15 @@ void cl_links_on_node_up(struct cluster *cluster, uint32_t node)
     }
 }
 
+void cl_links_dial(struct cluster *cluster, uint32_t client)
+{
+    for (uint32_t node = 0; node < cluster->swarm.nodes; node++) {
+        struct cl_link *link = link_at(cluster, client, node);
+        if (link->state == LINK_DOWN)
+            retry(link, prng_range(&cluster->links->prng, 1, MS));
+    }
+}
+
 static void retry(struct cl_link *link, uint64_t delay_ns)
 {
     sched_after(&link->cluster->sched, delay_ns, on_retry, link, ++link->number);

@@ -5,6 +5,7 @@
 #include "common/assert.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
+#include "tests/sim/cluster/cl_planted_router.h"
 
 /* As in netd/netd.c. */
 #define TICK_NS    (50 * MS)
@@ -136,6 +137,7 @@ void netd_init(struct cl_client *client)
     config->node.count = cluster->swarm.nodes;
     config->node.index = client->index % cluster->swarm.nodes;
     config->replication.factor = bucket->replica_count;
+    config->replication.election_timeout_ms = bucket->election_timeout_ns / MS;
     netd->log = (struct log){.level = cluster->trace.print ? LOG_DEBUG : LOG_ERROR + 1,
                              .proc = "netd",
                              .sink = log_line,
@@ -152,6 +154,7 @@ void netd_init(struct cl_client *client)
                                                          .on_tail = on_tail,
                                                          .on_order_tail = on_order_tail,
                                                          .read_clocks = positions_read_clocks});
+    plant_in_new_router(bucket, netd->router);
     netd->hubs = new_hubs(client);
     order_init(&netd->order, netd->router, config, netd_now_ms(client));
     if (cl_has(cluster, CL_ORDER))
@@ -237,8 +240,10 @@ void netd_submit_to(struct cl_client *client, uint32_t bucket, struct call *call
 {
     const uint64_t clock = router_clock(client->netd.router)->position;
     router_submit(client->netd.router, bucket, call);
-    if (call->msg.tag != TAG_append_req)
+    if (call->msg.tag != TAG_append_req) {
+        plant_in_read(&client->cluster->swarm.config, client->netd.router, call);
         return;
+    }
     positions_on_proposal(client, call->msg.u.append_req.proposal);
     plant_in_proposal(client, call, clock);
 }

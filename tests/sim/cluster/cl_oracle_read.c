@@ -102,12 +102,12 @@ void oracle_read_number(struct oracle *oracle, const struct oracle_op *op,
                                        .watermark = reply->watermark});
 }
 
-void oracle_read_streams(struct oracle *oracle, const struct oracle_op *op,
-                         const struct msg_streams_reply *reply)
+/* How often a page of names has the stream. *ret_asked: it should, if the stream exists. */
+static uint32_t count_listed(const struct oracle *oracle, uint32_t index, uint64_t from,
+                             const struct msg_streams_reply *reply, bool *ret_asked)
 {
-    const struct model_stream *stream = &oracle->model.streams[op->stream];
+    const struct model_stream *stream = &oracle->model.streams[index];
     const struct bucket_config *config = &oracle->cluster->swarm.config;
-    const struct oracle_node *node = &oracle->nodes[op->node];
     struct format_salt salt = {.cluster_id = config->cluster_id, .bucket = config->bucket};
     struct span name = span_of(stream->name, stream->name_len), list = reply->streams;
     uint32_t hash =
@@ -116,10 +116,28 @@ void oracle_read_streams(struct oracle *oracle, const struct oracle_op *op,
     struct rec_stream_name each;
     while (rec_next_stream_name(&list, &each) == ERR_OK)
         listed += span_equal(each.stream, name) && uuid_equal(&each.partition_key, &stream->key);
-    bool asked = hash >= op->from && (reply->next == 0 || hash < reply->next);
+    *ret_asked = hash >= from && (reply->next == 0 || hash < reply->next);
+    return listed;
+}
+
+bool oracle_page_lacks(const struct oracle *oracle, uint32_t stream, uint64_t from,
+                       const struct msg_streams_reply *reply)
+{
+    bool asked;
+    return stream < oracle->model.written_count &&
+           count_listed(oracle, stream, from, reply, &asked) == 0 && asked;
+}
+
+void oracle_read_streams(struct oracle *oracle, const struct oracle_op *op,
+                         const struct msg_streams_reply *reply)
+{
+    const struct model_stream *stream = &oracle->model.streams[op->stream];
+    const struct oracle_node *node = &oracle->nodes[op->node];
+    bool asked;
+    uint32_t listed = count_listed(oracle, op->stream, op->from, reply, &asked);
     if (listed > asked)
-        oracle_fail(oracle, "streams", "node %u lists %s %u times, hash %u, from %lu to %lu",
-                    op->node, stream->name, listed, hash, op->from, reply->next);
+        oracle_fail(oracle, "streams", "node %u lists %s %u times, from hash %lu to %lu",
+                    op->node, stream->name, listed, op->from, reply->next);
     oracle->totals.reads++;
     /* A single replica that has lost a part of its log lists what is left. */
     if (asked && !(is_alone(oracle) && node->was_damaged))

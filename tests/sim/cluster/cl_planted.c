@@ -15,11 +15,16 @@ static void spoil_answer(const struct bucket_config *config, const struct msg *m
 void plant_in_requests(const struct bucket_config *config, struct span *frame, struct buf *room)
 {
     struct msg msg;
-    if (!PLANTED(config, PLANT_RETRY_UNMARKED) && !PLANTED(config, PLANT_ORDER_LOST))
+    if (!PLANTED(config, PLANT_RETRY_UNMARKED) && !PLANTED(config, PLANT_ORDER_LOST) &&
+        !PLANTED(config, PLANT_INDEX_UNPROVEN))
         return;
     while (msg_unpack(frame, &msg) == ERR_OK) {
-        if (msg.tag == TAG_append_req && (msg.u.append_req.flags & APPEND_RETRY) != 0)
+        if (PLANTED(config, PLANT_INDEX_UNPROVEN)) {
+            if (msg.tag == TAG_sequence_req)
+                msg.u.sequence_req.mode = READ_DEFAULT;
+        } else if (msg.tag == TAG_append_req && (msg.u.append_req.flags & APPEND_RETRY) != 0) {
             spoil_append(config, &msg, frame, room);
+        }
         msg_pack(room, &msg);
     }
     *frame = buf_span(room);

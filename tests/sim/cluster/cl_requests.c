@@ -316,6 +316,7 @@ struct cl_request *request_invent_read(struct cl_client *client)
             ask_events(request, stream);
         else
             ask_state(request, stream);
+        freshness_choose(request, stream, NO_TX);
         return request;
     }
     if (model->tx_count == 0)
@@ -327,6 +328,18 @@ struct cl_request *request_invent_read(struct cl_client *client)
     request->call.msg =
         (struct msg){.tag = TAG_get_req,
                      .u.get_req = {DEMAND, .event_id = tx->events[prng_below(prng, tx->count)].id}};
+    freshness_choose(request, tx->events[0].stream, tx->index);
+    return request;
+}
+
+struct cl_request *request_invent_read_of(struct cl_client *client, uint32_t stream)
+{
+    struct cl_request *request = new_read(client, client->model->streams[stream].partition);
+    if (prng_chance(&client->prng, 400000))
+        ask_events(request, stream);
+    else
+        ask_state(request, stream);
+    freshness_choose(request, stream, NO_TX);
     return request;
 }
 

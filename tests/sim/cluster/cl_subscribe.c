@@ -88,6 +88,16 @@ void subscriptions_turn(struct cl_client *client)
     }
 }
 
+void subscription_begin_anew(struct cl_subscription *sub)
+{
+    read_message(sub);
+    end(sub);
+    for (uint32_t i = 0; i < sub->source_count; i++)
+        sub->sources[i].latest = true;
+    if (sub->source_count > 0)
+        subscribe(sub);
+}
+
 /* From where it was, or anew. */
 static void subscribe(struct cl_subscription *sub)
 {
@@ -95,6 +105,7 @@ static void subscribe(struct cl_subscription *sub)
     struct partition_source_args partitions[MODEL_STREAMS_MAX];
     struct stream_source_args streams[MODEL_STREAMS_MAX];
     struct subscribe_args args = {.window = prng_range(&client->prng, 1, 100),
+                                  .consistency = freshness_choose_start(sub),
                                   .count = sub->source_count};
     struct uuid id = {0};
     if (sub->filter != NULL)
@@ -141,8 +152,12 @@ static void activate(struct cl_subscription *sub)
     const struct oracle *oracle = sub->client->cluster->oracle;
     struct buf answer = {0};
     sub->cursor = 0;
-    for (uint32_t i = 0; i < sub->source_count; i++)
-        sub->sources[i].known = oracle_committed(oracle, sub->sources[i].partition);
+    for (uint32_t i = 0; i < sub->source_count; i++) {
+        struct cl_source *source = &sub->sources[i];
+        source->known = oracle_committed(oracle, source->partition);
+        if (!freshness_is_owed(sub->client, &source->demand, true))
+            source->demand.least = 0;
+    }
     subscription_activate(sub->subscription, &answer, 1);
     buf_release(&answer);
 }
@@ -246,6 +261,9 @@ static void move(struct cl_subscription *sub, struct cl_source *source, uint64_t
         bool known = client->model->partitions[source->partition].known >= source->known;
         from = known ? position_at(client, source, source->known) : position;
         right = may_pass_over(sub) || position <= from;
+        if (known && position < position_at(client, source, source->demand.least))
+            trace_fail(trace, "[fresh reads] client %u: LATEST of p%u is %lu, which was old then",
+                       client->index, source->partition, position);
     }
     if (!right)
         trace_fail(trace, "[subscriptions] client %u: event %lu of %s (p%u) comes, %lu is next",

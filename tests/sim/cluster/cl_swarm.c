@@ -316,6 +316,7 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
         swarm->config.partition_count = 8;
     swarm->faults[CL_ZONES] =
         plant >= PLANT_ZONES_COUNT_EARLY && plant <= PLANT_SILENT_STAYS_WANTED;
+    swarm->faults[CL_NETD] |= plant == PLANT_START_KNOWS_ALL;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */
         swarm->faults[CL_GONE] = false;

@@ -78,6 +78,9 @@ struct model *oracle_model(struct oracle *oracle);
  * committed, or seen by this user, before it asked. */
 void oracle_on_told(struct oracle *oracle, uint32_t client, const struct msg *request,
                     const struct msg *reply, uint64_t least);
+/* A page of names, from this hash on, leaves out the stream whose place is in it. */
+bool oracle_page_lacks(const struct oracle *oracle, uint32_t stream, uint64_t from,
+                       const struct msg_streams_reply *reply);
 /* A subscription says that each of these events is trimmed, or doesn't pass its filter (NULL: all
  * do): of a stream's, or (NO_STREAM) a partition's, with positions from `from` up to before `end`.
  * All of them are committed. */

@@ -1,0 +1,194 @@
+/* How fresh the users want their reads, and whether these are: a read sees all that its node has
+ * acknowledged, also before its netd started again; a linearizable one all that was committed. */
+#include "bucketd/core/planted.h"
+#include "tests/sim/cluster/cl_client_internal.h"
+#include "tests/sim/cluster/cl_internal.h"
+
+/* A router's time is that of its last tick, at worst. */
+#define TICK_SLACK_NS (60 * MS)
+/* A stale read is likeliest right after an acknowledgement. */
+#define FOLLOW_UP_CHANCE 400000U
+#define RESTART_CHANCE   200000U
+#define LATEST_CHANCE    200000U
+
+static void follow_up(void *ctx, uint64_t stream);
+static enum consistency draw_consistency(struct cl_client *client);
+static struct cl_demand demand_of(const struct cl_client *client, enum consistency consistency,
+                                  uint32_t partition, uint64_t acked);
+static uint64_t acked_of_stream(const struct cl_client *client, uint32_t stream);
+static bool is_recent(const struct cl_client *client, const struct cl_demand *demand);
+static const char *promised(const struct cl_demand *demand);
+
+/* The users' view of a partition is kept with the first of its streams. */
+static uint32_t place_of(const struct cl_client *client, uint32_t partition)
+{
+    uint32_t stream = 0;
+    while (client->model->streams[stream].partition != partition)
+        stream++;
+    return stream;
+}
+
+void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t watermark)
+{
+    struct cl_freshness *own = &client->freshness;
+    struct cl_acked *acked = &own->partitions[place_of(client, tx->partition)];
+    if (watermark > acked->last)
+        acked->raised_ns = client_now(client);
+    acked->last = max_u64(acked->last, watermark);
+    if (tx->deletes)
+        acked->deleted = max_u64(acked->deleted, watermark);
+    for (uint32_t i = 0; i < tx->count; i++)
+        own->streams[tx->events[i].stream] = max_u64(own->streams[tx->events[i].stream], watermark);
+    own->last_tx = tx->index;
+    own->last_tx_end = watermark;
+    if (client->cluster->swarm.nodes > 1 && prng_chance(&own->prng, FOLLOW_UP_CHANCE))
+        sched_after(&client->cluster->sched, 1, follow_up, client, tx->events[0].stream);
+}
+
+/* Another user of the node looks at the stream, perhaps through a new netd. One with positions
+ * starts again in its own way (cl_positions.c). */
+static void follow_up(void *ctx, uint64_t stream)
+{
+    struct cl_client *client = ctx;
+    struct cluster *cluster = client->cluster;
+    struct prng *prng = &client->freshness.prng;
+    if (cluster->over || client->finish != FINISH_NOT ||
+        client->request_count >= client->workload->window)
+        return;
+    if (cl_has(cluster, CL_NETD) && !cl_has(cluster, CL_ORDER) && !cl_has(cluster, CL_GROW) &&
+        client->request_count == 0 && !client->worker.asks && prng_chance(prng, RESTART_CHANCE)) {
+        client_restart_netd(client);
+        cl_links_dial(cluster, client->index);
+    }
+    if (prng_chance(prng, LATEST_CHANCE))
+        subscription_begin_anew(&client->subscriptions[prng_below(prng, 2)]);
+    else
+        client_send(client, request_invent_read_of(client, (uint32_t)stream));
+    netd_flush(client);
+}
+
+void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx)
+{
+    struct cl_client *client = request->client;
+    const struct cl_freshness *own = &client->freshness;
+    const struct cl_acked *acked = &own->partitions[place_of(client, request->partition)];
+    const enum msg_tag tag = request->call.msg.tag;
+    uint64_t least = acked_of_stream(client, stream);
+    if (tag == TAG_get_req)
+        least = max_u64(acked->deleted, tx == own->last_tx ? own->last_tx_end : 0);
+    else if (tag == TAG_sequence_req || tag == TAG_scan_partition_req)
+        least = acked->last;
+    const enum consistency consistency = draw_consistency(client);
+    if (request->mode == READ_STRONG)
+        return;
+    request->stream = stream;
+    request->demand = demand_of(client, consistency, request->partition, least);
+    request->call.consistency = consistency;
+    if (PLANTED(&client->cluster->swarm.config, PLANT_ACKS_FORGOTTEN) &&
+        consistency == CONSISTENCY_NODE && tag != TAG_streams_req)
+        request->call.consistency = CONSISTENCY_ANY;
+}
+
+enum consistency freshness_choose_start(struct cl_subscription *sub)
+{
+    struct cl_client *client = sub->client;
+    const enum consistency consistency = draw_consistency(client);
+    for (uint32_t i = 0; i < sub->source_count; i++) {
+        struct cl_source *source = &sub->sources[i];
+        const uint64_t least =
+            sub->of_streams
+                ? acked_of_stream(client, source->stream)
+                : client->freshness.partitions[place_of(client, source->partition)].last;
+        source->demand = demand_of(client, consistency, source->partition, least);
+    }
+    return PLANTED(&client->cluster->swarm.config, PLANT_LATEST_FROM_HUB) ? CONSISTENCY_ANY
+                                                                          : consistency;
+}
+
+/* As netd's connections: none on a single node. Some keep none, as reads that netd itself makes. */
+static enum consistency draw_consistency(struct cl_client *client)
+{
+    static const enum consistency levels[] = {CONSISTENCY_ANY, CONSISTENCY_NODE, CONSISTENCY_NODE,
+                                              CONSISTENCY_LINEARIZABLE};
+    if (client->cluster->swarm.nodes == 1)
+        return CONSISTENCY_ANY;
+    return levels[prng_below(&client->freshness.prng, sizeof levels / sizeof levels[0])];
+}
+
+static struct cl_demand demand_of(const struct cl_client *client, enum consistency consistency,
+                                  uint32_t partition, uint64_t acked)
+{
+    struct cl_demand demand = {
+        .consistency = consistency,
+        .raised_ns = client->freshness.partitions[place_of(client, partition)].raised_ns};
+    if (consistency == CONSISTENCY_LINEARIZABLE)
+        demand.least = oracle_committed(client->cluster->oracle, partition);
+    else if (consistency == CONSISTENCY_NODE)
+        demand.least = acked;
+    return demand;
+}
+
+static uint64_t acked_of_stream(const struct cl_client *client, uint32_t stream)
+{
+    const uint32_t place = place_of(client, client->model->streams[stream].partition);
+    return max_u64(client->freshness.streams[stream], client->freshness.partitions[place].deleted);
+}
+
+/* --- checks --- */
+
+/* Only a replica without a quorum may lack what its node has acknowledged, and not soon after. Some
+ * answers don't say whether they are from such a one. */
+bool freshness_is_owed(const struct cl_client *client, const struct cl_demand *demand,
+                       bool may_be_stale)
+{
+    return demand->least > 0 && !client->cluster->crippled &&
+           (demand->consistency == CONSISTENCY_LINEARIZABLE || !may_be_stale ||
+            is_recent(client, demand));
+}
+
+static bool is_recent(const struct cl_client *client, const struct cl_demand *demand)
+{
+    return client_now(client) + TICK_SLACK_NS <
+           demand->raised_ns + (3 * client->cluster->swarm.config.election_timeout_ns);
+}
+
+static void check_list(const struct cl_request *request, const struct msg_streams_reply *reply)
+{
+    const struct cl_client *client = request->client;
+    struct cluster *cluster = client->cluster;
+    const struct model *model = client->model;
+    const struct cl_demand *demand = &request->demand;
+    if (freshness_is_owed(client, demand, true) && !cl_has(cluster, CL_DELETE) &&
+        model->partitions[request->partition].known >= demand->least &&
+        model_stream_count(model, request->stream, demand->least) > 0 &&
+        oracle_page_lacks(cluster->oracle, request->stream, request->call.msg.u.streams_req.from,
+                          reply))
+        trace_fail(&cluster->trace, "[fresh reads] client %u isn't listed %s, which %s",
+                   client->index, model->streams[request->stream].name, promised(demand));
+}
+
+void freshness_check(const struct cl_request *request, const struct msg *reply)
+{
+    const struct cl_client *client = request->client;
+    const struct cl_demand *demand = &request->demand;
+    const bool has_events = reply->tag == TAG_events_reply;
+    if (reply->tag == TAG_streams_reply)
+        check_list(request, &reply->u.streams_reply);
+    if (!has_events && reply->tag != TAG_number_reply)
+        return;
+    const uint64_t watermark =
+        has_events ? reply->u.events_reply.watermark : reply->u.number_reply.watermark;
+    const uint64_t stale = has_events ? reply->u.events_reply.stale : reply->u.number_reply.stale;
+    if (watermark < demand->least && freshness_is_owed(client, demand, stale != 0))
+        trace_fail(&client->cluster->trace,
+                   "[fresh reads] client %u: a %s sees %lu events of p%u, and not all of the %lu "
+                   "that %s",
+                   client->index, msg_name(request->call.msg.tag), watermark, request->partition,
+                   demand->least, promised(demand));
+}
+
+static const char *promised(const struct cl_demand *demand)
+{
+    return demand->consistency == CONSISTENCY_LINEARIZABLE ? "the bucket had committed"
+                                                           : "its node had acknowledged";
+}
