@@ -129,7 +129,13 @@ def rollover(trial):
     """Segments of 128 KiB, so that rollover never stops, while leaders' and followers' processes are killed"""
     cluster, rng = trial.cluster, random.Random(trial.seed)
     faults = []
-    for _ in range(trial.rounds(6, 30)):
+
+    def count_segments():
+        return sum(len(paths) for paths in cluster.nodes[0].segments().values())
+
+    # A slow machine needs more kills to fill as many segments.
+    kills, wanted = trial.rounds(6, 30), trial.rounds(10, 40)
+    while len(faults) < kills or (count_segments() <= wanted and len(faults) < 10 * kills):
         bucket, node = rng.randrange(BUCKETS), rng.choice(cluster.nodes)
         hit = [bucket] if cluster.leader(bucket) == node.index else []
         pid = node.child(bucket)
@@ -137,9 +143,9 @@ def rollover(trial):
         os.kill(pid, signal.SIGKILL)
         trial.wait_progress("after the kill")
     cluster.wait_settled()
-    segments = sum(len(paths) for paths in cluster.nodes[0].segments().values())
+    segments = count_segments()
     trial.say(f"rollover: {segments} segments on node 0")
-    trial.expect(segments > trial.rounds(10, 40), "many segments")
+    trial.expect(segments > wanted, "many segments")
     sealed_by_id(trial)
     trial.healed()
     trial.finish()
