@@ -14,6 +14,7 @@
 #include "supervisor/node/meta.h"
 
 static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error);
+static bool is_backup(const char *dir);
 static bool is_unused(const struct meta *meta, uint32_t bucket);
 static void on_record(void *ctx, uint64_t offset, const struct wal_record *record);
 static enum err clear(struct meta *meta, struct buf *error);
@@ -49,8 +50,9 @@ static enum err open_unused(const struct config *config, struct meta **ret_meta,
 {
     struct meta *meta;
     struct buf ignored = {0}; /* the start reads the file again, and reports it */
-    bool of_cluster = config_joins(config) || config->node.count > 1;
-    enum err err = of_cluster ? meta_read(config->dir, &meta, &ignored) : ERR_NOTFOUND;
+    if ((!config_joins(config) && config->node.count == 1) || is_backup(config->dir))
+        return ERR_NOTFOUND;
+    enum err err = meta_read(config->dir, &meta, &ignored);
     buf_release(&ignored);
     if (err != ERR_OK)
         return ERR_NOTFOUND;
@@ -69,6 +71,14 @@ static enum err open_unused(const struct config *config, struct meta **ret_meta,
     else
         meta_close(meta);
     return err;
+}
+
+/* The start refuses it, and says what it is. */
+static bool is_backup(const char *dir)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, dir);
+    return access(path, F_OK) == 0;
 }
 
 static bool is_unused(const struct meta *meta, uint32_t bucket)
