@@ -34,6 +34,7 @@ enum command_flags {
     COMMAND_NO_MULTI = 128, /* refused there */
     COMMAND_ACKS = 256,     /* there it is a part of the appends, if there are any */
     COMMAND_ANY_REPLICA = 512, /* it tells of the replicas that it finds, however old they are */
+    COMMAND_ORDERED = 1024,    /* it reads `$all` and other ordered keys, too */
 };
 
 struct command {

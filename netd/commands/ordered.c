@@ -22,14 +22,11 @@ enum handled ordered_admit_form(struct request *request, const struct event_form
 
 bool ordered_is_asked(const struct command *command, struct args args)
 {
-    if (strcmp(command->name, "XREAD") == 0) {
-        while (args.left > 0 && !args_take_word(&args, "STREAMS"))
-            args = (struct args){.at = args.at + 1, .left = args.left - 1};
-        return args_is_ordered_key(&args);
-    }
-    return args_is_ordered_key(&args) &&
-           (strcmp(command->name, "XRANGE") == 0 || strcmp(command->name, "XREVRANGE") == 0 ||
-            strcmp(command->name, "ESCAN") == 0);
+    if ((command->flags & COMMAND_ORDERED) == 0)
+        return false;
+    while (command->key == 0 && args.left > 0 && !args_take_word(&args, "STREAMS"))
+        args = (struct args){.at = args.at + 1, .left = args.left - 1};
+    return args_is_ordered_key(&args);
 }
 
 enum handled cmd_eposition(struct request *request, struct args *args)
