@@ -51,4 +51,7 @@ RELEASES = [
 FIRST, NEWEST = RELEASES[0], RELEASES[-1]
 BY_VERSION = {release.version: release for release in RELEASES}
 # Data formats that no release has yet, with the commit that brought each. Their folders have directories only.
-UNRELEASED = [Release("format-9", "35da98193d2f025d1e50612eee3ca0cab05d434a")]
+UNRELEASED = [
+    Release("format-9", "35da98193d2f025d1e50612eee3ca0cab05d434a"),
+    Release("format-10", "2f7de4fd6e0c1e86eaeab4b4512cd502327b7db0"),
+]
