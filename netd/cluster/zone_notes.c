@@ -83,8 +83,7 @@ static void note_quorums(const struct cluster_view *view, struct buf *text)
         buckets += find_vital(view, &view->buckets[i], vital);
     if (buckets == 0)
         return;
-    buf_printf(text, "%u of %u buckets would lose the quorum with zone", buckets,
-               view->bucket_count);
+    buf_printf(text, "%u of %u buckets would lose the quorum if zone", buckets, view->bucket_count);
     uint32_t named = 0;
     for (uint32_t node = 0; node < roster->count; node++) {
         if (vital[node] && named++ < NAMED_MAX)
@@ -92,7 +91,8 @@ static void note_quorums(const struct cluster_view *view, struct buf *text)
     }
     if (named > NAMED_MAX)
         buf_printf(text, " or %u more", named - NAMED_MAX);
-    if (zones == 2)
+    buf_printf(text, " fails");
+    if (zones == 2 && roster_is_zoned(roster))
         buf_printf(text, ": it takes three zones to survive the loss of any one");
     else if (view->moving.copies > 0)
         buf_printf(text, ": replicas are still moving");

@@ -7,7 +7,7 @@ from typing import Any
 
 from conftest import next_port
 from support.node import Node
-from test_console import findings, go, picture
+from test_console import findings, go
 
 EVENTS, EVENT_BYTES = 640, 65536
 # The first move would take a minute. With small segments, little is in memory, which has no limit.
@@ -77,7 +77,6 @@ def test_zones(start: Callable[..., Any], open_page: Callable[..., Any]) -> None
         go(page, "cluster")
         page.get_by_text("Note: node 2 has no zone").wait_for()
         assert findings(page, None) == []
-        picture(page, "zones-note")
         nodes[2].stop()
         nodes[2].config["node.zone"] = "eu-1c"
         nodes[2].start()

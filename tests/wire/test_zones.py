@@ -80,7 +80,7 @@ def test_a_cluster_grows_into_zones(start: Start, next_port: Callable[[], int]) 
         restart(node, {"node.zone": zone})
         says(f" {zone} ", "nothing is wrong")
     wait_for("all have a zone", lambda: zones(first) == ["a", "b", "a", "b"], every=0.05)
-    says("note: 1 of 1 buckets would lose the quorum with zone", "it takes three zones", "nothing is wrong")
+    says("note: 1 of 1 buckets would lose the quorum if zone", "it takes three zones", "nothing is wrong")
 
     done = first.cli("cluster", "keep", "4", "-d", first.dir, check=False)
     assert done.returncode == 1 and "first restart node 4 with node.zone" in done.stderr

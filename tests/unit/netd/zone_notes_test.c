@@ -16,13 +16,13 @@ static const struct {
      "nodes 1, 2, 3, 4, 5, 6, 7, 8 and 2 more have no zone: placement ignores zones until all have "
      "node.zone|"},
     {"abab", "vvv.", "", "",
-     "1 of 1 buckets would lose the quorum with zone a: it takes three zones to survive the loss "
-     "of any one|"},
-    {"abab", "vvvg", "", "",
-     "1 of 1 buckets would lose the quorum with zone a or b: it takes three zones to survive the "
+     "1 of 1 buckets would lose the quorum if zone a fails: it takes three zones to survive the "
      "loss of any one|"},
+    {"abab", "vvvg", "", "",
+     "1 of 1 buckets would lose the quorum if zone a or b fails: it takes three zones to survive "
+     "the loss of any one|"},
     {"abca", "vvlg", "", "",
-     "1 of 1 buckets would lose the quorum with zone a: replicas are still moving|"},
+     "1 of 1 buckets would lose the quorum if zone a fails: replicas are still moving|"},
     {"abca", "gvvl", "", "", ""},
     {"abca", "vvv.", "a", "", ""},
     {"abca", "vvv.", "d", "",
