@@ -144,23 +144,28 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
     return answer->len > 0;
 }
 
-/* Who may do what through a node, and what it keeps, is decided by that node's configuration. */
+/* What a node's own configuration decides, although clients expect it of the whole cluster. */
 static void list_shared_settings(const struct config *config, struct buf *out)
 {
-    static const char *const access_keys[] = {"password",      "password_file", "make_password",
-                                              "users_file",    "tls_cert_file", "tls_key_file",
-                                              "tls_only"};
+    static const char *const beginnings[] = {
+        "append.",          "cluster.leader_zone",        "deletion.",
+        "groups.",          "network.linearizable_reads", "network.make_password",
+        "network.password", "network.sentinel_address",   "network.tls_",
+        "network.users_",   "node.zone"};
+    struct buf name = {0};
     for (unsigned i = 0; i < config_key_count; i++) {
         const struct config_key *key = &config_keys[i];
-        bool shared = strcmp(key->section, "append") == 0 ||
-                      strcmp(key->section, "deletion") == 0 || strcmp(key->section, "groups") == 0;
-        for (unsigned j = 0; j < sizeof access_keys / sizeof *access_keys; j++)
-            shared |= key == config_key_find("network", access_keys[j]);
-        if (!shared || config_where_of(config, key->section, key->name) == NULL)
+        if (config_where_of(config, key->section, key->name) == NULL)
             continue;
-        config_key_print(key, out);
-        buf_printf(out, "\n");
+        name.len = 0;
+        config_key_print(key, &name);
+        buf_append_zeros(&name, 1);
+        for (unsigned j = 0; j < sizeof beginnings / sizeof *beginnings; j++) {
+            if (strncmp((char *)name.ptr, beginnings[j], strlen(beginnings[j])) == 0)
+                buf_printf(out, "%s\n", (char *)name.ptr);
+        }
     }
+    buf_release(&name);
 }
 
 /* netd has sent its list before. */

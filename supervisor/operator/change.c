@@ -122,8 +122,8 @@ static void print_start(const struct msg_change_reply *reply)
     }
     printf(" --cluster-secret-file secret -i %lu\n", reply->free_index);
     if (reply->settings.len > 0)
-        printf("A node applies only its own configuration, so give it these keys of this node, too "
-               "(-c FILE), with the files that they name:\n");
+        printf("A node applies only its own configuration, so set these keys there, too "
+               "(-c FILE), and copy the files that they name:\n");
     for (struct span rest = reply->settings; rest.len > 0;) {
         struct span key = lines_take(&rest);
         printf("  %.*s\n", (int)key.len, (const char *)key.ptr);

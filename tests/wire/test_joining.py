@@ -25,7 +25,7 @@ def test_it_joins_with_the_users_and_the_certificate(start, next_port, tmp_path)
     users, certificate, address = tmp_path / "users", Certificate(tmp_path / "tls"), f"127.0.0.1:{next_port()}"
     users.write_text("user shop on >secret ~order-* +@all\nuser default off\n")
     users.chmod(0o600)
-    shared = certificate.config | {"network.users_file": str(users), "deletion.streams": "order-*"}
+    shared = certificate.config | {"network.users_file": str(users), "deletion.streams": "order-*", "node.zone": "a"}
     first = start(shared | SECRET | {"network.cluster_address": address, "bucket.count": 2}, wait=False)
     wait_for("it is ready", lambda: "node.ready" in first.log_text())
     first.cli("run", "-d", first.dir, "EAPPEND", "order-17", "Placed")
