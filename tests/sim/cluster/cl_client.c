@@ -28,7 +28,7 @@ struct cl_client *cl_client_new(struct cluster *cluster, uint32_t index)
                                  .index = index};
     client->prng = prng_fork(&cluster->prng);
     client->filter_prng = (struct prng){.state = ~client->prng.state};
-    client->freshness.prng = (struct prng){.state = client->prng.state * 3};
+    freshness_init(client);
     netd_init(client);
     subscriptions_init(client);
     if (cl_has(cluster, CL_ORDER))

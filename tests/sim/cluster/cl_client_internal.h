@@ -59,6 +59,8 @@ struct cl_freshness {
     struct cl_acked {
         uint64_t last, deleted, raised_ns;
     } partitions[MODEL_STREAMS_MAX];
+    bool is_strict;      /* all its reads are linearizable */
+    uint32_t new_stream; /* + 1: the node has just acknowledged its first event of it; 0: none */
     uint32_t last_tx;
     uint64_t last_tx_end;
 };
@@ -222,10 +224,13 @@ struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream);
 struct cl_request *request_invent_read(struct cl_client *client);
 /* Of a stream, its partition, or the names of all streams. */
 struct cl_request *request_invent_read_of(struct cl_client *client, uint32_t stream);
+/* The names of all streams, for the sake of this one. */
+struct cl_request *request_new_list(struct cl_client *client, uint32_t stream);
 /* All that is committed of a partition. */
 struct cl_request *request_new_log_scan(struct cl_client *client, uint32_t partition);
 
 /* --- cl_fresh.c --- */
+void freshness_init(struct cl_client *client);
 void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t watermark);
 /* For a read whose message is set: of this stream or its partition, or of an event of `tx`. */
 void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx);

@@ -10,6 +10,7 @@
 #define FOLLOW_UP_CHANCE 400000U
 #define RESTART_CHANCE   200000U
 #define LATEST_CHANCE    200000U
+#define STRICT_CHANCE    100000U
 
 static void follow_up(void *ctx, uint64_t stream);
 static enum consistency draw_consistency(struct cl_client *client);
@@ -28,10 +29,21 @@ static uint32_t place_of(const struct cl_client *client, uint32_t partition)
     return stream;
 }
 
+void freshness_init(struct cl_client *client)
+{
+    struct cl_freshness *own = &client->freshness;
+    own->prng = (struct prng){.state = client->prng.state * 3};
+    own->is_strict = prng_chance(&own->prng, STRICT_CHANCE) ||
+                     PLANTED(&client->cluster->swarm.config, PLANT_ROUND_JOINED);
+}
+
 void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t watermark)
 {
     struct cl_freshness *own = &client->freshness;
     struct cl_acked *acked = &own->partitions[place_of(client, tx->partition)];
+    const uint32_t stream = tx->events[0].stream;
+    if (own->streams[stream] == 0)
+        own->new_stream = stream + 1;
     if (watermark > acked->last)
         acked->raised_ns = client_now(client);
     acked->last = max_u64(acked->last, watermark);
@@ -41,8 +53,9 @@ void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t wa
         own->streams[tx->events[i].stream] = max_u64(own->streams[tx->events[i].stream], watermark);
     own->last_tx = tx->index;
     own->last_tx_end = watermark;
-    if (client->cluster->swarm.nodes > 1 && prng_chance(&own->prng, FOLLOW_UP_CHANCE))
-        sched_after(&client->cluster->sched, 1, follow_up, client, tx->events[0].stream);
+    if (client->cluster->swarm.nodes > 1 &&
+        (own->new_stream != 0 || prng_chance(&own->prng, FOLLOW_UP_CHANCE)))
+        sched_after(&client->cluster->sched, 1, follow_up, client, stream);
 }
 
 /* Another user of the node looks at the stream, perhaps through a new netd. One with positions
@@ -52,6 +65,8 @@ static void follow_up(void *ctx, uint64_t stream)
     struct cl_client *client = ctx;
     struct cluster *cluster = client->cluster;
     struct prng *prng = &client->freshness.prng;
+    const bool is_new = client->freshness.new_stream == stream + 1;
+    client->freshness.new_stream = 0;
     if (cluster->over || client->finish != FINISH_NOT ||
         client->request_count >= client->workload->window)
         return;
@@ -60,7 +75,9 @@ static void follow_up(void *ctx, uint64_t stream)
         client_restart_netd(client);
         cl_links_dial(cluster, client->index);
     }
-    if (prng_chance(prng, LATEST_CHANCE))
+    if (is_new)
+        client_send(client, request_new_list(client, (uint32_t)stream));
+    else if (prng_chance(prng, LATEST_CHANCE))
         subscription_begin_anew(&client->subscriptions[prng_below(prng, 2)]);
     else
         client_send(client, request_invent_read_of(client, (uint32_t)stream));
@@ -84,8 +101,9 @@ void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx)
     request->stream = stream;
     request->demand = demand_of(client, consistency, request->partition, least);
     request->call.consistency = consistency;
-    if (PLANTED(&client->cluster->swarm.config, PLANT_ACKS_FORGOTTEN) &&
-        consistency == CONSISTENCY_NODE && tag != TAG_streams_req)
+    if (consistency == CONSISTENCY_NODE &&
+        PLANTED(&client->cluster->swarm.config,
+                tag == TAG_streams_req ? PLANT_NO_WITNESS : PLANT_ACKS_FORGOTTEN))
         request->call.consistency = CONSISTENCY_ANY;
 }
 
@@ -112,6 +130,8 @@ static enum consistency draw_consistency(struct cl_client *client)
                                               CONSISTENCY_LINEARIZABLE};
     if (client->cluster->swarm.nodes == 1)
         return CONSISTENCY_ANY;
+    if (client->freshness.is_strict)
+        return CONSISTENCY_LINEARIZABLE;
     return levels[prng_below(&client->freshness.prng, sizeof levels / sizeof levels[0])];
 }
 

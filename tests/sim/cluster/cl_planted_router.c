@@ -39,8 +39,6 @@ static bool is_asked(const struct fresh *fresh, uint64_t partition)
 void plant_in_read(const struct bucket_config *config, struct router *router, struct call *call)
 {
     struct fresh *fresh = &router->routes[call->bucket].fresh;
-    if (PLANTED(config, PLANT_NO_WITNESS))
-        call->at_witness = false;
     if (PLANTED(config, PLANT_ROUND_JOINED) && call->list == &fresh->unasked &&
         fresh->questions > 0 && is_asked(fresh, partition_of(call))) {
         call_list_remove(call);

@@ -343,6 +343,16 @@ struct cl_request *request_invent_read_of(struct cl_client *client, uint32_t str
     return request;
 }
 
+struct cl_request *request_new_list(struct cl_client *client, uint32_t stream)
+{
+    struct cl_request *request =
+        new_request(client, client->model->streams[stream].partition, NO_TX);
+    request->call.msg =
+        (struct msg){.tag = TAG_streams_req, .u.streams_req.count = 2 * MODEL_STREAMS_MAX};
+    freshness_choose(request, stream, NO_TX);
+    return request;
+}
+
 static struct cl_request *new_read(struct cl_client *client, uint32_t partition)
 {
     const struct cl_workload *workload = client->workload;
