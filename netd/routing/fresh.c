@@ -14,7 +14,7 @@
 #define RECENT_TIMEOUTS 3U
 /* Of all partitions together. They fit the processor's cache, and far fewer writes are on their way
  * to the local replicas at a time. */
-#define CELLS          16384U
+#define CELLS          8192U
 #define CELL_COUNT_MIN 4U
 
 /* The numbers are watermarks of the partition. */
@@ -32,6 +32,12 @@ struct fresh_partition {
     uint64_t raised_ms; /* when `last` rose */
 };
 
+/* The last write of the name that was written last, and of all other names with this cell. A read
+ * waits for a stranger's write only if two of them have met here within a moment. */
+struct fresh_cell {
+    uint64_t hash, own, others;
+};
+
 /* What a read is about. */
 struct subject {
     uint64_t *need; /* in its request; NULL: it is about the whole bucket */
@@ -42,8 +48,9 @@ struct subject {
 static bool continues_scan(const struct msg *msg);
 static struct subject subject_of(struct route *route, struct call *call);
 static struct fresh_partition *partition_of(const struct route *route, uint64_t partition);
-static uint64_t *cell_of(const struct fresh *fresh, const struct fresh_partition *partition,
-                         struct span name);
+static struct fresh_cell *cell_of(const struct fresh *fresh,
+                                  const struct fresh_partition *partition, uint64_t hash);
+static uint64_t need_of_name(const struct fresh *fresh, const struct subject *subject);
 static void admit(struct route *route, struct call *call);
 static bool needs_round(const struct fresh *fresh, const struct call *call,
                         const struct subject *subject);
@@ -55,8 +62,8 @@ static void end_round(struct route *route);
 static void note_append(struct route *route, const struct msg_append_req *req,
                         const struct msg_append_reply *reply);
 static void note_deliveries(struct route *route, struct span events);
-static void note_event(struct route *route, struct fresh_partition *partition, struct span stream,
-                       const struct uuid *id, uint64_t watermark);
+static void note_name(struct fresh *fresh, const struct fresh_partition *partition,
+                      struct span name, uint64_t watermark);
 static void raise_last(struct route *route, struct fresh_partition *partition, uint64_t watermark);
 static void note_write(struct target *target, enum write_kind kind);
 
@@ -83,6 +90,11 @@ void fresh_release(struct route *route)
 static uint64_t recent_ms(const struct route *route)
 {
     return RECENT_TIMEOUTS * route->router->config->replication.election_timeout_ms;
+}
+
+static struct span id_name(const struct uuid *id)
+{
+    return span_of(id->bytes, sizeof id->bytes);
 }
 
 /* --- reads --- */
@@ -113,14 +125,17 @@ static struct subject subject_of(struct route *route, struct call *call)
 {
     struct msg *msg = &call->msg;
 #define SUBJECT(req, name)                                                                         \
-    (struct subject){&msg->u.req.need, partition_of(route, msg->u.req.partition), name}
+    (struct subject)                                                                               \
+    {                                                                                              \
+        &msg->u.req.need, partition_of(route, msg->u.req.partition), name                          \
+    }
     switch ((int)msg->tag) {
     case TAG_version_req:
         return SUBJECT(version_req, msg->u.version_req.stream);
     case TAG_scan_stream_req:
         return SUBJECT(scan_stream_req, msg->u.scan_stream_req.stream);
     case TAG_get_req:
-        return SUBJECT(get_req, span_of(&msg->u.get_req.event_id, sizeof(struct uuid)));
+        return SUBJECT(get_req, id_name(&msg->u.get_req.event_id));
     case TAG_sequence_req:
         return SUBJECT(sequence_req, span_of(NULL, 0));
     case TAG_scan_partition_req:
@@ -138,11 +153,18 @@ static struct fresh_partition *partition_of(const struct route *route, uint64_t 
     return &route->fresh.partitions[slot_of((uint32_t)partition, config->bucket.count)];
 }
 
-static uint64_t *cell_of(const struct fresh *fresh, const struct fresh_partition *partition,
-                         struct span name)
+static struct fresh_cell *cell_of(const struct fresh *fresh,
+                                  const struct fresh_partition *partition, uint64_t hash)
 {
     const size_t first = (size_t)(partition - fresh->partitions) * fresh->cell_count;
-    return &fresh->cells[first + (XXH3_64bits(name.ptr, name.len) & (fresh->cell_count - 1))];
+    return &fresh->cells[first + (hash & (fresh->cell_count - 1))];
+}
+
+static uint64_t need_of_name(const struct fresh *fresh, const struct subject *subject)
+{
+    const uint64_t hash = XXH3_64bits(subject->name.ptr, subject->name.len);
+    const struct fresh_cell *cell = cell_of(fresh, subject->partition, hash);
+    return max_u64(cell->others, cell->hash == hash ? cell->own : 0);
 }
 
 static void admit(struct route *route, struct call *call)
@@ -186,7 +208,7 @@ static void pass(struct route *route, struct call *call, const struct subject *s
     } else {
         uint64_t need = partition->last;
         if (subject->name.len > 0 && need > partition->all)
-            need = max_u64(partition->all, *cell_of(&route->fresh, partition, subject->name));
+            need = max_u64(partition->all, need_of_name(&route->fresh, subject));
         partition->wanted = max_u64(partition->wanted, need);
         *subject->need = max_u64(call->need, need);
     }
@@ -238,8 +260,7 @@ void fresh_on_refusal(struct target *target, struct call *call, enum err err)
         fresh_on_lost(target);
     } else if (subject.need != NULL && err == ERR_NOT_READY && partition->last != 0 &&
                route->router->now_ms >= partition->raised_ms + recent_ms(route)) {
-        const size_t first = (size_t)(partition - fresh->partitions) * fresh->cell_count;
-        memset(&fresh->cells[first], 0, fresh->cell_count * sizeof *fresh->cells);
+        memset(cell_of(fresh, partition, 0), 0, fresh->cell_count * sizeof *fresh->cells);
         partition->last = partition->all = partition->wanted = 0;
     }
 }
@@ -390,8 +411,10 @@ static void note_append(struct route *route, const struct msg_append_req *req,
     raise_last(route, partition, watermark);
     if ((req->flags & APPEND_DELETES) != 0)
         partition->all = max_u64(partition->all, watermark);
-    while (events.len > 0 && rec_next_new_event(&events, &event) == ERR_OK)
-        note_event(route, partition, event.stream, &event.event_id, watermark);
+    while (events.len > 0 && rec_next_new_event(&events, &event) == ERR_OK) {
+        note_name(&route->fresh, partition, event.stream, watermark);
+        note_name(&route->fresh, partition, id_name(&event.event_id), watermark);
+    }
 }
 
 /* A consumer may look up the stream of an event that it got from the leader. */
@@ -402,17 +425,19 @@ static void note_deliveries(struct route *route, struct span events)
            event.partition < route->router->config->partition.count) {
         struct fresh_partition *partition = partition_of(route, event.partition);
         raise_last(route, partition, event.sequence + 1);
-        note_event(route, partition, event.stream, &event.event_id, event.sequence + 1);
+        note_name(&route->fresh, partition, event.stream, event.sequence + 1);
+        note_name(&route->fresh, partition, id_name(&event.event_id), event.sequence + 1);
     }
 }
 
-static void note_event(struct route *route, struct fresh_partition *partition, struct span stream,
-                       const struct uuid *id, uint64_t watermark)
+static void note_name(struct fresh *fresh, const struct fresh_partition *partition,
+                      struct span name, uint64_t watermark)
 {
-    uint64_t *by_stream = cell_of(&route->fresh, partition, stream);
-    uint64_t *by_id = cell_of(&route->fresh, partition, span_of(id, sizeof *id));
-    *by_stream = max_u64(*by_stream, watermark);
-    *by_id = max_u64(*by_id, watermark);
+    const uint64_t hash = XXH3_64bits(name.ptr, name.len);
+    struct fresh_cell *cell = cell_of(fresh, partition, hash);
+    if (cell->hash != hash)
+        *cell = (struct fresh_cell){.hash = hash, .others = max_u64(cell->others, cell->own)};
+    cell->own = max_u64(cell->own, watermark);
 }
 
 static void raise_last(struct route *route, struct fresh_partition *partition, uint64_t watermark)

@@ -25,9 +25,8 @@ enum write_kind { WRITE_FORGOTTEN, WRITE_EVENTS, WRITE_ERASURE, WRITE_GROUPS, WR
 
 struct fresh {
     struct fresh_partition *partitions; /* by slot */
-    /* For each partition, `cell_count` watermarks by the hash of a stream's name or an event's id.
-     * Names that share a cell only wait for more than they must. */
-    uint64_t *cells;
+    /* `cell_count` for each partition, by the hash of a stream's name or an event's id. */
+    struct fresh_cell *cells;
     uint32_t cell_count;
     uint64_t recent_until_ms[WRITE_KINDS]; /* 0: none is recent; UINT64_MAX: set by the next tick */
     struct target *witness;                /* NULL: none is known */

@@ -185,6 +185,17 @@ def test_a_linearizable_read_sees_what_another_node_acknowledged(cluster):
         assert stale_kinds(writer, reader, 2) == []
 
 
+def subscribe_strictly(node):
+    """A node that is cut off closes the connections of its subscribers, once."""
+    def subscribe():
+        with node.client() as client:
+            return client.pipeline([("ECONSISTENCY", "LINEARIZABLE"), ("EPSUB", 3, "FROM", "LATEST")])[1]
+    try:
+        return subscribe()
+    except resp.Closed:
+        return subscribe()
+
+
 @pytest.mark.slow
 def test_a_node_without_a_quorum_refuses_linearizable_reads_and_serves_others(cluster):
     """Its replica stands still while the last append is acknowledged, so it may never hear of that."""
@@ -203,10 +214,11 @@ def test_a_node_without_a_quorum_refuses_linearizable_reads_and_serves_others(cl
         with node.client() as strict, node.client() as plain:
             strict.ok("ECONSISTENCY", "LINEARIZABLE")
             for words in (("XLEN", case.key), ("XREAD", "STREAMS", case.key, f"{case.key}-before", "0", "0"),
-                          ("SCAN", 0), ("DBSIZE",), ("EPSUB", 3, "FROM", "LATEST")):
+                          ("SCAN", 0), ("DBSIZE",)):
                 reply = strict.cmd(*words)
                 assert isinstance(reply, Error) and reply.startswith(b"READONLY no quorum"), (words, reply)
             assert b"redis_version" in strict.ok("INFO")
+            assert subscribe_strictly(node).startswith(b"READONLY no quorum")
             assert plain.ok("XLEN", case.key) in (1, 2)
             assert plain.ok("SCAN", 0, "MATCH", f"*{case.name}", "COUNT", 10000)[1] != []
     finally:

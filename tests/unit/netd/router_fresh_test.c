@@ -1,4 +1,6 @@
 /* What reads need, by their consistency (netd/routing/fresh.h). */
+#include <stdio.h>
+
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -35,9 +37,9 @@ static uint32_t append(const char *stream)
     struct buf events = {0};
     rec_pack_new_event(&events, &(struct rec_new_event){.stream = span_str(stream)});
     submit(&test, CONSISTENCY_ANY,
-           (struct msg){.tag = TAG_append_req,
-                        .u.append_req = {
-                            .partition = PARTITION, .count = 1, .events = buf_span(&events)}});
+           (struct msg){
+               .tag = TAG_append_req,
+               .u.append_req = {.partition = PARTITION, .count = 1, .events = buf_span(&events)}});
     const struct sent *to = world_next_of(TAG_append_req);
     world_stored(to, 9);
     ck_stored(&test);
@@ -83,6 +85,22 @@ START_TEST(only_reads_of_the_written_stream_wait_and_those_behind_them)
     read_stream(&reads[1], CONSISTENCY_NODE, "written");
     ck_assert_uint_eq(next_need(), 10);
     read_stream(&reads[2], CONSISTENCY_NODE, "other");
+    ck_assert_uint_eq(next_need(), 10);
+}
+END_TEST
+
+START_TEST(write_is_still_needed_after_its_cell_went_to_other_streams)
+{
+    struct test_call read;
+    char name[16];
+    grow_old();
+    append("written");
+    for (unsigned i = 0; i < 10000; i++) {
+        (void)snprintf(name, sizeof name, "other-%u", i);
+        append(name);
+        world_forget();
+    }
+    read_stream(&read, CONSISTENCY_NODE, "written");
     ck_assert_uint_eq(next_need(), 10);
 }
 END_TEST
@@ -211,6 +229,7 @@ int main(void)
     TCase *tcase = tcase_create("router_fresh");
     tcase_add_checked_fixture(tcase, world_setup, world_teardown);
     tcase_add_test(tcase, only_reads_of_the_written_stream_wait_and_those_behind_them);
+    tcase_add_test(tcase, write_is_still_needed_after_its_cell_went_to_other_streams);
     tcase_add_test(tcase, write_is_given_up_only_when_it_is_old_and_a_replica_lacks_it);
     tcase_add_test(tcase, new_netd_asks_the_leader_once);
     tcase_add_test(tcase, new_netd_without_a_leader_reads_when_its_start_is_old);

@@ -8,15 +8,17 @@ static struct test_call calls[CLIENTS_MAX];
 
 static void submit(unsigned from, unsigned count)
 {
-    for (unsigned i = from; i < from + count; i++)
-        world_submit(&calls[i], TAG_append_req, i);
+    for (unsigned i = from; i < from + count; i++) {
+        world_submit(&calls[i], TAG_append_req, 0);
+        calls[i].call.msg.u.append_req.count = i + 1; /* tells them apart */
+    }
 }
 
 /* This frame has left, whole and in order, and no other message. */
 static void ck_frame(unsigned from, unsigned count)
 {
     for (unsigned i = from; i < from + count; i++)
-        ck_assert_uint_eq(world_next_of(TAG_append_req)->msg.u.append_req.partition, i);
+        ck_assert_uint_eq(world_next_of(TAG_append_req)->msg.u.append_req.count, i + 1);
     ck_assert_ptr_null(world_next());
 }
 
