@@ -242,8 +242,8 @@ static bool search_plant(const struct arguments *args, int plant)
     /* Rare ones are looked for from where they were found last. When the simulator changes, that
      * only takes longer. */
     static const uint64_t first_seeds[PLANT_COUNT] = {
-        [PLANT_MISSING_AS_EMPTY] = 491, [PLANT_TRUST_COMMITTED] = 556, [PLANT_TERMS_AGAIN] = 221,
-        [PLANT_DEPOSED_SHOWS] = 220,    [PLANT_CUTS_KEPT] = 180,
+        [PLANT_MISSING_AS_EMPTY] = 491, [PLANT_TRUST_COMMITTED] = 623, [PLANT_TERMS_AGAIN] = 396,
+        [PLANT_DEPOSED_SHOWS] = 623,    [PLANT_CUTS_KEPT] = 296,
     };
     struct cl_options options = args->options;
     options.plant = plant;
