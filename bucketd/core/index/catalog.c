@@ -38,7 +38,6 @@ static void sealed(struct segments *segments, struct segment *segment, enum err 
 static void use_files(struct segments *segments, struct segment *segment, struct index *index);
 static bool close_least_used(struct segments *segments, const struct segment *keep);
 static struct format_salt segment_salt(const struct segments *segments, uint64_t number);
-static bool may_be_cut(const struct segments *segments);
 
 void segments_init(struct segments *segments, const struct segments_config *config)
 {
@@ -81,12 +80,10 @@ void segments_on_entry(struct segments *segments, const struct wal_entry *entry)
         segments->holed |= gap;
     }
     segments->recovered_idx = entry->head->idx;
-    if (may_be_cut(segments))
-        buf_append(&segments->recovered,
-                   &(struct recovered_entry){.idx = entry->head->idx,
-                                             .part = segments->count - 1,
-                                             .events = entry->head->count},
-                   sizeof(struct recovered_entry));
+    /* On a single node too: its log may be restored from a replica's, with cuts in it. */
+    struct recovered_entry recovered = {
+        .idx = entry->head->idx, .part = segments->count - 1, .events = entry->head->count};
+    buf_append(&segments->recovered, &recovered, sizeof recovered);
     if (entry->head->kind == ENTRY_TX)
         index_add_entry(segments_open_index(segments), entry);
 }
@@ -434,8 +431,7 @@ static void rebuild_entry(void *ctx, const struct wal_entry *entry)
     rebuild->last_idx = entry->head->idx;
     struct recovered_entry recovered = {
         .idx = entry->head->idx, .part = rebuild->count - 1, .events = entry->head->count};
-    if (may_be_cut(rebuild->segments))
-        buf_append(&rebuild->recovered, &recovered, sizeof recovered);
+    buf_append(&rebuild->recovered, &recovered, sizeof recovered);
     if (entry->head->kind == ENTRY_TX)
         index_add_entry(rebuild->parts[rebuild->count - 1], entry);
 }
@@ -590,10 +586,4 @@ static struct format_salt segment_salt(const struct segments *segments, uint64_t
     struct format_salt salt = segments->salt;
     salt.segment = number;
     return salt;
-}
-
-/* With one replica no entry is ever taken back. */
-static bool may_be_cut(const struct segments *segments)
-{
-    return wal_config_replicated(wal_settings(segments->config.wal));
 }
