@@ -4,12 +4,16 @@ import argparse
 import os
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TOOLS = Path(sys.executable).parent
+# Not their Python wrappers in TOOLS, which take longer to start than most files take to check.
+CLANG_FORMAT, CLANG_TIDY = (Path(sysconfig.get_path("platlib"), f"clang_{name}/data/bin/clang-{name}")
+                            for name in ("format", "tidy"))
 # Older files keep the layout that their authors gave them.
 FIRST_RELEASE = "1933a93"
 # The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
@@ -51,15 +55,14 @@ def kind(name: str) -> str:
 def tidy(name: str, steps: int) -> Command:
     # The analyser follows every way through a function, which takes a second a file: tests do without.
     checks = ["--checks=-clang-analyzer-*"] if name.startswith("tests/") or steps == 0 else []
-    return [TOOLS / "clang-tidy", "--quiet", *checks, name, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
+    return [CLANG_TIDY, "--quiet", *checks, name, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
             '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""',
             "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
 def commands(name: str, fix: bool, steps: int) -> list[Command]:
     """The checks of one file."""
-    layout: Command = [TOOLS / "clang-format", *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]),
-                       name]
+    layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), name]
     ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
                      "--line-length=120", "--target-version=py311", "--select=E,F,W,I,B", "--ignore=B905",
                      *(["--fix"] if fix else []), name]
