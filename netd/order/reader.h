@@ -13,7 +13,7 @@ struct reader_config {
     struct order_range range;
     /* Events must pass both; NULL: none. They must outlive the reader. Buckets apply the first. */
     const struct filter *filters[2];
-    uint64_t omit; /* bits of enum event_part that may be missing */
+    uint64_t omit;                /* bits of enum event_part that may be missing */
     enum consistency consistency; /* which erasures its history must show */
     /* reader_peek should be called again. Also called for reader_alarm. */
     void (*wake)(void *ctx);
