@@ -226,6 +226,7 @@ static bool go_on(struct cl_request *request, const struct msg_events_reply *chu
 {
     struct msg *msg = &request->call.msg;
     request->least = chunk->watermark;
+    request->demand.least = 0; /* the first chunk has decided how fresh the scan is */
     if (msg->tag == TAG_scan_stream_req) {
         struct msg_scan_stream_req *scan = &msg->u.scan_stream_req;
         scan->from = chunk->next;

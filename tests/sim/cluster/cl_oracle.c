@@ -228,6 +228,7 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
         set_request(oracle, op, msg);
     const struct replica_state *state = &oracle->nodes[node].state;
     op->arrived_ns = oracle_now(oracle);
+    op->voters = oracle->nodes[node].in_force.voters.count;
     op->low = oracle->partitions[op->partition].committed;
     op->node_low = oracle->nodes[node].marks[op->partition];
     op->last_idx = state->last_idx;

@@ -35,6 +35,7 @@ struct oracle_op {
     bool reverse;
     const struct filter *filter; /* NULL: none */
     uint64_t arrived_ns;
+    uint32_t voters;   /* in force at the node when it came */
     uint64_t low;      /* committed events of its partition when it came */
     uint64_t node_low; /* ... those that this node had committed */
     uint64_t last_idx; /* of the node's log when it came */

@@ -269,7 +269,8 @@ static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64
         (struct order_gap){.from = last + 1, .to = op->to, .is_promise = true, .whose = op->node});
     if (bucket == NULL || state->role != ROLE_LEADER)
         return;
-    const uint32_t voters = oracle->nodes[op->node].in_force.voters.count;
+    /* An only voter needs to ask nobody, even if it adds others before it replies. */
+    const uint64_t voters = min_u64(op->voters, oracle->nodes[op->node].in_force.voters.count);
     if (op->mode == READ_STRONG && voters > 2 && op->arrived_ns == oracle_now(oracle))
         inside_fail(oracle, "promise", "node %u tells its head without asking anybody", op->node);
     if (op->to > wal_high(bucket->wal) && state->term == op->term)
