@@ -22,9 +22,11 @@ def zombies(parent: int) -> list[int]:
 
 def test_orphans_are_waited_for(start):
     """As a container's first process a node inherits them; here from the shell whose place it takes."""
-    node = start({"bucket.count": 1}, prefix=["sh", "-c", 'for i in 1 2 3; do sleep 0.5 & done; exec "$@"', "sh"])
+    node = start({"bucket.count": 1}, prefix=["sh", "-c", 'for i in 1 2 3; do sleep 600 & done; exec "$@"', "sh"])
     orphans = [int(name) for name in os.listdir("/proc") if name.isdigit()
                and (process_stat(int(name)) or (0, 0))[1] == node.pid and node_program(int(name)) == "sleep"]
+    for pid in orphans:
+        os.kill(pid, signal.SIGKILL)
     assert len(orphans) == 3
     wait_for("all have ended and were waited for", lambda: not any(process_stat(pid) for pid in orphans))
     assert not zombies(node.pid)
