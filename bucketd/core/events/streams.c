@@ -223,6 +223,12 @@ static enum err find_listed(struct events *events, const struct begun_stream *st
     if (first == found.first_version + found.count)
         return ERR_NOTFOUND;
     struct lsn end = committed_end(events);
+    /* A single replica begins a segment before all of the last one is committed. */
+    while (first < found.first_version && segments->list[i].number > end.segment) {
+        err = segments_find_stream(segments, partition, name, i, &i, &found, NULL);
+        if (err != ERR_OK || first >= found.first_version + found.count)
+            return err == ERR_AGAIN ? err : ERR_OK;
+    }
     if (first < found.first_version || segments->list[i].number < end.segment)
         return ERR_OK;
     err = index_stream_position(segments->list[i].index, &found,
