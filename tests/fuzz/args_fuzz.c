@@ -136,7 +136,7 @@ static bool parse_subscription(struct args *args, bool by_stream)
     struct subscribe_args subscribe;
     bool ok =
         by_stream ? args_esub(args, &subscribe) : args_epsub(args, PARTITION_COUNT, &subscribe);
-    ASSERT(!ok || subscribe.count > 0);
+    ASSERT(!ok || subscribe.count > 0 || subscribe.key.kind == KEY_OF_GROUPS);
     for (uint32_t i = 0; ok && !by_stream && i < subscribe.count; i++) {
         ASSERT(subscribe.partitions[i].partition < PARTITION_COUNT);
         ASSERT(i == 0 || subscribe.partitions[i - 1].partition < subscribe.partitions[i].partition);

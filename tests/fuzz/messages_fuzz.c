@@ -83,7 +83,9 @@ static void read_stored_events(struct span list)
         check_span(event.payload, list);
         packed.len = 0;
         rec_pack_stored_event(&packed, &event);
-        ASSERT(packed.len == before - rest.len);
+        /* A position of 0 is none, and is left out. */
+        const size_t left_out = before - rest.len - packed.len;
+        ASSERT(left_out == 0 || (event.position == 0 && left_out == sizeof event.position));
     }
     buf_release(&packed);
 }
