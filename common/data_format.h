@@ -22,6 +22,7 @@ enum data_format {
     DATA_FORMAT_DELETION,
     DATA_FORMAT_ORDER, /* positions in events, bounds in the log (common/position.h) */
     DATA_FORMAT_ZONES, /* zones in the list of the nodes, and placement by them */
+    DATA_FORMAT_TRANSACTIONS, /* prepares in the log, events that are parts of a transaction */
     DATA_FORMAT_END
 };
 /* The newest that this program knows. */
@@ -36,6 +37,7 @@ static inline const char *data_format_version(unsigned format)
         [DATA_FORMAT_GROUPS] = "0.2.0", [DATA_FORMAT_FIND] = "0.2.0",
         [DATA_FORMAT_GROWTH] = "0.2.0", [DATA_FORMAT_DELETION] = "0.2.0",
         [DATA_FORMAT_ORDER] = "0.3.0",  [DATA_FORMAT_ZONES] = "0.3.0",
+        [DATA_FORMAT_TRANSACTIONS] = "0.3.0",
     };
     return format < DATA_FORMAT_END && versions[format] != 0 ? versions[format] : "a newer one";
 }

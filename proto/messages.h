@@ -19,6 +19,8 @@ enum append_flags {
     APPEND_GIVEN_ID = 2,  /* a client chose an id: look for it first */
     APPEND_NAMES_KEY = 4, /* the partition key is the one that the streams' names have */
     APPEND_DELETES = 8,   /* its one event is for `$deletions` (proto/deletion.h) */
+    APPEND_PREPARES = 16, /* holds keys for a transaction (messages_transactions.def) */
+    APPEND_LOOKS_UP = 32, /* only asks for its first answer; ERR_NOTFOUND where there was none */
 };
 
 enum read_mode {

@@ -105,6 +105,45 @@ enum planted {
     PLANT_LATEST_FROM_HUB,    /* LATEST is where the replica that is followed has come to */
     PLANT_ROUND_JOINED,       /* a linearizable read takes the answer to an earlier question */
     PLANT_INDEX_UNPROVEN,     /* ... or that of a replica which hasn't proven that it leads */
+    /* Of transactions over several keys. */
+    PLANT_ASCENDING,             /* buckets are prepared in any order */
+    PLANT_ALL_KEYS_AT_ONCE,      /* a bucket's keys are prepared one by one */
+    PLANT_HOLD_COMMIT_KEY,       /* the commit key isn't held */
+    PLANT_HOLD_WRITTEN,          /* keys with events aren't held */
+    PLANT_HOLD_WATCHED,          /* watched keys aren't held */
+    PLANT_HOLD_LOGGED,           /* a hold doesn't outlast its leader */
+    PLANT_ANSWER_COMMITTED,      /* a prepare is answered before its commit */
+    PLANT_OWN_HOLD,              /* a holder's requests wait for its own hold */
+    PLANT_PLAIN_WAITS,           /* an ordinary append passes a hold */
+    PLANT_LEAVE_FRAME,           /* a call that waits stays in its frame */
+    PLANT_SAME_WRITER,           /* a connection overtakes its own waiting request */
+    PLANT_DUPLICATES_FIRST,      /* the deadline is compared before duplicates */
+    PLANT_DEADLINE,              /* a commit is stored above its deadline */
+    PLANT_LATE_NEVER_WAITS,      /* a late commit goes on waiting in the line */
+    PLANT_SKIP_STORED,           /* a part that is stored is stored again */
+    PLANT_SETTLED_LAST,          /* a hold ends before its parts are written */
+    PLANT_PROMISE_FIRST,         /* an abort is told without closing the deadline */
+    PLANT_PROMISE_DURABLE,       /* ... before the closing is committed */
+    PLANT_SAME_TRANSACTION,      /* another try's commit event counts */
+    PLANT_UNREADABLE_IS_UNKNOWN, /* an unreadable commit event counts as an abort */
+    PLANT_ASK_IF_MAYBE,          /* netd aborts although a commit is unanswered */
+    PLANT_TOKEN_FIRST,           /* a repeated transaction gets a later refusal */
+    PLANT_OVERDUE,               /* overdue holds aren't reported */
+    PLANT_READS_WAIT,            /* a read passes a prepared part */
+    PLANT_SHELF_HIDES,           /* a prepared part's streams stay on the shelf */
+    PLANT_SHELF_NOT_HELD,        /* a query puts a held stream on the shelf */
+    PLANT_HOLD_ACKS,             /* acknowledgements aren't held */
+    PLANT_COMMIT_ABOVE,          /* the commit's position isn't above the prepares */
+    PLANT_PARTS_ABOVE,           /* the parts' positions aren't above the commit */
+    PLANT_CUT_PREPARE_HOLDS,     /* a prepare that was cut still holds */
+    PLANT_HOLDS_LOST_AT_ROLL,    /* a new segment begins without holds */
+    PLANT_BEGUN_WHILE_HELD,      /* a held stream is begun under another key */
+    PLANT_DELETION_PASSES_HOLD,  /* a deletion doesn't wait for a hold */
+    PLANT_LIMIT_AT_SETTLE,       /* a committed part is refused by a limit */
+    PLANT_SETTLED_PREPARE_KEPT,  /* a settled prepare keeps erased content */
+    PLANT_OPEN_PREPARE_EMPTIED,  /* an open prepare loses its parts */
+    PLANT_EMPTIED_AS_ABORT,      /* an emptied commit event counts as an abort */
+    PLANT_WAITS_BLOCKS_CLOSE,    /* a call that waits holds back close_req */
     /* Of disks, and of what a bucket answers. */
     PLANT_SYNC_LIES,        /* a sync does nothing */
     PLANT_CUT_TAKES_SYNCED, /* a power cut takes what is durable, too */
