@@ -7,6 +7,7 @@
 #include "netd/order/order.h"
 #include "netd/routing/router.h"
 #include "netd/subscriptions/line.h"
+#include "netd/transactions/coordinator.h"
 
 struct command_stats {
     uint64_t commands, appends, events_appended, events_read;
@@ -24,6 +25,7 @@ struct services {
     const struct config *config;
     struct clients *clients;
     struct router *router;
+    struct coordinator *coordinator;
     struct cluster *cluster;
     struct formats formats;
     struct positions positions;

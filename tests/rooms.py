@@ -17,14 +17,16 @@ ROOMS = {
     "netd/peers": "netd/discovery",
     "netd/routing": "",
     "netd/order": "netd/routing",
+    "netd/transactions": "netd/routing bucketd/core/planted.h",
     "netd/users": "",
     "netd/subscriptions": "netd/order netd/routing netd/resp",
     "netd/cluster": "netd/routing netd/peers",
     "netd/tls": "",
     "netd/clients": "netd/tls netd/users netd/subscriptions netd/routing netd/resp",
     "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/order"
-                     " netd/routing netd/resp",
-    "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp",
+                     " netd/transactions netd/routing netd/resp",
+    "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp"
+            " netd/transactions",
 
     "bucketd/core/log": "bucketd/core/env.h bucketd/core/planted.h",
     "bucketd/core/pager": "bucketd/core/env.h",

@@ -56,6 +56,8 @@ struct router_callbacks {
     void (*on_tail)(void *ctx, const struct msg_tail *tail);
     /* From the replica at which a whole bucket is followed (FOLLOW_BUCKET). May be NULL. */
     void (*on_order_tail)(void *ctx, uint32_t bucket, const struct msg_order_tail *tail);
+    /* The local process leads the bucket, and has had this hold for too long. May be NULL. */
+    void (*on_overdue)(void *ctx, uint32_t bucket, const struct msg_overdue *overdue);
     /* Called only after router_begin_positions. */
     struct clock_reading (*read_clocks)(void *ctx);
 };

@@ -1,0 +1,103 @@
+/* Transactions over several partition keys, by two-phase commit (docs/transactions.md). Pure.
+ *
+ * The coordinator prepares one bucket after the other, in ascending order, so that transactions
+ * can't deadlock. Then it appends the part of the commit key, which is the last key with events:
+ * that entry is the commit record. Last it settles all prepared buckets at once.
+ *
+ * It keeps nothing durable. A leader reports a hold that is overdue, and any coordinator resolves
+ * it by asking the commit key's leader for the outcome.
+ *
+ * Positions must be on (router_begin_positions), and all nodes must know DATA_FORMAT_TRANSACTIONS.
+ * No callback comes from within the function that it was passed to. */
+#pragma once
+
+#include "netd/routing/router.h"
+
+/* Of one transaction, written or watched. */
+#define TRANSACTION_KEYS_MAX 10000U
+
+struct coordinator;
+/* Work under way. Valid until its callback is called, or coordinator_forget. */
+struct coordinator_job;
+
+struct coordinator_config {
+    const struct config *config;
+    const struct log *log;
+    struct router *router;
+    void *ctx;
+    void (*random)(void *ctx, uint8_t bytes[static 16]);
+    uint64_t allowance_ms; /* the fixed part of a first try's allowance; 0: the default */
+    int planted;           /* enum planted, tests only */
+};
+
+struct coordinator_stats {
+    /* Transactions by outcome. `repeated` were stored before, and `changed` answered null. */
+    uint64_t committed, repeated, changed, refused, unknown;
+    uint64_t late;      /* tries that missed their deadline */
+    uint64_t recovered; /* overdue holds that were resolved */
+    uint64_t active;    /* transactions under way */
+};
+
+/* Views are valid during the callback. */
+struct transaction_outcome {
+    /* NULL: all parts are stored. With ERR_TIMEOUT all are or none, and with any other error none.
+     * ERR_CHANGED: a guard or an acknowledgement failed. `key` is an index into the submitted keys,
+     * and `event` counts within that key. */
+    const struct msg_fail_reply *failure;
+    /* Without a failure: by the index of the submitted key. `count` is 0 for one without events. */
+    const struct msg_append_reply *parts;
+    bool duplicate;             /* these are the answers of an earlier transaction */
+    struct uuid transaction_id; /* of the last try */
+};
+
+/* All of it is copied. */
+struct transaction_request {
+    /* In any order, none twice, at most TRANSACTION_KEYS_MAX. At least one has events. */
+    const struct rec_prepared_key *keys;
+    uint32_t key_count;
+    struct span acks;     /* group_acks records, with places in any partitions */
+    uint64_t connection;  /* as in append_req */
+    uint64_t deadline_ms; /* loop time */
+    void *ctx;
+    void (*done)(void *ctx, const struct transaction_outcome *outcome);
+};
+
+/* What one bucket has answered to the operator. */
+struct bucket_holds {
+    enum err error;    /* ERR_OK: it has answered */
+    uint64_t total;    /* its holds; after coordinator_settle, those that were ended */
+    struct span holds; /* hold_info records, the oldest first; none after coordinator_settle */
+};
+
+struct holds_request {
+    uint64_t deadline_ms; /* loop time */
+    void *ctx;
+    /* `buckets` has config->bucket.count items, valid during the callback. */
+    void (*done)(void *ctx, const struct bucket_holds *buckets);
+};
+
+struct coordinator *coordinator_new(const struct coordinator_config *config);
+/* Before router_free. No callback is called. */
+void coordinator_free(struct coordinator *coordinator);
+
+/* False: transactions under way take too much memory. Submit no more until room was made. */
+bool coordinator_has_room(const struct coordinator *coordinator);
+bool coordinator_take_room_made(struct coordinator *coordinator);
+
+struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
+                                           const struct transaction_request *request);
+/* Asks each bucket's leader for its `count` oldest holds. */
+struct coordinator_job *coordinator_list_holds(struct coordinator *coordinator, uint64_t count,
+                                               const struct holds_request *request);
+/* The operator's decision on a transaction whose commit record is lost: sent to all buckets. */
+struct coordinator_job *coordinator_settle(struct coordinator *coordinator,
+                                           const struct uuid *transaction_id, bool commit,
+                                           const struct holds_request *request);
+/* Its client has left: the job goes on, but its callback isn't called. */
+void coordinator_forget(struct coordinator_job *job);
+
+/* For router_callbacks.on_overdue. */
+void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
+                            const struct msg_overdue *overdue);
+void coordinator_get_stats(const struct coordinator *coordinator,
+                           struct coordinator_stats *ret_stats);
