@@ -25,6 +25,7 @@
 #define INDEX_OPEN_DEFAULT     (12ull << 20)
 
 static void fill_defaults(struct bucket_config *config);
+static void init_derived(struct bucket *bucket);
 static void init_events(struct bucket *bucket);
 static void init_groups(struct bucket *bucket);
 static void answer_read(void *ctx, uint32_t link, const struct msg *msg);
@@ -104,10 +105,21 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
                                       .ctx = bucket,
                                       .on_damage = repair_on_damage},
                env);
+    init_derived(bucket);
     init_events(bucket);
     init_groups(bucket);
     deleting_init(bucket);
     return bucket;
+}
+
+static void init_derived(struct bucket *bucket)
+{
+    bucket->derived = (struct derived){.wal = bucket->wal,
+                                       .segments = &bucket->segments,
+                                       .ledger = &bucket->ledger,
+                                       .deletions = &bucket->deletions,
+                                       .stored = &bucket->events.counts.stored,
+                                       .recovering = true};
 }
 
 static void init_events(struct bucket *bucket)
@@ -124,6 +136,7 @@ static void init_events(struct bucket *bucket)
         .raft = raft,
         .segments = &bucket->segments,
         .deletions = &bucket->deletions,
+        .derived = &bucket->derived,
         .rules = &config->rules,
         .scans = {.env = env,
                   .wal = wal,
@@ -141,7 +154,7 @@ static void init_events(struct bucket *bucket)
                        .log = wal,
                        .config = &bucket->wal_config,
                        .raft = raft,
-                       .deletions = &bucket->deletions,
+                       .derived = &bucket->derived,
                        .salt = bucket->salt,
                        .bucket = config->bucket,
                        .bucket_count = config->bucket_count,
@@ -248,11 +261,9 @@ enum err bucket_open(struct bucket *bucket)
         return err;
     err = staged_recover(bucket->env->disk, recovery.segment);
     if (err == ERR_OK)
-        err = segments_open(&bucket->segments, &recovery);
+        err = derived_open(&bucket->derived, &recovery);
     if (err != ERR_OK)
         return err;
-    ledger_open(&bucket->ledger, recovery.damaged);
-    bucket->events.counts.stored = wal_events_before(bucket->wal) + recovery.events;
     commit_open(&bucket->events.partitions, recovery.damaged);
     bucket->events.damage =
         (struct lsn){.segment = recovery.segment, .offset = recovery.damage_offset};
@@ -562,25 +573,20 @@ bool bucket_chain_at(const struct bucket *bucket, uint64_t idx, uint64_t *ret_te
 static void wal_on_begin(void *ctx, uint64_t segment, const struct wal_point *before)
 {
     struct bucket *bucket = ctx;
-    ledger_begin(&bucket->ledger, segment, before);
+    derived_on_begin(&bucket->derived, segment, before);
 }
 
 static void wal_on_entry(void *ctx, const struct wal_entry *entry)
 {
     struct bucket *bucket = ctx;
-    ledger_on_entry(&bucket->ledger, entry);
-    deletions_on_commit(&bucket->deletions, entry->commit_idx);
-    deletions_on_entry(&bucket->deletions, entry);
-    segments_on_entry(&bucket->segments, entry);
+    derived_on_entry(&bucket->derived, entry);
     raft_on_recovered(bucket->raft, entry);
 }
 
 static void wal_on_cut(void *ctx, uint64_t from_idx)
 {
     struct bucket *bucket = ctx;
-    ledger_on_cut(&bucket->ledger, from_idx);
-    deletions_on_cut(&bucket->deletions, from_idx);
-    segments_on_cut(&bucket->segments, from_idx);
+    derived_on_cut(&bucket->derived, from_idx);
     raft_on_recovered_cut(bucket->raft, from_idx);
 }
 
@@ -605,8 +611,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
 static void wal_on_roll(void *ctx, uint64_t new_segment)
 {
     struct bucket *bucket = ctx;
-    ledger_on_roll(&bucket->ledger, new_segment - 1);
-    segments_roll(&bucket->segments, new_segment);
+    derived_on_roll(&bucket->derived, new_segment);
 }
 
 /* There may be room in the log, or a segment was sealed: entries and appends that wait can go on.

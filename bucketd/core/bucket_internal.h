@@ -34,6 +34,7 @@ struct bucket {
     struct segments segments;
     struct ledger ledger;
     struct deletions deletions;
+    struct derived derived; /* passes the log's changes on to those above */
     struct raft *raft;
     struct events events;
     struct repairer *repairer; /* NULL: alone */

@@ -54,8 +54,6 @@ void deleting_open(struct bucket *bucket)
 {
     struct deletions *deletions = &bucket->deletions;
     struct env *env = bucket->env;
-    deletions_on_commit(deletions, wal_commit_idx(bucket->wal));
-    deletions->recovering = false;
     deletions->possible |=
         erased_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
     expiry_init(&bucket->events, env->ops->now_ns(env));

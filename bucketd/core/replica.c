@@ -66,7 +66,6 @@ void replica_commit(struct bucket *bucket, uint64_t now, uint64_t idx, struct ls
 {
     stats_on_commit(bucket, now, idx);
     bucket->stats.flushed_events += commit_up_to(&bucket->events.partitions, idx, at, written);
-    ledger_on_commit(&bucket->ledger, idx);
     answers_send(&bucket->events.answers, &bucket->events.answers.appends);
 }
 
@@ -84,25 +83,13 @@ static bool has_room(void *ctx)
 static void on_appended(void *ctx, const struct wal_entry *entry)
 {
     struct bucket *bucket = ctx;
-    ledger_on_entry(&bucket->ledger, entry);
-    deletions_on_entry(&bucket->deletions, entry);
-    segments_index_entry(&bucket->segments, entry);
-    bucket->events.counts.stored += entry->head->count;
+    derived_on_entry(&bucket->derived, entry);
 }
 
-/* Newest first, because the index can only take back the event that it got last. */
 static void on_cut(void *ctx, uint64_t from_idx)
 {
     struct bucket *bucket = ctx;
-    struct index *index = segments_open_index(&bucket->segments);
-    ledger_on_cut(&bucket->ledger, from_idx);
-    deletions_on_cut(&bucket->deletions, from_idx);
-    for (uint64_t idx = wal_last_idx(bucket->wal); idx >= from_idx; idx--) {
-        const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
-        for (uint32_t i = 0; i < entry->count; i++)
-            index_pop(index);
-        bucket->events.counts.stored -= entry->count;
-    }
+    derived_on_cut(&bucket->derived, from_idx);
 }
 
 static void on_committed(void *ctx, uint64_t idx)
@@ -126,7 +113,7 @@ static void on_deposed(void *ctx)
 {
     struct bucket *bucket = ctx;
     replica_show_level(bucket);
-    ledger_on_deposed(&bucket->ledger);
+    derived_on_deposed(&bucket->derived);
     answers_fail(&bucket->events.answers);
     append_fail_waiting(&bucket->events);
     (void)gate_turn(&bucket->events.gate,

@@ -28,7 +28,6 @@ static bool answer_duplicate(struct events *events, uint32_t link,
                              const struct msg_append_req *req);
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
 static void encode(struct events *events, uint32_t link, const struct msg_append_req *req);
-static void read_back(struct events *events);
 static void reply_appended(struct events *events, uint32_t link, uint64_t req_id,
                            uint64_t first_seq, uint32_t count, bool duplicate);
 
@@ -476,43 +475,21 @@ static void encode(struct events *events, uint32_t link, const struct msg_append
     (void)wal_append_tx(events->wal, partition, key, id, scratch->events, count,
                         scratch->positions);
     struct span acks = scratch->events[0].acks;
-    if (acks.len > 0) {
+    if (acks.len > 0)
         ledger_on_decided(events->groups.ledger, acks, events->groups.decision.now_ns);
-        ledger_on_written(events->groups.ledger, acks);
-    }
     if (scratch->deletes_or_trims) {
-        read_back(events);
+        derived_on_written(events->derived);
         parked_on_stored(events, partition, &req->partition_key, scratch->events, count);
-    }
-    struct index *index = segments_open_index(events->segments);
-    for (uint32_t i = 0; i < count && !scratch->deletes_or_trims; i++) {
-        index_add(index, &(struct index_event){
-                             .event_id = scratch->events[i].event_id,
-                             .partition = partition,
-                             .sequence = first_seq + i,
-                             .version = scratch->events[i].version,
-                             .partition_key = req->partition_key,
-                             .stream = scratch->events[i].stream,
-                             .position = scratch->positions[i],
-                         });
+    } else {
+        derived_on_tx(events->derived, &(struct derived_tx){.partition = partition,
+                                                            .count = count,
+                                                            .first_seq = first_seq,
+                                                            .partition_key = &req->partition_key,
+                                                            .events = scratch->events,
+                                                            .positions = scratch->positions});
     }
     events->counts.appends++;
-    events->counts.stored += count;
     reply_appended(events, link, req->req_id, first_seq, count, false);
-}
-
-/* The index and the deletions take the log's last entry as they do on followers. */
-static void read_back(struct events *events)
-{
-    const struct tail_entry *last = wal_tail_entry(events->wal, wal_last_idx(events->wal));
-    const struct entry_head head = wal_tail_head(last);
-    const struct wal_entry entry = {
-        .segment = last->at.segment,
-        .offset = last->at.offset,
-        .head = &head,
-        .bytes = wal_tail_bytes(events->wal, last->at.segment, last->at.offset, last->len)};
-    segments_index_entry(events->segments, &entry);
-    deletions_on_entry(events->deletions, &entry);
 }
 
 enum err append_own(struct events *events, uint32_t partition, const struct uuid *key,
@@ -531,9 +508,8 @@ enum err append_own(struct events *events, uint32_t partition, const struct uuid
     event->version = found.first_version + found.count;
     stamps_give(events, 0, event, 1);
     (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
-    read_back(events);
+    derived_on_written(events->derived);
     parked_on_stored(events, partition, key, event, 1);
-    events->counts.stored++;
     return ERR_OK;
 }
 

@@ -76,16 +76,17 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
                       struct span written)
 {
     struct wal *wal = partitions->log;
+    const bool awaited = derived_awaits_commit(partitions->derived);
     uint64_t events = 0;
     for (uint64_t i = wal_commit_idx(wal) + 1; i <= idx; i++) {
         const struct tail_entry *entry = wal_tail_entry(wal, i);
         set_reached(partitions, entry->stamps.reached);
+        if (awaited)
+            derived_on_commit(partitions->derived, i);
         if (entry->kind != ENTRY_TX)
             continue;
         struct partition *p = commit_partition(partitions, entry->partition);
         ASSERT(p != NULL && p->watermark == entry->first_seq);
-        if (deletions_are_queued(partitions->deletions))
-            deletions_on_commit(partitions->deletions, i);
         p->watermark += entry->count;
         events += entry->count;
         bool followed = (p->feed.links_len | partitions->feed.links_len) > 0;

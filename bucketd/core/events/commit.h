@@ -3,7 +3,7 @@
  * they are committed. */
 #pragma once
 
-#include "bucketd/core/deletion/deletions.h"
+#include "bucketd/core/derived/derived.h"
 #include "bucketd/core/raft/raft.h"
 #include "proto/shelf.h"
 
@@ -27,7 +27,7 @@ struct partitions {
     struct wal *log;
     const struct wal_config *config;
     const struct raft *raft;
-    struct deletions *deletions;
+    struct derived *derived;
     struct format_salt salt;
     uint32_t bucket, bucket_count; /* partition i * bucket_count + bucket is list[i] */
     struct partition *list;

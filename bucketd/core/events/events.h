@@ -21,7 +21,7 @@
  *   requests.c  answers that say why a request failed */
 #pragma once
 
-#include "bucketd/core/deletion/deletions.h"
+#include "bucketd/core/derived/derived.h"
 #include "bucketd/core/events/answers.h"
 #include "bucketd/core/events/commit.h"
 #include "bucketd/core/events/gate.h"
@@ -164,6 +164,7 @@ struct events {
     struct raft *raft;
     struct segments *segments;
     struct deletions *deletions;
+    struct derived *derived;
     struct scans scans;
     struct partitions partitions;
     struct gate gate;

@@ -39,7 +39,7 @@ void joint_write(struct events *events)
     if (joint->bytes.len == 0)
         return;
     (void)wal_append_group(events->wal, buf_span(&joint->bytes));
-    ledger_on_written(events->groups.ledger, buf_span(&joint->bytes));
+    derived_on_written(events->derived);
     changes_clear(joint);
     events->answers.entry_follows = false;
 }

@@ -111,11 +111,6 @@ static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered
     return true;
 }
 
-void segments_index_entry(struct segments *segments, const struct wal_entry *entry)
-{
-    index_add_entry(segments_open_index(segments), entry);
-}
-
 enum err segments_open(struct segments *segments, const struct wal_recovery *recovery)
 {
     buf_release(&segments->recovered);

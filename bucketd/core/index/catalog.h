@@ -117,8 +117,6 @@ void segments_release(struct segments *segments);
 void segments_on_entry(struct segments *segments, const struct wal_entry *entry);
 /* Recovery: entries from this idx on are dead. */
 void segments_on_cut(struct segments *segments, uint64_t from_idx);
-/* Puts an entry of the open segment into its index. */
-void segments_index_entry(struct segments *segments, const struct wal_entry *entry);
 /* Recovery: the older segments; rebuilds indexes that are missing. */
 enum err segments_open(struct segments *segments, const struct wal_recovery *recovery) MUST_CHECK;
 /* A new open segment. */

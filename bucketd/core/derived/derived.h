@@ -1,0 +1,57 @@
+/* The one way from the log to the state that is derived from it: the index, the consumer groups,
+ * the deletions and the count of events.
+ *
+ * Recovery, followers and the leader all report here what happens to the log, so that replicas with
+ * the same log have the same state. A new kind of derived state is added here, and nowhere else. */
+#pragma once
+
+#include "bucketd/core/deletion/deletions.h"
+#include "bucketd/core/groups/ledger.h"
+#include "bucketd/core/index/catalog.h"
+
+/* Set by the bucket, before wal_open. */
+struct derived {
+    const struct wal *wal;
+    struct segments *segments;
+    struct ledger *ledger;
+    struct deletions *deletions;
+    uint64_t *stored; /* events in the log, committed or not */
+    bool recovering;  /* until derived_open */
+};
+
+/* A transaction as the leader has given it to wal_append_tx. */
+struct derived_tx {
+    uint32_t partition, count;
+    uint64_t first_seq;
+    const struct uuid *partition_key;
+    const struct wal_event *events;
+    const uint32_t *positions;
+};
+
+/* Recovery begins with this segment. */
+void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before);
+/* Recovery has ended. */
+enum err derived_open(struct derived *derived, const struct wal_recovery *recovery) MUST_CHECK;
+
+/* The log has one more entry: found by recovery, or received from the leader. */
+void derived_on_entry(struct derived *derived, const struct wal_entry *entry);
+/* Leading: the same for the log's last entry, which was just written. */
+void derived_on_written(struct derived *derived);
+/* A shortcut for derived_on_written that spares decoding. Only for events that neither delete nor
+ * trim. */
+void derived_on_tx(struct derived *derived, const struct derived_tx *tx);
+/* The entries from this one on are dead. Except in recovery, the log's tail still has them. */
+void derived_on_cut(struct derived *derived, uint64_t from_idx);
+/* The entries up to this one are committed. Call it before readers see that entry. */
+void derived_on_commit(struct derived *derived, uint64_t idx);
+/* The log has left the segment before this one. */
+void derived_on_roll(struct derived *derived, uint64_t new_segment);
+/* This replica doesn't lead any more. */
+void derived_on_deposed(struct derived *derived);
+
+/* False: derived_on_commit has nothing to do for the entries that the log has now. */
+static inline bool derived_awaits_commit(const struct derived *derived)
+{
+    return deletions_are_queued(derived->deletions) ||
+           !uncommitted_is_empty(&derived->ledger->queue);
+}
