@@ -55,6 +55,10 @@ struct bucket {
     struct bucket_stats stats;
 };
 
+/* --- dispatch.c --- */
+/* A read has passed the gate. */
+void dispatch_read(void *ctx, uint32_t link, const struct msg *msg);
+
 /* --- replica.c --- */
 struct raft *replica_new(struct bucket *bucket);
 /* Entries up to this idx are committed. written: the bytes of the flush that did it, and where they
