@@ -186,15 +186,7 @@ enum err frame_unpack_head(struct span *frame, struct frame_head *ret_head)
 
 /* --- Packing ---------------------------------------------------------------------------------- */
 
-/* Elements of each one's array beside the tag: all of them, and those that must be there. */
-enum {
-#define MESSAGE(name, tag, from, to) FIELDS_msg_##name = 0
-#define RECORD(name)                 FIELDS_rec_##name = 0
-#define FIELD(kind, name)            +1
-#define OPTIONAL(kind, name)         +1
-#define END(name)                    ,
-#include "proto/messages.def"
-};
+/* Elements that must be in each one's array beside the tag. */
 enum {
 #define MESSAGE(name, tag, from, to) REQUIRED_msg_##name = 0
 #define RECORD(name)                 REQUIRED_rec_##name = 0
@@ -203,6 +195,33 @@ enum {
 #define END(name) ,
 #include "proto/messages.def"
 };
+
+#define IS_SET_u64(value)  ((value) != 0)
+#define IS_SET_bool(value) (value)
+#define IS_SET_uuid(value) (!uuid_is_nil(&(value)))
+#define IS_SET_str(value)  ((value).len != 0)
+#define IS_SET_bin(value)  ((value).len != 0)
+#define IS_SET_list(value) ((value).len != 0)
+
+/* How many fields are packed. A message ends with its last OPTIONAL field that isn't zero, so that
+ * a feature costs nothing while it isn't used. A record is whole: its bytes may be hashed. */
+#define FIELDS_BEGIN(type, is_whole)                                                               \
+    static inline size_t fields_of_##type(const struct type *m)                                    \
+    {                                                                                              \
+        const bool whole = is_whole;                                                               \
+        size_t at = 0, count = 0;                                                                  \
+        (void)m, (void)whole, (void)at;
+#define MESSAGE(name, tag, from, to) FIELDS_BEGIN(msg_##name, false)
+#define RECORD(name)                 FIELDS_BEGIN(rec_##name, true)
+#define FIELD(kind, name)            count = ++at;
+#define OPTIONAL(kind, name)                                                                       \
+    at++;                                                                                          \
+    if (whole || IS_SET_##kind(m->name))                                                           \
+        count = at;
+#define END(name)                                                                                  \
+    return count;                                                                                  \
+    }
+#include "proto/messages.def"
 
 /* The longest form of each. */
 #define MESSAGE(name, tag, from, to)                                                               \
@@ -225,17 +244,24 @@ enum {
 #define MESSAGE(name, tag, from, to)                                                               \
     void msg_pack_##name(struct buf *out, const struct msg_##name *m)                              \
     {                                                                                              \
+        size_t left = fields_of_msg_##name(m);                                                     \
         buf_reserve(out, size_max_msg_##name(m));                                                  \
-        pack_array(out, 1 + FIELDS_msg_##name);                                                    \
+        pack_array(out, 1 + left);                                                                 \
         pack_u64(out, tag);
 #define RECORD(name)                                                                               \
     void rec_pack_##name(struct buf *out, const struct rec_##name *m)                              \
     {                                                                                              \
+        size_t left = fields_of_rec_##name(m);                                                     \
         buf_reserve(out, size_max_rec_##name(m));                                                  \
-        pack_array(out, FIELDS_rec_##name);
-#define FIELD(kind, name)    pack_##kind(out, m->name);
-#define OPTIONAL(kind, name) pack_##kind(out, m->name);
-#define END(name)            }
+        pack_array(out, left);
+#define FIELD(kind, name)                                                                          \
+    pack_##kind(out, m->name);                                                                     \
+    left--;
+#define OPTIONAL(kind, name)                                                                       \
+    if (left == 0)                                                                                 \
+        return;                                                                                    \
+    FIELD(kind, name)
+#define END(name) }
 #include "proto/messages.def"
 
 void msg_pack(struct buf *out, const struct msg *msg)

@@ -173,6 +173,48 @@ START_TEST(further_fields_are_skipped)
 }
 END_TEST
 
+/* Returns the number of its fields. */
+static uint64_t expect_round_trip(const struct msg *msg)
+{
+    struct buf out = {0};
+    struct msg back;
+    uint64_t count = 0;
+    msg_pack(&out, msg);
+    struct span frame = buf_span(&out);
+    struct cursor cursor = cursor_of(frame);
+    ck_assert_int_eq(cursor_array(&cursor, &count), ERR_OK);
+    ck_assert_int_eq(msg_unpack(&frame, &back), ERR_OK);
+    ck_assert_uint_eq(frame.len, 0);
+    expect_same(msg, &back);
+    buf_release(&out);
+    return count - 1;
+}
+
+START_TEST(a_message_ends_with_its_last_field_that_is_set)
+{
+    struct msg msg = {.tag = TAG_append_req, .u.append_req = {0}};
+    ck_assert_uint_eq(expect_round_trip(&msg), 7);
+    msg.u.append_req.epoch = 1;
+    ck_assert_uint_eq(expect_round_trip(&msg), 9);
+    msg.u.append_req.acks = sample_bytes();
+    ck_assert_uint_eq(expect_round_trip(&msg), 12);
+    msg.u.append_req.commit_event.bytes[15] = 1;
+    ck_assert_uint_eq(expect_round_trip(&msg), 19);
+}
+END_TEST
+
+START_TEST(a_record_keeps_all_its_fields)
+{
+    struct buf out = {0};
+    uint64_t count = 0;
+    rec_pack_guard(&out, &(struct rec_guard){0});
+    struct cursor cursor = cursor_of(buf_span(&out));
+    ck_assert_int_eq(cursor_array(&cursor, &count), ERR_OK);
+    ck_assert_uint_eq(count, 3);
+    buf_release(&out);
+}
+END_TEST
+
 START_TEST(an_unknown_tag_is_skipped_whole)
 {
     msgpack_sbuffer sbuffer;
@@ -414,6 +456,8 @@ int main(void)
     tcase_add_test(tcase, a_message_cut_anywhere_is_an_error);
     tcase_add_test(tcase, a_changed_byte_never_leads_outside);
     tcase_add_test(tcase, further_fields_are_skipped);
+    tcase_add_test(tcase, a_message_ends_with_its_last_field_that_is_set);
+    tcase_add_test(tcase, a_record_keeps_all_its_fields);
     tcase_add_test(tcase, an_unknown_tag_is_skipped_whole);
     tcase_add_test(tcase, what_is_no_message_is_refused);
     tcase_add_test(tcase, skipping_is_bounded_in_depth);
