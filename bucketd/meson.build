@@ -1,7 +1,7 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/outbox.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
-  'core/division.c', 'core/dispatch.c', 'core/derived/derived.c',
+  'core/division.c', 'core/dispatch.c', 'core/jobs.c', 'core/derived/derived.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c',
   'core/events/gate.c', 'core/events/order.c',
@@ -15,8 +15,8 @@ bucket_core_sources = [
   'core/groups/chains.c', 'core/groups/tags.c',
   'core/index/begun.c', 'core/index/bloom.c', 'core/index/catalog.c', 'core/index/check.c',
   'core/index/expect.c', 'core/index/find.c',
-  'core/index/format.c', 'core/index/index.c', 'core/index/memory.c', 'core/index/names.c', 'core/index/naming.c',
-  'core/index/read.c',
+  'core/index/format.c', 'core/index/index.c', 'core/index/memory.c', 'core/index/names.c',
+  'core/index/building.c', 'core/index/read.c', 'core/index/segment_files.c',
   'core/index/summaries.c', 'core/index/summary.c', 'core/index/walk.c', 'core/index/write.c',
   'core/log/batch.c', 'core/log/decode.c', 'core/log/deletion.c', 'core/log/event.c',
   'core/log/entries.c', 'core/log/front.c', 'core/log/history.c',

@@ -25,6 +25,7 @@
 #define INDEX_OPEN_DEFAULT     (12ull << 20)
 
 static void fill_defaults(struct bucket_config *config);
+static struct wal *new_wal(struct bucket *bucket);
 static void init_derived(struct bucket *bucket);
 static void init_events(struct bucket *bucket);
 static void init_groups(struct bucket *bucket);
@@ -49,7 +50,8 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     ASSERT(bucket != NULL);
     bucket->config = *config;
     fill_defaults(&bucket->config);
-    bucket->env = env;
+    jobs_init(&bucket->jobs, env);
+    env = bucket->env = &bucket->jobs.env;
     outbox_env_init(&bucket->replies, env, &bucket->events.partitions.reached);
     bucket->salt = (struct format_salt){.cluster_id = config->cluster_id, .bucket = config->bucket};
     bucket->flush_took_ns = UINT64_MAX; /* none yet */
@@ -72,17 +74,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     };
     memcpy(bucket->wal_config.replicas, bucket->config.replicas,
            sizeof bucket->wal_config.replicas);
-    struct wal_callbacks callbacks = {
-        .ctx = bucket,
-        .on_begin = wal_on_begin,
-        .on_entry = wal_on_entry,
-        .on_cut = wal_on_cut,
-        .on_durable = wal_on_durable,
-        .on_roll = wal_on_roll,
-        .on_space = on_room,
-        .memory_used = memory_used,
-    };
-    bucket->wal = wal_new(&bucket->wal_config, env, &callbacks);
+    bucket->wal = new_wal(bucket);
     bucket->raft = replica_new(bucket);
     pager_init(&bucket->pager, env);
     segments_init(&bucket->segments,
@@ -107,6 +99,21 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     init_groups(bucket);
     deleting_init(bucket);
     return bucket;
+}
+
+static struct wal *new_wal(struct bucket *bucket)
+{
+    struct wal_callbacks callbacks = {
+        .ctx = bucket,
+        .on_begin = wal_on_begin,
+        .on_entry = wal_on_entry,
+        .on_cut = wal_on_cut,
+        .on_durable = wal_on_durable,
+        .on_roll = wal_on_roll,
+        .on_space = on_room,
+        .memory_used = memory_used,
+    };
+    return wal_new(&bucket->wal_config, bucket->env, &callbacks);
 }
 
 static void init_derived(struct bucket *bucket)
@@ -224,6 +231,7 @@ static void fill_defaults(struct bucket_config *config)
 
 void bucket_free(struct bucket *bucket)
 {
+    jobs_release(&bucket->jobs);
     query_release(&bucket->events);
     streams_release(&bucket->events);
     search_release(&bucket->events);
@@ -338,7 +346,7 @@ uint64_t bucket_turn(struct bucket *bucket)
     if (sealed > 0 && !bucket->stopping && bucket->reclaim.phase <= RECLAIM_LEAVE)
         next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
     if (!bucket->stopping)
-        naming_turn(&bucket->segments);
+        building_turn(&bucket->segments);
     if (bucket->events.searches != NULL && !bucket->stopping)
         next = min_u64(next, search_turn(&bucket->events));
     if (bucket->ledger.has_newest && !bucket->stopping)
@@ -423,12 +431,10 @@ void bucket_transfer(struct bucket *bucket, uint32_t node)
 bool bucket_idle(const struct bucket *bucket)
 {
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
-    return !wal_busy(bucket->wal) && written && !segments_busy(&bucket->segments) &&
-           !ledger_busy(&bucket->ledger) && !bucket->reclaim.running &&
-           !pager_busy(&bucket->pager) && bucket->events.queries_len == 0 &&
-           !bucket->events.lists.walk.running &&
-           bucket->events.waiting.len == bucket->events.waiting_at && !raft_busy(bucket->raft) &&
-           !repair_busy(bucket) && !bucket->scrub.running && !search_busy(&bucket->events);
+    bool requests_wait = pager_busy(&bucket->pager) || bucket->events.queries_len > 0 ||
+                         bucket->events.waiting.len > bucket->events.waiting_at;
+    return written && !requests_wait && !jobs_are_running(&bucket->jobs) &&
+           !raft_busy(bucket->raft);
 }
 
 void bucket_get_replica_state(const struct bucket *bucket, struct replica_state *ret_state)

@@ -3,6 +3,7 @@
 
 #include "bucketd/core/bucket.h"
 #include "bucketd/core/events/events.h"
+#include "bucketd/core/jobs.h"
 #include "bucketd/core/outbox.h"
 #include "bucketd/core/repair/lend.h"
 #include "bucketd/core/repair/reclaim.h"
@@ -23,7 +24,8 @@ struct taken {
 
 struct bucket {
     struct bucket_config config;
-    struct env *env;
+    struct jobs jobs;
+    struct env *env;           /* that of `jobs` */
     struct outbox_env replies; /* for all that is sent to a link: events.env */
     struct format_salt salt; /* segment and where are filled in per use */
     uint64_t hash_seed;
@@ -88,7 +90,6 @@ void repair_on_damage(void *ctx, uint64_t segment);
 /* A segment that kept the consumer groups from being known may be whole by now. */
 void repair_find_groups(struct bucket *bucket, uint64_t now);
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg);
-bool repair_busy(const struct bucket *bucket);
 /* A segment is being repaired, or is to be looked at. */
 bool repair_waits(const struct bucket *bucket);
 /* A file was written anew, by a repair or without what was deleted. */

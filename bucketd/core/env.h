@@ -4,6 +4,9 @@
  * simulated one. */
 #pragma once
 
+#include <stdlib.h>
+#include <sys/queue.h>
+
 #include "common/err.h"
 #include "common/limits.h"
 #include "common/log.h"
@@ -92,8 +95,23 @@ struct job {
     /* A wish: do the work in the core's thread, because it is short and nobody else waits for that
      * thread. It is done at the end of the core's step, behind what the core has packed. */
     bool brief;
-    struct job *next; /* the environment's, from submit to done */
+    /* Frees it if the bucket is freed while it runs. NULL: its owner does. */
+    void (*discard)(struct job *);
+    /* It needs the index files of so many segments from this one on: they aren't replaced. */
+    uint64_t segment;
+    uint32_t indexes;
+
+    /* From submit to done: */
+    struct job *next;       /* the environment's */
+    LIST_ENTRY(job) listed; /* both are those of jobs.c */
+    void (*owners_done)(struct job *);
 };
+
+/* `discard` for a job at the beginning of a block of its own. */
+static inline void job_discard(struct job *job)
+{
+    free(job);
+}
 
 /* Other nodes that a replica talks to at a time: the voters, the nodes that should be voters, and a
  * leader that is neither yet, as far as this replica knows. */

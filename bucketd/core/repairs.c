@@ -57,12 +57,6 @@ bool repair_waits(const struct bucket *bucket)
     return bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
 }
 
-bool repair_busy(const struct bucket *bucket)
-{
-    return bucket->repairer != NULL &&
-           (repairer_busy(bucket->repairer) || lender_busy(bucket->lender));
-}
-
 /* Only a start reads them. It waits a moment: what has failed may fail again. */
 void repair_find_groups(struct bucket *bucket, uint64_t now)
 {
@@ -88,11 +82,7 @@ void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *m
 bool repair_may_replace(void *ctx, uint64_t segment)
 {
     const struct bucket *bucket = ctx;
-    for (uint32_t i = 0; i < bucket->segments.count; i++) {
-        if (bucket->segments.list[i].number == segment && bucket->segments.list[i].sealing)
-            return false;
-    }
-    return bucket->segments.summary_jobs == NULL && bucket->segments.naming == NULL;
+    return !jobs_use_index(&bucket->jobs, segment);
 }
 
 /* What other replicas have sent may have erased content: all deletions are looked at again. */

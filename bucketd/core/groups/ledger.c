@@ -2,9 +2,9 @@
 #include "bucketd/core/groups/ledger.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include "bucketd/core/groups/file.h"
+#include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/segment.h"
 
 /* Of a segment that can't be read. */
@@ -13,15 +13,6 @@
 /* The head of an item in the queue. All other items have none, and changes as their body. */
 struct segment_end {
     uint64_t segment, chain;
-};
-
-struct file_job {
-    struct job job;
-    LIST_ENTRY(file_job) running;
-    struct ledger *ledger;
-    uint64_t segment;
-    struct buf bytes;
-    enum err err;
 };
 
 /* The entries of a sealed segment go through the ledger. */
@@ -39,11 +30,8 @@ static void replay_cut(void *ctx, uint64_t from_idx);
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end);
 static void push(struct ledger *ledger, struct uncommitted_item item);
 static void lose(struct ledger *ledger, const char *why);
-static struct file_job *job_new(struct ledger *ledger, uint64_t segment,
-                                const struct wal_point *end);
-static void job_work(struct job *base, struct disk *disk);
-static void job_done(struct job *base);
-static void job_free(struct file_job *job);
+static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
+                           const struct wal_point *end);
 
 static bool is_same_end(const struct wal_point *a, const struct wal_point *b)
 {
@@ -66,10 +54,6 @@ void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
 
 void ledger_release(struct ledger *ledger)
 {
-    for (struct file_job *job = LIST_FIRST(&ledger->jobs), *next; job != NULL; job = next) {
-        next = LIST_NEXT(job, running);
-        job_free(job);
-    }
     groups_clear(&ledger->committed);
     groups_clear(&ledger->newest);
     uncommitted_release(&ledger->queue);
@@ -182,9 +166,8 @@ static void replay_cut(void *ctx, uint64_t from_idx)
 
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end)
 {
-    struct file_job *job = job_new(ledger, segment, end);
-    job_work(&job->job, ledger->env->disk);
-    job_done(&job->job);
+    struct buf bytes = snapshot(ledger, segment, end);
+    segment_file_write(ledger->env, SEGMENT_FILE_GROUPS, segment, &bytes);
 }
 
 /* --- the log goes on --- */
@@ -222,7 +205,8 @@ void ledger_on_commit(struct ledger *ledger, uint64_t idx)
             struct segment_end head;
             memcpy(&head, item.head.ptr, sizeof head);
             struct wal_point end = {.idx = item.idx, .chain = head.chain};
-            ledger->env->ops->submit(ledger->env, &job_new(ledger, head.segment, &end)->job);
+            struct buf bytes = snapshot(ledger, head.segment, &end);
+            segment_file_submit(ledger->env, SEGMENT_FILE_GROUPS, head.segment, &bytes);
         } else if (!groups_apply(&ledger->committed, item.body, 0)) {
             lose(ledger, "an entry doesn't fit those before it");
         }
@@ -278,41 +262,11 @@ static void lose(struct ledger *ledger, const char *why)
     uncommitted_release(&ledger->queue);
 }
 
-/* --- files --- */
-
-static struct file_job *job_new(struct ledger *ledger, uint64_t segment,
-                                const struct wal_point *end)
+static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
+                           const struct wal_point *end)
 {
     struct format_salt salt = wal_salt(wal_settings(ledger->wal), segment);
-    struct file_job *job = calloc(1, sizeof *job);
-    ASSERT(job != NULL);
-    job->job = (struct job){.work = job_work, .done = job_done, .kind = JOB_BUILD};
-    job->ledger = ledger;
-    job->segment = segment;
-    groups_file_make(&ledger->committed, &salt, end, &job->bytes);
-    LIST_INSERT_HEAD(&ledger->jobs, job, running);
-    return job;
-}
-
-static void job_work(struct job *base, struct disk *disk)
-{
-    struct file_job *job = (struct file_job *)base;
-    job->err = groups_file_write(disk, job->segment, buf_span(&job->bytes));
-}
-
-/* Without the file the next start only takes longer. */
-static void job_done(struct job *base)
-{
-    struct file_job *job = (struct file_job *)base;
-    if (job->err != ERR_OK)
-        log_warn(job->ledger->env->log, "groups.not_written", "segment=%" PRIu64 " error=%s",
-                 job->segment, err_name(job->err));
-    job_free(job);
-}
-
-static void job_free(struct file_job *job)
-{
-    LIST_REMOVE(job, running);
-    buf_release(&job->bytes);
-    free(job);
+    struct buf bytes = {0};
+    groups_file_make(&ledger->committed, &salt, end, &bytes);
+    return bytes;
 }

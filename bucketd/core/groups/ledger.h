@@ -10,8 +10,6 @@
  * that is missing or damaged is made again from its segment and the file before it. */
 #pragma once
 
-#include <sys/queue.h>
-
 #include "bucketd/core/groups/state.h"
 #include "bucketd/core/log/log.h"
 #include "bucketd/core/log/uncommitted.h"
@@ -30,7 +28,6 @@ struct ledger {
     bool lost;
     bool needs_repair; /* ... because this sealed segment isn't whole: */
     uint64_t damaged_segment;
-    LIST_HEAD(, file_job) jobs; /* running */
 };
 
 /* Before wal_open. */
@@ -56,8 +53,3 @@ void ledger_on_deposed(struct ledger *ledger);
 
 /* Leading: what it decides by. NULL: the groups are lost. */
 struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns);
-
-static inline bool ledger_busy(const struct ledger *ledger)
-{
-    return !LIST_EMPTY(&ledger->jobs);
-}

@@ -15,10 +15,8 @@
 /* Writes one sealed segment's index files. */
 struct seal_job {
     struct job job;
-    struct seal_job *next;
     struct segments *segments;
     const struct index *index;
-    uint64_t number;
     struct format_salt salt;
     enum err err;
 };
@@ -55,12 +53,7 @@ void segments_release(struct segments *segments)
             index_free(segments->list[i].index);
     }
     summaries_release(segments);
-    naming_release(segments);
-    while (segments->jobs != NULL) {
-        struct seal_job *job = segments->jobs;
-        segments->jobs = job->next;
-        free(job);
-    }
+    buf_release(&segments->wanted);
     free(segments->list);
     free(segments->starts);
     buf_release(&segments->recovered);
@@ -282,11 +275,6 @@ struct index *segments_open_index(struct segments *segments)
     return segments->list[segments->count - 1].index;
 }
 
-bool segments_busy(const struct segments *segments)
-{
-    return segments->sealing > 0 || segments->summary_jobs != NULL || segments->naming != NULL;
-}
-
 static struct index *new_index(const struct segments *segments)
 {
     return index_new(segments->config.hash_seed, &segments->salt);
@@ -472,14 +460,16 @@ static void start_seal(struct segments *segments, struct segment *segment)
     struct seal_job *job = calloc(1, sizeof *job);
     ASSERT(job != NULL);
     *job = (struct seal_job){
-        .job = {.work = seal_work, .done = seal_done, .kind = JOB_BUILD},
-        .next = segments->jobs,
+        .job = {.work = seal_work,
+                .done = seal_done,
+                .discard = job_discard,
+                .kind = JOB_BUILD,
+                .segment = segment->number,
+                .indexes = 1},
         .segments = segments,
         .index = segment->index,
-        .number = segment->number,
         .salt = segment_salt(segments, segment->number),
     };
-    segments->jobs = job;
     segments->sealing++;
     segment->sealing = true;
     segments->config.env->ops->submit(segments->config.env, &job->job);
@@ -489,17 +479,13 @@ static void seal_work(struct job *base, struct disk *disk)
 {
     struct seal_job *job = (struct seal_job *)base;
     char dir[32];
-    job->err = index_write(job->index, disk, wal_segment_dir(job->number, dir), &job->salt);
+    job->err = index_write(job->index, disk, wal_segment_dir(base->segment, dir), &job->salt);
 }
 
 static void seal_done(struct job *base)
 {
     struct seal_job *job = (struct seal_job *)base;
     struct segments *segments = job->segments;
-    struct seal_job **at = &segments->jobs;
-    while (*at != job)
-        at = &(*at)->next;
-    *at = job->next;
     segments->sealing--;
     uint32_t i = 0;
     while (segments->list[i].index != job->index)
@@ -537,8 +523,7 @@ static void sealed(struct segments *segments, struct segment *segment, enum err 
         use_files(segments, segment, written);
         segments->sealed++;
         summaries_update(segments, number);
-        segment->unnamed = false;
-        naming_want(segments, segment);
+        building_want_all(segments, segment);
         log_debug(segments->config.env->log, "segment.sealed", "segment=%lu", number);
     } else {
         /* Full disk: the index stays in memory; the next start builds the files. Anything else is

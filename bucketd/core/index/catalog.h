@@ -4,12 +4,12 @@
  *   catalog.c    the table: sealing, opening, rebuilding
  *   walk.c       lists all streams, by the hashes of their names
  *   find.c       looks a stream, a version, a sequence or an event up in all of them
- *   naming.c     makes the files with the names of events, one at a time
+ *   building.c   makes further indexes, such as that of events' names, one at a time
  *   summaries.c  what whole runs of older segments hold, so that most needn't be looked at */
 #pragma once
 
 #include "bucketd/core/index/begun.h"
-#include "bucketd/core/index/index.h"
+#include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/log.h"
 #include "bucketd/core/pager/pager.h"
 
@@ -23,15 +23,11 @@ struct segment {
     bool kept;           /* in memory for good: a part, which has no files */
     bool damaged;        /* a part: the segment's data isn't whole */
     bool hole_before;    /* entries between the part before and this one are damaged */
-    bool unnamed;        /* its names file was asked for, and isn't made yet, or can't be */
     uint32_t begun;      /* streams that begin in it, where its index is in files */
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
     uint64_t begins_at;  /* its checkpoint's `reached` + 1; 0: that wasn't read yet */
+    bool wanted[SEGMENT_FILES]; /* it was asked for, and isn't made yet, or can't be */
 };
-
-struct seal_job;
-struct summary_job;
-struct naming_job;
 
 /* The summary of INDEX_SUMMARY_SEGMENTS segments, by number / that. */
 struct summary {
@@ -74,13 +70,11 @@ struct segments {
     uint64_t last_offset;
     uint64_t recovered_idx; /* last entry seen in recovery; 0 before any */
     uint64_t clock;
-    struct seal_job *jobs; /* running */
     struct summary *summaries;
     uint32_t summaries_len;
-    struct summary_job *summary_jobs; /* running */
-    struct naming_job *naming;        /* running; NULL: none */
-    struct buf unnamed;               /* uint64_t: segments whose names files are to be made */
-    bool holed;                       /* some part has hole_before */
+    bool building;        /* a job of building.c runs */
+    struct buf wanted;    /* the files that it is to make */
+    bool holed;           /* some part has hole_before */
     struct buf recovered; /* struct recovered_entry: what a cut found in recovery may take back */
     struct segment_start *starts; /* SEGMENT_STARTS that were read last, by hash; NULL: none yet */
 };
@@ -147,7 +141,6 @@ static inline void segments_forget_files(struct segments *segments, uint64_t num
 }
 /* The open one's index. */
 struct index *segments_open_index(struct segments *segments);
-bool segments_busy(const struct segments *segments);
 
 /* --- find.c --- */
 
@@ -205,12 +198,13 @@ enum err segments_find_names(struct segments *segments, uint32_t i, const struct
 enum err segments_list_names(struct segments *segments, uint32_t i,
                              struct index_names *ret_names) MUST_CHECK;
 
-/* --- naming.c --- */
-/* This part's names file is to be made. */
-void naming_want(struct segments *segments, struct segment *segment);
+/* --- building.c --- */
+/* This further index of the part is to be made. */
+void building_want(struct segments *segments, struct segment *segment, enum segment_file_kind kind);
+/* All of them are: it has new index files. */
+void building_want_all(struct segments *segments, struct segment *segment);
 /* Starts to make the next one. Nothing waits for it. */
-void naming_turn(struct segments *segments);
-void naming_release(struct segments *segments);
+void building_turn(struct segments *segments);
 
 /* --- walk.c --- */
 /* How many streams there are. */

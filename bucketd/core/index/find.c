@@ -257,7 +257,7 @@ enum err segments_find_names(struct segments *segments, uint32_t i, const struct
     if (err == ERR_OK && index_in_files(index)) {
         err = index_find_names(index, names, count, &found);
         if (err == ERR_NOTFOUND || err == ERR_CORRUPT)
-            naming_want(segments, &segments->list[i]);
+            building_want(segments, &segments->list[i], SEGMENT_FILE_NAMES);
     }
     if (err == ERR_AGAIN)
         return err;
@@ -273,7 +273,7 @@ enum err segments_list_names(struct segments *segments, uint32_t i, struct index
         return err == ERR_AGAIN ? err : ERR_NOTFOUND;
     err = index_list_names(index, ret_names);
     if (err == ERR_NOTFOUND || err == ERR_CORRUPT)
-        naming_want(segments, &segments->list[i]);
+        building_want(segments, &segments->list[i], SEGMENT_FILE_NAMES);
     if (err == ERR_AGAIN)
         return err;
     return err == ERR_OK && ret_names->count > 0 ? ERR_OK : ERR_NOTFOUND;

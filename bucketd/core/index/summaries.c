@@ -8,7 +8,6 @@
 
 struct summary_job {
     struct job job;
-    struct summary_job *next;
     struct segments *segments;
     uint32_t number; /* in segments.summaries */
     struct format_salt salt;
@@ -73,11 +72,6 @@ void summaries_release(struct segments *segments)
             index_summary_free(segments->summaries[i].index);
     }
     free(segments->summaries);
-    while (segments->summary_jobs != NULL) {
-        struct summary_job *job = segments->summary_jobs;
-        segments->summary_jobs = job->next;
-        free(job);
-    }
 }
 
 bool summaries_skip_stream(struct segments *segments, uint32_t partition, struct span stream,
@@ -178,14 +172,17 @@ static void start_job(struct segments *segments, uint32_t number)
     struct summary_job *job = calloc(1, sizeof *job);
     ASSERT(job != NULL);
     *job = (struct summary_job){
-        .job = {.work = job_work, .done = job_done, .kind = JOB_BUILD},
-        .next = segments->summary_jobs,
+        .job = {.work = job_work,
+                .done = job_done,
+                .discard = job_discard,
+                .kind = JOB_BUILD,
+                .segment = (uint64_t)number * INDEX_SUMMARY_SEGMENTS,
+                .indexes = INDEX_SUMMARY_SEGMENTS},
         .segments = segments,
         .number = number,
         .salt = summary_salt(segments, number),
         .disk_id = wal_disk_id(segments->config.wal),
     };
-    segments->summary_jobs = job;
     segments->summaries[number].building = true;
     segments->config.env->ops->submit(segments->config.env, &job->job);
 }
@@ -201,10 +198,6 @@ static void job_done(struct job *base)
     struct summary_job *job = (struct summary_job *)base;
     struct segments *segments = job->segments;
     struct summary *summary = &segments->summaries[job->number];
-    struct summary_job **at = &segments->summary_jobs;
-    while (*at != job)
-        at = &(*at)->next;
-    *at = job->next;
     summary->building = false;
     enum err err = job->err == ERR_OK ? open_summary(segments, job->number) : job->err;
     if (err != ERR_OK) {

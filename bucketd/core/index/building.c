@@ -1,0 +1,92 @@
+/* Builds the further indexes of segment_files.h, one at a time: behind the index files of each
+ * segment, and where a read has missed one. They only spare work, so nothing waits for them. */
+#include <stdlib.h>
+
+#include "bucketd/core/index/catalog.h"
+#include "common/assert.h"
+
+struct wanted_file {
+    uint64_t segment;
+    enum segment_file_kind kind;
+};
+
+struct building_job {
+    struct job job;
+    struct segments *segments;
+    enum segment_file_kind kind;
+    struct format_salt salt; /* which segment */
+    enum err err;
+};
+
+static void job_work(struct job *base, struct disk *disk);
+static void job_done(struct job *base);
+
+void building_want(struct segments *segments, struct segment *segment, enum segment_file_kind kind)
+{
+    if (segment->wanted[kind])
+        return;
+    segment->wanted[kind] = true;
+    const struct wanted_file wanted = {segment->number, kind};
+    buf_append(&segments->wanted, &wanted, sizeof wanted);
+}
+
+void building_want_all(struct segments *segments, struct segment *segment)
+{
+    for (enum segment_file_kind kind = 0; kind < SEGMENT_FILES; kind++) {
+        segment->wanted[kind] = false;
+        if (segment_files[kind].build != NULL)
+            building_want(segments, segment, kind);
+    }
+}
+
+/* The one that was asked for last is the first: the newest segments are read most. */
+void building_turn(struct segments *segments)
+{
+    struct wanted_file wanted;
+    if (segments->building || segments->wanted.len == 0)
+        return;
+    segments->wanted.len -= sizeof wanted;
+    memcpy(&wanted, segments->wanted.ptr + segments->wanted.len, sizeof wanted);
+    struct building_job *job = calloc(1, sizeof *job);
+    ASSERT(job != NULL);
+    *job = (struct building_job){
+        .job = {.work = job_work,
+                .done = job_done,
+                .discard = job_discard,
+                .kind = JOB_BUILD,
+                .segment = wanted.segment,
+                .indexes = 1},
+        .segments = segments,
+        .kind = wanted.kind,
+        .salt = segments->salt,
+    };
+    job->salt.segment = wanted.segment;
+    segments->building = true;
+    segments->config.env->ops->submit(segments->config.env, &job->job);
+}
+
+static void job_work(struct job *base, struct disk *disk)
+{
+    struct building_job *job = (struct building_job *)base;
+    job->err = segment_files[job->kind].build(disk, &job->salt);
+}
+
+/* What couldn't be made isn't tried again before the next start: reading the segment each time
+ * would cost more than the file spares. */
+static void job_done(struct job *base)
+{
+    struct building_job *job = (struct building_job *)base;
+    struct segments *segments = job->segments;
+    segments->building = false;
+    uint32_t i;
+    if (job->err != ERR_OK) {
+        segment_file_warn(segments->config.env, job->kind, base->segment, job->err);
+    } else if (segments_find_part(segments, base->segment, &i)) {
+        struct segment *segment = &segments->list[i];
+        segment->wanted[job->kind] = false;
+        segments_forget_files(segments, segment->number);
+        if (segment->index != NULL)
+            segment_files[job->kind].open(segment->index);
+    }
+    free(job);
+}

@@ -1,0 +1,92 @@
+/* The table of a sealed segment's further files, and the job that writes a snapshot. */
+#include "bucketd/core/index/segment_files.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "bucketd/core/log/segment.h"
+#include "common/assert.h"
+
+const struct segment_file segment_files[SEGMENT_FILES] = {
+    [SEGMENT_FILE_NAMES] = {INDEX_NAMES_FILE, "names.not_written", index_names_write,
+                            index_renew_names},
+    [SEGMENT_FILE_GROUPS] = {"groups", "groups.not_written", NULL, NULL},
+    [SEGMENT_FILE_HOLDS] = {"holds", "holds.not_written", NULL, NULL},
+};
+
+struct snapshot_job {
+    struct job job;
+    struct env *env;
+    enum segment_file_kind kind;
+    struct buf bytes;
+    enum err err;
+};
+
+static struct job *job_new(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                           struct buf *bytes);
+static void job_work(struct job *base, struct disk *disk);
+static void job_done(struct job *base);
+static void job_free(struct job *base);
+
+void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                         struct buf *bytes)
+{
+    env->ops->submit(env, job_new(env, kind, segment, bytes));
+}
+
+void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                        struct buf *bytes)
+{
+    struct job *job = job_new(env, kind, segment, bytes);
+    job_work(job, env->disk);
+    job_done(job);
+}
+
+void segment_file_warn(const struct env *env, enum segment_file_kind kind, uint64_t segment,
+                       enum err err)
+{
+    log_warn(env->log, segment_files[kind].failure, "segment=%" PRIu64 " error=%s", segment,
+             err_name(err));
+}
+
+static struct job *job_new(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                           struct buf *bytes)
+{
+    struct snapshot_job *job = calloc(1, sizeof *job);
+    ASSERT(job != NULL && segment_files[kind].build == NULL);
+    *job = (struct snapshot_job){.job = {.work = job_work,
+                                         .done = job_done,
+                                         .discard = job_free,
+                                         .kind = JOB_BUILD,
+                                         .segment = segment},
+                                 .env = env,
+                                 .kind = kind,
+                                 .bytes = *bytes};
+    *bytes = (struct buf){0};
+    return &job->job;
+}
+
+static void job_work(struct job *base, struct disk *disk)
+{
+    struct snapshot_job *job = (struct snapshot_job *)base;
+    char dir[32];
+    wal_segment_dir(base->segment, dir);
+    job->err = wal_file_write(disk, dir, segment_files[job->kind].name, buf_span(&job->bytes));
+    if (job->err == ERR_OK)
+        job->err = disk->ops->sync_dir(disk, dir);
+}
+
+static void job_done(struct job *base)
+{
+    const struct snapshot_job *job = (struct snapshot_job *)base;
+    if (job->err != ERR_OK)
+        segment_file_warn(job->env, job->kind, base->segment, job->err);
+    job_free(base);
+}
+
+static void job_free(struct job *base)
+{
+    struct snapshot_job *job = (struct snapshot_job *)base;
+    buf_release(&job->bytes);
+    free(job);
+}

@@ -1,0 +1,28 @@
+/* The table of the files that a sealed segment has beside its data and its three index files. All
+ * are derived from the log, and written in the background. Nothing waits for them. */
+#pragma once
+
+#include "bucketd/core/index/index.h"
+
+enum segment_file_kind { SEGMENT_FILE_NAMES, SEGMENT_FILE_GROUPS, SEGMENT_FILE_HOLDS };
+#define SEGMENT_FILES 3U
+
+struct segment_file {
+    const char *name;
+    const char *failure; /* the log's event where it can't be written */
+    /* A further index: writes it from the segment's data and index files, in a job (building.c).
+     * NULL: it is a snapshot of state at the segment's end, whose owner gives the bytes. */
+    enum err (*build)(struct disk *disk, const struct format_salt *salt);
+    /* A further index was built: lookups use the new file from now on. */
+    void (*open)(struct index *index);
+};
+extern const struct segment_file segment_files[SEGMENT_FILES];
+
+/* Both write a snapshot, take *bytes and leave it empty. A failure is only logged: without the
+ * file, the next start takes longer. The first one uses a job, the second is for recovery. */
+void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                         struct buf *bytes);
+void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
+                        struct buf *bytes);
+void segment_file_warn(const struct env *env, enum segment_file_kind kind, uint64_t segment,
+                       enum err err);
