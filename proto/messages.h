@@ -26,6 +26,7 @@ enum append_flags {
 enum read_mode {
     READ_DEFAULT, /* any replica that is up to date, cut at its watermark */
     READ_STRONG,  /* sees all that was acknowledged before it was asked; the leader only */
+    READ_FEED,    /* as READ_DEFAULT, but it doesn't wait for a transaction's prepared part */
 };
 
 /* Of a stream's name, in streams_req: what the indexes tell of it. With the bucket's number it
@@ -175,6 +176,16 @@ enum err msg_unpack(struct span *frame, struct msg *ret_msg) MUST_CHECK;
 #define OPTIONAL(kind, name)
 #define END(name)
 #include "proto/messages.def"
+
+/* A read that waits for the prepared part of a transaction. A scan's later chunks don't: they end
+ * where its first one did. */
+static inline bool msg_waits_for_part(const struct msg *msg)
+{
+    if (msg->tag == TAG_scan_stream_req)
+        return msg->u.scan_stream_req.mode != READ_FEED &&
+               msg->u.scan_stream_req.watermark == UINT64_MAX;
+    return msg->tag == TAG_version_req || msg->tag == TAG_streams_req;
+}
 
 /* Name of a message, "unknown" for a tag that isn't in the list. */
 const char *msg_name(enum msg_tag tag);

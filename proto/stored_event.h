@@ -23,12 +23,17 @@ struct rec_stored_event {
     struct uuid event_id, partition_key, transaction_id; /* key: see stream_name_key */
     uint64_t partition, sequence, version, timestamp_ms;
     uint64_t position; /* 0: none is stored; see stored_event_position */
+    uint32_t transaction_events; /* in all parts of its transaction; 0: unknown */
     struct span stream, name, metadata, payload;
 };
 
 /* In a head's flags: 8 bytes with the position stand behind the payload. Only logs of
  * DATA_FORMAT_ORDER have positions, so no older program gets such a record. */
 #define STORED_POSITION 1u
+/* The next 7 bits are its transaction_events. All set: 4 bytes with the number stand behind the
+ * position. Without a position they can't, for the same reason: so many events are then unknown. */
+#define STORED_COUNT_SHIFT 1u
+#define STORED_COUNT_LONG  127u
 
 struct stored_event_head {
     struct uuid event_id, partition_key, transaction_id;
@@ -40,11 +45,25 @@ struct stored_event_head {
 };
 _Static_assert(sizeof(struct stored_event_head) == 88, "fixed layout");
 
+static inline uint32_t stored_event_short_count(const struct stored_event_head *head)
+{
+    return head->flags >> STORED_COUNT_SHIFT & STORED_COUNT_LONG;
+}
+
+static inline uint32_t stored_event_flags(const struct rec_stored_event *event)
+{
+    uint32_t count = event->transaction_events;
+    if (count >= STORED_COUNT_LONG)
+        count = event->position != 0 ? STORED_COUNT_LONG : 0;
+    return count << STORED_COUNT_SHIFT | (event->position != 0 ? STORED_POSITION : 0);
+}
+
 /* Of the record that begins with this head. */
 static inline size_t stored_event_len(const struct stored_event_head *head)
 {
     return sizeof *head + head->stream_len + head->name_len + head->metadata_len +
-           (size_t)head->payload_len + (head->flags & STORED_POSITION) * sizeof(uint64_t);
+           (size_t)head->payload_len + (head->flags & STORED_POSITION) * sizeof(uint64_t) +
+           (stored_event_short_count(head) == STORED_COUNT_LONG ? sizeof(uint32_t) : 0);
 }
 
 /* Its place in the order of all events. */
@@ -69,7 +88,7 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
         .partition = (uint16_t)event->partition,
         .stream_len = (uint8_t)event->stream.len,
         .name_len = (uint8_t)event->name.len,
-        .flags = event->position != 0 ? STORED_POSITION : 0,
+        .flags = stored_event_flags(event),
     };
     uint8_t *to = buf_extend(out, stored_event_len(&head));
     memcpy(to, &head, sizeof head);
@@ -81,6 +100,8 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
     }
     if (event->position != 0)
         memcpy(to, &event->position, sizeof event->position);
+    if (stored_event_short_count(&head) == STORED_COUNT_LONG)
+        memcpy(to + sizeof event->position, &event->transaction_events, sizeof(uint32_t));
 }
 
 /* Takes the next one off *list. ERR_NOTFOUND: it is empty; ERR_TRUNCATED. */
@@ -98,6 +119,7 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
     if (list->len < len)
         return ERR_TRUNCATED;
     const uint8_t *metadata = name + head.name_len, *payload = metadata + head.metadata_len;
+    const uint32_t count = stored_event_short_count(&head);
     *ret_event = (struct rec_stored_event){
         .event_id = head.event_id,
         .partition_key = head.partition_key,
@@ -107,6 +129,8 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         .version = head.version,
         .timestamp_ms = head.timestamp_ms,
         .position = head.flags & STORED_POSITION ? load_u64(payload + head.payload_len) : 0,
+        .transaction_events =
+            count < STORED_COUNT_LONG ? count : load_u32(list->ptr + len - sizeof(uint32_t)),
         .stream = span_of(stream, head.stream_len),
         .name = span_of(name, head.name_len),
         .metadata = span_of(metadata, head.metadata_len),

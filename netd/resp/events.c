@@ -306,6 +306,10 @@ static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
         return put_bulk(p, event->payload);
     case EVENT_FIELD_position:
         return put_position(p, stored_event_position(event));
+    case EVENT_FIELD_transaction_events:
+        if (event->transaction_events == 0)
+            return proto == 3 ? PUT_TEXT(p, "_\r\n") : PUT_TEXT(p, "$-1\r\n");
+        return put_header(p, ':', event->transaction_events);
     case EVENT_FIELD_COUNT:
         break;
     }

@@ -23,6 +23,7 @@ struct fresh_partition {
     struct route *route;
     uint64_t told; /* by the leader, in the last round that asked */
     bool is_told;  /* in that round */
+    bool is_held;  /* by then: the bucket had prepared parts, which a follower may not know yet */
     bool is_known; /* `all` covers what earlier netds have acknowledged */
     uint64_t last; /* reads of the partition as a whole need it */
     uint64_t all;  /* every read needs it, whatever its cell says */
@@ -61,6 +62,7 @@ static void on_told(struct call *question, const struct msg *reply);
 static void end_round(struct route *route);
 static void note_append(struct route *route, const struct msg_append_req *req,
                         const struct msg_append_reply *reply);
+static void note_parts(struct route *route, struct span parts);
 static void note_deliveries(struct route *route, struct span events);
 static void note_name(struct fresh *fresh, const struct fresh_partition *partition,
                       struct span name, uint64_t watermark);
@@ -205,6 +207,7 @@ static void pass(struct route *route, struct call *call, const struct subject *s
         call->at_witness = is_linearizable || shows_recent_write(&route->fresh, call);
     } else if (is_linearizable) {
         *subject->need = call->need = max_u64(call->need, partition->told);
+        call->at_witness = partition->is_held && msg_waits_for_part(&call->msg);
     } else {
         uint64_t need = partition->last;
         if (subject->name.len > 0 && need > partition->all)
@@ -310,6 +313,7 @@ static void on_told(struct call *question, const struct msg *reply)
     if (reply->tag == TAG_number_reply) {
         partition->told = reply->u.number_reply.watermark;
         partition->is_told = true;
+        partition->is_held = reply->u.number_reply.held != 0;
         if (!partition->is_known && fresh->recent_until_ms[WRITE_FORGOTTEN] != 0) {
             partition->all = max_u64(partition->all, partition->told);
             raise_last(route, partition, partition->told);
@@ -389,6 +393,9 @@ void fresh_on_answer(struct target *target, struct call *call, const struct msg 
         if ((call->msg.u.append_req.flags & APPEND_DELETES) != 0)
             note_write(target, WRITE_ERASURE);
         note_append(route, &call->msg.u.append_req, &reply->u.append_reply);
+    } else if (reply->tag == TAG_settle_reply && reply->u.settle_reply.parts.len > 0) {
+        note_write(target, WRITE_EVENTS);
+        note_parts(route, reply->u.settle_reply.parts);
     } else if (call->msg.tag == TAG_group_req && reply->tag == TAG_group_reply) {
         const struct msg_group_req *req = &call->msg.u.group_req;
         const bool gives =
@@ -414,6 +421,19 @@ static void note_append(struct route *route, const struct msg_append_req *req,
     while (events.len > 0 && rec_next_new_event(&events, &event) == ERR_OK) {
         note_name(&route->fresh, partition, event.stream, watermark);
         note_name(&route->fresh, partition, id_name(&event.event_id), watermark);
+    }
+}
+
+/* The answer doesn't name their streams, so they have no cells. */
+static void note_parts(struct route *route, struct span parts)
+{
+    const uint32_t partition_count = route->router->config->partition.count;
+    struct rec_settled_part part;
+    while (rec_next_settled_part(&parts, &part) == ERR_OK) {
+        struct fresh_partition *partition =
+            partition_of(route, uuid_hash(&part.partition_key) % partition_count);
+        raise_last(route, partition, part.first_sequence + part.count);
+        partition->all = max_u64(partition->all, part.first_sequence + part.count);
     }
 }
 

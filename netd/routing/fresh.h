@@ -4,7 +4,8 @@
  * - For CONSISTENCY_NODE that is the end of the last write through this netd which the read can
  *   show. Writes are noted by stream and by event id, so reads of other streams don't wait.
  * - For CONSISTENCY_LINEARIZABLE it is the watermark that the leader tells after the read has come
- *   (Raft's read index; Ongaro, 6.4). Reads share these questions, in rounds.
+ *   (Raft's read index; Ongaro, 6.4). Reads share these questions, in rounds. A prepare moves no
+ *   watermark, so while the bucket has prepared parts, reads of streams go to the witness (below).
  * A read of a whole bucket has no such field. While a write that it can show is recent, it goes to
  * the witness: the replica that has told the last round, and has acknowledged every write since.
  *

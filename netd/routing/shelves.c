@@ -20,7 +20,7 @@ void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf
 static bool may_show(const struct route *route, const struct call *call)
 {
     const struct msg *msg = &call->msg;
-    return route->has_shelf && runs_here(route) &&
+    return route->has_shelf && runs_here(route) && !call->at_witness &&
            (msg->tag == TAG_version_req ||
             (msg->tag == TAG_scan_stream_req && msg->u.scan_stream_req.watermark == UINT64_MAX &&
              msg->u.scan_stream_req.filter.len == 0));

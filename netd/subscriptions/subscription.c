@@ -467,6 +467,8 @@ static void read_chunk(struct source *source, uint64_t count)
     source->call =
         (struct call){.done = on_chunk, .consistency = subscription_history_consistency(s)};
     scan_cursor_request(&scan, &source->call.msg);
+    if (source->is_stream)
+        source->call.msg.u.scan_stream_req.mode = READ_FEED;
     source->subscription->reading++;
     submit(source);
 }

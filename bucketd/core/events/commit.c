@@ -299,6 +299,7 @@ struct rec_stored_event commit_record(const struct event_view *event, uint64_t o
         .version = event->version,
         .timestamp_ms = event->timestamp_ms,
         .position = event->position,
+        .transaction_events = event->count,
         .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
         .name = event->name,
         .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
