@@ -39,11 +39,12 @@ ROOMS = {
                            " bucketd/core/index/segment_files.h",
     "bucketd/core/derived": "bucketd/core/deletion bucketd/core/groups bucketd/core/holds bucketd/core/index"
                             " bucketd/core/log",
+    "bucketd/core/holds": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
                            " bucketd/core/scan bucketd/core/deletion bucketd/core/index bucketd/core/log"
                            " bucketd/core/derived bucketd/core/holds",
     "bucketd/core": "bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
-                    " bucketd/core/scan bucketd/core/index bucketd/core/log",
+                    " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds",
     "bucketd": "bucketd/core",
 
     "supervisor/node": "bucketd/core/log/format.h",

@@ -118,7 +118,9 @@ static struct wal *new_wal(struct bucket *bucket)
 
 static void init_derived(struct bucket *bucket)
 {
+    holds_init(&bucket->holds, bucket->env, bucket->wal, bucket->hash_seed);
     bucket->derived = (struct derived){.wal = bucket->wal,
+                                       .holds = &bucket->holds,
                                        .segments = &bucket->segments,
                                        .ledger = &bucket->ledger,
                                        .deletions = &bucket->deletions,
@@ -239,6 +241,7 @@ void bucket_free(struct bucket *bucket)
     append_release(&bucket->events);
     groups_release(&bucket->events);
     ledger_release(&bucket->ledger);
+    holds_release(&bucket->holds);
     reclaim_release(&bucket->reclaim);
     deletions_release(&bucket->deletions);
     commit_release(&bucket->events.partitions);

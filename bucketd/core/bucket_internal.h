@@ -36,6 +36,7 @@ struct bucket {
     struct segments segments;
     struct ledger ledger;
     struct deletions deletions;
+    struct holds holds;
     struct derived derived; /* passes the log's changes on to those above */
     struct raft *raft;
     struct events events;

@@ -16,6 +16,8 @@ enum err derived_open(struct derived *derived, const struct wal_recovery *recove
     ledger_open(derived->ledger, recovery->damaged);
     deletions_on_commit(derived->deletions, wal_commit_idx(derived->wal));
     derived->deletions->recovering = false;
+    holds_on_commit(derived->holds, wal_commit_idx(derived->wal));
+    holds_open(derived->holds);
     *derived->stored = wal_events_before(derived->wal) + recovery->events;
     derived->recovering = false;
     return ERR_OK;
@@ -27,6 +29,8 @@ void derived_on_entry(struct derived *derived, const struct wal_entry *entry)
         derived_on_commit(derived, entry->commit_idx);
     ledger_on_entry(derived->ledger, entry);
     deletions_on_entry(derived->deletions, entry);
+    if (entry->head->kind != ENTRY_TX)
+        holds_on_entry(derived->holds, entry);
     if (derived->recovering)
         segments_on_entry(derived->segments, entry);
     else if (entry->head->kind == ENTRY_TX)
@@ -68,6 +72,7 @@ void derived_on_cut(struct derived *derived, uint64_t from_idx)
 {
     ledger_on_cut(derived->ledger, from_idx);
     deletions_on_cut(derived->deletions, from_idx);
+    holds_on_cut(derived->holds, from_idx);
     if (derived->recovering)
         segments_on_cut(derived->segments, from_idx);
     else
@@ -78,6 +83,7 @@ void derived_on_commit(struct derived *derived, uint64_t idx)
 {
     deletions_on_commit(derived->deletions, idx);
     ledger_on_commit(derived->ledger, idx);
+    holds_on_commit(derived->holds, idx);
 }
 
 void derived_on_roll(struct derived *derived, uint64_t new_segment)

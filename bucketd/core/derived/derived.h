@@ -1,5 +1,5 @@
 /* The one way from the log to the state that is derived from it: the index, the consumer groups,
- * the deletions and the count of events.
+ * the deletions, the holds and the count of events.
  *
  * Recovery, followers and the leader all report here what happens to the log, so that replicas with
  * the same log have the same state. A new kind of derived state is added here, and nowhere else. */
@@ -7,6 +7,7 @@
 
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/groups/ledger.h"
+#include "bucketd/core/holds/holds.h"
 #include "bucketd/core/index/catalog.h"
 
 /* Set by the bucket, before wal_open. */
@@ -15,6 +16,7 @@ struct derived {
     struct segments *segments;
     struct ledger *ledger;
     struct deletions *deletions;
+    struct holds *holds;
     uint64_t *stored; /* events in the log, committed or not */
     bool recovering;  /* until derived_open */
 };
@@ -52,6 +54,6 @@ void derived_on_deposed(struct derived *derived);
 /* False: derived_on_commit has nothing to do for the entries that the log has now. */
 static inline bool derived_awaits_commit(const struct derived *derived)
 {
-    return deletions_are_queued(derived->deletions) ||
+    return deletions_are_queued(derived->deletions) || !holds_none(derived->holds) ||
            !uncommitted_is_empty(&derived->ledger->queue);
 }

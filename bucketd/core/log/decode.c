@@ -5,6 +5,7 @@
 #include <xxhash.h>
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 #include "common/crc32c.h"
 #include "common/partition_map.h"
 #include "common/varint.h"
@@ -94,14 +95,26 @@ const char *wal_record_read(struct span bytes, struct wal_point *point, struct w
         ret->position = bound != NULL ? load_u64(bound) : 0;
         at.bad |= ret->position < POSITION_OLD_END || ret->position > POSITION_MAX;
     }
-    bool has_body = kind == ENTRY_CONFIG || kind == ENTRY_GROUP;
+    struct prepare prepare = {0};
+    struct settled settled;
+    uint64_t behind = 0;
+    if (kind == ENTRY_PREPARE) {
+        at.bad |= !prepare_read(ret->bytes, &prepare, &behind);
+        ret->position = prepare.position;
+    } else if (kind == ENTRY_SETTLED) {
+        at.bad |= !settled_read(ret->bytes, &settled);
+    }
+    bool has_body = kind == ENTRY_CONFIG || kind == ENTRY_GROUP || kind == ENTRY_PREPARE ||
+                    kind == ENTRY_SETTLED;
     if (has_body || kind == ENTRY_NOOP || kind == ENTRY_BOUND) {
+        if (!prepare.emptied)
+            behind = wal_chain(point->chain, first, bytes.ptr, len);
         struct entry_head *head = &ret->entry;
         *head = (struct entry_head){.len = (uint32_t)(sizeof *head + len),
                                     .kind = (uint8_t)kind,
                                     .idx = point->idx + 1,
                                     .term = first,
-                                    .chain = wal_chain(point->chain, first, bytes.ptr, len)};
+                                    .chain = behind};
         *point = (struct wal_point){head->idx, head->term, head->chain};
         return at.bad || (!has_body && at.at != at.end) ? "record" : NULL;
     }
@@ -200,6 +213,9 @@ struct span wal_entry_changes(const struct wal_entry *entry)
     if (entry->head->kind == ENTRY_TX && event_has_more(entry->bytes) &&
         event_read(entry->bytes, &event))
         return event.acks;
+    struct settled settled;
+    if (entry->head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled))
+        return settled.changes;
     if (entry->head->kind != ENTRY_GROUP)
         return (struct span){0};
     struct varint_reader at = fields_of(entry->bytes);

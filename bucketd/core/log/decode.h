@@ -44,7 +44,7 @@ static inline void wal_state_move(struct wal_state *state, const struct entry_he
     if (head->kind == ENTRY_TX) {
         state->next_seq[slot_of(head->partition, bucket_count)] = head->first_seq + head->count;
         stamps->reached = max_u64(stamps->reached, position);
-    } else if (head->kind == ENTRY_BOUND) {
+    } else if (head->kind == ENTRY_BOUND || head->kind == ENTRY_PREPARE) {
         stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);
     }
     stamps->high = max_u64(stamps->high, position);

@@ -36,11 +36,12 @@ static uint64_t position_at(uint64_t timestamp_ms, uint64_t distance)
 /* 0: the event has nothing more, or only a position. */
 static unsigned more_of(const struct event_place *place, const struct wal_event *event)
 {
-    if (((uintptr_t)place->chain | event->first | event->acks.len | event->deletes.len) == 0)
+    if (((uintptr_t)place->chain | event->first | event->acks.len | event->deletes.len |
+         event->events_in_all) == 0)
         return 0;
     return (place->chain != NULL ? MORE_EMPTIED : 0) | (event->first > 0 ? MORE_FIRST : 0) |
            (event->acks.len > 0 ? MORE_ACKS : 0) | (event->deletes.len > 0 ? MORE_DELETES : 0) |
-           (event->position != 0 ? MORE_POSITION : 0);
+           (event->position != 0 ? MORE_POSITION : 0) | (event->events_in_all > 0 ? MORE_PART : 0);
 }
 
 /* How many bytes put_more writes. */
@@ -55,6 +56,8 @@ static size_t more_len(unsigned more, const struct wal_event *event)
         len += varint_len(event->deletes.len) + event->deletes.len;
     if (more & MORE_POSITION)
         len += varint_len(distance_of(event));
+    if (more & MORE_PART)
+        len += varint_len(event->events_in_all);
     return len;
 }
 
@@ -72,6 +75,8 @@ static uint8_t *put_more(uint8_t *to, unsigned more, const struct event_place *p
         to = put(varint_put(to, event->deletes.len), event->deletes);
     if (more & MORE_POSITION)
         to = varint_put(to, distance_of(event));
+    if (more & MORE_PART)
+        to = varint_put(to, event->events_in_all);
     return to;
 }
 
@@ -80,8 +85,9 @@ size_t event_write(uint8_t *to, const struct event_place *place, const struct wa
 {
     ASSERT(event->stream.len <= STREAM_ID_LEN_MAX && event->name.len <= EVENT_NAME_LEN_MAX);
     uint8_t head[EVENT_BYTES_BOUND], *at = head;
-    bool alone = place->count == 1 && uuid_equal(&place->transaction_id, &event->event_id);
     unsigned more = more_of(place, event);
+    bool alone = place->count == 1 && uuid_equal(&place->transaction_id, &event->event_id) &&
+                 (more & MORE_PART) == 0;
     unsigned flags = (place->term != 0 ? EVENT_TERM : 0) | (alone ? 0 : EVENT_SEVERAL) |
                      (event->timestamp_ms == event_id_time(&event->event_id) ? 0 : EVENT_TIME) |
                      (uuid_is_nil(&place->partition_key) ? 0 : EVENT_KEY) |
@@ -152,18 +158,19 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
                                    .acks = event->acks,
                                    .first_before = view->first_before,
                                    .first = view->first,
-                                   .deletes = view->deletes};
+                                   .deletes = view->deletes,
+                                   .events_in_all = view->events_in_all};
     return event_write(to, &place, &head, NULL);
 }
 
-/* What these flags say, but for MORE_POSITION. Returns what is behind that; it is `bad` where no
- * event says this. */
+/* What these flags say, but for MORE_POSITION and MORE_PART. Returns what is behind that; it is
+ * `bad` where no event says this. */
 __attribute__((noinline)) static struct varint_reader
 take_more(struct varint_reader at, uint64_t more, struct event_read *ret)
 {
     struct event_view *view = &ret->view;
     const uint8_t *chain = more & MORE_EMPTIED ? varint_take_bytes(&at, sizeof ret->chain) : NULL;
-    view->more = (uint8_t)(more & ~(uint64_t)MORE_POSITION);
+    view->more = (uint8_t)(more & ~(uint64_t)(MORE_POSITION | MORE_PART));
     ret->chain = chain != NULL ? load_u64(chain) : 0;
     if (more & MORE_FIRST) {
         view->first_before = varint_take(&at);
@@ -174,7 +181,7 @@ take_more(struct varint_reader at, uint64_t more, struct event_read *ret)
         ret->acks = varint_take_text(&at);
     if (more & MORE_DELETES)
         view->deletes = varint_take_text(&at);
-    at.bad |= more == 0 || more > MORE_FLAGS;
+    at.bad |= more == 0 || (more & ~(uint64_t)MORE_FLAGS) != 0;
     struct span list = view->deletes;
     struct deletion deletion;
     while (!at.bad && list.len > 0)
@@ -207,6 +214,7 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
 {
     struct event_view *view = &ret->view;
     view->more = 0;
+    view->events_in_all = 0;
     view->first_before = view->first = view->position = 0;
     ret->acks = view->deletes = (struct span){0};
     uint64_t more = 0, distance = 0;
@@ -216,6 +224,11 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
         more = varint_take(at);
         *at = take_more(*at, more, ret);
         distance = more & MORE_POSITION ? varint_take(at) : 0;
+        if (more & MORE_PART) {
+            uint64_t events = varint_take(at);
+            view->events_in_all = (uint32_t)events;
+            at->bad |= events == 0 || events > UINT32_MAX || (flags & EVENT_SEVERAL) == 0;
+        }
     }
     ret->term = flags & EVENT_TERM ? varint_take(at) : 0;
     ret->index = 0;

@@ -32,7 +32,10 @@ enum more_flag {
     MORE_DELETES = 8, /* length | deletions (deletion.h); in events of `$deletions` only */
     /* Its position less its time in nanoseconds, modulo 2^64 and zigzag-encoded. */
     MORE_POSITION = 16,
-    MORE_FLAGS = 31,
+    /* How many events all parts of its transaction over several keys have. Only with
+     * EVENT_SEVERAL. */
+    MORE_PART = 64,
+    MORE_FLAGS = 95,
 };
 
 /* More than its fields ever take. */
@@ -70,8 +73,8 @@ struct event_read {
 /* `bytes` begins at the event and may be longer. False: no event has such bytes. Its CRC isn't
  * checked. */
 bool event_read(struct span bytes, struct event_read *ret);
-/* Whether the event that the bytes begin with may have further flags than MORE_POSITION; quicker
- * than event_read. */
+/* Whether the event that the bytes begin with may have further flags than MORE_POSITION and
+ * MORE_PART; quicker than event_read. */
 static inline bool event_has_more(struct span bytes)
 {
     size_t at = RECORD_CRC_BYTES;
@@ -82,7 +85,7 @@ static inline bool event_has_more(struct span bytes)
     at += 3 + sizeof(struct uuid);
     for (unsigned numbers = 3; numbers > 0 && at < bytes.len; at++) /* partition to version */
         numbers -= bytes.ptr[at] < 0x80;
-    return at < bytes.len && bytes.ptr[at] != MORE_POSITION;
+    return at < bytes.len && (bytes.ptr[at] & ~(MORE_POSITION | MORE_PART)) != 0;
 }
 /* Adds the data to event->view. What is compressed is put into scratch. */
 enum err event_complete(struct event_read *event, struct buf *scratch) MUST_CHECK;

@@ -35,6 +35,8 @@
  *   ENTRY_GROUP    term | changes of consumer groups, see groups/changes.h
  *   ENTRY_BOUND    term | u64: leaders of later terms choose positions above it (events/stamps.c).
  *                  POSITION_OLD_END also allows its term positions outside the lane (division.h)
+ *   ENTRY_PREPARE  term | what a transaction over several keys holds and will append, see prepare.h
+ *   ENTRY_SETTLED  term | the end of such a hold
  *   RECORD_VOTE    term | voted for
  *   RECORD_CUT     first dead idx | by which term | idx, term and chain (u64) of the entry before:
  *                  the entries from there on that stand before this record are dead. It never
@@ -46,7 +48,7 @@
  * mark begins. The chain is a running hash over all entries of a bucket's log, independent of where
  * they stand:
  *   for each record:  chain = XXH3_64(the record behind its crc, seed: the chain before it + term)
- * An event whose content was deleted stores the chain that was behind it.
+ * An event or a prepare whose content was removed stores the chain that was behind it.
  *
  * Every CRC is CRC32C started with the salt of where it belongs (format_salt: cluster, bucket,
  * segment, offset), so that bytes which are right but in the wrong place are wrong. */
@@ -161,6 +163,8 @@ enum record_kind {
     ENTRY_BOUND,
     ENTRY_TX = 0x80, /* the other bits are flags of the event */
 };
+#define ENTRY_PREPARE 7
+#define ENTRY_SETTLED 8
 
 #define RECORD_CRC_BYTES 4u
 /* What is before a record's fields, at most. */

@@ -68,7 +68,7 @@ struct wal_point {
  * bound. */
 struct wal_stamps {
     uint64_t reached; /* the position of the last event, at least POSITION_OLD_END */
-    uint64_t high;    /* the highest position or bound */
+    uint64_t high;    /* the highest position, also of a prepare, or bound */
 };
 
 /* What an entry is. It travels between replicas as this and its records as they are stored. */
@@ -117,6 +117,7 @@ struct wal_event {
     /* Where its stream begins, before it and with it; both 0 unless it was ever trimmed. */
     uint64_t first_before, first;
     struct span deletes; /* in `$deletions`: see deletion.h */
+    uint64_t events_in_all; /* of a transaction over several keys, below 2^32; otherwise 0 */
 };
 
 /* An entry as recovery and verify show it; events are read with wal_entry_event. */
@@ -134,7 +135,7 @@ struct wal_record {
     enum record_kind kind;
     struct span bytes;
     struct entry_head entry;  /* ENTRY_ */
-    uint64_t position;        /* ENTRY_TX: of its last event, or 0; ENTRY_BOUND: the bound */
+    uint64_t position;        /* of a last event, or 0; of a prepare; ENTRY_BOUND: the bound */
     uint64_t term, voted_for; /* RECORD_VOTE; RECORD_CUT: by which term */
     uint64_t from_idx;        /* RECORD_CUT */
 };
@@ -160,7 +161,8 @@ struct event_view {
     struct span stream, name, metadata, payload;
     uint64_t first_before, first; /* as in struct wal_event */
     struct span deletes;
-    uint8_t more; /* enum more_flag (event.h), without MORE_POSITION */
+    uint32_t events_in_all; /* as in struct wal_event */
+    uint8_t more;           /* enum more_flag (event.h), without MORE_POSITION and MORE_PART */
 };
 
 struct wal_callbacks {

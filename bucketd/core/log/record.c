@@ -5,6 +5,7 @@
 #include <lz4.h>
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 #include "common/partition_map.h"
 
 _Static_assert(REPLICAS_MAX <= FORMAT_VOTERS_MAX, "all voters find room in a checkpoint");
@@ -12,6 +13,7 @@ _Static_assert(REPLICAS_MAX <= FORMAT_VOTERS_MAX, "all voters find room in a che
 static const struct span *event_compress(struct wal *wal, const struct wal_event *event,
                                          struct span *ret_packed);
 static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span body);
+static uint64_t append_body(struct wal *wal, enum record_kind kind, struct wal_entry *ret_entry);
 static void entry_added(struct wal *wal, const struct entry_head *head, size_t len,
                         uint64_t position);
 static void record_added(const struct wal *wal);
@@ -102,6 +104,36 @@ uint64_t wal_append_group(struct wal *wal, struct span changes)
 uint64_t wal_append_bound(struct wal *wal, uint64_t bound)
 {
     return append_short(wal, ENTRY_BOUND, span_of(&bound, sizeof bound));
+}
+
+uint64_t wal_append_prepare(struct wal *wal, const struct prepare *prepare,
+                            struct wal_entry *ret_entry)
+{
+    buf_clear(&wal->compressed, WAL_BATCH_BYTES);
+    prepare_write_body(&wal->compressed, prepare);
+    return append_body(wal, ENTRY_PREPARE, ret_entry);
+}
+
+uint64_t wal_append_settled(struct wal *wal, const struct settled *settled,
+                            struct wal_entry *ret_entry)
+{
+    buf_clear(&wal->compressed, WAL_BATCH_BYTES);
+    settled_write_body(&wal->compressed, settled);
+    return append_body(wal, ENTRY_SETTLED, ret_entry);
+}
+
+/* The entry whose body is in wal->compressed, which is free between two events. */
+static uint64_t append_body(struct wal *wal, enum record_kind kind, struct wal_entry *ret_entry)
+{
+    const struct batch *open = &wal->open->batch;
+    size_t at = open->bytes.len;
+    uint64_t idx = append_short(wal, kind, buf_span(&wal->compressed));
+    wal->copied = wal_tail_head(wal_tail_entry(wal, idx));
+    *ret_entry = (struct wal_entry){.segment = open->at.segment,
+                                    .offset = open->at.offset + at,
+                                    .head = &wal->copied,
+                                    .bytes = span_of(open->bytes.ptr + at, open->bytes.len - at)};
+    return idx;
 }
 
 /* An entry that isn't a transaction. */

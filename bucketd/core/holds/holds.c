@@ -1,0 +1,328 @@
+/* A hold is one allocation: the struct, its claims, and a copy of its keys and acks. */
+#include "bucketd/core/holds/holds.h"
+
+#include <stdlib.h>
+#include <xxhash.h>
+
+#include "common/assert.h"
+#include "common/partition_map.h"
+#include "proto/messages.h"
+
+/* One thing that is held. Its hash is the entry's key. */
+struct claim {
+    struct hash_entry entry;
+    struct hold *hold;
+};
+
+/* A key is claimed as CLAIM_PART if it has events, otherwise as CLAIM_KEY. */
+enum claim_kind { CLAIM_PART, CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_ACK };
+
+static void add(struct holds *holds, const struct wal_entry *entry, const struct prepare *prepare);
+static void list_claims(struct holds *holds, struct hold *hold, struct claim *room);
+static void list_part(struct holds *holds, struct hold *hold, struct claim *room,
+                      const struct rec_prepared_key *key);
+static void claim(struct holds *holds, struct hold *hold, struct claim *room, uint64_t hash);
+static void set_settled(struct holds *holds, struct hold *hold, uint64_t idx);
+static void drop(struct holds *holds, struct hold *hold);
+static void unlink_hold(struct holds *holds, struct hold *hold);
+static struct hold *claimant(const struct holds *holds, enum holds_view view, uint64_t hash);
+
+static struct claim *claims_of(struct hold *hold)
+{
+    return (struct claim *)(hold + 1);
+}
+
+static uint64_t bytes_of(const struct hold *hold)
+{
+    return hold->prepare.keys.len + hold->prepare.acks.len;
+}
+
+static bool is_in(const struct holds *holds, enum holds_view view, const struct hold *hold)
+{
+    return view == HOLDS_NEWEST ? hold->settled_idx == 0 : hold->idx <= holds->commit_idx;
+}
+
+static uint64_t hash_of(const struct holds *holds, enum claim_kind kind, uint32_t partition,
+                        struct span bytes)
+{
+    return XXH3_64bits_withSeed(bytes.ptr, bytes.len,
+                                holds->claims.seed + ((uint64_t)kind << 32 | partition));
+}
+
+static uint64_t hash_of_id(const struct holds *holds, enum claim_kind kind, const struct uuid *id)
+{
+    return hash_of(holds, kind, 0, span_of(id, sizeof *id));
+}
+
+static uint64_t hash_of_place(const struct holds *holds, struct span key, struct span group,
+                              struct group_place place)
+{
+    uint64_t hash = hash_of(holds, CLAIM_ACK, place.partition, key);
+    hash = XXH3_64bits_withSeed(group.ptr, group.len, hash);
+    return XXH3_64bits_withSeed(&place.number, sizeof place.number, hash);
+}
+
+static struct span copy_to(uint8_t *to, struct span bytes)
+{
+    if (bytes.len > 0)
+        memcpy(to, bytes.ptr, bytes.len);
+    return span_of(to, bytes.len);
+}
+
+static uint64_t idx_of(const struct hold *hold)
+{
+    return hold != NULL ? hold->idx : 0;
+}
+
+void holds_init(struct holds *holds, struct env *env, const struct wal *wal, uint64_t hash_seed)
+{
+    *holds =
+        (struct holds){.env = env, .wal = wal, .by_id.seed = hash_seed, .claims.seed = hash_seed};
+    TAILQ_INIT(&holds->all);
+    TAILQ_INIT(&holds->settled);
+}
+
+void holds_release(struct holds *holds)
+{
+    for (struct hold *hold = TAILQ_FIRST(&holds->all), *next; hold != NULL; hold = next) {
+        next = TAILQ_NEXT(hold, by_age);
+        drop(holds, hold);
+    }
+}
+
+void holds_open(struct holds *holds)
+{
+    holds->is_open = true;
+}
+
+/* --- following the log --- */
+
+void holds_on_entry(struct holds *holds, const struct wal_entry *entry)
+{
+    struct prepare prepare;
+    struct settled settled;
+    if (entry->head->kind == ENTRY_PREPARE && prepare_read(entry->bytes, &prepare, NULL)) {
+        add(holds, entry, &prepare);
+    } else if (entry->head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled)) {
+        for (struct hold *hold; (hold = holds_find(holds, HOLDS_NEWEST, &settled.transaction_id));)
+            set_settled(holds, hold, entry->head->idx);
+    }
+}
+
+void holds_on_cut(struct holds *holds, uint64_t from_idx)
+{
+    struct hold *hold;
+    while ((hold = TAILQ_LAST(&holds->settled, hold_list)) != NULL && hold->settled_idx >= from_idx)
+        set_settled(holds, hold, 0);
+    if (PLANTED(wal_settings(holds->wal), PLANT_CUT_PREPARE_HOLDS))
+        return;
+    while ((hold = TAILQ_LAST(&holds->all, hold_list)) != NULL && hold->idx >= from_idx)
+        drop(holds, hold);
+}
+
+void holds_on_commit(struct holds *holds, uint64_t idx)
+{
+    const struct holds_callbacks *callbacks = &holds->callbacks;
+    while (!holds_none(holds)) {
+        struct hold *begun = holds->uncommitted, *ended = TAILQ_FIRST(&holds->settled);
+        uint64_t begun_idx = begun != NULL ? begun->idx : UINT64_MAX;
+        uint64_t ended_idx = ended != NULL ? ended->settled_idx : UINT64_MAX;
+        if (begun != NULL && begun_idx <= idx && begun_idx < ended_idx) {
+            holds->commit_idx = begun_idx;
+            holds->uncommitted = TAILQ_NEXT(begun, by_age);
+            if (holds->is_open && callbacks->on_begin != NULL)
+                callbacks->on_begin(callbacks->ctx, begun);
+        } else if (ended != NULL && ended_idx <= idx) {
+            unlink_hold(holds, ended);
+            if (holds->is_open && callbacks->on_end != NULL)
+                callbacks->on_end(callbacks->ctx, ended);
+            free(ended);
+        } else {
+            return;
+        }
+    }
+}
+
+static void add(struct holds *holds, const struct wal_entry *entry, const struct prepare *prepare)
+{
+    struct hold counted = {.prepare = *prepare};
+    list_claims(holds, &counted, NULL);
+    size_t claim_bytes = counted.claim_count * sizeof(struct claim);
+    struct hold *hold = malloc(sizeof *hold + claim_bytes + bytes_of(&counted));
+    ASSERT(hold != NULL);
+    *hold = (struct hold){.prepare = *prepare,
+                          .idx = entry->head->idx,
+                          .at = {entry->segment, entry->offset},
+                          .known_ns = holds->env->ops->now_ns(holds->env)};
+    uint8_t *copy = (uint8_t *)claims_of(hold) + claim_bytes;
+    hold->prepare.keys = copy_to(copy, prepare->keys);
+    hold->prepare.acks = copy_to(copy + prepare->keys.len, prepare->acks);
+    list_claims(holds, hold, claims_of(hold));
+    hash_index_add(&holds->by_id, &hold->by_id,
+                   hash_of_id(holds, CLAIM_KEY, &prepare->transaction_id));
+    TAILQ_INSERT_TAIL(&holds->all, hold, by_age);
+    if (holds->uncommitted == NULL)
+        holds->uncommitted = hold;
+    holds->count++;
+    holds->bytes += bytes_of(hold);
+}
+
+/* Counts the hold's keys and claims. Where there is room for the claims, it makes them. */
+static void list_claims(struct holds *holds, struct hold *hold, struct claim *room)
+{
+    struct rec_prepared_key key;
+    for (struct span keys = hold->prepare.keys; rec_next_prepared_key(&keys, &key) == ERR_OK;) {
+        hold->key_count++;
+        hold->has_parts |= key.count > 0;
+        claim(holds, hold, room,
+              hash_of_id(holds, key.count > 0 ? CLAIM_PART : CLAIM_KEY, &key.partition_key));
+        list_part(holds, hold, room, &key);
+    }
+    struct rec_group_acks acks;
+    struct group_place place;
+    for (struct span list = hold->prepare.acks; rec_next_group_acks(&list, &acks) == ERR_OK;) {
+        while (place_next(&acks.places, &place))
+            claim(holds, hold, room, hash_of_place(holds, acks.key, acks.group, place));
+    }
+}
+
+static void list_part(struct holds *holds, struct hold *hold, struct claim *room,
+                      const struct rec_prepared_key *key)
+{
+    uint32_t partition = uuid_hash(&key->partition_key) % wal_settings(holds->wal)->partition_count;
+    struct rec_new_event event;
+    struct span before = {0};
+    for (struct span events = key->events; rec_next_new_event(&events, &event) == ERR_OK;) {
+        if (before.ptr == NULL || !span_equal(event.stream, before))
+            claim(holds, hold, room, hash_of(holds, CLAIM_STREAM, partition, event.stream));
+        if (key->flags & APPEND_GIVEN_ID)
+            claim(holds, hold, room, hash_of_id(holds, CLAIM_EVENT, &event.event_id));
+        before = event.stream;
+    }
+}
+
+/* What the hold has claimed already takes no second entry, which keeps the index's chains short. */
+static void claim(struct holds *holds, struct hold *hold, struct claim *room, uint64_t hash)
+{
+    if (room != NULL) {
+        for (struct hash_entry *entry = hash_index_first(&holds->claims, hash); entry != NULL;
+             entry = hash_index_next(entry)) {
+            if (((struct claim *)entry)->hold == hold)
+                return;
+        }
+        room[hold->claim_count].hold = hold;
+        hash_index_add(&holds->claims, &room[hold->claim_count].entry, hash);
+    }
+    hold->claim_count++;
+}
+
+/* idx 0: its ENTRY_SETTLED was cut. */
+static void set_settled(struct holds *holds, struct hold *hold, uint64_t idx)
+{
+    hold->settled_idx = idx;
+    if (idx != 0) {
+        TAILQ_INSERT_TAIL(&holds->settled, hold, by_end);
+        holds->count--;
+        holds->bytes -= bytes_of(hold);
+    } else {
+        TAILQ_REMOVE(&holds->settled, hold, by_end);
+        holds->count++;
+        holds->bytes += bytes_of(hold);
+    }
+}
+
+static void drop(struct holds *holds, struct hold *hold)
+{
+    unlink_hold(holds, hold);
+    free(hold);
+}
+
+static void unlink_hold(struct holds *holds, struct hold *hold)
+{
+    if (hold->settled_idx != 0)
+        set_settled(holds, hold, 0);
+    holds->count--;
+    holds->bytes -= bytes_of(hold);
+    if (holds->uncommitted == hold)
+        holds->uncommitted = TAILQ_NEXT(hold, by_age);
+    for (uint32_t i = 0; i < hold->claim_count; i++)
+        hash_index_remove(&holds->claims, &claims_of(hold)[i].entry);
+    hash_index_remove(&holds->by_id, &hold->by_id);
+    TAILQ_REMOVE(&holds->all, hold, by_age);
+}
+
+/* --- lookups --- */
+
+struct hold *holds_find(const struct holds *holds, enum holds_view view,
+                        const struct uuid *transaction_id)
+{
+    uint64_t hash = hash_of_id(holds, CLAIM_KEY, transaction_id);
+    for (struct hash_entry *entry = hash_index_first(&holds->by_id, hash); entry != NULL;
+         entry = hash_index_next(entry)) {
+        struct hold *hold = (struct hold *)((char *)entry - offsetof(struct hold, by_id));
+        if (is_in(holds, view, hold) && uuid_equal(&hold->prepare.transaction_id, transaction_id))
+            return hold;
+    }
+    return NULL;
+}
+
+struct hold *holds_next(const struct holds *holds, enum holds_view view, const struct hold *after)
+{
+    struct hold *hold = after != NULL ? TAILQ_NEXT(after, by_age) : TAILQ_FIRST(&holds->all);
+    while (hold != NULL && !is_in(holds, view, hold))
+        hold = view == HOLDS_NEWEST ? TAILQ_NEXT(hold, by_age) : NULL;
+    return hold;
+}
+
+struct hold *holds_of_key(const struct holds *holds, const struct uuid *partition_key)
+{
+    struct hold *hold = claimant(holds, HOLDS_NEWEST, hash_of_id(holds, CLAIM_PART, partition_key));
+    if (hold != NULL)
+        return hold;
+    return claimant(holds, HOLDS_NEWEST, hash_of_id(holds, CLAIM_KEY, partition_key));
+}
+
+struct hold *holds_of_stream(const struct holds *holds, uint32_t partition, struct span name)
+{
+    return claimant(holds, HOLDS_NEWEST, hash_of(holds, CLAIM_STREAM, partition, name));
+}
+
+struct hold *holds_of_event(const struct holds *holds, const struct uuid *event_id)
+{
+    return claimant(holds, HOLDS_NEWEST, hash_of_id(holds, CLAIM_EVENT, event_id));
+}
+
+struct hold *holds_of_place(const struct holds *holds, struct span key, struct span group,
+                            struct group_place place)
+{
+    return claimant(holds, HOLDS_NEWEST, hash_of_place(holds, key, group, place));
+}
+
+uint64_t holds_part_of_key(const struct holds *holds, const struct uuid *partition_key)
+{
+    return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of_id(holds, CLAIM_PART, partition_key)));
+}
+
+uint64_t holds_part_of_stream(const struct holds *holds, uint32_t partition, struct span name)
+{
+    return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of(holds, CLAIM_STREAM, partition, name)));
+}
+
+uint64_t holds_oldest_part(const struct holds *holds)
+{
+    const struct hold *hold = holds_next(holds, HOLDS_COMMITTED, NULL);
+    while (hold != NULL && !hold->has_parts)
+        hold = holds_next(holds, HOLDS_COMMITTED, hold);
+    return idx_of(hold);
+}
+
+static struct hold *claimant(const struct holds *holds, enum holds_view view, uint64_t hash)
+{
+    for (struct hash_entry *entry = hash_index_first(&holds->claims, hash); entry != NULL;
+         entry = hash_index_next(entry)) {
+        struct hold *hold = ((struct claim *)entry)->hold;
+        if (is_in(holds, view, hold))
+            return hold;
+    }
+    return NULL;
+}

@@ -1,0 +1,55 @@
+/* The two entries of a transaction over several keys. Only prepare.c knows their bytes:
+ *
+ *   ENTRY_PREPARE  term | emptied u8 | position u64 | transaction id | commit event's id |
+ *                  deadline u64 | allowance | events in all |
+ *                  length, keys | length, acks      or, where it is emptied,      chain u64
+ *   ENTRY_SETTLED  term | transaction id | committed u8 | changes of consumer groups
+ *
+ * A prepare is open from its entry to the ENTRY_SETTLED with its transaction id. From then on its
+ * content is dead, and compaction may empty it: it keeps the chain that was behind it. */
+#pragma once
+
+#include "bucketd/core/log/log.h"
+
+struct prepare {
+    struct uuid transaction_id, commit_event;
+    uint64_t position; /* POSITION_FLOOR to POSITION_MAX */
+    uint64_t deadline;
+    struct span keys; /* prepared_key (proto/messages_transactions.def), as netd sent them */
+    struct span acks; /* group_acks */
+    uint32_t allowance_ms, events_in_all;
+    bool emptied; /* it has lost its keys and acks; ignored by writers */
+};
+
+struct settled {
+    struct uuid transaction_id;
+    bool committed;
+    struct span changes; /* of consumer groups; wal_entry_changes returns them too */
+};
+
+/* For wal_fits. */
+#define WAL_PREPARE_BYTES_BOUND 112U
+static inline uint64_t prepare_bound(const struct prepare *prepare)
+{
+    return WAL_PREPARE_BYTES_BOUND + prepare->keys.len + prepare->acks.len;
+}
+#define WAL_SETTLED_BOUND (WAL_GROUP_BOUND + sizeof(struct uuid) + 1U) /* and the changes */
+
+/* After wal_fits. They return the idx. *ret_entry is valid until the next append. */
+uint64_t wal_append_prepare(struct wal *wal, const struct prepare *prepare,
+                            struct wal_entry *ret_entry);
+uint64_t wal_append_settled(struct wal *wal, const struct settled *settled,
+                            struct wal_entry *ret_entry);
+
+/* Append what stands behind the term, as batch_add_short and rewrite_add_short take it. */
+void prepare_write_body(struct buf *out, const struct prepare *prepare);
+void settled_write_body(struct buf *out, const struct settled *settled);
+/* Appends the whole record, but for its CRC, that is left of a prepare. chain: behind it. */
+void prepare_write_emptied(struct buf *out, const struct prepare *prepare, uint64_t term,
+                           uint64_t chain);
+
+/* `record` is exactly one, such as wal_entry.bytes; the spans are views into it. Its CRC isn't
+ * checked. False: it is of another kind, or malformed. ret_chain may be NULL, and gets 0 unless the
+ * prepare is emptied. */
+bool prepare_read(struct span record, struct prepare *ret_prepare, uint64_t *ret_chain) MUST_CHECK;
+bool settled_read(struct span record, struct settled *ret_settled) MUST_CHECK;
