@@ -63,8 +63,28 @@ static void find_watermarks(struct partitions *partitions, bool damaged)
     }
 }
 
+/* Reads of a prepared part's streams must come to the gate, from before the prepare is answered. */
+static void hide_parts(void *ctx, const struct hold *hold)
+{
+    struct partitions *partitions = ctx;
+    struct span keys = hold->prepare.keys;
+    struct rec_prepared_key key;
+    struct rec_new_event event;
+    if (!partitions->shelf->used || PLANTED(partitions->config, PLANT_SHELF_HIDES))
+        return;
+    while (rec_next_prepared_key(&keys, &key) == ERR_OK) {
+        const uint32_t partition =
+            uuid_hash(&key.partition_key) % partitions->config->partition_count;
+        while (rec_next_new_event(&key.events, &event) == ERR_OK)
+            shelf_hide(partitions->shelf, partition, event.stream);
+    }
+}
+
 void commit_open(struct partitions *partitions, bool damaged)
 {
+    if (partitions->shelf != NULL)
+        partitions->derived->holds->callbacks =
+            (struct holds_callbacks){.ctx = partitions, .on_begin = hide_parts};
     find_watermarks(partitions, damaged);
     for (uint32_t i = 0; i < partitions->count && partitions->shelf != NULL; i++)
         shelf_set_watermark(partitions->shelf,
@@ -299,7 +319,7 @@ struct rec_stored_event commit_record(const struct event_view *event, uint64_t o
         .version = event->version,
         .timestamp_ms = event->timestamp_ms,
         .position = event->position,
-        .transaction_events = event->count,
+        .transaction_events = event->events_in_all != 0 ? event->events_in_all : event->count,
         .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
         .name = event->name,
         .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,

@@ -6,15 +6,21 @@
 
 #include "bucketd/core/events/requests.h"
 #include "common/assert.h"
+#include "common/partition_map.h"
 
 #define HELD_MAX       8192u
 #define HELD_BYTES_MAX (16u << 20)
+/* Reads wait for a prepared part until its hold is overdue by so much. */
+#define OVERDUE_NS_MAX (5000 * NS_PER_MS)
 
 /* A read that can't be answered yet; its packed message follows in the same buffer. */
 struct held_read {
     uint32_t link, len;
     uint64_t deadline_ns;
     uint64_t proof; /* of leadership, which a strong read needs; 0: none */
+    /* It waits for the parts that were prepared up to this entry, and has no other deadline than
+     * theirs; 0: it hasn't come that far. */
+    uint64_t prepared_idx;
 };
 
 /* What a request asks of the replica that answers it. */
@@ -26,7 +32,13 @@ struct demand {
 /* Of a request that is about all partitions. */
 #define NO_PARTITION UINT64_MAX
 
-enum verdict { VERDICT_ANSWER, VERDICT_WAIT, VERDICT_NOT_LEADER, VERDICT_NOT_READY };
+enum verdict {
+    VERDICT_ANSWER,
+    VERDICT_WAIT,
+    VERDICT_NOT_LEADER,
+    VERDICT_NOT_READY,
+    VERDICT_FAILED, /* the request has its answer */
+};
 
 static bool admit(struct gate *gate, uint32_t link, const struct msg *msg);
 static bool check_alone(struct gate *gate, uint32_t link, const struct demand *demand);
@@ -34,8 +46,14 @@ static bool is_met(const struct gate *gate, const struct demand *demand);
 static struct demand demand_of(const struct msg *msg);
 static enum verdict judge(struct gate *gate, const struct demand *demand, uint64_t proof,
                           uint64_t now);
-static void hold(struct gate *gate, uint32_t link, const struct msg *msg, uint64_t deadline_ns,
-                 uint64_t proof);
+static enum verdict judge_all(struct gate *gate, const struct msg *msg, const struct demand *demand,
+                              struct held_read *read, uint64_t now);
+static enum verdict judge_parts(struct gate *gate, const struct msg *msg, uint64_t req_id,
+                                struct held_read *read, uint64_t now);
+static uint64_t awaited_part(const struct holds *holds, const struct msg *msg);
+static const struct hold *hold_at(const struct holds *holds, uint64_t idx);
+static void fail_held(struct gate *gate, uint32_t link, uint64_t req_id, const struct hold *hold);
+static void hold(struct gate *gate, const struct msg *msg, struct held_read head);
 static void fail(struct gate *gate, uint32_t link, uint64_t req_id, enum verdict verdict);
 static void forget(struct gate *gate, uint32_t link, uint64_t partition);
 
@@ -52,13 +70,15 @@ static bool admit(struct gate *gate, uint32_t link, const struct msg *msg)
     if (raft_is_alone(gate->raft)) {
         if (!check_alone(gate, link, &demand))
             return false;
-        if (demand.partition != NO_PARTITION || is_met(gate, &demand))
+        if (holds_none(gate->partitions->derived->holds) &&
+            (demand.partition != NO_PARTITION || is_met(gate, &demand)))
             return true;
     }
-    uint64_t now = gate->env->ops->now_ns(gate->env), proof = 0;
-    if (demand.mode == READ_STRONG && raft_leads(gate->raft))
-        proof = raft_prove(gate->raft);
-    enum verdict verdict = judge(gate, &demand, proof, now);
+    const uint64_t now = gate->env->ops->now_ns(gate->env);
+    struct held_read read = {.link = link, .deadline_ns = now + gate->wait_ns};
+    if (demand.mode == READ_STRONG && raft_leads(gate->raft) && !raft_is_alone(gate->raft))
+        read.proof = raft_prove(gate->raft);
+    enum verdict verdict = judge_all(gate, msg, &demand, &read, now);
     if (verdict == VERDICT_ANSWER)
         return true;
     if (verdict != VERDICT_WAIT) {
@@ -67,7 +87,7 @@ static bool admit(struct gate *gate, uint32_t link, const struct msg *msg)
         request_fail(gate->env, link, demand.req_id, ERR_BUSY, "bucket %u: too many reads queued",
                      gate->bucket);
     } else {
-        hold(gate, link, msg, now + gate->wait_ns, proof);
+        hold(gate, msg, read);
     }
     return false;
 }
@@ -150,7 +170,7 @@ static enum verdict judge(struct gate *gate, const struct demand *demand, uint64
         return VERDICT_ANSWER; /* with an error */
     bool has = is_met(gate, demand);
     if (raft_is_alone(gate->raft))
-        return has ? VERDICT_ANSWER : VERDICT_WAIT;
+        return has || p != NULL ? VERDICT_ANSWER : VERDICT_WAIT;
     enum freshness freshness = raft_freshness(gate->raft, now);
     if (demand->mode == READ_STRONG) {
         if (!raft_leads(gate->raft))
@@ -171,10 +191,90 @@ static enum verdict judge(struct gate *gate, const struct demand *demand, uint64
     return VERDICT_NOT_READY; /* another replica may know more */
 }
 
-static void hold(struct gate *gate, uint32_t link, const struct msg *msg, uint64_t deadline_ns,
-                 uint64_t proof)
+/* Only a replica that is fresh enough knows which parts were prepared when the read came. */
+static enum verdict judge_all(struct gate *gate, const struct msg *msg, const struct demand *demand,
+                              struct held_read *read, uint64_t now)
 {
-    struct held_read head = {.link = link, .deadline_ns = deadline_ns, .proof = proof};
+    const struct holds *holds = gate->partitions->derived->holds;
+    enum verdict verdict = judge(gate, demand, read->proof, now);
+    if (verdict == VERDICT_WAIT && (now >= read->deadline_ns || read->prepared_idx != 0))
+        return VERDICT_NOT_READY;
+    if (verdict != VERDICT_ANSWER || (holds_none(holds) && !holds->lost) ||
+        !msg_waits_for_part(msg) || PLANTED(gate->partitions->config, PLANT_READS_WAIT))
+        return verdict;
+    if (holds->lost && !raft_is_alone(gate->raft)) {
+        request_fail(gate->env, read->link, demand->req_id, ERR_READ,
+                     "can't check for transactions: stored data is corrupt; see sierradb verify");
+        return VERDICT_FAILED;
+    }
+    return judge_parts(gate, msg, demand->req_id, read, now);
+}
+
+/* A read waits for no later prepare, or a key with one transaction after another would starve its
+ * readers. netd is told, so that the read doesn't keep its place among those in flight. */
+static enum verdict judge_parts(struct gate *gate, const struct msg *msg, uint64_t req_id,
+                                struct held_read *read, uint64_t now)
+{
+    const struct holds *holds = gate->partitions->derived->holds;
+    const uint64_t idx = awaited_part(holds, msg);
+    const bool is_new = read->prepared_idx == 0;
+    if (idx == 0 || (!is_new && idx > read->prepared_idx))
+        return VERDICT_ANSWER;
+    if (!raft_is_alone(gate->raft) && raft_freshness(gate->raft, now) != FRESH_LEVEL)
+        return VERDICT_NOT_READY; /* it may never hear of the settlement */
+    if (!is_new && now < read->deadline_ns)
+        return VERDICT_WAIT;
+    const struct hold *awaited = hold_at(holds, idx);
+    read->deadline_ns =
+        awaited->known_ns + (uint64_t)awaited->prepare.allowance_ms * NS_PER_MS + OVERDUE_NS_MAX;
+    if (now >= read->deadline_ns) {
+        fail_held(gate, read->link, req_id, awaited);
+        return VERDICT_FAILED;
+    }
+    if (is_new) {
+        struct buf *out = gate->env->ops->outbox(gate->env, read->link);
+        read->prepared_idx = wal_commit_idx(gate->log);
+        if (out != NULL)
+            msg_pack_waits(out, &(struct msg_waits){.req_id = req_id});
+    }
+    return VERDICT_WAIT;
+}
+
+/* The idx of its prepare; 0: none. Any part may begin a stream, so a list waits for all. */
+static uint64_t awaited_part(const struct holds *holds, const struct msg *msg)
+{
+    const struct msg_version_req *version = &msg->u.version_req;
+    const struct msg_scan_stream_req *scan = &msg->u.scan_stream_req;
+    if (msg->tag == TAG_version_req)
+        return holds_part_of_stream(holds, (uint32_t)version->partition, version->stream);
+    if (msg->tag == TAG_scan_stream_req)
+        return holds_part_of_stream(holds, (uint32_t)scan->partition, scan->stream);
+    return holds_oldest_part(holds);
+}
+
+static const struct hold *hold_at(const struct holds *holds, uint64_t idx)
+{
+    const struct hold *found = holds_next(holds, HOLDS_COMMITTED, NULL);
+    while (found != NULL && found->idx != idx)
+        found = holds_next(holds, HOLDS_COMMITTED, found);
+    ASSERT(found != NULL);
+    return found;
+}
+
+static void fail_held(struct gate *gate, uint32_t link, uint64_t req_id, const struct hold *hold)
+{
+    const struct wal_config *config = gate->partitions->config;
+    const uint32_t partition = uuid_hash(&hold->prepare.commit_event) % config->partition_count;
+    char id[UUID_TEXT_LEN];
+    uuid_format(&hold->prepare.transaction_id, id);
+    request_fail(gate->env, link, req_id, ERR_HELD,
+                 "a stream is held by transaction %.*s, which waits for bucket %u; see sierradb "
+                 "transactions",
+                 UUID_TEXT_LEN, id, bucket_of(partition, gate->partitions->bucket_count));
+}
+
+static void hold(struct gate *gate, const struct msg *msg, struct held_read head)
+{
     size_t at = gate->held.len;
     buf_append(&gate->held, &head, sizeof head);
     msg_pack(&gate->held, msg);
@@ -201,13 +301,11 @@ uint64_t gate_turn(struct gate *gate, uint64_t now)
         enum err err = msg_unpack(&frame, &msg);
         ASSERT(err == ERR_OK);
         struct demand demand = demand_of(&msg);
-        enum verdict verdict = judge(gate, &demand, head.proof, now);
-        if (verdict == VERDICT_WAIT && now >= head.deadline_ns)
-            verdict = VERDICT_NOT_READY;
+        enum verdict verdict = judge_all(gate, &msg, &demand, &head, now);
         if (verdict == VERDICT_ANSWER) {
             gate->answer(gate->ctx, head.link, &msg);
         } else if (verdict == VERDICT_WAIT) {
-            hold(gate, head.link, &msg, head.deadline_ns, head.proof);
+            hold(gate, &msg, head);
             next = min_u64(next, head.deadline_ns);
         } else {
             fail(gate, head.link, demand.req_id, verdict);
@@ -256,6 +354,8 @@ static void forget(struct gate *gate, uint32_t link, uint64_t partition)
 
 static void fail(struct gate *gate, uint32_t link, uint64_t req_id, enum verdict verdict)
 {
+    if (verdict == VERDICT_FAILED)
+        return;
     if (verdict == VERDICT_NOT_LEADER) {
         gate_fail_not_leader(gate, link, req_id);
         return;

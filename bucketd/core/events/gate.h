@@ -3,7 +3,10 @@
  * A replica answers from its own log, up to what is committed. It must be level: a short time ago
  * it had all that was committed by then. One that has just started, was cut off or stood still
  * isn't level, and reads wait for it. Only when no quorum was in sight for long, it answers all the
- * same, and marks the answers as stale. */
+ * same, and marks the answers as stale.
+ *
+ * A read of a stream also waits while a transaction has prepared events for it: somebody may have
+ * seen that transaction's other parts already. */
 #pragma once
 
 #include "bucketd/core/events/commit.h"

@@ -36,6 +36,7 @@ static void put_on_shelf(struct events *events, struct query *query,
                          const struct event_view *event);
 static void show_on_shelf(struct events *events, struct query *query,
                           const struct event_view *behind);
+static void show_unless_held(struct events *events, const struct query *query);
 static void add_record(struct query *query, const struct event_view *event);
 static void answer_events(struct events *events, struct query *query, bool more);
 static void answer_version(struct events *events, const struct query *query, bool present);
@@ -355,6 +356,7 @@ static void answer_sequence(struct events *events, uint32_t link,
     const struct partition *p = query_whole_partition(events, link, req->req_id, req->partition);
     if (p == NULL)
         return;
+    const bool held = holds_oldest_part(events->partitions.derived->holds) != 0;
     struct buf *out = events->env->ops->outbox(events->env, link);
     if (out != NULL)
         msg_pack_number_reply(
@@ -362,7 +364,8 @@ static void answer_sequence(struct events *events, uint32_t link,
                                             .present = p->watermark > 0,
                                             .value = p->watermark > 0 ? p->watermark - 1 : 0,
                                             .watermark = p->watermark,
-                                            .stale = query_is_stale(events)});
+                                            .stale = query_is_stale(events),
+                                            .held = held});
 }
 
 /* Both end as reader_next does, when there is no further event or no room for one. */
@@ -415,7 +418,7 @@ static void put_on_shelf(struct events *events, struct query *query, const struc
     struct rec_stored_event record = commit_record(event, 0);
     query->shown = shelf_put(shelf, &record, query->shown);
     if (source->reverse && query->shown != 0)
-        shelf_show(shelf, source->partition, event->stream, query->shown);
+        show_unless_held(events, query);
 }
 
 /* A stream is shown when the index has no further event of it: later ones are added as they are
@@ -432,7 +435,18 @@ static void show_on_shelf(struct events *events, struct query *query,
     }
     if (behind == NULL && query->shown != 0 && query->reader.skipped == 0 &&
         query->changes == events->deletions->changes)
-        shelf_show(shelf, source->partition, source->stream, query->shown);
+        show_unless_held(events, query);
+}
+
+/* Reads of a stream with a prepared part must come to the gate. */
+static void show_unless_held(struct events *events, const struct query *query)
+{
+    const struct source *source = &query->reader.source;
+    const struct holds *holds = events->partitions.derived->holds;
+    if ((holds_none(holds) || holds_part_of_stream(holds, source->partition, source->stream) == 0 ||
+         PLANTED(events->config, PLANT_SHELF_NOT_HELD)) &&
+        !holds->lost)
+        shelf_show(events->partitions.shelf, source->partition, source->stream, query->shown);
 }
 
 static void add_record(struct query *query, const struct event_view *event)
