@@ -89,6 +89,7 @@ def full() -> list[Step]:
         on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", lane=BACKGROUND),
         Step("model", CASES, "tests/model/run", needs=("install",), lane=BACKGROUND),
         Step("model-positions", CASES, "tests/model/positions.py", lane=BACKGROUND),
+        Step("model-transactions", CASES, "tests/model/transactions.py", lane=BACKGROUND),
         Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), lane=BACKGROUND),
         on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", lane=BACKGROUND),
         on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
