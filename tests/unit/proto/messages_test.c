@@ -265,8 +265,8 @@ START_TEST(what_is_no_message_is_refused)
     ck_assert_int_eq(UNPACK("\x92\x08\xca\0\0\0\0"), ERR_CORRUPT); /* a float */
     ck_assert_int_eq(UNPACK("\x93\x06\x01\x01"), ERR_CORRUPT);     /* a number for a bool */
     ck_assert_int_eq(UNPACK("\xdd\xff\xff\xff\xff\x09"), ERR_TRUNCATED);
-    ck_assert_int_eq(UNPACK("\x92\x7f\xc1"), ERR_CORRUPT); /* the type never used */
-    ck_assert_int_eq(UNPACK("\x92\x7f\xdf\xff\xff\xff\xff"), ERR_TRUNCATED);
+    ck_assert_int_eq(UNPACK("\x92\x00\xc1"), ERR_CORRUPT); /* the type never used */
+    ck_assert_int_eq(UNPACK("\x92\x00\xdf\xff\xff\xff\xff"), ERR_TRUNCATED);
     ck_assert_int_eq(UNPACK("\x94\x16\x01\xc4\x0f"
                             "0123456789abcde"
                             "\x01"),
