@@ -42,11 +42,15 @@ bucket_core_lib = static_library('bucket_core', bucket_core_sources,
   dependencies: [xxhash, isal, lz4, msgpack])
 
 # The same with bugs that a test can switch on (core/planted.h).
-bucket_core_planted_lib = static_library('bucket_core_planted', bucket_core_sources,
-  include_directories: root,
-  c_args: ['-DPLANTED_BUGS'],
-  dependencies: [xxhash, isal, lz4, msgpack],
-  build_by_default: false)
+if '-DPLANTED_BUGS' in get_option('c_args')
+  bucket_core_planted_lib = bucket_core_lib
+else
+  bucket_core_planted_lib = static_library('bucket_core_planted', bucket_core_sources,
+    include_directories: root,
+    c_args: ['-DPLANTED_BUGS'],
+    dependencies: [xxhash, isal, lz4, msgpack],
+    build_by_default: false)
+endif
 
 bucket_relay_lib = static_library('bucket_relay', 'relay.c',
   include_directories: root, link_with: [proto_lib, common_lib])
