@@ -204,14 +204,15 @@ enum {
 #define IS_SET_list(value) ((value).len != 0)
 
 /* How many fields are packed. A message ends with its last OPTIONAL field that isn't zero, so that
- * a feature costs nothing while it isn't used. A record is whole: its bytes may be hashed. */
+ * a feature costs nothing while it isn't used. A record is whole, since its bytes may be hashed.
+ * So is a reply on the control socket, which other people's programs read. */
 #define FIELDS_BEGIN(type, is_whole)                                                               \
     static inline size_t fields_of_##type(const struct type *m)                                    \
     {                                                                                              \
         const bool whole = is_whole;                                                               \
         size_t at = 0, count = 0;                                                                  \
         (void)m, (void)whole, (void)at;
-#define MESSAGE(name, tag, from, to) FIELDS_BEGIN(msg_##name, false)
+#define MESSAGE(name, tag, from, to) FIELDS_BEGIN(msg_##name, strcmp(#to, "OPERATOR") == 0)
 #define RECORD(name)                 FIELDS_BEGIN(rec_##name, true)
 #define FIELD(kind, name)            count = ++at;
 #define OPTIONAL(kind, name)                                                                       \
