@@ -13,7 +13,7 @@ bucket_core_sources = [
   'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',
   'core/groups/give.c', 'core/groups/known.c', 'core/groups/ledger.c', 'core/groups/rules.c', 'core/groups/state.c',
   'core/groups/chains.c', 'core/groups/tags.c',
-  'core/holds/holds.c',
+  'core/holds/carry.c', 'core/holds/file.c', 'core/holds/holds.c',
   'core/index/begun.c', 'core/index/bloom.c', 'core/index/catalog.c', 'core/index/check.c',
   'core/index/expect.c', 'core/index/find.c',
   'core/index/format.c', 'core/index/index.c', 'core/index/memory.c', 'core/index/names.c',

@@ -34,12 +34,14 @@ ROOMS = {
     "bucketd/core/scan": "bucketd/core/deletion bucketd/core/index bucketd/core/log bucketd/core/pager",
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
-    "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log",
+    "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/holds bucketd/core/index"
+                           " bucketd/core/log",
     "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
                            " bucketd/core/index/segment_files.h",
     "bucketd/core/derived": "bucketd/core/deletion bucketd/core/groups bucketd/core/holds bucketd/core/index"
                             " bucketd/core/log",
-    "bucketd/core/holds": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
+    "bucketd/core/holds": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
+                          " bucketd/core/index/segment_files.h",
     "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
                            " bucketd/core/scan bucketd/core/deletion bucketd/core/index bucketd/core/log"
                            " bucketd/core/derived bucketd/core/holds",

@@ -53,6 +53,7 @@ struct bucket {
     uint64_t space_retry_ns;
     uint64_t reload_ns, reload_pause_ns;      /* of deletions that couldn't be read */
     bool stopping;
+    bool restarts; /* it has asked for a start that reads what was repaired */
     enum { COPY_KEPT, COPY_RELEASED /* jobs come to their end */, COPY_REMOVED } copy;
     struct taken taken;
     struct bucket_stats stats;
@@ -88,7 +89,7 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
 void repair_release(struct bucket *bucket);
 /* Something in this segment isn't what it must be. */
 void repair_on_damage(void *ctx, uint64_t segment);
-/* A segment that kept the consumer groups from being known may be whole by now. */
+/* A segment that kept the consumer groups or the holds from being known may be whole by now. */
 void repair_find_groups(struct bucket *bucket, uint64_t now);
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg);
 /* A segment is being repaired, or is to be looked at. */

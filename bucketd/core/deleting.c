@@ -31,6 +31,7 @@ void deleting_init(struct bucket *bucket)
         .wal = bucket->wal,
         .segments = &bucket->segments,
         .deletions = &bucket->deletions,
+        .holds = &bucket->holds,
         .within_ns = or_default(config->erase_within_ns, WITHIN_NS_DEFAULT),
         .bytes_per_s = or_default(config->erase_bytes_per_s, BYTES_PER_S_DEFAULT),
         .ctx = bucket,

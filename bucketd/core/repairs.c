@@ -42,6 +42,8 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
     }
     if (bucket->ledger.needs_repair)
         repairer_note(bucket->repairer, bucket->ledger.damaged_segment);
+    if (bucket->holds.lost)
+        repairer_note(bucket->repairer, bucket->holds.damaged_segment);
 }
 
 void repair_release(struct bucket *bucket)
@@ -60,11 +62,15 @@ bool repair_waits(const struct bucket *bucket)
 /* Only a start reads them. It waits a moment: what has failed may fail again. */
 void repair_find_groups(struct bucket *bucket, uint64_t now)
 {
-    if (!bucket->ledger.needs_repair || repairer_waiting(bucket->repairer) > 0 ||
+    if (!(bucket->ledger.needs_repair || bucket->holds.lost) || bucket->restarts ||
+        repairer_waiting(bucket->repairer) > 0 ||
         now - bucket->opened_ns < 2 * bucket->config.election_timeout_ns)
         return;
-    bucket->ledger.needs_repair = false;
-    bucket->env->ops->fatal(bucket->env, ERR_OK, "the log is whole: consumer groups are read");
+    bucket->restarts = true;
+    bucket->env->ops->fatal(bucket->env, ERR_OK,
+                            bucket->ledger.needs_repair
+                                ? "the log is whole: consumer groups are read"
+                                : "the log is whole: open transactions are read");
 }
 
 void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *msg)

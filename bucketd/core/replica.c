@@ -134,7 +134,7 @@ static bool is_read(void *ctx)
 static bool needs_repair(void *ctx)
 {
     const struct bucket *bucket = ctx;
-    return bucket->repairer != NULL && repairer_waiting(bucket->repairer) > 0;
+    return repair_waits(bucket) || bucket->holds.lost;
 }
 
 static void on_dismissed(void *ctx, const char *why)

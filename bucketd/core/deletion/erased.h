@@ -7,7 +7,7 @@
 /* Zeroed: none is. */
 struct erased {
     uint64_t idx;        /* the erasures up to this entry are */
-    uint64_t uncut;      /* no segment below this one has entries that were cut */
+    uint64_t uncut;      /* no segment below this one has cut entries, or prepares with content */
     struct buf versions; /* uint64_t by slot: of `$deletions`, the first that may not be */
 };
 

@@ -1,11 +1,14 @@
 /* Passes each change of the log on to every kind of derived state. */
 #include "bucketd/core/derived/derived.h"
 
+#include "bucketd/core/holds/carry.h"
+
 static void pop_events(struct derived *derived, uint64_t from_idx);
 
 void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before)
 {
     ledger_begin(derived->ledger, segment, before);
+    carry_begin(derived->holds, segment, before);
 }
 
 enum err derived_open(struct derived *derived, const struct wal_recovery *recovery)
@@ -17,7 +20,7 @@ enum err derived_open(struct derived *derived, const struct wal_recovery *recove
     deletions_on_commit(derived->deletions, wal_commit_idx(derived->wal));
     derived->deletions->recovering = false;
     holds_on_commit(derived->holds, wal_commit_idx(derived->wal));
-    holds_open(derived->holds);
+    carry_open(derived->holds);
     *derived->stored = wal_events_before(derived->wal) + recovery->events;
     derived->recovering = false;
     return ERR_OK;
@@ -29,7 +32,7 @@ void derived_on_entry(struct derived *derived, const struct wal_entry *entry)
         derived_on_commit(derived, entry->commit_idx);
     ledger_on_entry(derived->ledger, entry);
     deletions_on_entry(derived->deletions, entry);
-    if (entry->head->kind != ENTRY_TX)
+    if (entry->head->kind != ENTRY_TX && !PLANTED(wal_settings(derived->wal), PLANT_HOLD_LOGGED))
         holds_on_entry(derived->holds, entry);
     if (derived->recovering)
         segments_on_entry(derived->segments, entry);
@@ -49,6 +52,8 @@ void derived_on_written(struct derived *derived)
         .head = &head,
         .bytes = wal_tail_bytes(wal, last->at.segment, last->at.offset, last->len)};
     derived_on_entry(derived, &entry);
+    if (PLANTED(wal_settings(wal), PLANT_HOLD_LOGGED))
+        holds_on_entry(derived->holds, &entry);
 }
 
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx)
@@ -89,12 +94,15 @@ void derived_on_commit(struct derived *derived, uint64_t idx)
 void derived_on_roll(struct derived *derived, uint64_t new_segment)
 {
     ledger_on_roll(derived->ledger, new_segment - 1);
+    carry_on_roll(derived->holds, new_segment - 1);
     segments_roll(derived->segments, new_segment);
 }
 
 void derived_on_deposed(struct derived *derived)
 {
     ledger_on_deposed(derived->ledger);
+    if (PLANTED(wal_settings(derived->wal), PLANT_HOLD_LOGGED))
+        holds_release(derived->holds);
 }
 
 /* Newest first, because the index can only take back the event that it got last. */

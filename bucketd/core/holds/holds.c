@@ -1,4 +1,4 @@
-/* A hold is one allocation: the struct, its claims, and a copy of its keys and acks. */
+/* A copy of a hold's keys and acks follows its struct. Its claims are an array of their own. */
 #include "bucketd/core/holds/holds.h"
 
 #include <stdlib.h>
@@ -17,7 +17,7 @@ struct claim {
 /* A key is claimed as CLAIM_PART if it has events, otherwise as CLAIM_KEY. */
 enum claim_kind { CLAIM_PART, CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_ACK };
 
-static void add(struct holds *holds, const struct wal_entry *entry, const struct prepare *prepare);
+static void make_claims(struct holds *holds, struct hold *hold);
 static void list_claims(struct holds *holds, struct hold *hold, struct claim *room);
 static void list_part(struct holds *holds, struct hold *hold, struct claim *room,
                       const struct rec_prepared_key *key);
@@ -26,11 +26,6 @@ static void set_settled(struct holds *holds, struct hold *hold, uint64_t idx);
 static void drop(struct holds *holds, struct hold *hold);
 static void unlink_hold(struct holds *holds, struct hold *hold);
 static struct hold *claimant(const struct holds *holds, enum holds_view view, uint64_t hash);
-
-static struct claim *claims_of(struct hold *hold)
-{
-    return (struct claim *)(hold + 1);
-}
 
 static uint64_t bytes_of(const struct hold *hold)
 {
@@ -88,11 +83,16 @@ void holds_release(struct holds *holds)
         next = TAILQ_NEXT(hold, by_age);
         drop(holds, hold);
     }
+    holds->commit_idx = 0;
 }
 
 void holds_open(struct holds *holds)
 {
     holds->is_open = true;
+    holds->lost = holds->incomplete || holds->unreadable > 0;
+    for (struct hold *hold = TAILQ_FIRST(&holds->all); hold != NULL;
+         hold = TAILQ_NEXT(hold, by_age))
+        make_claims(holds, hold);
 }
 
 /* --- following the log --- */
@@ -102,7 +102,8 @@ void holds_on_entry(struct holds *holds, const struct wal_entry *entry)
     struct prepare prepare;
     struct settled settled;
     if (entry->head->kind == ENTRY_PREPARE && prepare_read(entry->bytes, &prepare, NULL)) {
-        add(holds, entry, &prepare);
+        holds_add(holds, entry->head->idx, (struct lsn){entry->segment, entry->offset}, &prepare,
+                  false);
     } else if (entry->head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled)) {
         for (struct hold *hold; (hold = holds_find(holds, HOLDS_NEWEST, &settled.transaction_id));)
             set_settled(holds, hold, entry->head->idx);
@@ -143,21 +144,15 @@ void holds_on_commit(struct holds *holds, uint64_t idx)
     }
 }
 
-static void add(struct holds *holds, const struct wal_entry *entry, const struct prepare *prepare)
+void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct prepare *prepare,
+               bool unreadable)
 {
-    struct hold counted = {.prepare = *prepare};
-    list_claims(holds, &counted, NULL);
-    size_t claim_bytes = counted.claim_count * sizeof(struct claim);
-    struct hold *hold = malloc(sizeof *hold + claim_bytes + bytes_of(&counted));
+    struct hold *hold = malloc(sizeof *hold + prepare->keys.len + prepare->acks.len);
     ASSERT(hold != NULL);
-    *hold = (struct hold){.prepare = *prepare,
-                          .idx = entry->head->idx,
-                          .at = {entry->segment, entry->offset},
-                          .known_ns = holds->env->ops->now_ns(holds->env)};
-    uint8_t *copy = (uint8_t *)claims_of(hold) + claim_bytes;
+    *hold = (struct hold){.prepare = *prepare, .idx = idx, .at = at, .unreadable = unreadable};
+    uint8_t *copy = (uint8_t *)(hold + 1);
     hold->prepare.keys = copy_to(copy, prepare->keys);
     hold->prepare.acks = copy_to(copy + prepare->keys.len, prepare->acks);
-    list_claims(holds, hold, claims_of(hold));
     hash_index_add(&holds->by_id, &hold->by_id,
                    hash_of_id(holds, CLAIM_KEY, &prepare->transaction_id));
     TAILQ_INSERT_TAIL(&holds->all, hold, by_age);
@@ -165,6 +160,22 @@ static void add(struct holds *holds, const struct wal_entry *entry, const struct
         holds->uncommitted = hold;
     holds->count++;
     holds->bytes += bytes_of(hold);
+    holds->unreadable += unreadable;
+    if (holds->is_open)
+        make_claims(holds, hold);
+}
+
+/* Not in recovery, which meets mostly prepares that are settled a moment later. */
+static void make_claims(struct holds *holds, struct hold *hold)
+{
+    struct hold counted = {.prepare = hold->prepare};
+    hold->known_ns = holds->env->ops->now_ns(holds->env);
+    list_claims(holds, &counted, NULL);
+    if (counted.claim_count == 0)
+        return;
+    hold->claims = malloc(counted.claim_count * sizeof *hold->claims);
+    ASSERT(hold->claims != NULL);
+    list_claims(holds, hold, hold->claims);
 }
 
 /* Counts the hold's keys and claims. Where there is room for the claims, it makes them. */
@@ -246,7 +257,10 @@ static void unlink_hold(struct holds *holds, struct hold *hold)
     if (holds->uncommitted == hold)
         holds->uncommitted = TAILQ_NEXT(hold, by_age);
     for (uint32_t i = 0; i < hold->claim_count; i++)
-        hash_index_remove(&holds->claims, &claims_of(hold)[i].entry);
+        hash_index_remove(&holds->claims, &hold->claims[i].entry);
+    free(hold->claims);
+    holds->unreadable -= hold->unreadable;
+    holds->lost = holds->incomplete || holds->unreadable > 0;
     hash_index_remove(&holds->by_id, &hold->by_id);
     TAILQ_REMOVE(&holds->all, hold, by_age);
 }

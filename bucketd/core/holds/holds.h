@@ -18,6 +18,8 @@ enum holds_view {
     HOLDS_NEWEST,    /* of all entries: what the leader decides by */
 };
 
+struct claim;
+
 /* Valid until the next commit or cut. Only `told_ns` may be written from outside. */
 struct hold {
     /* Views into the hold. An emptied prepare holds nothing: only a replica that lags behind its
@@ -28,7 +30,9 @@ struct hold {
     uint64_t known_ns;         /* when that was */
     uint64_t told_ns;          /* the leader's: when it last reported the hold as overdue */
     uint32_t key_count, claim_count;
-    bool has_parts; /* some key has events */
+    bool has_parts;  /* some key has events */
+    bool unreadable; /* its entry is damaged: it looks emptied, and may hold any key */
+    struct claim *claims;
     struct hash_entry by_id;
     TAILQ_ENTRY(hold) by_age;
     TAILQ_ENTRY(hold) by_end; /* while it has a settled_idx */
@@ -53,18 +57,24 @@ struct holds {
     uint64_t commit_idx;
     uint64_t count, bytes; /* HOLDS_NEWEST: how many there are, and their keys and acks */
     bool is_open;          /* recovery has ended */
-    /* An entry that may be an open prepare couldn't be read: any key may be held. */
-    bool lost;
+    /* Any key may be held, so this replica takes no appends and serves no streams. That is so
+     * while a hold is unreadable, or if damage may hide whole holds. */
+    bool lost, incomplete;
+    uint64_t unreadable, damaged_segment;
 };
 
 /* Before wal_open. */
 void holds_init(struct holds *holds, struct env *env, const struct wal *wal, uint64_t hash_seed);
+/* Leaves it without holds. */
 void holds_release(struct holds *holds);
 /* Recovery has ended. Lookups by what is held work from now on. */
 void holds_open(struct holds *holds);
 
 /* The log has an entry more, of whatever kind. These are called by derived/derived.c. */
 void holds_on_entry(struct holds *holds, const struct wal_entry *entry);
+/* For carry.c: a prepare of an older segment, above all idx so far. */
+void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct prepare *prepare,
+               bool unreadable);
 void holds_on_cut(struct holds *holds, uint64_t from_idx);
 void holds_on_commit(struct holds *holds, uint64_t idx);
 

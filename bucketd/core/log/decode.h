@@ -46,6 +46,9 @@ static inline void wal_state_move(struct wal_state *state, const struct entry_he
         stamps->reached = max_u64(stamps->reached, position);
     } else if (head->kind == ENTRY_BOUND || head->kind == ENTRY_PREPARE) {
         stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);
+        stamps->open_prepares += head->kind == ENTRY_PREPARE;
+    } else if (head->kind == ENTRY_SETTLED && stamps->open_prepares > 0) {
+        stamps->open_prepares--;
     }
     stamps->high = max_u64(stamps->high, position);
     state->last_idx = head->idx;

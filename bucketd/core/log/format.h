@@ -25,6 +25,9 @@
  * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
  * end. It is a groups_header, and the changes that make them from nothing.
  *
+ * Where the next segment's checkpoint has open prepares, `holds` stands there too: a holds_header,
+ * and a stored_hold for each of them, ascending by idx.
+ *
  * segments/erased tells how far deletions are carried out in these files: an erased_header, and for
  * each partition of the bucket the first version of its `$deletions` that may not be, u64.
  *
@@ -65,6 +68,7 @@
 #define FOOTER_MAGIC     0x544f4f4642445253ull
 #define NEWEST_MAGIC     0x5453574e42445253ull
 #define GROUPS_MAGIC     0x5350524742445253ull
+#define HOLDS_MAGIC      0x53444c4842445253ull
 #define ERASED_MAGIC     0x4453524542445253ull
 #define BATCH_MAGIC      0x5b10c5a1u
 /* Room for so many voters in a checkpoint (REPLICAS_MAX). */
@@ -120,7 +124,7 @@ struct checkpoint {
     uint64_t high;        /* see struct wal_stamps */
     uint64_t disk_id;     /* a copy, should the header be damaged */
     uint32_t voters;      /* of the CONFIG in force */
-    uint32_t reserved;
+    uint32_t open_prepares; /* see struct wal_stamps */
     struct config_voter voter[FORMAT_VOTERS_MAX];
 };
 _Static_assert(sizeof(struct checkpoint) == 224, "fixed layout");
@@ -180,7 +184,7 @@ struct config_body {
 };
 _Static_assert(sizeof(struct config_body) == 32, "fixed layout");
 
-/* Whether entries that were cut stand in a segment. */
+/* Whether a segment has content outside its events: entries that were cut, or prepares. */
 enum segment_cuts { CUTS_UNKNOWN, CUTS_NONE, CUTS_SOME };
 
 struct segment_footer {
@@ -219,6 +223,23 @@ struct groups_header {
     uint64_t last_idx, last_chain; /* of the segment */
 };
 _Static_assert(sizeof(struct groups_header) == 32, "fixed layout");
+
+struct holds_header {
+    uint64_t magic;
+    uint32_t crc; /* of the whole file with this field 0; salt: its segment, offset 0 */
+    uint32_t reserved;
+    uint64_t last_idx, last_chain; /* of the segment */
+};
+_Static_assert(sizeof(struct holds_header) == 32, "fixed layout");
+
+/* An open prepare, without content. Where it is damaged, this is enough to ask for its outcome. */
+struct stored_hold {
+    uint64_t idx, segment;
+    uint64_t offset; /* a hint: the segment may have been written anew since */
+    struct uuid transaction_id, commit_event;
+    uint64_t deadline;
+};
+_Static_assert(sizeof(struct stored_hold) == 64, "fixed layout");
 
 #define ERASED_FILE "erased"
 struct erased_header {

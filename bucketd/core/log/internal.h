@@ -115,7 +115,8 @@ struct wal {
     uint32_t base; /* salt */
     bool sealed;   /* complete on disk: the next group must roll */
     bool witness_due;
-    bool has_cuts;
+    uint32_t checkpoint_prepares;
+    bool has_cuts; /* or prepares: enum segment_cuts */
     bool leaving; /* wal_leave */
 
     /* The next one. */

@@ -98,6 +98,16 @@ uint64_t wal_high(const struct wal *wal)
     return wal->tail.stamps.high;
 }
 
+uint32_t wal_open_prepares(const struct wal *wal)
+{
+    return wal->tail.stamps.open_prepares;
+}
+
+uint32_t wal_checkpoint_prepares(const struct wal *wal)
+{
+    return wal->checkpoint_prepares;
+}
+
 uint64_t wal_durable_idx(const struct wal *wal)
 {
     if (PLANTED(&wal->config, PLANT_OFFSET_WITHOUT_SEGMENT))

@@ -64,11 +64,14 @@ struct wal_point {
 };
 
 /* How far the positions (common/position.h) have come behind an entry. They depend on the entries
- * alone, so all replicas agree, and a cut takes them back. Both are 0 before the first position or
+ * alone, so all replicas agree, and a cut takes them back. All are 0 before the first position or
  * bound. */
 struct wal_stamps {
     uint64_t reached; /* the position of the last event, at least POSITION_OLD_END */
     uint64_t high;    /* the highest position, also of a prepare, or bound */
+    /* One more with each ENTRY_PREPARE, one less with each ENTRY_SETTLED: so every ENTRY_SETTLED
+     * must have its prepare in the same log. */
+    uint32_t open_prepares;
 };
 
 /* What an entry is. It travels between replicas as this and its records as they are stored. */
@@ -235,6 +238,7 @@ uint64_t wal_last_chain(const struct wal *wal);
 /* See struct wal_stamps. */
 uint64_t wal_reached(const struct wal *wal);
 uint64_t wal_high(const struct wal *wal);
+uint32_t wal_open_prepares(const struct wal *wal);
 /* Entries up to here are durable: never more than last_idx; a cut takes it back. */
 uint64_t wal_durable_idx(const struct wal *wal);
 /* The number that the open group's batch will have, and that of the last durable one: what is
@@ -275,6 +279,8 @@ uint64_t wal_next_seq(const struct wal *wal, uint32_t partition);
 uint64_t wal_checkpoint_seq(const struct wal *wal, uint32_t partition);
 /* The same for wal_reached. */
 uint64_t wal_checkpoint_reached(const struct wal *wal);
+/* The same for wal_open_prepares; only in recovery, from on_begin on. */
+uint32_t wal_checkpoint_prepares(const struct wal *wal);
 
 /* Largest encoded size of an entry (no compression). */
 uint64_t wal_entry_bound(const struct wal_event *events, uint32_t count);
@@ -336,7 +342,8 @@ enum err wal_peek_entry(struct span bytes, struct entry_head *ret_head) MUST_CHE
  * term that has none yet; in the open group. */
 void wal_append_vote(struct wal *wal, uint64_t term, uint64_t voted_for);
 
-/* The newest segment counts as full from now on, unless it has no events, not even dead ones.
+/* The newest segment counts as full from now on, unless it has no events at all, not even dead
+ * or prepared ones.
  * Returns the first segment that won't have any of today's. */
 uint64_t wal_leave(struct wal *wal);
 /* In each turn: leaves it as soon as it may, also where no further record comes. */
@@ -401,7 +408,8 @@ bool wal_config_read(struct span record, struct config_body *ret_body,
 static inline struct wal_stamps wal_checkpoint_stamps(const struct checkpoint *checkpoint)
 {
     return (struct wal_stamps){.reached = checkpoint->high != 0 ? checkpoint->reached : 0,
-                               .high = checkpoint->high};
+                               .high = checkpoint->high,
+                               .open_prepares = checkpoint->open_prepares};
 }
 
 /* --- whole segments, for rebuild, verify and dump --- */

@@ -111,6 +111,7 @@ uint64_t wal_append_prepare(struct wal *wal, const struct prepare *prepare,
 {
     buf_clear(&wal->compressed, WAL_BATCH_BYTES);
     prepare_write_body(&wal->compressed, prepare);
+    wal->has_cuts = true;
     return append_body(wal, ENTRY_PREPARE, ret_entry);
 }
 
@@ -237,6 +238,7 @@ enum err wal_append_entry(struct wal *wal, struct span bytes, struct wal_entry *
     struct span copy = batch_add_copy(&wal->open->batch, wal->base, record.bytes);
     entry_added(wal, &head, copy.len, record.position);
     wal->copied = head;
+    wal->has_cuts |= head.kind == ENTRY_PREPARE;
     if (head.kind == ENTRY_CONFIG)
         wal_undo_config(&wal->undo, head.idx, &voters);
     *ret_entry = (struct wal_entry){

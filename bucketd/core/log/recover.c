@@ -320,6 +320,7 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
         recover_problem(wal, WAL_ROT, FORMAT_BLOCK, "checkpoint; it is written again");
     memcpy(wal->checkpoint_seq, pass->state.next_seq, wal->slots * sizeof(uint64_t));
     wal->checkpoint_reached = wal_checkpoint_stamps(&front->checkpoint).reached;
+    wal->checkpoint_prepares = front->checkpoint.open_prepares;
     wal->events_before = front->checkpoint.events;
     pass->complete = front->sealed;
     wal_pass_begin(pass, front);
@@ -565,6 +566,7 @@ static enum err zero_leftovers(struct wal *wal, struct wal_reader *reader, uint6
 static void recover_entry(void *ctx, const struct wal_entry *entry)
 {
     struct wal *wal = ctx;
+    wal->has_cuts |= entry->head->kind == ENTRY_PREPARE;
     if (wal->callbacks.on_entry != NULL)
         wal->callbacks.on_entry(wal->callbacks.ctx, entry);
 }

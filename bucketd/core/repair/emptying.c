@@ -2,6 +2,7 @@
 #include "bucketd/core/repair/emptying.h"
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 
 /* A flush of the log waits for all that has gone to the disk before it. So a piece goes there at
  * once, with its sync, and holds up few appends: its batches are too small to be written before. */
@@ -15,6 +16,7 @@ static enum err open_old(struct emptying *emptying, struct disk *disk);
 static enum err begin_new(struct emptying *emptying, struct disk *disk);
 static enum err take_entries(struct emptying *emptying, struct disk *disk);
 static bool empty_entry(struct emptying *emptying, struct span entry, uint64_t chain);
+static bool empty_prepare(struct emptying *emptying, struct span entry);
 static enum err finish(struct emptying *emptying);
 
 enum err emptying_piece(struct emptying *emptying, struct disk *disk)
@@ -60,6 +62,7 @@ static enum err begin_purge(struct emptying *emptying, struct disk *disk)
     const struct purge_task task = {.config = &emptying->config,
                                     .start = &emptying->start,
                                     .plan = &emptying->plan,
+                                    .kept = &emptying->kept,
                                     .rewrite = &emptying->rewrite,
                                     .hash_seed = emptying->hash_seed,
                                     .indexed = !emptying->is_unindexed};
@@ -170,8 +173,8 @@ static enum err take_entries(struct emptying *emptying, struct disk *disk)
     return changed ? begin_new(emptying, disk) : ERR_OK;
 }
 
-/* Makes emptying->entry of one as it travels. chain: before it. True: an event has lost its
- * content. */
+/* Makes emptying->entry of one as it travels. chain: before it. True: it has lost content
+ * that must go. */
 static bool empty_entry(struct emptying *emptying, struct span entry, uint64_t chain)
 {
     struct buf *out = &emptying->entry;
@@ -180,6 +183,8 @@ static bool empty_entry(struct emptying *emptying, struct span entry, uint64_t c
     bool changed = false;
     memcpy(&head, entry.ptr, sizeof head);
     buf_clear(out, 2 * (size_t)PIECE_BYTES);
+    if (head.kind == ENTRY_PREPARE && empty_prepare(emptying, entry))
+        return emptying->minds_cuts;
     buf_append(out, entry.ptr, head.kind == ENTRY_TX ? sizeof head : entry.len);
     for (size_t at = out->len; event_read(span_of(entry.ptr + at, entry.len - at), &event);
          at += event.len) {
@@ -204,6 +209,23 @@ static bool empty_entry(struct emptying *emptying, struct span entry, uint64_t c
     head.len = (uint32_t)out->len;
     memcpy(out->ptr, &head, sizeof head);
     return changed;
+}
+
+/* The same for a prepare. False: it stays as it is, and nothing was made. */
+static bool empty_prepare(struct emptying *emptying, struct span entry)
+{
+    struct buf *out = &emptying->entry;
+    struct entry_head head;
+    struct prepare prepare;
+    memcpy(&head, entry.ptr, sizeof head);
+    if (!prepare_read(span_of(entry.ptr + sizeof head, entry.len - sizeof head), &prepare, NULL) ||
+        prepare.emptied || kept_has_idx(&emptying->kept, head.idx))
+        return false;
+    buf_append(out, &head, sizeof head);
+    prepare_write_emptied(out, &prepare, head.term, head.chain);
+    head.len = (uint32_t)out->len;
+    memcpy(out->ptr, &head, sizeof head);
+    return true;
 }
 
 /* An emptied event tells its chain itself. If that of the last one is wrong, it shows only here. */

@@ -1,5 +1,6 @@
-/* Writes a sealed segment anew, in pieces: deleted events lose their content, and entries that were
- * cut are left out. A file in which nothing would change is only read, or not even that.
+/* Writes a sealed segment anew, in pieces: deleted events and settled prepares lose their content,
+ * and entries that were cut are left out. A file in which nothing would change is only read, or not
+ * even that.
  * A damaged file waits for its repair, or is purged where there can be none (purge.h). */
 #pragma once
 
@@ -22,7 +23,8 @@ struct emptying {
     struct erasures plan; /* the events that are deleted */
     uint64_t planned;     /* how many they are */
     bool has_erased;      /* some of them must go, however few they are */
-    bool minds_cuts;      /* and so must entries that were cut */
+    bool minds_cuts;      /* and so must entries that were cut, and settled prepares */
+    struct kept kept;     /* the prepares that aren't settled */
     bool is_only_copy;    /* no other replica can repair it */
     bool is_unindexed;    /* it is damaged, and has no index files */
 

@@ -73,15 +73,6 @@ void lender_drop_reads(struct lender *lender)
         lender->loans[i].dropped = true;
 }
 
-bool lender_busy(const struct lender *lender)
-{
-    for (uint32_t i = 0; i < ENV_PEERS_MAX; i++) {
-        if (lender->loans[i].running)
-            return true;
-    }
-    return false;
-}
-
 void lender_on_fetch(struct lender *lender, uint32_t node, const struct msg_fetch *fetch,
                      const struct recent *recent, uint64_t first_segment)
 {

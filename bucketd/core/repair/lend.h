@@ -25,5 +25,3 @@ void lender_on_fetch(struct lender *lender, uint32_t node, const struct msg_fetc
 /* The reads that run may have files of before a compaction: they answer nothing. Who has asked will
  * ask again. */
 void lender_drop_reads(struct lender *lender);
-/* A job runs. */
-bool lender_busy(const struct lender *lender);

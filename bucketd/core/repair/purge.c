@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 #include "bucketd/core/repair/unreadable.h"
 #include "common/partition_map.h"
 
@@ -229,14 +230,17 @@ static enum err find_mark(struct purge *purge, uint64_t from, uint64_t *ret_offs
     return ERR_OK;
 }
 
-/* Of the record that begins there; 0: no whole one does. Among damaged bytes only events are looked
- * for, whose form spares most of the checksums. */
+/* Of the record that begins there; 0: no whole one does. Among damaged bytes only events and
+ * prepares are looked for, whose forms spare most of the checksums. */
 static size_t whole_len(const struct purge *purge, struct span batch, size_t at, bool only_events)
 {
     const struct span rest = span_of(batch.ptr + at, batch.len - at);
     const uint64_t len = wal_record_len(rest);
     struct event_read event;
-    if (len == 0 || len > rest.len || (only_events && !event_read(rest, &event)))
+    struct prepare prepare;
+    if (len == 0 || len > rest.len ||
+        (only_events && !event_read(rest, &event) &&
+         !prepare_read(span_of(rest.ptr, len), &prepare, NULL)))
         return 0;
     return load_u32(rest.ptr) == wal_record_crc(purge->base, purge->at + at, rest.ptr, len) ? len
                                                                                             : 0;
@@ -251,6 +255,7 @@ static enum err take_record(struct purge *purge, struct span record, uint64_t of
     const uint64_t position = purge->new_at + start;
     struct event_read event;
     const struct event_view *view = &event.view;
+    struct prepare prepare = {.emptied = true};
     bool goes = false, lives = true;
     if (event_read(record, &event)) {
         const enum err err =
@@ -278,8 +283,12 @@ static enum err take_record(struct purge *purge, struct span record, uint64_t of
         struct wal_record other;
         if (wal_record_read(record, point, &other) != NULL)
             return ERR_CORRUPT; /* whole, but of a later version: it may hold anything */
+        goes = prepare_read(record, &prepare, NULL) && !prepare.emptied &&
+               !kept_has_id(purge->task.kept, &prepare.transaction_id);
     }
-    if (goes)
+    if (goes && !prepare.emptied)
+        prepare_write_emptied(out, &prepare, point->term, point->chain);
+    else if (goes)
         out->len += event_write_emptied(buf_reserve(out, record.len + EVENT_BYTES_BOUND), &event,
                                         point->chain);
     else

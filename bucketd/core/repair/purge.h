@@ -7,6 +7,7 @@
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
+#include "bucketd/core/repair/kept.h"
 #include "bucketd/core/repair/rewrite.h"
 
 enum purge_pass {
@@ -22,6 +23,7 @@ struct purge_task {
     const struct wal_config *config;
     const struct rewrite_start *start;
     const struct erasures *plan;
+    const struct kept *kept;
     struct rewrite *rewrite; /* gets the new file, and its index if the old one has one */
     uint64_t hash_seed;
     bool indexed; /* the segment has index files */

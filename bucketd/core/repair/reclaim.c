@@ -19,6 +19,7 @@
 static void begin_round(struct reclaim *reclaim);
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
+static void keep_open_prepares(struct reclaim *reclaim);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
 static void plan(struct reclaim *reclaim, uint64_t now);
 static enum err plan_some(struct reclaim *reclaim);
@@ -59,6 +60,7 @@ void reclaim_release(struct reclaim *reclaim)
     pager_wait_release(&reclaim->wait);
     emptying_release(&reclaim->emptying);
     erased_clear(&reclaim->goal);
+    buf_release(&reclaim->open);
 }
 
 void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
@@ -150,6 +152,7 @@ static void step(struct reclaim *reclaim, uint64_t now)
             erased_write(reclaim->config.env->disk, &reclaim->wal, reclaim->disk_id,
                          &reclaim->goal) != ERR_OK)
             reclaim->failed = ERR_IO;
+        keep_open_prepares(reclaim);
         begin_segment(reclaim, reclaim->erases || reclaim->trims ? 0 : reclaim->end);
     }
     if (reclaim->phase == RECLAIM_PLAN)
@@ -159,6 +162,27 @@ static void step(struct reclaim *reclaim, uint64_t now)
     else
         start(reclaim,
               reclaim->emptying.state == EMPTYING_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
+}
+
+/* The round's segments are sealed, so each of their prepares has a hold, or is settled for good. */
+static void keep_open_prepares(struct reclaim *reclaim)
+{
+    const struct holds *holds = reclaim->config.holds;
+    struct erased *goal = &reclaim->goal;
+    buf_release(&reclaim->open);
+    for (const struct hold *hold = TAILQ_FIRST(&holds->all);
+         hold != NULL && hold->at.segment < reclaim->end; hold = TAILQ_NEXT(hold, by_age)) {
+        const struct kept_prepare kept = {hold->idx, hold->prepare.transaction_id};
+        if (!PLANTED(&reclaim->wal, PLANT_OPEN_PREPARE_EMPTIED))
+            buf_append(&reclaim->open, &kept, sizeof kept);
+        goal->uncut = min_u64(goal->uncut, hold->at.segment);
+    }
+    reclaim->kept = (struct kept){
+        .list = BUF_ITEMS(struct kept_prepare, &reclaim->open),
+        .count = BUF_COUNT(struct kept_prepare, &reclaim->open),
+        .all = holds->incomplete || PLANTED(&reclaim->wal, PLANT_SETTLED_PREPARE_KEPT)};
+    if (holds->incomplete && reclaim->erases)
+        reclaim->failed = ERR_CORRUPT;
 }
 
 /* --- a segment --- */
@@ -176,6 +200,7 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
         .disk_id = reclaim->disk_id,
         .hash_seed = seed,
         .plan.seed = seed,
+        .kept = reclaim->kept,
         .is_only_copy = !wal_config_replicated(&reclaim->wal),
         .minds_cuts = reclaim->erases && segment >= reclaim->config.deletions->done.uncut &&
                       !PLANTED(&reclaim->wal, PLANT_CUTS_KEPT),

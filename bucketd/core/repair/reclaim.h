@@ -5,7 +5,8 @@
  *   2. For each segment, its index tells which of its events are erased or trimmed. It is written
  *      anew (emptying.h) if it has erased content, or if half of its events with content are
  *      trimmed. With erasures also if it has entries that were cut: their appends were usually
- *      repeated, so they hold the same content.
+ *      repeated, so they hold the same content. So do settled prepares. One that is open keeps its
+ *      content, and the next round with erasures looks at its segment again.
  *   3. With erasures, the logs that were set aside are removed.
  *   4. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
  *      the files from now on.
@@ -13,6 +14,7 @@
 #pragma once
 
 #include "bucketd/core/deletion/deletions.h"
+#include "bucketd/core/holds/holds.h"
 #include "bucketd/core/repair/emptying.h"
 
 struct reclaim_config {
@@ -20,6 +22,7 @@ struct reclaim_config {
     struct wal *wal;
     struct segments *segments;
     struct deletions *deletions;
+    const struct holds *holds;
     uint64_t within_ns, bytes_per_s;
     void *ctx;
     /* As in struct repairer_callbacks. */
@@ -62,6 +65,8 @@ struct reclaim {
     enum err failed; /* a segment has been left as it is */
     struct wal_config wal;
     uint64_t disk_id;
+    struct buf open; /* struct kept_prepare */
+    struct kept kept;
 
     /* The segment at hand. */
     struct stream_cursor cursor;

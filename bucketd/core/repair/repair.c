@@ -135,11 +135,6 @@ void repairer_stop(struct repairer *repairer)
     repairer->stopping = true;
 }
 
-bool repairer_busy(const struct repairer *repairer)
-{
-    return repairer->running;
-}
-
 uint64_t repairer_waiting(const struct repairer *repairer)
 {
     return repairer->noted.len + repairer->newest;

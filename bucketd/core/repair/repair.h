@@ -65,7 +65,5 @@ void repairer_on_chunk(struct repairer *repairer, uint32_t node, const struct ms
 uint64_t repairer_turn(struct repairer *repairer, uint64_t now);
 /* No more steps; what runs comes to its end. */
 void repairer_stop(struct repairer *repairer);
-/* A job runs. */
-bool repairer_busy(const struct repairer *repairer);
 /* Segments that are, or may be, damaged. */
 uint64_t repairer_waiting(const struct repairer *repairer);

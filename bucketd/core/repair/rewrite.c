@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/log/prepare.h"
 #include "common/partition_map.h"
 
 #define REWRITE_PATH        REWRITE_DIR "/data.evts"
@@ -134,7 +135,7 @@ enum err rewrite_seal(struct rewrite *rewrite)
         return err;
     struct segment_footer footer = {
         .magic = FOOTER_MAGIC,
-        .cuts = CUTS_NONE,
+        .cuts = rewrite->has_prepares ? CUTS_SOME : CUTS_NONE,
         .emptied = rewrite->emptied & MARK_ENTRIES_MAX,
         .data_end = rewrite->batch.at.offset,
         .batches = rewrite->batches,
@@ -241,6 +242,9 @@ static enum err begin_entry(struct rewrite *rewrite, uint64_t term, size_t len)
 
 static void end_entry(struct rewrite *rewrite, const struct wal_record *record)
 {
+    struct prepare prepare;
+    if (record->kind == ENTRY_PREPARE && prepare_read(record->bytes, &prepare, NULL))
+        rewrite->has_prepares |= !prepare.emptied;
     if (rewrite->entries++ == 0)
         rewrite->first_idx = record->entry.idx;
     rewrite->events += record->entry.count;

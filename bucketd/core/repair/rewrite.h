@@ -21,6 +21,7 @@ struct rewrite {
     size_t batch_bytes; /* at most, but for one large entry; may be changed after rewrite_begin */
     uint64_t batches, entries, events, first_idx;
     uint32_t emptied;     /* for the footer; counted by who adds such events */
+    bool has_prepares;    /* with content */
     struct index *index;  /* of what was added; NULL: none is made */
     bool has_index_files; /* beside the new file: they take their places with it (staged.h) */
 };
