@@ -54,6 +54,8 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
                "erasing_lacks_room %d\nrewritten_segments %lu\nfreed_bytes %lu\n",
                s.erasures_waiting, r.erasing_ms, s.erasing_late, s.erasing_lacks_room,
                s.rewritten_segments, s.freed_bytes);
+    buf_printf(out, "holds %lu\noldest_hold_ms %lu\nhold_waits %lu\nhold_waiters %lu\n", s.holds,
+               s.oldest_hold_ms, s.hold_waits, s.hold_waiters);
     report_groups(bucket, out);
     struct backup_point point;
     if (bucket_get_backup_point(bucket, &point))

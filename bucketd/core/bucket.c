@@ -143,6 +143,7 @@ static void init_events(struct bucket *bucket)
         .segments = &bucket->segments,
         .deletions = &bucket->deletions,
         .derived = &bucket->derived,
+        .holds = &bucket->holds,
         .rules = &config->rules,
         .scans = {.env = env,
                   .wal = wal,
@@ -332,6 +333,9 @@ uint64_t bucket_turn(struct bucket *bucket)
         groups_retry_waiting(&bucket->events);
     if (!TAILQ_EMPTY(&bucket->events.scans.pace.resting))
         next = pace_turn(&bucket->events.scans);
+    if ((!holds_none(&bucket->holds) || transactions_have_work(&bucket->events.transactions)) &&
+        !bucket->stopping)
+        next = min_u64(next, transactions_turn(&bucket->events, env->ops->now_ns(env)));
     if (bucket->copy == COPY_RELEASED && bucket_idle(bucket))
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)

@@ -74,6 +74,8 @@ struct bucket_stats {
     uint64_t flush_waits_ms;  /* of the flush that is running */
     uint64_t scrub_rounds, scrub_bytes, scrub_damaged;
     uint64_t erasures_waiting, rewritten_segments, freed_bytes;
+    uint64_t holds, oldest_hold_ms; /* of transactions over several keys */
+    uint64_t hold_waits, hold_waiters;
     bool erasing_late, erasing_lacks_room;
 };
 

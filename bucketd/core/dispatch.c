@@ -17,6 +17,13 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
     case TAG_close_req:
         append_on_close(&bucket->events, link, msg);
         break;
+    case TAG_settle_req:
+    case TAG_outcome_req:
+        transactions_on_request(&bucket->events, link, msg);
+        break;
+    case TAG_holds_req:
+        overdue_list(&bucket->events, link, &msg->u.holds_req);
+        break;
     case TAG_get_req:
     case TAG_scan_partition_req:
     case TAG_scan_stream_req:
@@ -103,6 +110,7 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
 void bucket_on_link_up(struct bucket *bucket, uint32_t link)
 {
     outbox_tell(&bucket->replies, link);
+    bucket->events.transactions.netd_link = link;
 }
 
 void bucket_on_link_lost(struct bucket *bucket, uint32_t link)
@@ -110,4 +118,5 @@ void bucket_on_link_lost(struct bucket *bucket, uint32_t link)
     gate_link_lost(&bucket->events.gate, link);
     commit_link_lost(&bucket->events.partitions, link);
     groups_link_lost(&bucket->events, link);
+    transactions_link_lost(&bucket->events, link);
 }

@@ -28,6 +28,10 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->scrub_rounds = bucket->scrub.counts.rounds;
     ret_stats->scrub_bytes = bucket->scrub.counts.bytes;
     ret_stats->scrub_damaged = bucket->scrub.counts.damaged;
+    ret_stats->holds = bucket->events.holds->count;
+    ret_stats->oldest_hold_ms = overdue_oldest_ms(&bucket->events);
+    ret_stats->hold_waits = bucket->events.transactions.line.waits;
+    ret_stats->hold_waiters = bucket->events.transactions.line.count;
     uint64_t since_ms = bucket->deletions.since_ms;
     ret_stats->erasures_waiting = erasures_count(&bucket->deletions.waiting);
     ret_stats->rewritten_segments = bucket->reclaim.segments;

@@ -1,7 +1,9 @@
-/* XACK beside appends: a condition of the transaction, and a part of its entry. So an event takes
- * effect once, however many consumers have worked on it. */
+/* XACK beside appends: a condition of the transaction, and a part of its entry, or of the
+ * ENTRY_SETTLED of its prepare. So an event takes effect once, however many consumers have worked
+ * on it. */
 #include "bucketd/core/events/events.h"
 
+static struct groups *begin(struct events *events);
 static enum err check_group(struct events *events, const struct msg_append_req *req,
                             const struct rec_group_acks *acks, struct groups *groups);
 static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum err err,
@@ -12,17 +14,44 @@ bool acks_check(struct events *events, uint32_t link, const struct msg_append_re
     struct decision *decision = &events->groups.decision;
     struct span list = req->acks;
     struct rec_group_acks acks = {0};
-    decision_begin(decision);
-    decision->now_ns = events->env->ops->now_ns(events->env);
-    struct groups *groups = ledger_newest(events->groups.ledger, decision->now_ns);
+    struct groups *groups = begin(events);
     enum err err = groups != NULL ? ERR_OK : ERR_READ;
     while (err == ERR_OK && list.len > 0)
         err = rec_next_group_acks(&list, &acks) == ERR_OK ? check_group(events, req, &acks, groups)
                                                           : ERR_INVALID;
     if (err != ERR_OK)
         refuse(events, link, req->req_id, err, &acks);
-    events->append.events[0].acks = buf_span(&decision->changes.bytes);
+    if ((req->flags & APPEND_PREPARES) == 0)
+        events->append.events[0].acks = buf_span(&decision->changes.bytes);
     return err == ERR_OK;
+}
+
+enum err acks_settle(struct events *events, struct span list, struct span *ret_changes)
+{
+    struct decision *decision = &events->groups.decision;
+    struct rec_group_acks acks;
+    decision->groups = begin(events);
+    if (decision->groups == NULL)
+        return ERR_READ;
+    while (rec_next_group_acks(&list, &acks) == ERR_OK) {
+        struct group *group = groups_find(decision->groups, acks.key, acks.group);
+        if (group == NULL)
+            continue;
+        decision->group = group;
+        rules_finish(decision, acks.places);
+        decision_renew_leases(decision, group);
+    }
+    *ret_changes = buf_span(&decision->changes.bytes);
+    return ERR_OK;
+}
+
+/* NULL: the groups are lost. */
+static struct groups *begin(struct events *events)
+{
+    struct decision *decision = &events->groups.decision;
+    decision_begin(decision);
+    decision->now_ns = events->env->ops->now_ns(events->env);
+    return ledger_newest(events->groups.ledger, decision->now_ns);
 }
 
 static enum err check_group(struct events *events, const struct msg_append_req *req,
@@ -34,7 +63,9 @@ static enum err check_group(struct events *events, const struct msg_append_req *
         return ERR_NOGROUP;
     decision->groups = groups;
     decision->group = group;
-    enum err err = rules_commit(decision, acks->places, &req->partition_key);
+    enum err err = (req->flags & APPEND_PREPARES) != 0
+                       ? rules_prepare(decision, acks->places)
+                       : rules_commit(decision, acks->places, &req->partition_key);
     if (err == ERR_OK)
         decision_renew_leases(decision, group);
     return err;

@@ -1,6 +1,10 @@
 /* The events of a bucket: appends, reads, and what is committed.
  *
- *   append.c    transactions: duplicates, encoding
+ *   append.c    transactions: their queue, and their answers
+ *   store.c     room for them, and their encoding
+ *   checks.c    what they must be, and the order of their conditions
+ *   duplicates.c  those that are stored already
+ *   transactions.h  those over several partition keys
  *   versions.c  what they demand of streams: watched ones unchanged, expected versions
  *   stamps.c    their positions, and promises that no event comes below one
  *   acks.c      what they acknowledge in consumer groups
@@ -27,6 +31,7 @@
 #include "bucketd/core/events/gate.h"
 #include "bucketd/core/events/order.h"
 #include "bucketd/core/events/requests.h"
+#include "bucketd/core/events/transactions.h"
 #include "bucketd/core/groups/ledger.h"
 #include "bucketd/core/groups/rules.h"
 #include "bucketd/core/index/catalog.h"
@@ -89,6 +94,8 @@ struct append_scratch {
     bool waits;            /* a check needs bytes from the disk, and hasn't answered the request */
     bool deletes_or_trims; /* or carries where a stream begins */
     uint64_t deleted;      /* for append_reply */
+    uint64_t bytes;        /* of its events, as append.max_transaction_bytes counts them */
+    uint64_t key;          /* of a prepare: the one that is being checked */
     struct buf deletes, versions, description;
 };
 
@@ -106,6 +113,7 @@ struct expiry {
     /* The leader's: */
     uint64_t term;
     uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: segments that it has trimmed */
+    uint64_t held_in[RETENTION_RULES_MAX];    /* 1 + the first of them with a held key; 0: none */
     uint32_t rule;                            /* at hand; as many as there are: none */
     bool walks;                               /* the cursor is in a segment */
     struct stream_cursor cursor;
@@ -164,6 +172,7 @@ struct events {
     struct raft *raft;
     struct segments *segments;
     struct deletions *deletions;
+    struct holds *holds;
     struct derived *derived;
     struct scans scans;
     struct partitions partitions;
@@ -181,6 +190,7 @@ struct events {
     size_t waiting_at;  /* consumed part of it */
     struct append_scratch append;
     struct stamps stamps;
+    struct transactions transactions;
     const struct retention_rules *rules;
     bool rules_apply;  /* there are some, and all nodes can read what they store */
     bool told_of_time; /* the log has said that a MINID was ignored */
@@ -247,6 +257,18 @@ static inline bool append_must_wait(struct events *events, enum err err)
     events->append.waits |= err == ERR_AGAIN;
     return err == ERR_AGAIN;
 }
+/* Checks run between these two. False: they must be repeated when the disk has delivered. */
+static inline void append_enter(struct events *events)
+{
+    events->append.waits = false;
+    events->append.key = 0;
+    pager_enter(events->scans.pager, &events->append.reader.wait);
+}
+static inline bool append_leave(struct events *events)
+{
+    pager_leave(events->scans.pager, events->append.waits);
+    return !events->append.waits;
+}
 void append_on_request(struct events *events, uint32_t link, const struct msg *msg);
 /* A close_req: it waits for room in the log as appends do, but may overtake them. */
 void append_on_close(struct events *events, uint32_t link, const struct msg *msg);
@@ -254,12 +276,75 @@ void append_on_close(struct events *events, uint32_t link, const struct msg *msg
 void append_retry_waiting(struct events *events);
 /* This replica doesn't lead any more: fails those that wait, and names the new leader. */
 void append_fail_waiting(struct events *events);
+
+/* --- store.c --- */
+/* Room for the request's entry. With any error but ERR_AGAIN the request is failed. */
+enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
+                          uint64_t bound) MUST_CHECK;
+/* False: no segment takes such an entry, and the request is failed. */
+bool store_fits_segment(struct events *events, uint32_t link, uint64_t req_id, uint64_t bound);
+void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id);
+/* Writes the events in the scratch, for which there is room. Returns the first one's sequence. */
+uint64_t store_events(struct events *events, const struct msg_append_req *req);
+/* Those events as appended_event records; valid until the next call. */
+struct span store_pack_events(struct events *events, uint32_t count);
+/* False: the holds can't be read, and the request is failed. */
+bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id);
 /* Leading, after events_may_write: stores an event that nobody has asked for, with the next version
  * of its stream. ERR_AGAIN: not now. */
-enum err append_own(struct events *events, uint32_t partition, const struct uuid *key,
+enum err store_own(struct events *events, uint32_t partition, const struct uuid *key,
                     struct wal_event *event) MUST_CHECK;
 
-/* --- stamps.c: both need a leader --- */
+/* --- checks.c: with false the request is failed, or waits for the disk --- */
+/* Unpacks the events into the scratch, and checks all that doesn't depend on what is stored. */
+bool checks_validate(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* The same without an answer or a limit for all events. Returns what is wrong; NULL: nothing. */
+const char *checks_unpack(struct events *events, const struct msg_append_req *req,
+                          uint64_t event_bytes_max);
+bool checks_size(struct events *events, uint32_t link, uint64_t req_id, uint64_t bytes);
+/* All that one key demands of what is stored, also one without events. Gives versions. */
+bool checks_conditions(struct events *events, uint32_t link, const struct msg_append_req *req);
+bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* Takes the next key off a prepare's list, and makes *part an append of that key alone. Its other
+ * fields stay. False: there is none, or it is malformed. */
+bool checks_next_key(const struct events *events, struct span *keys, struct msg_append_req *part);
+/* As answers_refuse, and names the key of a prepare. */
+static inline void checks_refuse(struct events *events, uint32_t link, struct msg_fail_reply *reply,
+                                 bool refusal)
+{
+    reply->key = events->append.key;
+    answers_refuse(&events->answers, link, reply, refusal);
+}
+
+/* --- duplicates.c --- */
+struct duplicate {
+    const struct uuid *event_id; /* the first one that is stored */
+    struct uuid transaction_id;
+    uint64_t first_seq;
+};
+/* With other replicas, a request may arrive after its own retry. */
+static inline bool duplicates_are_possible(const struct events *events,
+                                           const struct msg_append_req *req)
+{
+    return (req->flags & (APPEND_RETRY | APPEND_GIVEN_ID | APPEND_LOOKS_UP)) != 0 ||
+           !raft_is_alone(events->raft);
+}
+/* ERR_OK: the events in the scratch are stored, as one entry of the same content, and now have its
+ * versions and positions. ERR_EXISTS: an id is something else's. ERR_NOTFOUND, ERR_READ, ERR_AGAIN.
+ */
+enum err duplicates_find(struct events *events, const struct msg_append_req *req,
+                         struct duplicate *found) MUST_CHECK;
+/* Fails the request after ERR_EXISTS or ERR_READ. */
+void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
+                       enum err err, const struct duplicate *found);
+
+/* False: line_admits would admit any request. */
+static inline bool line_is_needed(const struct events *events)
+{
+    return !holds_none(events->holds) || events->holds->lost || events->transactions.line.count > 0;
+}
+
+/* --- stamps.c: all need a leader --- */
 /* The highest proposal or promise, in the year 2225: above it, positions could run out. */
 #define STAMPS_ASKED_MAX (UINT64_C(7) << 60)
 void stamps_init(struct events *events);
@@ -269,6 +354,12 @@ void stamps_give(struct events *events, uint64_t proposal, struct wal_event *lis
 /* Answers the request, or returns ERR_AGAIN where the log can't take a bound yet. */
 enum err stamps_close(struct events *events, uint32_t link,
                       const struct msg_close_req *req) MUST_CHECK;
+/* Nothing is stored at or below this position any more, by any leader once the log is committed.
+ * ERR_AGAIN, ERR_FULL. */
+enum err stamps_promise(struct events *events, uint64_t position) MUST_CHECK;
+uint64_t stamps_high(struct events *events);
+/* Its position would lie above its deadline. */
+bool stamps_is_late(struct events *events, const struct msg_append_req *req);
 
 /* --- versions.c: both fail the request and return false where a demand isn't met --- */
 /* The streams that it names must be as long as it says. */
@@ -276,6 +367,8 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
 /* Checks each event's expectation against the state after the events before it, and gives versions.
  */
 bool versions_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* The same without the checks, for a part that was prepared. */
+bool versions_give(struct events *events, uint32_t link, const struct msg_append_req *req);
 
 /* Those of a stream, committed or not; 0, too, where it has another partition key. */
 enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,
@@ -303,8 +396,10 @@ uint64_t expiry_turn(struct events *events, uint64_t now);
 
 /* --- acks.c --- */
 /* The events that an append names must be pending. False: the request is failed. Otherwise its
- * first event has the changes, which are valid until the next decision. */
+ * first event has the changes, which are valid until the next decision; a prepare makes none. */
 bool acks_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* The changes for what is still pending of a prepare's acks. ERR_READ: the groups are lost. */
+enum err acks_settle(struct events *events, struct span list, struct span *ret_changes) MUST_CHECK;
 
 /* --- groups.c --- */
 void groups_on_request(struct events *events, uint32_t link, const struct msg_group_req *req);
@@ -359,8 +454,6 @@ void streams_release(struct events *events);
 void search_on_request(struct events *events, uint32_t link, const struct msg_find_req *req);
 /* Goes on with those that wait, if there was one. Returns the next wanted time. */
 uint64_t search_turn(struct events *events);
-/* A job runs. */
-bool search_busy(const struct events *events);
 void search_release(struct events *events);
 
 /* --- query.c --- */

@@ -37,6 +37,7 @@ static uint64_t proven_ms(struct events *events);
 static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age_ms);
 static enum err step(struct events *events);
 static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists);
+static bool passes_over(struct events *events, const struct stream_cursor *cursor);
 static enum err store(struct events *events, uint32_t partition, struct span deletes);
 
 void expiry_init(struct events *events, uint64_t now)
@@ -71,10 +72,16 @@ uint64_t expiry_turn(struct events *events, uint64_t now)
     /* What it has decided under another term may have been cut. */
     if (expiry->term != wal_term(events->wal) || !raft_leads(events->raft)) {
         memset(expiry->done_below, 0, sizeof expiry->done_below);
+        memset(expiry->held_in, 0, sizeof expiry->held_in);
         expiry->term = wal_term(events->wal);
         expiry->rule = rules->count;
     }
     if (expiry->rule == rules->count && look(events, now) && raft_leads(events->raft)) {
+        for (uint32_t i = 0; i < rules->count; i++) {
+            if (expiry->held_in[i] != 0)
+                expiry->done_below[i] = expiry->held_in[i] - 1;
+            expiry->held_in[i] = 0;
+        }
         expiry->rule = 0;
         expiry->old_below = 0;
         expiry->walks = false;
@@ -326,7 +333,7 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
         if (err != ERR_OK)
             return err;
         const uint64_t first = cursor->stream.first_version + cursor->stream.count;
-        if (first <= ends.first || first > ends.next)
+        if (first <= ends.first || first > ends.next || passes_over(events, cursor))
             continue;
         struct buf *list = &lists[slot_of(cursor->partition, events->config->bucket_count)];
         bytes -= list->len;
@@ -339,6 +346,20 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
         bytes += list->len;
     }
     return missed > 0 ? ERR_AGAIN : ERR_OK;
+}
+
+/* A transaction relies on what it holds. The next look comes back to this segment. */
+static bool passes_over(struct events *events, const struct stream_cursor *cursor)
+{
+    struct expiry *expiry = &events->expiry;
+    const struct uuid own = deletions_key(cursor->partition);
+    const bool held = events->holds->lost || holds_of_key(events->holds, &own) != NULL ||
+                      holds_of_key(events->holds, &cursor->stream.partition_key) != NULL;
+    if (!held || PLANTED(events->config, PLANT_DELETION_PASSES_HOLD))
+        return false;
+    if (expiry->held_in[expiry->rule] == 0)
+        expiry->held_in[expiry->rule] = expiry->done_below[expiry->rule] + 1;
+    return true;
 }
 
 static enum err store(struct events *events, uint32_t partition, struct span deletes)
@@ -360,7 +381,7 @@ static enum err store(struct events *events, uint32_t partition, struct span del
                               .name = span_str(DELETION_NAME_TRIMMED),
                               .payload = buf_span(&payload)};
     deletes_describe(events, deletes, &event);
-    const enum err err = append_own(events, partition, &key, &event);
+    const enum err err = store_own(events, partition, &key, &event);
     buf_release(&text);
     buf_release(&payload);
     return err;

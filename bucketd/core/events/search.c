@@ -161,11 +161,6 @@ uint64_t search_turn(struct events *events)
     return searches->count > 0 ? next_ns : UINT64_MAX;
 }
 
-bool search_busy(const struct events *events)
-{
-    return events->searches != NULL && events->searches->running;
-}
-
 void search_release(struct events *events)
 {
     struct searches *searches = events->searches;

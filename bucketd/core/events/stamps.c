@@ -52,11 +52,7 @@ enum err stamps_close(struct events *events, uint32_t link, const struct msg_clo
                      events->config->bucket, events->damage.segment, events->damage.offset);
         return ERR_OK;
     }
-    /* Until an entry of this term is committed, a tail of an earlier one can come back. */
-    if (!raft_takes_appends(events->raft))
-        return ERR_AGAIN;
-    uint64_t *high = high_of(events);
-    const enum err err = position > wal_high(events->wal) ? write_bound(events, position) : ERR_OK;
+    const enum err err = stamps_promise(events, position);
     if (err == ERR_AGAIN)
         return err;
     if (err != ERR_OK) {
@@ -65,10 +61,34 @@ enum err stamps_close(struct events *events, uint32_t link, const struct msg_clo
                      events->config->bucket);
         return ERR_OK;
     }
-    if (!PLANTED(events->config, PLANT_RAISE_HIGH))
-        *high = max_u64(*high, position);
     answer(events, link, req);
     return ERR_OK;
+}
+
+enum err stamps_promise(struct events *events, uint64_t position)
+{
+    /* Until an entry of this term is committed, a tail of an earlier one can come back. */
+    if (!raft_takes_appends(events->raft))
+        return ERR_AGAIN;
+    uint64_t *high = high_of(events);
+    const enum err err = position > wal_high(events->wal) ? write_bound(events, position) : ERR_OK;
+    if (err == ERR_OK && !PLANTED(events->config, PLANT_RAISE_HIGH))
+        *high = max_u64(*high, position);
+    return err;
+}
+
+uint64_t stamps_high(struct events *events)
+{
+    return *high_of(events);
+}
+
+bool stamps_is_late(struct events *events, const struct msg_append_req *req)
+{
+    if (req->deadline == 0 || (req->flags & APPEND_LOOKS_UP) != 0 ||
+        PLANTED(events->config, PLANT_DEADLINE))
+        return false;
+    const uint64_t least = max_u64(req->proposal, *high_of(events) + 1);
+    return position_place(events->stamps.lane, least, max_u64(req->count, 1)) > req->deadline;
 }
 
 /* Any bound in the log may cover a promise of an earlier leader, or of an earlier process. */

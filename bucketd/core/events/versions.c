@@ -7,6 +7,8 @@
 
 #include "common/json_quote.h"
 
+static bool give(struct events *events, uint32_t link, const struct msg_append_req *req,
+                 bool checks);
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req,
                       enum err err);
 static enum err look_up_stream(struct events *events, uint64_t partition, struct tx_stream *stream);
@@ -50,11 +52,11 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
         if (guard.length == ends.next && guard.gone == (ends.next > 0 && ends.first == ends.next))
             continue;
         events->counts.conflicts++;
-        answers_refuse(&events->answers, link,
-                       &(struct msg_fail_reply){.req_id = req->req_id,
-                                                .error = ERR_CHANGED,
-                                                .text = span_str(err_text(ERR_CHANGED))},
-                       true);
+        checks_refuse(events, link,
+                      &(struct msg_fail_reply){.req_id = req->req_id,
+                                               .error = ERR_CHANGED,
+                                               .text = span_str(err_text(ERR_CHANGED))},
+                      true);
         return false;
     }
     if (err == ERR_NOTFOUND)
@@ -64,6 +66,17 @@ bool versions_check_guards(struct events *events, uint32_t link, const struct ms
 }
 
 bool versions_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    return give(events, link, req, true);
+}
+
+bool versions_give(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    return give(events, link, req, false);
+}
+
+static bool give(struct events *events, uint32_t link, const struct msg_append_req *req,
+                 bool checks)
 {
     struct append_scratch *scratch = &events->append;
     if (req->count > 1) {
@@ -91,10 +104,10 @@ bool versions_check(struct events *events, uint32_t link, const struct msg_appen
                 fail_read(events, link, req, err);
                 return false;
             }
-            if (!may_own(events, link, req, stream))
+            if (checks && !may_own(events, link, req, stream))
                 return false;
         }
-        if (!expectation_holds(event, stream) || is_missing(event, stream)) {
+        if (checks && (!expectation_holds(event, stream) || is_missing(event, stream))) {
             events->counts.conflicts++;
             fail_version(events, link, req, i, stream);
             return false;
@@ -124,12 +137,12 @@ bool versions_check_ask(struct events *events, uint32_t link, const struct msg_a
     if (!asks_for_time(ask, next))
         return true;
     const int len = snprintf(text, sizeof text, "%lu" DELETION_TIME_TEXT, ask->number);
-    answers_refuse(&events->answers, link,
-                   &(struct msg_fail_reply){.req_id = req->req_id,
-                                            .error = ERR_INVALID,
-                                            .text = span_of(text, (size_t)len),
-                                            .event = ask->event},
-                   true);
+    checks_refuse(events, link,
+                  &(struct msg_fail_reply){.req_id = req->req_id,
+                                           .error = ERR_INVALID,
+                                           .text = span_of(text, (size_t)len),
+                                           .event = ask->event},
+                  true);
     return false;
 }
 
@@ -164,11 +177,11 @@ static bool may_own(struct events *events, uint32_t link, const struct msg_appen
                        DELETIONS_STREAM);
     }
     if (len > 0)
-        answers_refuse(&events->answers, link,
-                       &(struct msg_fail_reply){.req_id = req->req_id,
-                                                .error = ERR_INVALID,
-                                                .text = span_of(text, (size_t)len)},
-                       true);
+        checks_refuse(events, link,
+                      &(struct msg_fail_reply){.req_id = req->req_id,
+                                               .error = ERR_INVALID,
+                                               .text = span_of(text, (size_t)len)},
+                      true);
     return len == 0;
 }
 
@@ -283,11 +296,11 @@ static void fail_version(struct events *events, uint32_t link, const struct msg_
         text, sizeof text,
         "current stream version is %s but expected %s for partition key %s and stream id %.*s",
         current, expected, key, (int)event->stream.len, (const char *)event->stream.ptr);
-    answers_refuse(&events->answers, link,
-                   &(struct msg_fail_reply){.req_id = req->req_id,
-                                            .error = ERR_WRONGVER,
-                                            .text = span_of(text, (size_t)len),
-                                            .event = i,
-                                            .length = length},
-                   true);
+    checks_refuse(events, link,
+                  &(struct msg_fail_reply){.req_id = req->req_id,
+                                           .error = ERR_WRONGVER,
+                                           .text = span_of(text, (size_t)len),
+                                           .event = i,
+                                           .length = length},
+                  true);
 }

@@ -2,6 +2,8 @@
  * and go. */
 #include "bucketd/core/groups/rules.h"
 
+#include <stdlib.h>
+
 #include "common/limits.h"
 #include "common/partition_map.h"
 
@@ -124,7 +126,11 @@ void rules_sweep(struct decision *decision, struct groups *groups, struct group 
 
 void rules_acknowledge(struct decision *decision)
 {
-    struct span places = decision->req->places;
+    rules_finish(decision, decision->req->places);
+}
+
+void rules_finish(struct decision *decision, struct span places)
+{
     struct group_place place;
     while (place_next(&places, &place)) {
         const struct pending *event = group_find_pending(decision->group, place);
@@ -153,6 +159,27 @@ enum err rules_commit(struct decision *decision, struct span places,
         finish(decision, place);
     }
     return foreign ? ERR_CROSSSLOT : ERR_OK;
+}
+
+enum err rules_prepare(struct decision *decision, struct span places)
+{
+    struct buf *taken = &decision->touched;
+    struct group_place place;
+    while (place_next(&places, &place)) {
+        const struct group_place *list = BUF_ITEMS(struct group_place, taken);
+        const size_t count = BUF_COUNT(struct group_place, taken);
+        if (count > 0 && place_compare(&list[count - 1], &place) >= 0)
+            return ERR_INVALID;
+        const struct pending *event = group_find_pending(decision->group, place);
+        if (event == NULL || event->holding.deliveries == 0)
+            return ERR_CHANGED;
+        const struct group_place earlier = {place.partition, event->earlier};
+        if (group_is_ordered(decision->group) && earlier.number != NO_PENDING &&
+            (count == 0 || bsearch(&earlier, list, count, sizeof *list, place_order) == NULL))
+            return ERR_CHANGED;
+        BUF_PUSH(struct group_place, taken, place);
+    }
+    return places.len == 0 ? ERR_OK : ERR_INVALID;
 }
 
 static void finish(struct decision *decision, struct group_place place)

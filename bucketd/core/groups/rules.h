@@ -87,6 +87,11 @@ void rules_return(struct decision *decision);
  * of its stream is; ERR_CROSSSLOT: it has another partition key. */
 enum err rules_commit(struct decision *decision, struct span places,
                       const struct uuid *partition_key) MUST_CHECK;
+/* The same check for a transaction over several keys, whose events may have any key. It changes
+ * nothing. ERR_INVALID: the places aren't ascending. */
+enum err rules_prepare(struct decision *decision, struct span places) MUST_CHECK;
+/* Acknowledges those of these events that are pending. */
+void rules_finish(struct decision *decision, struct span places);
 /* Forgets consumers that hold nothing and haven't asked for a day: those that the log knows by
  * changes, the others at once. It does so once an hour. */
 void rules_sweep(struct decision *decision, struct groups *groups, struct group *group);

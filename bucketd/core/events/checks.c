@@ -1,0 +1,192 @@
+/* What one partition key's events must be, and what they may demand. An append and a key of a
+ * prepare are checked alike. */
+#include "bucketd/core/events/events.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+static const char *request_problem(const struct events *events, const struct msg_append_req *req);
+static const char *event_problem(const struct msg_append_req *req,
+                                 const struct rec_new_event *event, uint64_t event_bytes_max);
+static bool repeats_an_id(struct append_scratch *scratch, uint32_t count);
+static int compare_ids(const void *a, const void *b);
+static void reserve_scratch(struct append_scratch *scratch, uint32_t count);
+
+/* What comes from netd is trusted no more than it must be. */
+bool checks_validate(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    if (query_partition(events, link, req->req_id, req->partition) == NULL)
+        return false;
+    const char *problem = checks_unpack(events, req, events->event_bytes_max);
+    if (problem != NULL)
+        request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
+    return problem == NULL && checks_size(events, link, req->req_id, events->append.bytes);
+}
+
+const char *checks_unpack(struct events *events, const struct msg_append_req *req,
+                          uint64_t event_bytes_max)
+{
+    struct append_scratch *scratch = &events->append;
+    struct span list = req->events;
+    const char *problem = request_problem(events, req);
+    if (problem != NULL)
+        return problem;
+    scratch->bytes = scratch->deleted = 0;
+    reserve_scratch(scratch, (uint32_t)req->count);
+    for (uint32_t i = 0; i < req->count; i++) {
+        struct rec_new_event *event = &scratch->records[i];
+        if (rec_next_new_event(&list, event) != ERR_OK)
+            return "fewer events than the transaction says";
+        problem = event_problem(req, event, event_bytes_max);
+        if (problem != NULL)
+            return problem;
+        scratch->bytes +=
+            event->stream.len + event->name.len + event->metadata.len + event->payload.len;
+        scratch->events[i] = (struct wal_event){
+            .event_id = event->event_id,
+            .timestamp_ms = event->timestamp_ms,
+            .stream = event->stream,
+            .name = event->name,
+            .metadata = event->metadata,
+            .payload = event->payload,
+            .events_in_all = req->events_in_all,
+        };
+    }
+    if (list.len > 0)
+        return "more events than the transaction says";
+    if ((req->flags & APPEND_GIVEN_ID) != 0 && repeats_an_id(scratch, (uint32_t)req->count))
+        return "an event id occurs twice in the transaction";
+    const bool deletes = req->deletes.len > 0 || (req->flags & APPEND_DELETES) != 0;
+    return deletes ? deletes_problem(req, scratch->records) : NULL;
+}
+
+bool checks_size(struct events *events, uint32_t link, uint64_t req_id, uint64_t bytes)
+{
+    if (bytes <= events->transaction_bytes_max)
+        return true;
+    request_fail(events->env, link, req_id, ERR_MAXSIZE,
+                 "the transaction has %lu bytes, the limit is %lu (append.max_transaction_bytes)",
+                 bytes, events->transaction_bytes_max);
+    return false;
+}
+
+bool checks_conditions(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    if (req->guards.len > 0 && !versions_check_guards(events, link, req))
+        return false;
+    if (req->count == 0)
+        return true;
+    if (req->acks.len > 0 && !acks_check(events, link, req))
+        return false;
+    return versions_check(events, link, req) &&
+           ((req->flags & APPEND_DELETES) == 0 || deletes_check(events, link, req));
+}
+
+bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    if (!stamps_is_late(events, req))
+        return true;
+    checks_refuse(events, link,
+                  &(struct msg_fail_reply){.req_id = req->req_id,
+                                           .error = ERR_LATE,
+                                           .text = span_str(err_text(ERR_LATE)),
+                                           .high = stamps_high(events)},
+                  true);
+    return false;
+}
+
+bool checks_next_key(const struct events *events, struct span *keys, struct msg_append_req *part)
+{
+    const uint64_t of_keys = APPEND_GIVEN_ID | APPEND_NAMES_KEY;
+    struct span rest = *keys;
+    struct rec_prepared_key key;
+    if (rec_next_prepared_key(&rest, &key) != ERR_OK || (key.flags & ~of_keys) != 0)
+        return false;
+    *keys = rest;
+    part->flags = (part->flags & ~of_keys) | key.flags;
+    part->partition = uuid_hash(&key.partition_key) % events->config->partition_count;
+    part->partition_key = key.partition_key;
+    part->count = key.count;
+    part->events = key.events;
+    part->guards = key.guards;
+    part->deletes = key.deletes;
+    return true;
+}
+
+static const char *request_problem(const struct events *events, const struct msg_append_req *req)
+{
+    if (req->proposal > STAMPS_ASKED_MAX)
+        return "the proposed position is too high";
+    if (req->count == 0 || req->count > req->events.len)
+        return "a transaction has at least one event, and as many as it says";
+    if (uuid_hash(&req->partition_key) % events->config->partition_count != req->partition ||
+        uuid_is_nil(&req->partition_key))
+        return "the partition key doesn't belong to the partition";
+    if ((req->deadline | req->events_in_all) != 0 &&
+        (req->events_in_all < req->count || req->events_in_all > UINT32_MAX ||
+         (req->flags & APPEND_DELETES) != 0))
+        return "a part of a transaction says how many events all parts have, and is no deletion";
+    return NULL;
+}
+
+static const char *event_problem(const struct msg_append_req *req,
+                                 const struct rec_new_event *event, uint64_t event_bytes_max)
+{
+    _Static_assert(STREAM_ID_LEN_MAX == 255 && EVENT_NAME_LEN_MAX == 255, "the texts name them");
+    if (event->stream.len < 1 || event->stream.len > STREAM_ID_LEN_MAX)
+        return "stream id must be between 1 and 255 characters in length";
+    if (event->name.len > EVENT_NAME_LEN_MAX)
+        return "event name must be at most 255 bytes";
+    if (event->metadata.len + event->payload.len > event_bytes_max)
+        return "metadata and payload are larger than append.max_event_bytes";
+    if (event->timestamp_ms > UINT64_MAX / NS_PER_MS)
+        return "invalid timestamp format: expected milliseconds, got nanoseconds";
+    if (event->expect > EXPECT_VERSION)
+        return "unknown kind of expected version";
+    if (uuid_hash(&event->event_id) != uuid_hash(&req->partition_key))
+        return "the event id must embed the partition hash";
+    return NULL;
+}
+
+static bool repeats_an_id(struct append_scratch *scratch, uint32_t count)
+{
+    if (count < 2)
+        return false;
+    struct uuid *ids = malloc(count * sizeof *ids);
+    ASSERT(ids != NULL);
+    for (uint32_t i = 0; i < count; i++)
+        ids[i] = scratch->records[i].event_id;
+    qsort(ids, count, sizeof *ids, compare_ids);
+    bool repeats = false;
+    for (uint32_t i = 1; i < count; i++)
+        repeats |= uuid_equal(&ids[i - 1], &ids[i]);
+    free(ids);
+    return repeats;
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct uuid));
+}
+
+/* What it has isn't kept. */
+static void reserve_scratch(struct append_scratch *scratch, uint32_t count)
+{
+    if (count <= scratch->cap)
+        return;
+    scratch->cap = count < 16 ? 16 : count;
+    uint32_t streams = 16;
+    while (streams < 2 * scratch->cap)
+        streams *= 2;
+    free(scratch->events);
+    free(scratch->records);
+    free(scratch->positions);
+    free(scratch->streams);
+    scratch->events = malloc(scratch->cap * sizeof *scratch->events);
+    scratch->records = malloc(scratch->cap * sizeof *scratch->records);
+    scratch->positions = malloc(scratch->cap * sizeof *scratch->positions);
+    scratch->streams = malloc(streams * sizeof *scratch->streams);
+    ASSERT(scratch->events != NULL && scratch->records != NULL && scratch->positions != NULL &&
+           scratch->streams != NULL);
+}

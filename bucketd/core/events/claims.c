@@ -1,0 +1,202 @@
+/* What a request needs for itself: its keys, the names of the streams that it writes, the event ids
+ * that a client has chosen, and the pending events that it acknowledges. A prepare holds all these,
+ * so that nothing can make its parts unfit to be stored. */
+#include "bucketd/core/events/events.h"
+
+#include <stdlib.h>
+#include <xxhash.h>
+
+struct visit {
+    bool (*each)(void *ctx, const struct claim *claim);
+    void *ctx;
+};
+
+/* A claim, and who in the transaction makes it. Only a key's own events share a stream. */
+struct sighting {
+    uint64_t hash;
+    uint32_t owner;
+    enum claim_kind kind;
+};
+
+struct census {
+    const struct events *events;
+    const struct hold *own;
+    struct buf sightings;
+    enum claim_kind last;
+};
+
+static bool of_key(const struct visit *visit, const struct msg_append_req *req, uint32_t index);
+static bool of_deletion(const struct visit *visit, const struct msg_append_req *req);
+static bool of_acks(const struct visit *visit, struct span list);
+static bool is_planted_free(const struct events *events, const struct claim *claim,
+                            const struct hold *hold);
+static bool is_not_own(void *ctx, const struct claim *claim);
+static bool note(void *ctx, const struct claim *claim);
+static int compare_sightings(const void *a, const void *b);
+
+bool claims_each(const struct events *events, const struct msg_append_req *req,
+                 bool (*each)(void *ctx, const struct claim *claim), void *ctx)
+{
+    const struct visit visit = {.each = each, .ctx = ctx};
+    if ((req->flags & APPEND_PREPARES) != 0) {
+        struct msg_append_req part = {0};
+        struct span keys = req->keys;
+        for (uint32_t i = 0; checks_next_key(events, &keys, &part); i++) {
+            if (!of_key(&visit, &part, i))
+                return false;
+        }
+    } else if ((req->flags & APPEND_DELETES) != 0) {
+        return of_deletion(&visit, req);
+    } else if (!of_key(&visit, req, 0)) {
+        return false;
+    }
+    return of_acks(&visit, req->acks);
+}
+
+uint64_t claims_hash(const struct events *events, const struct claim *claim)
+{
+    const uint64_t seed = events->transactions.seed + claim->kind;
+    if (claim->kind == CLAIM_KEY || claim->kind == CLAIM_EVENT)
+        return XXH3_64bits_withSeed(claim->id.bytes, sizeof claim->id.bytes, seed);
+    const uint64_t numbers[] = {claim->place.partition, claim->place.number};
+    uint64_t hash = XXH3_64bits_withSeed(numbers, sizeof numbers, seed);
+    hash = XXH3_64bits_withSeed(claim->name.ptr, claim->name.len, hash);
+    return XXH3_64bits_withSeed(claim->group.ptr, claim->group.len, hash);
+}
+
+const struct hold *claims_holder(const struct events *events, const struct claim *claim)
+{
+    const struct holds *holds = events->holds;
+    const struct hold *hold = NULL;
+    switch (claim->kind) {
+    case CLAIM_KEY:
+        hold = holds_of_key(holds, &claim->id);
+        break;
+    case CLAIM_STREAM:
+        hold = holds_of_stream(holds, claim->place.partition, claim->name);
+        break;
+    case CLAIM_EVENT:
+        hold = holds_of_event(holds, &claim->id);
+        break;
+    case CLAIM_PLACE:
+        hold = holds_of_place(holds, claim->name, claim->group, claim->place);
+        break;
+    }
+    return hold != NULL && is_planted_free(events, claim, hold) ? NULL : hold;
+}
+
+const char *claims_problem(const struct events *events, const struct msg_append_req *req)
+{
+    static const char *const problems[] = {
+        [CLAIM_KEY] = "a partition key occurs twice in the prepare",
+        [CLAIM_STREAM] = "partition key must be the same for all events in a stream",
+        [CLAIM_EVENT] = "an event id occurs twice in the transaction",
+        [CLAIM_PLACE] = "an event is acknowledged twice in the transaction",
+    };
+    struct census census = {.events = events};
+    if ((req->flags & APPEND_PREPARES) == 0) {
+        census.own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
+        const bool fine = census.own == NULL || claims_each(events, req, is_not_own, &census);
+        return fine ? NULL : problems[census.last];
+    }
+    (void)claims_each(events, req, note, &census);
+    struct sighting *list = BUF_ITEMS(struct sighting, &census.sightings);
+    const size_t count = BUF_COUNT(struct sighting, &census.sightings);
+    const char *problem = NULL;
+    if (count > 1)
+        qsort(list, count, sizeof *list, compare_sightings);
+    for (size_t i = 1; i < count && problem == NULL; i++) {
+        if (list[i].hash == list[i - 1].hash &&
+            (list[i].kind != CLAIM_STREAM || list[i].owner != list[i - 1].owner))
+            problem = problems[list[i].kind];
+    }
+    buf_release(&census.sightings);
+    return problem;
+}
+
+static bool of_key(const struct visit *visit, const struct msg_append_req *req, uint32_t index)
+{
+    struct claim claim = {.kind = CLAIM_KEY, .key_index = index, .id = req->partition_key};
+    struct span list = req->events;
+    struct rec_new_event event;
+    bool goes_on = visit->each(visit->ctx, &claim);
+    claim.place.partition = (uint32_t)req->partition;
+    while (goes_on && rec_next_new_event(&list, &event) == ERR_OK) {
+        const bool is_new = !span_equal(claim.name, event.stream);
+        claim.kind = CLAIM_STREAM;
+        claim.name = event.stream;
+        goes_on = !is_new || visit->each(visit->ctx, &claim);
+        claim.kind = CLAIM_EVENT;
+        claim.id = event.event_id;
+        if (goes_on && (req->flags & APPEND_GIVEN_ID) != 0)
+            goes_on = visit->each(visit->ctx, &claim);
+    }
+    return goes_on;
+}
+
+/* All deletions of a partition write to its `$deletions`, which somebody may watch. */
+static bool of_deletion(const struct visit *visit, const struct msg_append_req *req)
+{
+    struct span list = req->deletes;
+    struct rec_deletion_ask ask;
+    return rec_next_deletion_ask(&list, &ask) != ERR_OK ||
+           (visit->each(visit->ctx, &(struct claim){.kind = CLAIM_KEY, .id = ask.partition_key}) &&
+            visit->each(
+                visit->ctx,
+                &(struct claim){.kind = CLAIM_KEY, .id = req->partition_key, .is_shared = true}));
+}
+
+static bool of_acks(const struct visit *visit, struct span list)
+{
+    for (struct rec_group_acks acks; rec_next_group_acks(&list, &acks) == ERR_OK;) {
+        struct claim claim = {.kind = CLAIM_PLACE, .name = acks.key, .group = acks.group};
+        while (place_next(&acks.places, &claim.place)) {
+            if (!visit->each(visit->ctx, &claim))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* Planted bugs: each one doesn't hold one kind of thing. */
+static bool is_planted_free(const struct events *events, const struct claim *claim,
+                            const struct hold *hold)
+{
+    const bool written = PLANTED(events->config, PLANT_HOLD_WRITTEN);
+    if (claim->kind == CLAIM_PLACE)
+        return PLANTED(events->config, PLANT_HOLD_ACKS);
+    if (claim->kind != CLAIM_KEY)
+        return written ||
+               (claim->kind == CLAIM_STREAM && PLANTED(events->config, PLANT_BEGUN_WHILE_HELD));
+    if (!written && !PLANTED(events->config, PLANT_HOLD_WATCHED))
+        return false;
+    struct span keys = hold->prepare.keys;
+    for (struct rec_prepared_key key; rec_next_prepared_key(&keys, &key) == ERR_OK;) {
+        if (uuid_equal(&key.partition_key, &claim->id))
+            return written == (key.count > 0);
+    }
+    return false;
+}
+
+/* The commit's key is held by its own prepare, but nothing else of it may be. */
+static bool is_not_own(void *ctx, const struct claim *claim)
+{
+    struct census *census = ctx;
+    census->last = claim->kind;
+    return claim->kind == CLAIM_KEY || claims_holder(census->events, claim) != census->own;
+}
+
+static bool note(void *ctx, const struct claim *claim)
+{
+    struct census *census = ctx;
+    const struct sighting sighting = {
+        .hash = claims_hash(census->events, claim), .owner = claim->key_index, .kind = claim->kind};
+    BUF_PUSH(struct sighting, &census->sightings, sighting);
+    return true;
+}
+
+static int compare_sightings(const void *a, const void *b)
+{
+    const struct sighting *one = a, *other = b;
+    return (one->hash > other->hash) - (one->hash < other->hash);
+}

@@ -1,0 +1,84 @@
+/* Whether a request's events are stored already. They are looked up by their ids before any
+ * condition is checked, so a repeated request gets its first answer, whatever came since. */
+#include "bucketd/core/events/events.h"
+
+#include "bucketd/core/log/event.h"
+#include "common/stream_name.h"
+
+static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
+
+enum err duplicates_find(struct events *events, const struct msg_append_req *req,
+                         struct duplicate *found)
+{
+    struct append_scratch *scratch = &events->append;
+    bool same = true;
+    *found = (struct duplicate){0};
+    for (uint32_t i = 0; i < req->count; i++) {
+        struct event_view stored;
+        enum err err = reader_find(&events->scans, &scratch->reader, &scratch->records[i].event_id,
+                                   req->count - i, &stored);
+        if (err == ERR_NOTFOUND || (PLANTED(events->config, PLANT_RETRY_UNERASES) &&
+                                    err == ERR_OK && (stored.more & MORE_EMPTIED) != 0)) {
+            same = false;
+            continue;
+        }
+        if (err != ERR_OK)
+            return append_must_wait(events, err) ? ERR_AGAIN : ERR_READ;
+        if (found->event_id == NULL)
+            found->event_id = &scratch->records[i].event_id;
+        if (i == 0) {
+            found->transaction_id = stored.transaction_id;
+            found->first_seq = stored.sequence;
+        }
+        struct uuid key = stream_name_key(&stored.partition_key, stored.stream);
+        same = same && same_content(&scratch->records[i], &stored) && stored.count == req->count &&
+               stored.sequence == found->first_seq + i &&
+               (req->events_in_all == 0 || stored.events_in_all == req->events_in_all) &&
+               uuid_equal(&found->transaction_id, &stored.transaction_id) &&
+               uuid_equal(&key, &req->partition_key);
+        if (!PLANTED(events->config, PLANT_REPEATED_ANEW))
+            scratch->events[i].version = stored.version;
+        scratch->events[i].timestamp_ms = stored.timestamp_ms;
+        scratch->events[i].position = stored.position;
+        for (struct deletion deletion; deletion_next(&stored.deletes, &deletion);)
+            scratch->deleted += deletion.count;
+        if (!same)
+            break;
+    }
+    return same ? ERR_OK : found->event_id != NULL ? ERR_EXISTS : ERR_NOTFOUND;
+}
+
+void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
+                       enum err err, const struct duplicate *found)
+{
+    if (err == ERR_READ) {
+        /* What can't be read may be the first try of this request. */
+        bool retry = (req->flags & APPEND_RETRY) != 0;
+        if (retry)
+            order_break(&events->order, req);
+        request_fail(events->env, link, req->req_id, retry ? ERR_IO : ERR_READ,
+                     "%s: stored data is corrupt",
+                     retry ? "outcome unknown, a first try may be stored"
+                           : "can't check whether the event ids are new");
+    } else if (err == ERR_EXISTS) {
+        char id[UUID_TEXT_LEN + 1] = {0};
+        char text[96];
+        uuid_format(found->event_id, id);
+        int len = snprintf(text, sizeof text, "event %s already stored", id);
+        checks_refuse(events, link,
+                      &(struct msg_fail_reply){.req_id = req->req_id,
+                                               .error = ERR_EXISTS,
+                                               .text = span_of(text, (size_t)len)},
+                      false);
+    }
+}
+
+/* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */
+static bool same_content(const struct rec_new_event *asked, const struct event_view *stored)
+{
+    if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0)
+        return span_equal(asked->stream, stored->stream);
+    return span_equal(asked->stream, stored->stream) && span_equal(asked->name, stored->name) &&
+           span_equal(asked->metadata, stored->metadata) &&
+           span_equal(asked->payload, stored->payload);
+}

@@ -1,0 +1,116 @@
+/* Settlements and questions for an outcome, from their arrival to their answer. Each kind has its
+ * queue, so that a settlement that waits on a full disk holds up no question. */
+#include "bucketd/core/events/events.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+#define ERRANDS_MAX   65536U
+#define FULL_RETRY_NS (100 * NS_PER_MS)
+
+static bool is_valid(const struct events *events, const struct msg *msg);
+static enum err serve(struct events *events, struct errand_queue *queue);
+static void drop_first(struct transactions *transactions, struct errand_queue *queue);
+
+void errands_init(struct events *events)
+{
+    struct transactions *transactions = &events->transactions;
+    STAILQ_INIT(&transactions->settlements);
+    STAILQ_INIT(&transactions->questions);
+    transactions->netd_link = PAGER_NO_LINK;
+}
+
+void errands_add(struct events *events, uint32_t link, const struct msg *msg)
+{
+    struct transactions *transactions = &events->transactions;
+    const bool settles = msg->tag == TAG_settle_req;
+    const uint64_t req_id = settles ? msg->u.settle_req.req_id : msg->u.outcome_req.req_id;
+    if (!raft_leads(events->raft)) {
+        gate_fail_not_leader(&events->gate, link, req_id);
+        return;
+    }
+    if (!is_valid(events, msg)) {
+        request_fail(events->env, link, req_id, ERR_INVALID,
+                     "bucket %u can't read this request about a transaction",
+                     events->config->bucket);
+        return;
+    }
+    if (transactions->errand_count >= ERRANDS_MAX) {
+        request_fail(events->env, link, req_id, ERR_BUSY,
+                     "bucket %u: too many transactions wait to be settled", events->config->bucket);
+        return;
+    }
+    struct errand *errand = calloc(1, sizeof *errand);
+    ASSERT(errand != NULL);
+    errand->link = link;
+    errand->req_id = req_id;
+    if (settles)
+        errand->settle = msg->u.settle_req;
+    else
+        errand->outcome = msg->u.outcome_req;
+    struct errand_queue *queue = settles ? &transactions->settlements : &transactions->questions;
+    STAILQ_INSERT_TAIL(queue, errand, in_queue);
+    transactions->errand_count++;
+}
+
+enum err errands_go_on(struct events *events)
+{
+    struct transactions *transactions = &events->transactions;
+    const enum err err = serve(events, &transactions->settlements);
+    if (err != ERR_FULL)
+        transactions->retry_ns = 0;
+    else if (transactions->retry_ns == 0)
+        transactions->retry_ns = events->env->ops->now_ns(events->env) + FULL_RETRY_NS;
+    return err == ERR_AGAIN ? err : serve(events, &transactions->questions);
+}
+
+void errands_clear(struct events *events, bool answers)
+{
+    struct transactions *transactions = &events->transactions;
+    struct errand_queue *queues[] = {&transactions->settlements, &transactions->questions};
+    transactions->retry_ns = transactions->own_from_idx = 0;
+    for (size_t i = 0; i < 2; i++) {
+        while (!STAILQ_EMPTY(queues[i])) {
+            const struct errand *errand = STAILQ_FIRST(queues[i]);
+            if (answers)
+                gate_fail_not_leader(&events->gate, errand->link, errand->req_id);
+            drop_first(transactions, queues[i]);
+        }
+    }
+}
+
+static bool is_valid(const struct events *events, const struct msg *msg)
+{
+    if (msg->tag == TAG_settle_req)
+        return msg->u.settle_req.proposal <= STAMPS_ASKED_MAX;
+    const struct msg_outcome_req *req = &msg->u.outcome_req;
+    const uint32_t partition = uuid_hash(&req->commit_event) % events->config->partition_count;
+    return req->deadline >= POSITION_FLOOR && req->deadline <= STAMPS_ASKED_MAX &&
+           commit_partition(&events->partitions, partition) != NULL;
+}
+
+static enum err serve(struct events *events, struct errand_queue *queue)
+{
+    struct transactions *transactions = &events->transactions;
+    while (!STAILQ_EMPTY(queue)) {
+        if (!events_may_write(events) || events->append.reader.wait.pending)
+            return ERR_AGAIN;
+        struct errand *errand = STAILQ_FIRST(queue);
+        const enum err err = queue == &transactions->settlements ? settle_step(events, errand)
+                                                                 : outcome_step(events, errand);
+        if (err != ERR_OK)
+            return err;
+        drop_first(transactions, queue);
+    }
+    return ERR_OK;
+}
+
+static void drop_first(struct transactions *transactions, struct errand_queue *queue)
+{
+    struct errand *errand = STAILQ_FIRST(queue);
+    STAILQ_REMOVE_HEAD(queue, in_queue);
+    transactions->errand_count--;
+    buf_release(&errand->parts);
+    free(errand);
+}

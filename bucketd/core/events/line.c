@@ -1,0 +1,390 @@
+/* Requests that wait for a hold, or for an earlier request that does.
+ *
+ * Each claim has a queue, and so has each connection and each transaction. A waiter has a ticket in
+ * all of its queues, and goes on when it is first in them and nobody else holds what it needs. So
+ * nobody starves, and a connection keeps its order. The end of a hold or of a waiter wakes only
+ * those directly behind it.
+ *
+ * A holder's own requests pass, since the others wait for them. So does a request that has missed
+ * its deadline: its transaction may hold keys elsewhere until it is refused. */
+#include "bucketd/core/events/events.h"
+
+#include <stdlib.h>
+#include <xxhash.h>
+
+#include "common/assert.h"
+#include "common/partition_map.h"
+
+struct ticket {
+    struct hash_entry entry; /* in line->last, unless there is a later one */
+    struct ticket *earlier, *later;
+    struct waiter *waiter;
+};
+
+struct waiter {
+    struct hash_entry blocked; /* in line->blocked, if is_blocked */
+    TAILQ_ENTRY(waiter) in_all, in_ready;
+    bool is_blocked, is_ready;
+    uint32_t link;
+    uint32_t behind; /* tickets that have an earlier one */
+    uint32_t ticket_count;
+    uint64_t bytes;
+    struct msg_append_req req; /* its views are into the bytes behind the tickets */
+    struct ticket tickets[];
+};
+
+/* What stands in a request's way. */
+struct obstacles {
+    const struct events *events;
+    const struct hold *own;
+    const struct hold *hold; /* a stuck one, if there is any */
+    bool is_new, is_behind;
+};
+
+struct gathering {
+    const struct events *events;
+    struct buf hashes; /* uint64_t */
+};
+
+static struct obstacles find_obstacles(struct events *events, const struct msg_append_req *req,
+                                       const struct waiter *waiter);
+static bool is_planted_pass(const struct events *events, const struct msg_append_req *req);
+static bool look_at(void *ctx, const struct claim *claim);
+static bool writer_hash(const struct events *events, const struct msg_append_req *req,
+                        uint64_t *ret_hash);
+static uint64_t transaction_hash(const struct events *events, const struct uuid *transaction_id);
+static void join(struct events *events, uint32_t link, const struct msg_append_req *req,
+                 const struct obstacles *obstacles);
+static void fail_stuck(const struct events *events, uint32_t link, uint64_t req_id,
+                       const struct hold *hold);
+static bool gather(void *ctx, const struct claim *claim);
+static void take_ticket(struct line *line, struct waiter *waiter, uint64_t hash);
+static void rest(struct line *line, struct waiter *waiter, const struct obstacles *obstacles);
+static void wake_late(struct events *events);
+static void wake(struct line *line, struct waiter *waiter);
+static void leave(struct line *line, struct waiter *waiter);
+
+/* It is overdue for so long that requests fail instead of waiting for it. */
+static bool is_stuck(const struct events *events, const struct hold *hold)
+{
+    return events->transactions.led_ns != 0 &&
+           events->env->ops->now_ns(events->env) >= hold_stuck_ns(&events->transactions, hold);
+}
+
+static bool must_wait(const struct obstacles *obstacles)
+{
+    if (obstacles->hold != NULL)
+        return !is_stuck(obstacles->events, obstacles->hold);
+    return obstacles->is_behind;
+}
+
+void line_init(struct events *events)
+{
+    struct line *line = &events->transactions.line;
+    events->transactions.seed = events->segments->config.hash_seed;
+    TAILQ_INIT(&line->all);
+    TAILQ_INIT(&line->ready);
+    line->deadline_min = UINT64_MAX;
+}
+
+bool line_admits(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    if (!store_knows_holds(events, link, req->req_id))
+        return false;
+    const struct waiter *waiter = events->transactions.line.current;
+    const struct obstacles obstacles = find_obstacles(events, req, waiter);
+    if (waiter == NULL && must_wait(&obstacles)) {
+        join(events, link, req, &obstacles);
+        return false;
+    }
+    if (obstacles.hold != NULL) {
+        fail_stuck(events, link, req->req_id, obstacles.hold);
+        return false;
+    }
+    const char *problem = obstacles.own != NULL ? claims_problem(events, req) : NULL;
+    if (problem != NULL)
+        request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
+    return problem == NULL;
+}
+
+bool line_is_due(struct events *events)
+{
+    const struct line *line = &events->transactions.line;
+    return !TAILQ_EMPTY(&line->ready) ||
+           (line->count > 0 && stamps_high(events) >= line->deadline_min);
+}
+
+enum err line_go_on(struct events *events, line_server *serve)
+{
+    struct line *line = &events->transactions.line;
+    for (wake_late(events); !TAILQ_EMPTY(&line->ready); wake_late(events)) {
+        struct waiter *waiter = TAILQ_FIRST(&line->ready);
+        const struct obstacles obstacles = find_obstacles(events, &waiter->req, waiter);
+        if (must_wait(&obstacles)) {
+            TAILQ_REMOVE(&line->ready, waiter, in_ready);
+            waiter->is_ready = false;
+            rest(line, waiter, &obstacles);
+            continue;
+        }
+        line->current = waiter;
+        const enum err err = serve(events, waiter->link, &waiter->req);
+        line->current = NULL;
+        if (err == ERR_AGAIN)
+            return err;
+        leave(line, waiter);
+    }
+    return ERR_OK;
+}
+
+void line_wake(struct line *line, const struct hold *hold)
+{
+    struct hash_entry *entry;
+    while ((entry = hash_index_first(&line->blocked, hold->idx)) != NULL)
+        wake(line, (struct waiter *)entry);
+}
+
+void line_abort(struct events *events, const struct uuid *transaction_id)
+{
+    struct line *line = &events->transactions.line;
+    const uint64_t hash = transaction_hash(events, transaction_id);
+    const struct ticket *ticket = (struct ticket *)hash_index_first(&line->last, hash);
+    while (ticket != NULL) {
+        struct waiter *waiter = ticket->waiter;
+        ticket = ticket->earlier;
+        if ((waiter->req.flags & APPEND_PREPARES) == 0 ||
+            !uuid_equal(&waiter->req.transaction_id, transaction_id))
+            continue;
+        request_fail(events->env, waiter->link, waiter->req.req_id, ERR_LATE,
+                     "the transaction was aborted while it waited");
+        leave(line, waiter);
+    }
+}
+
+void line_link_lost(struct line *line, uint32_t link)
+{
+    for (struct waiter *waiter = TAILQ_FIRST(&line->all), *next; waiter != NULL; waiter = next) {
+        next = TAILQ_NEXT(waiter, in_all);
+        if (waiter->link == link)
+            leave(line, waiter);
+    }
+}
+
+void line_clear(struct events *events, bool answers)
+{
+    struct line *line = &events->transactions.line;
+    for (struct waiter *waiter = TAILQ_FIRST(&line->all), *next; waiter != NULL; waiter = next) {
+        next = TAILQ_NEXT(waiter, in_all);
+        if (answers)
+            gate_fail_not_leader(&events->gate, waiter->link, waiter->req.req_id);
+        leave(line, waiter);
+    }
+    events->transactions.led_ns = 0;
+}
+
+/* waiter NULL: the request isn't in the line. */
+static struct obstacles find_obstacles(struct events *events, const struct msg_append_req *req,
+                                       const struct waiter *waiter)
+{
+    const struct line *line = &events->transactions.line;
+    struct obstacles found = {.events = events, .is_new = waiter == NULL};
+    uint64_t writer = 0;
+    if (is_planted_pass(events, req) ||
+        (stamps_is_late(events, req) && !PLANTED(events->config, PLANT_LATE_NEVER_WAITS)))
+        return found;
+    if (req->deadline != 0 && (req->flags & APPEND_LOOKS_UP) == 0 &&
+        !PLANTED(events->config, PLANT_OWN_HOLD))
+        found.own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
+    if (waiter != NULL)
+        found.is_behind = waiter->behind > 0;
+    else if (line->count > 0 && writer_hash(events, req, &writer))
+        found.is_behind = hash_index_first(&line->last, writer) != NULL;
+    (void)claims_each(events, req, look_at, &found);
+    found.is_behind &= found.own == NULL;
+    return found;
+}
+
+static bool is_planted_pass(const struct events *events, const struct msg_append_req *req)
+{
+    if ((req->flags & APPEND_DELETES) != 0)
+        return PLANTED(events->config, PLANT_DELETION_PASSES_HOLD);
+    return req->events_in_all == 0 && PLANTED(events->config, PLANT_PLAIN_WAITS);
+}
+
+static bool look_at(void *ctx, const struct claim *claim)
+{
+    struct obstacles *found = ctx;
+    const struct events *events = found->events;
+    const struct line *line = &events->transactions.line;
+    if (found->is_new && !found->is_behind && line->count > 0 && !claim->is_shared)
+        found->is_behind = hash_index_first(&line->last, claims_hash(events, claim)) != NULL;
+    const struct hold *hold = claims_holder(events, claim);
+    if (hold == NULL || hold == found->own || hold == found->hold)
+        return true;
+    found->hold = hold;
+    return !is_stuck(events, hold);
+}
+
+/* False: the request names no connection. */
+static bool writer_hash(const struct events *events, const struct msg_append_req *req,
+                        uint64_t *ret_hash)
+{
+    const uint64_t names[] = {req->origin, req->connection};
+    if (req->connection == 0 || PLANTED(events->config, PLANT_SAME_WRITER))
+        return false;
+    *ret_hash = XXH3_64bits_withSeed(names, sizeof names, events->transactions.seed - 1);
+    return true;
+}
+
+static uint64_t transaction_hash(const struct events *events, const struct uuid *transaction_id)
+{
+    return XXH3_64bits_withSeed(transaction_id->bytes, sizeof transaction_id->bytes,
+                                events->transactions.seed - 2);
+}
+
+static void join(struct events *events, uint32_t link, const struct msg_append_req *req,
+                 const struct obstacles *obstacles)
+{
+    struct line *line = &events->transactions.line;
+    struct gathering gathering = {.events = events};
+    struct buf packed = {0};
+    uint64_t writer = 0;
+    (void)claims_each(events, req, gather, &gathering);
+    if (writer_hash(events, req, &writer))
+        BUF_PUSH(uint64_t, &gathering.hashes, writer);
+    if (req->deadline != 0)
+        BUF_PUSH(uint64_t, &gathering.hashes, transaction_hash(events, &req->transaction_id));
+    msg_pack_append_req(&packed, req);
+    const size_t count = BUF_COUNT(uint64_t, &gathering.hashes);
+    const size_t size = sizeof(struct waiter) + count * sizeof(struct ticket);
+    if (line->count > 0 && line->bytes + size + packed.len > LINE_BYTES_MAX) {
+        request_fail(events->env, link, req->req_id, ERR_HELD,
+                     "bucket %u: too many requests wait for keys that transactions hold",
+                     events->config->bucket);
+        buf_release(&packed);
+        buf_release(&gathering.hashes);
+        return;
+    }
+    struct waiter *waiter = calloc(1, size + packed.len);
+    ASSERT(waiter != NULL);
+    struct span frame =
+        span_of(memcpy(waiter->tickets + count, packed.ptr, packed.len), packed.len);
+    struct msg copy;
+    const enum err err = msg_unpack(&frame, &copy);
+    ASSERT(err == ERR_OK);
+    waiter->link = link;
+    waiter->bytes = size + packed.len;
+    waiter->req = copy.u.append_req;
+    buf_release(&packed);
+    for (size_t i = 0; i < count; i++)
+        take_ticket(line, waiter, BUF_ITEMS(uint64_t, &gathering.hashes)[i]);
+    buf_release(&gathering.hashes);
+    TAILQ_INSERT_TAIL(&line->all, waiter, in_all);
+    line->count++;
+    line->waits++;
+    line->bytes += waiter->bytes;
+    if (req->deadline != 0)
+        line->deadline_min = min_u64(line->deadline_min, req->deadline);
+    rest(line, waiter, obstacles);
+    struct buf *out = events->env->ops->outbox(events->env, link);
+    if (out != NULL)
+        msg_pack_waits(out, &(struct msg_waits){.req_id = req->req_id});
+}
+
+static void fail_stuck(const struct events *events, uint32_t link, uint64_t req_id,
+                       const struct hold *hold)
+{
+    const struct wal_config *config = events->config;
+    const uint32_t partition = uuid_hash(&hold->prepare.commit_event) % config->partition_count;
+    char id[UUID_TEXT_LEN + 1] = {0};
+    uuid_format(&hold->prepare.transaction_id, id);
+    request_fail(events->env, link, req_id, ERR_HELD,
+                 "a key is held by transaction %s, which bucket %u decides; see sierradb "
+                 "transactions",
+                 id, bucket_of(partition, config->bucket_count));
+}
+
+static bool gather(void *ctx, const struct claim *claim)
+{
+    struct gathering *gathering = ctx;
+    if (!claim->is_shared)
+        BUF_PUSH(uint64_t, &gathering->hashes, claims_hash(gathering->events, claim));
+    return true;
+}
+
+static void take_ticket(struct line *line, struct waiter *waiter, uint64_t hash)
+{
+    struct ticket *last = (struct ticket *)hash_index_first(&line->last, hash);
+    if (last != NULL && last->waiter == waiter)
+        return;
+    struct ticket *ticket = &waiter->tickets[waiter->ticket_count++];
+    *ticket = (struct ticket){.earlier = last, .waiter = waiter};
+    hash_index_add(&line->last, &ticket->entry, hash);
+    if (last == NULL)
+        return;
+    hash_index_remove(&line->last, &last->entry);
+    last->later = ticket;
+    waiter->behind++;
+}
+
+/* One that is behind others is woken by them, so a hot key's hold wakes only one. */
+static void rest(struct line *line, struct waiter *waiter, const struct obstacles *obstacles)
+{
+    waiter->is_blocked = obstacles->hold != NULL && (waiter->behind == 0 || obstacles->own != NULL);
+    if (waiter->is_blocked)
+        hash_index_add(&line->blocked, &waiter->blocked, obstacles->hold->idx);
+}
+
+static void wake_late(struct events *events)
+{
+    struct line *line = &events->transactions.line;
+    if (line->count == 0 || stamps_high(events) < line->deadline_min)
+        return;
+    const uint64_t high = stamps_high(events);
+    line->deadline_min = UINT64_MAX;
+    for (struct waiter *waiter = TAILQ_FIRST(&line->all); waiter != NULL;
+         waiter = TAILQ_NEXT(waiter, in_all)) {
+        if (waiter->req.deadline > high)
+            line->deadline_min = min_u64(line->deadline_min, waiter->req.deadline);
+        else if (waiter->req.deadline != 0)
+            wake(line, waiter);
+    }
+}
+
+static void wake(struct line *line, struct waiter *waiter)
+{
+    if (waiter->is_blocked)
+        hash_index_remove(&line->blocked, &waiter->blocked);
+    if (!waiter->is_ready)
+        TAILQ_INSERT_TAIL(&line->ready, waiter, in_ready);
+    waiter->is_blocked = false;
+    waiter->is_ready = true;
+}
+
+static void leave(struct line *line, struct waiter *waiter)
+{
+    for (uint32_t i = 0; i < waiter->ticket_count; i++) {
+        struct ticket *ticket = &waiter->tickets[i], *later = ticket->later;
+        if (ticket->earlier != NULL)
+            ticket->earlier->later = later;
+        if (later == NULL) {
+            if (ticket->earlier != NULL)
+                hash_index_add(&line->last, &ticket->earlier->entry, ticket->entry.key);
+            hash_index_remove(&line->last, &ticket->entry);
+            continue;
+        }
+        later->earlier = ticket->earlier;
+        if (later->earlier != NULL)
+            continue;
+        /* Also one that is still behind others: its transaction may be a holder now. */
+        if (--later->waiter->behind == 0 || later->waiter->req.deadline != 0)
+            wake(line, later->waiter);
+    }
+    if (waiter->is_blocked)
+        hash_index_remove(&line->blocked, &waiter->blocked);
+    if (waiter->is_ready)
+        TAILQ_REMOVE(&line->ready, waiter, in_ready);
+    TAILQ_REMOVE(&line->all, waiter, in_all);
+    line->count--;
+    line->bytes -= waiter->bytes;
+    free(waiter);
+}

@@ -1,0 +1,65 @@
+/* A transaction is committed if its commit event is in the log of the commit key's bucket. If it
+ * isn't, the leader closes the deadline in the same step, so that no copy of the commit that is
+ * still on its way can be stored. So an abort needs no record, and no clock. */
+#include "bucketd/core/events/events.h"
+
+#include "bucketd/core/log/event.h"
+
+static enum err find_commit(struct events *events, const struct msg_outcome_req *req,
+                            uint64_t *ret_position);
+static enum err close_deadline(struct events *events, uint64_t deadline);
+
+enum err outcome_step(struct events *events, const struct errand *errand)
+{
+    struct msg_outcome_reply reply = {.req_id = errand->req_id};
+    append_enter(events);
+    enum err err = find_commit(events, &errand->outcome, &reply.position);
+    (void)append_must_wait(events, err);
+    if (!append_leave(events))
+        return ERR_AGAIN;
+    reply.committed = err == ERR_OK;
+    if (err == ERR_NOTFOUND ||
+        (err != ERR_OK && PLANTED(events->config, PLANT_UNREADABLE_IS_UNKNOWN)))
+        err = close_deadline(events, errand->outcome.deadline);
+    if (err == ERR_AGAIN)
+        return err;
+    if (err != ERR_OK) {
+        request_fail(events->env, errand->link, errand->req_id, err == ERR_FULL ? err : ERR_READ,
+                     "bucket %u can't decide whether a transaction is committed: %s",
+                     events->config->bucket,
+                     err == ERR_FULL ? "disk full, free space and try again"
+                                     : "stored data is corrupt; see sierradb verify");
+        return ERR_OK;
+    }
+    struct buf *out = PLANTED(events->config, PLANT_PROMISE_DURABLE)
+                          ? events->env->ops->outbox(events->env, errand->link)
+                          : answers_begin(&events->answers, errand->link, errand->req_id, false);
+    if (out != NULL)
+        msg_pack_outcome_reply(out, &reply);
+    answers_end(&events->answers);
+    return ERR_OK;
+}
+
+/* The position of its part's last event. ERR_NOTFOUND also where another try has stored the id. */
+static enum err find_commit(struct events *events, const struct msg_outcome_req *req,
+                            uint64_t *ret_position)
+{
+    struct event_view event;
+    const enum err err =
+        reader_find(&events->scans, &events->append.reader, &req->commit_event, 1, &event);
+    if (err != ERR_OK)
+        return err;
+    if ((!uuid_equal(&event.transaction_id, &req->transaction_id) &&
+         !PLANTED(events->config, PLANT_SAME_TRANSACTION)) ||
+        ((event.more & MORE_EMPTIED) != 0 && PLANTED(events->config, PLANT_EMPTIED_AS_ABORT)))
+        return ERR_NOTFOUND;
+    *ret_position = position_in_transaction(events->stamps.lane, event.position, event.count - 1);
+    return ERR_OK;
+}
+
+static enum err close_deadline(struct events *events, uint64_t deadline)
+{
+    if (raft_is_damaged(events->raft))
+        return ERR_CORRUPT;
+    return PLANTED(events->config, PLANT_PROMISE_FIRST) ? ERR_OK : stamps_promise(events, deadline);
+}

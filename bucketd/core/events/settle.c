@@ -1,0 +1,214 @@
+/* The second phase. On commit each part becomes an ordinary entry, and then an ENTRY_SETTLED ends
+ * the hold. A leader may be deposed between any two of these entries, so its successor skips the
+ * parts that are stored.
+ *
+ * A committed part is never refused. It waits for room, and where it can't be stored at all the
+ * hold stays, and the settlement is asked for again. */
+#include "bucketd/core/events/events.h"
+
+static enum err commit(struct events *events, struct errand *errand, const struct hold *hold);
+static enum err store_part(struct events *events, struct errand *errand, const struct hold *hold,
+                           const struct msg_append_req *part);
+static enum err find_part(struct events *events, const struct hold *hold,
+                          const struct msg_append_req *part, struct duplicate *found);
+static bool is_damage_older(struct events *events, const struct hold *hold);
+static enum err abort_hold(struct events *events, const struct errand *errand,
+                           const struct hold *hold);
+static enum err end_hold(struct events *events, const struct hold *hold, bool committed);
+static void fail(struct events *events, const struct errand *errand, enum err err);
+static void answer(struct events *events, const struct errand *errand, bool held);
+
+static struct msg_append_req part_of(const struct errand *errand, const struct hold *hold)
+{
+    return (struct msg_append_req){.req_id = errand->req_id,
+                                   .transaction_id = hold->prepare.transaction_id,
+                                   .proposal = errand->settle.proposal,
+                                   .events_in_all = hold->prepare.events_in_all};
+}
+
+enum err settle_step(struct events *events, struct errand *errand)
+{
+    const struct msg_settle_req *req = &errand->settle;
+    if (!store_knows_holds(events, errand->link, errand->req_id))
+        return ERR_OK;
+    if (raft_is_damaged(events->raft)) {
+        store_fail_damaged(events, errand->link, errand->req_id);
+        return ERR_OK;
+    }
+    if (!req->commit)
+        line_abort(events, &req->transaction_id);
+    const struct hold *hold = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
+    enum err err = ERR_OK;
+    if (hold != NULL)
+        err = req->commit ? commit(events, errand, hold) : abort_hold(events, errand, hold);
+    if (err == ERR_AGAIN || err == ERR_FULL)
+        return err;
+    if (err == ERR_OK)
+        answer(events, errand, hold != NULL);
+    else
+        fail(events, errand, err);
+    return ERR_OK;
+}
+
+static enum err commit(struct events *events, struct errand *errand, const struct hold *hold)
+{
+    const bool ends_first = PLANTED(events->config, PLANT_SETTLED_LAST);
+    const struct span all = hold->prepare.keys;
+    struct span keys = all;
+    struct msg_append_req part = part_of(errand, hold);
+    enum err err = ends_first ? end_hold(events, hold, true) : ERR_OK;
+    if (errand->done_bytes > 0)
+        keys = span_of(all.ptr + errand->done_bytes, all.len - errand->done_bytes);
+    while (err == ERR_OK && checks_next_key(events, &keys, &part)) {
+        err = part.count > 0 ? store_part(events, errand, hold, &part) : ERR_OK;
+        if (err == ERR_OK)
+            errand->done_bytes = all.len - keys.len;
+    }
+    if (err == ERR_OK && (keys.len > 0 || hold->prepare.emptied))
+        err = ERR_READ;
+    /* No later event may lie below the commit, or a restore could keep the acknowledgements without
+     * it. A part has that effect by its own position. */
+    if (err == ERR_OK && !hold->has_parts && hold->prepare.acks.len > 0 &&
+        part.proposal >= POSITION_FLOOR)
+        err = stamps_promise(events, part.proposal);
+    return err == ERR_OK && !ends_first ? end_hold(events, hold, true) : err;
+}
+
+static enum err store_part(struct events *events, struct errand *errand, const struct hold *hold,
+                           const struct msg_append_req *part)
+{
+    const bool limits = PLANTED(events->config, PLANT_LIMIT_AT_SETTLE);
+    const uint32_t count = (uint32_t)part->count;
+    struct duplicate found;
+    if (!events_may_write(events))
+        return ERR_AGAIN;
+    append_enter(events);
+    enum err err = find_part(events, hold, part, &found);
+    if (err == ERR_NOTFOUND && !versions_give(events, PAGER_NO_LINK, part))
+        err = ERR_READ;
+    if (!append_leave(events))
+        return ERR_AGAIN;
+    if (err == ERR_NOTFOUND) {
+        err = events_find_room(events, wal_entry_bound(events->append.events, count));
+        if (limits && (err != ERR_OK || events->append.bytes > events->event_bytes_max))
+            return ERR_OK;
+        if (err == ERR_OK)
+            found.first_seq = store_events(events, part);
+    }
+    if (err != ERR_OK)
+        return err == ERR_EXISTS ? ERR_READ : err;
+    rec_pack_settled_part(&errand->parts,
+                          &(struct rec_settled_part){.partition_key = part->partition_key,
+                                                     .first_sequence = found.first_seq,
+                                                     .count = count,
+                                                     .events = store_pack_events(events, count),
+                                                     .deleted = events->append.deleted});
+    return ERR_OK;
+}
+
+/* Unpacks it, with the limits of its prepare's day; then as duplicates_find. */
+static enum err find_part(struct events *events, const struct hold *hold,
+                          const struct msg_append_req *part, struct duplicate *found)
+{
+    const uint64_t own_from_idx = events->transactions.own_from_idx;
+    if (commit_partition(&events->partitions, part->partition) == NULL ||
+        checks_unpack(events, part, UINT64_MAX) != NULL)
+        return ERR_READ;
+    if ((own_from_idx != 0 && hold->idx >= own_from_idx) ||
+        PLANTED(events->config, PLANT_SKIP_STORED))
+        return ERR_NOTFOUND;
+    const enum err err = duplicates_find(events, part, found);
+    return err == ERR_READ && is_damage_older(events, hold) ? ERR_NOTFOUND : err;
+}
+
+/* A part is stored behind its prepare, so what can't be read before that doesn't hide it. */
+static bool is_damage_older(struct events *events, const struct hold *hold)
+{
+    struct segments *segments = events->segments;
+    for (uint32_t i = segments->count; i > 0; i--) {
+        if (segments->list[i - 1].number < hold->at.segment)
+            break;
+        if (segments->list[i - 1].hole_before || segments->list[i - 1].damaged)
+            return false;
+    }
+    struct event_search search = {.left = segments->count};
+    uint64_t segment = 0;
+    uint32_t offset = 0;
+    const enum err err = segments_find_event(segments, &events->append.records[0].event_id, &search,
+                                             &segment, &offset);
+    if (append_must_wait(events, err))
+        return false;
+    if (err != ERR_OK && search.left > 0)
+        segment = segments->list[search.left - 1].number;
+    return (err != ERR_OK && search.left == 0) || segment < hold->at.segment;
+}
+
+/* ERR_EXISTS: an earlier settlement has begun to store the parts. Only an operator asks for that.
+ */
+static enum err abort_hold(struct events *events, const struct errand *errand,
+                           const struct hold *hold)
+{
+    struct msg_append_req part = part_of(errand, hold);
+    struct span keys = hold->prepare.keys;
+    struct duplicate found;
+    while (part.count == 0 && checks_next_key(events, &keys, &part))
+        continue;
+    append_enter(events);
+    const bool is_stored = part.count > 0 && find_part(events, hold, &part, &found) == ERR_OK;
+    if (!append_leave(events))
+        return ERR_AGAIN;
+    return is_stored ? ERR_EXISTS : end_hold(events, hold, false);
+}
+
+static enum err end_hold(struct events *events, const struct hold *hold, bool committed)
+{
+    struct settled settled = {.transaction_id = hold->prepare.transaction_id,
+                              .committed = committed};
+    struct wal_entry entry;
+    /* A single replica that has lost its groups has nothing to acknowledge. */
+    if (committed && hold->prepare.acks.len > 0 &&
+        acks_settle(events, hold->prepare.acks, &settled.changes) != ERR_OK &&
+        !raft_is_alone(events->raft)) {
+        raft_transfer(events->raft, UINT32_MAX);
+        return ERR_READ;
+    }
+    const enum err err = events_may_write(events)
+                             ? events_find_room(events, WAL_SETTLED_BOUND + settled.changes.len)
+                             : ERR_AGAIN;
+    if (err != ERR_OK)
+        return err;
+    line_wake(&events->transactions.line, hold);
+    if (settled.changes.len > 0)
+        ledger_on_decided(events->groups.ledger, settled.changes, events->groups.decision.now_ns);
+    (void)wal_append_settled(events->wal, &settled, &entry);
+    derived_on_entry(events->derived, &entry);
+    return ERR_OK;
+}
+
+static void fail(struct events *events, const struct errand *errand, enum err err)
+{
+    char id[UUID_TEXT_LEN + 1] = {0};
+    const char *why = "stored data is corrupt; see sierradb verify";
+    if (err == ERR_EXISTS)
+        why = "it is committed, and some of its events are stored";
+    else if (err == ERR_MAXSIZE)
+        why = "a part is larger than a segment now; raise segment.size_bytes";
+    uuid_format(&errand->settle.transaction_id, id);
+    events->transactions.own_from_idx = 0;
+    log_error(events->env->log, "transaction.not_settled", "transaction=%s reason=\"%s\"", id, why);
+    request_fail(events->env, errand->link, errand->req_id, err,
+                 "bucket %u can't %s transaction %s: %s", events->config->bucket,
+                 errand->settle.commit ? "commit" : "abort", id, why);
+}
+
+/* Only the newest leader knows that there is no hold. */
+static void answer(struct events *events, const struct errand *errand, bool held)
+{
+    struct buf *out = answers_begin(&events->answers, errand->link, errand->req_id, !held);
+    if (out == NULL)
+        return;
+    msg_pack_settle_reply(out, &(struct msg_settle_reply){.req_id = errand->req_id,
+                                                          .held = held,
+                                                          .parts = buf_span(&errand->parts)});
+    answers_end(&events->answers);
+}

@@ -1,0 +1,118 @@
+/* Puts checked events into the log: those of appends, of committed parts, and the bucket's own. */
+#include "bucketd/core/events/events.h"
+
+enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
+                         uint64_t bound)
+{
+    if (raft_is_damaged(events->raft)) {
+        store_fail_damaged(events, link, req->req_id);
+        return ERR_READONLY;
+    }
+    if (!store_fits_segment(events, link, req->req_id, bound))
+        return ERR_MAXSIZE;
+    const enum err err = events_find_room(events, bound);
+    if (err != ERR_OK && err != ERR_AGAIN) {
+        order_break(&events->order, req);
+        request_fail(events->env, link, req->req_id, err,
+                     "disk full, nothing was stored: free space and try again");
+    }
+    return err;
+}
+
+bool store_fits_segment(struct events *events, uint32_t link, uint64_t req_id, uint64_t bound)
+{
+    if (bound <= wal_entry_max(events->wal))
+        return true;
+    request_fail(events->env, link, req_id, ERR_MAXSIZE,
+                 "the transaction needs %lu bytes, a segment takes %lu (segment.size_bytes)", bound,
+                 wal_entry_max(events->wal));
+    return false;
+}
+
+void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id)
+{
+    request_fail(events->env, link, req_id, ERR_READONLY,
+                 "bucket %u rejects appends: its log is corrupt at segment %lu offset %lu; it "
+                 "can be read",
+                 events->config->bucket, events->damage.segment, events->damage.offset);
+}
+
+bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id)
+{
+    if (!events->holds->lost)
+        return true;
+    if (raft_is_damaged(events->raft))
+        store_fail_damaged(events, link, req_id);
+    else
+        request_fail(events->env, link, req_id, ERR_READ,
+                     "bucket %u can't tell which keys are held by transactions: a part of its log "
+                     "is corrupt; see sierradb verify",
+                     events->config->bucket);
+    return false;
+}
+
+uint64_t store_events(struct events *events, const struct msg_append_req *req)
+{
+    struct append_scratch *scratch = &events->append;
+    uint32_t partition = (uint32_t)req->partition, count = (uint32_t)req->count;
+    uint64_t first_seq = wal_next_seq(events->wal, partition);
+    const bool is_single = count == 1 && req->events_in_all == 0;
+    const struct uuid *id = is_single ? &scratch->events[0].event_id : &req->transaction_id;
+    const struct uuid *key =
+        (req->flags & APPEND_NAMES_KEY) != 0 ? &(const struct uuid){{0}} : &req->partition_key;
+    stamps_give(events, req->proposal, scratch->events, count);
+    (void)wal_append_tx(events->wal, partition, key, id, scratch->events, count,
+                        scratch->positions);
+    struct span acks = scratch->events[0].acks;
+    if (acks.len > 0)
+        ledger_on_decided(events->groups.ledger, acks, events->groups.decision.now_ns);
+    if (scratch->deletes_or_trims) {
+        derived_on_written(events->derived);
+        parked_on_stored(events, partition, &req->partition_key, scratch->events, count);
+    } else {
+        derived_on_tx(events->derived, &(struct derived_tx){.partition = partition,
+                                                            .count = count,
+                                                            .first_seq = first_seq,
+                                                            .partition_key = &req->partition_key,
+                                                            .events = scratch->events,
+                                                            .positions = scratch->positions});
+    }
+    events->counts.appends++;
+    return first_seq;
+}
+
+enum err store_own(struct events *events, uint32_t partition, const struct uuid *key,
+                   struct wal_event *event)
+{
+    uint32_t i, position;
+    struct index_stream found = {.partition_key = *key};
+    enum err err = segments_find_stream(events->segments, partition, event->stream,
+                                        events->segments->count, &i, &found, NULL);
+    if (err == ERR_OK || err == ERR_NOTFOUND)
+        err = uuid_equal(&found.partition_key, key) ? ERR_OK : ERR_EXISTS;
+    if (err == ERR_OK)
+        err = events_find_room(events, wal_entry_bound(event, 1));
+    if (err != ERR_OK)
+        return err;
+    event->version = found.first_version + found.count;
+    stamps_give(events, 0, event, 1);
+    (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
+    derived_on_written(events->derived);
+    parked_on_stored(events, partition, key, event, 1);
+    return ERR_OK;
+}
+
+struct span store_pack_events(struct events *events, uint32_t count)
+{
+    struct append_scratch *scratch = &events->append;
+    scratch->reply.len = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        rec_pack_appended_event(&scratch->reply,
+                                &(struct rec_appended_event){
+                                    .version = scratch->events[i].version,
+                                    .timestamp_ms = scratch->events[i].timestamp_ms,
+                                    .position = scratch->events[i].position,
+                                });
+    }
+    return buf_span(&scratch->reply);
+}

@@ -1,0 +1,162 @@
+/* A bucket leader's part in transactions over several partition keys: the participant of the
+ * two-phase commit in proto/messages_transactions.def. The log has all that must outlive a leader
+ * (../holds); what is here are requests that wait, and is dropped when it is deposed.
+ *
+ *   prepare.c       checks a transaction's keys, and holds them
+ *   claims.c        what a request needs, and who holds that
+ *   line.c          requests that wait for a hold
+ *   settle.c        stores the parts, and ends the hold
+ *   outcome.c       whether a transaction is committed
+ *   overdue.c       holds that last too long; the list of holds
+ *   errands.c       the queues of settlements and of questions for an outcome
+ *   transactions.c  requests, time and lost links */
+#pragma once
+
+#include "bucketd/core/holds/holds.h"
+
+/* Of prepared parts in a bucket, unless one prepare is larger; and the same for the line. */
+#define HELD_BYTES_MAX (16ULL << 20)
+#define LINE_BYTES_MAX (16ULL << 20)
+/* Requests fail instead of waiting for a hold that is overdue for so long. */
+#define STUCK_AFTER_NS (5000 * NS_PER_MS)
+/* A new leader may have known a hold for long, but nobody has tried to settle it there. */
+#define NEW_LEADER_NS (1000 * NS_PER_MS)
+
+struct events;
+
+enum claim_kind { CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_PLACE };
+
+/* Something that a request needs for itself. */
+struct claim {
+    enum claim_kind kind;
+    uint32_t key_index; /* in a prepare */
+    bool is_shared;     /* it waits for a hold of this, but not for other requests */
+    struct uuid id;     /* CLAIM_KEY, CLAIM_EVENT */
+    struct span name;   /* CLAIM_STREAM; CLAIM_PLACE: the group's key */
+    struct span group;
+    struct group_place place; /* CLAIM_STREAM has its partition only */
+};
+
+TAILQ_HEAD(waiter_list, waiter);
+
+struct line {
+    struct waiter_list all, ready; /* ready: what they have waited for is gone */
+    struct hash_index last;        /* of each claim: the last ticket in its queue */
+    struct hash_index blocked;     /* by a hold's idx: waiters with nobody before them */
+    struct waiter *current;        /* the one that is being served */
+    uint64_t count, bytes;
+    uint64_t deadline_min; /* no waiter has an earlier one */
+    uint64_t waits;        /* requests that have ever joined */
+};
+
+/* A settle_req or an outcome_req that isn't answered yet. */
+struct errand {
+    STAILQ_ENTRY(errand) in_queue;
+    uint32_t link;
+    uint64_t req_id;
+    union {
+        struct msg_settle_req settle;
+        struct msg_outcome_req outcome;
+    };
+    size_t done_bytes; /* of the hold's keys */
+    struct buf parts;  /* settled_part: of these keys */
+};
+
+STAILQ_HEAD(errand_queue, errand);
+
+struct transactions {
+    struct line line;
+    struct errand_queue settlements, questions;
+    uint32_t errand_count;
+    bool stalled;      /* one of these waits for the log or the disk, and new appends behind it */
+    uint64_t retry_ns; /* of a settlement that has met a full disk; 0: none has */
+    /* Prepares from this idx on are this leader's, and only the settlement at work can have stored
+     * a part of one. 0: there is none. */
+    uint64_t own_from_idx;
+    uint64_t led_ns, look_ns; /* since when it leads with holds, or 0; when it looks at their age */
+    uint32_t netd_link;       /* of this node; PAGER_NO_LINK: none */
+    uint64_t seed;            /* of the claims' hashes */
+};
+
+static inline uint64_t hold_due_ns(const struct hold *hold)
+{
+    return hold->known_ns + hold->prepare.allowance_ms * NS_PER_MS;
+}
+
+static inline uint64_t hold_stuck_ns(const struct transactions *transactions,
+                                     const struct hold *hold)
+{
+    return max_u64(hold_due_ns(hold) + STUCK_AFTER_NS, transactions->led_ns + NEW_LEADER_NS);
+}
+
+/* --- transactions.c --- */
+/* A settle_req or an outcome_req. */
+void transactions_on_request(struct events *events, uint32_t link, const struct msg *msg);
+static inline bool transactions_have_work(const struct transactions *transactions)
+{
+    return transactions->errand_count > 0 || transactions->line.count > 0 || transactions->stalled;
+}
+/* Needed while there are holds, or work. Returns the next wanted time. */
+uint64_t transactions_turn(struct events *events, uint64_t now_ns);
+void transactions_link_lost(struct events *events, uint32_t link);
+
+/* --- errands.c --- */
+void errands_init(struct events *events);
+/* Queues a settle_req or an outcome_req, or fails it. */
+void errands_add(struct events *events, uint32_t link, const struct msg *msg);
+/* ERR_AGAIN: one waits for the log or the disk, and append_retry_waiting will follow. */
+enum err errands_go_on(struct events *events) MUST_CHECK;
+/* This replica doesn't lead any more. answers: the requests are told to ask the new leader. */
+void errands_clear(struct events *events, bool answers);
+
+/* --- prepare.c --- */
+/* Between append_enter and append_leave. False: the request is answered, or waits. */
+bool prepare_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* Answers the request, or returns ERR_AGAIN. */
+enum err prepare_store(struct events *events, uint32_t link,
+                       const struct msg_append_req *req) MUST_CHECK;
+
+/* --- claims.c --- */
+/* Shows each claim of a valid request, some more than once, until `each` returns false. Returns
+ * false in that case. */
+bool claims_each(const struct events *events, const struct msg_append_req *req,
+                 bool (*each)(void *ctx, const struct claim *claim), void *ctx);
+uint64_t claims_hash(const struct events *events, const struct claim *claim);
+/* NULL: nobody holds it. */
+const struct hold *claims_holder(const struct events *events, const struct claim *claim);
+/* What a transaction claims twice, in this request or with its own hold; NULL: nothing. */
+const char *claims_problem(const struct events *events, const struct msg_append_req *req);
+
+/* --- line.c --- */
+/* Answers a request, or returns ERR_AGAIN. */
+typedef enum err line_server(struct events *events, uint32_t link,
+                             const struct msg_append_req *req);
+void line_init(struct events *events);
+/* False: the request has joined the line, or is failed. */
+bool line_admits(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* line_go_on has something to do. */
+bool line_is_due(struct events *events);
+/* Serves those that needn't wait any more. ERR_AGAIN: as of `serve`. */
+enum err line_go_on(struct events *events, line_server *serve) MUST_CHECK;
+/* This hold has ended, or is stuck. */
+void line_wake(struct line *line, const struct hold *hold);
+/* Fails the prepares of a transaction that is aborted. */
+void line_abort(struct events *events, const struct uuid *transaction_id);
+/* Drops the requests of a link. */
+void line_link_lost(struct line *line, uint32_t link);
+/* As errands_clear. */
+void line_clear(struct events *events, bool answers);
+
+/* --- settle.c, outcome.c: ERR_OK: the errand is answered; ERR_AGAIN --- */
+/* Also ERR_FULL: it must be tried again later. */
+enum err settle_step(struct events *events, struct errand *errand) MUST_CHECK;
+enum err outcome_step(struct events *events, const struct errand *errand) MUST_CHECK;
+
+/* --- overdue.c --- */
+/* The leader has just written this hold's prepare. */
+void overdue_note(struct transactions *transactions, const struct hold *hold);
+/* Leading. Returns the next wanted time. */
+uint64_t overdue_turn(struct events *events, uint64_t now_ns);
+void overdue_list(struct events *events, uint32_t link, const struct msg_holds_req *req);
+/* For how long this replica has known its oldest hold; 0: it has none. */
+uint64_t overdue_oldest_ms(const struct events *events);

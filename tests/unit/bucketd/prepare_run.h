@@ -1,0 +1,71 @@
+/* Plays netd for one bucket, with transactions over several keys. Keys, transactions and events are
+ * small numbers. Each request returns its id, by which its answer is found. */
+#pragma once
+
+#include "common/position.h"
+#include "tests/unit/bucketd/bucket_run.h"
+
+#define NOW          (POSITION_FLOOR + 1000 * POSITIONS_PER_MS)
+#define DEADLINE     (NOW + 1000 * POSITIONS_PER_MS)
+#define ALLOWANCE_MS 1000U
+#define IN_ALL       9U /* the events that each transaction says it has */
+#define LINK         1U
+
+/* One key's share of a request. Lists of them end with key 0. */
+struct share {
+    uint32_t key;
+    uint32_t event; /* 0: it has none */
+    const char *stream;
+    size_t payload_len;
+    bool must_be_new; /* the event expects an empty stream */
+    bool watches;     /* the stream must have `length` events */
+    uint64_t length;
+};
+#define SHARES(...)             ((const struct share[]){__VA_ARGS__, {0}})
+#define WRITE(number, id, name) ((struct share){.key = (number), .event = (id), .stream = (name)})
+#define WATCH(number, name, events)                                                                \
+    ((struct share){.key = (number), .stream = (name), .watches = true, .length = (events)})
+
+struct bucket_run *run_begin(uint64_t segment_bytes);
+void run_restart(struct bucket_run *run);
+void run_pass_ms(struct bucket_run *run, uint64_t ms);
+struct bucket_stats run_stats(const struct bucket_run *run);
+
+static inline bool is_same_id(struct uuid a, struct uuid b)
+{
+    return uuid_equal(&a, &b);
+}
+struct uuid key_of(uint32_t key);
+struct uuid event_of(uint32_t event);
+struct uuid transaction_of(uint32_t transaction);
+
+/* Gives the message a req_id and sends it. The bucket takes no turn. */
+uint64_t ask(struct bucket_run *run, struct msg msg);
+/* These complete `req`, which may be {0}. A transaction's commit event is 1000 + its number. */
+uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct share *shares,
+                     struct msg_append_req req);
+uint64_t ask_append(struct bucket_run *run, struct share share, struct msg_append_req req);
+uint64_t ask_commit(struct bucket_run *run, uint32_t transaction, struct share share);
+uint64_t ask_settle(struct bucket_run *run, uint32_t transaction, bool commit);
+uint64_t ask_outcome(struct bucket_run *run, uint32_t transaction, uint32_t event);
+uint64_t ask_deletion(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event);
+#define PLAIN ((struct msg_append_req){0})
+
+/* The last message about this request so far; its tag is 0 where there is none. Its views live
+ * until the bucket packs the next one. */
+struct msg told(const struct bucket_run *run, uint64_t req_id);
+/* The same when the bucket has nothing left to do. */
+struct msg answer(struct bucket_run *run, uint64_t req_id);
+uint64_t count_told(const struct bucket_run *run, enum msg_tag tag);
+
+#define CHECK_TAG(run, req_id, name) ck_assert_int_eq(answer(run, req_id).tag, TAG_##name)
+#define CHECK_FAILS(run, req_id, why)                                                              \
+    do {                                                                                           \
+        const struct msg failure = answer(run, req_id);                                            \
+        ck_assert_int_eq(failure.tag, TAG_fail_reply);                                             \
+        ck_assert_int_eq((enum err)failure.u.fail_reply.error, why);                               \
+    } while (0)
+/* The request is answered as stored: its first event. */
+struct rec_appended_event appended(struct bucket_run *run, uint64_t req_id);
+/* Prepares, and checks that the keys are held. Returns the position. */
+uint64_t hold(struct bucket_run *run, uint32_t transaction, const struct share *shares);

@@ -1,0 +1,307 @@
+/* What a prepare checks and holds, and how other requests wait for it. */
+#include "tests/unit/bucketd/prepare_run.h"
+#include "tests/unit/run.h"
+
+#define SMALL (64U << 10)
+#define LARGE (64U << 20)
+
+static struct msg_append_req of_connection(uint64_t connection)
+{
+    return (struct msg_append_req){.connection = connection};
+}
+
+static struct share large(uint32_t key, uint32_t event, const char *stream)
+{
+    return (struct share){.key = key, .event = event, .stream = stream, .payload_len = 9U << 20};
+}
+
+START_TEST(a_prepare_is_answered_when_it_is_durable_and_a_repeat_alike)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    const uint64_t first = ask_prepare(run, 1, SHARES(WRITE(1, 1, "a")), PLAIN);
+    const uint64_t again = ask_prepare(run, 1, SHARES(WRITE(1, 1, "a")), PLAIN);
+    ck_assert_int_eq(told(run, first).tag, 0);
+    ck_assert_int_eq(told(run, again).tag, 0);
+    CHECK_TAG(run, first, prepare_reply);
+    CHECK_TAG(run, again, prepare_reply);
+    const uint64_t position = told(run, first).u.prepare_reply.position;
+    ck_assert_uint_ge(position, NOW);
+    ck_assert_uint_eq(told(run, again).u.prepare_reply.position, position);
+    ck_assert_uint_eq(run_stats(run).holds, 1);
+    ck_assert_uint_eq(run_stats(run).events, 0);
+    ck_assert_uint_gt(appended(run, ask_append(run, WRITE(2, 2, "b"), PLAIN)).position, position);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_refused_prepare_names_its_key_and_holds_nothing)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    CHECK_TAG(run, ask_append(run, WRITE(2, 9, "b"), PLAIN), append_reply);
+    const struct share expects = {.key = 2, .event = 2, .stream = "b", .must_be_new = true};
+    const uint64_t changed = ask_prepare(run, 1, SHARES(WRITE(1, 1, "a"), WATCH(2, "b", 0)), PLAIN);
+    const uint64_t wrong =
+        ask_prepare(run, 2, SHARES(WRITE(1, 1, "a"), WATCH(3, "c", 0), expects), PLAIN);
+    CHECK_FAILS(run, changed, ERR_CHANGED);
+    ck_assert_uint_eq(told(run, changed).u.fail_reply.key, 1);
+    CHECK_FAILS(run, wrong, ERR_WRONGVER);
+    ck_assert_uint_eq(told(run, wrong).u.fail_reply.key, 2);
+    CHECK_FAILS(run, ask_prepare(run, 3, SHARES(WRITE(1, 1, "b")), PLAIN), ERR_INVALID);
+    CHECK_FAILS(run, ask_prepare(run, 4, SHARES(WRITE(1, 9, "a")), PLAIN), ERR_EXISTS);
+    ck_assert_uint_eq(run_stats(run).holds, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_prepare_that_could_not_be_stored_is_refused)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    const struct share *const twice[] = {SHARES(WRITE(1, 1, "a"), WRITE(1, 2, "b")),
+                                         SHARES(WRITE(1, 1, "a"), WRITE(2, 2, "a")),
+                                         SHARES(WRITE(1, 1, "a"), WRITE(2, 1, "b")), NULL};
+    for (size_t i = 0; i < 4; i++)
+        CHECK_FAILS(run, ask_prepare(run, 1, twice[i], PLAIN), ERR_INVALID);
+    const struct msg_append_req malformed[] = {
+        {.keys = span_str("keys")}, {.acks = span_str("acks")}, {.count = 1}, {.deadline = 1},
+        {.proposal = UINT64_MAX},   {.flags = APPEND_DELETES}};
+    for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++)
+        CHECK_FAILS(run, ask_prepare(run, 1, SHARES(WRITE(1, 1, "a")), malformed[i]), ERR_INVALID);
+    CHECK_FAILS(run, ask_prepare(run, 1, SHARES(large(1, 1, "a")), PLAIN), ERR_MAXSIZE);
+    /* Nor may the commit take what a part needs. */
+    hold(run, 1, SHARES(WRITE(1, 1, "a"), {.key = 2}));
+    CHECK_FAILS(run, ask_commit(run, 1, WRITE(2, 1001, "a")), ERR_INVALID);
+    CHECK_FAILS(run, ask_commit(run, 1, WRITE(2, 1, "b")), ERR_INVALID);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(appends_wait_for_written_and_watched_keys_only)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a"), WATCH(2, "b", 0)));
+    const uint64_t written = ask_append(run, WRITE(1, 2, "a"), PLAIN);
+    const uint64_t watched = ask_append(run, WRITE(2, 3, "b"), PLAIN);
+    ck_assert_int_eq(told(run, written).tag, TAG_waits);
+    CHECK_TAG(run, ask_append(run, WRITE(3, 4, "c"), PLAIN), append_reply);
+    CHECK_TAG(run, ask(run, (struct msg){.tag = TAG_close_req, .u.close_req.position = NOW + 9999}),
+              close_reply);
+    CHECK_TAG(run, written, waits);
+    CHECK_TAG(run, watched, waits);
+    ck_assert_uint_eq(run_stats(run).hold_waiters, 2);
+    CHECK_TAG(run, ask_settle(run, 1, true), settle_reply);
+    ck_assert_uint_eq(appended(run, written).version, 1);
+    ck_assert_uint_eq(appended(run, watched).version, 0);
+    ck_assert_uint_eq(run_stats(run).hold_waiters, 0);
+    ck_assert_uint_eq(run_stats(run).hold_waits, 2);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_part_keeps_its_stream_and_its_event_id_from_other_keys)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t name = ask_append(run, WRITE(2, 2, "a"), PLAIN);
+    const uint64_t id = ask_append(run, WRITE(3, 1, "c"), PLAIN);
+    CHECK_TAG(run, name, waits);
+    CHECK_TAG(run, id, waits);
+    ask_settle(run, 1, true);
+    CHECK_FAILS(run, name, ERR_INVALID);
+    CHECK_FAILS(run, id, ERR_EXISTS);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_deletion_waits_but_not_that_of_another_key)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    CHECK_TAG(run, ask_append(run, WRITE(2, 2, "b"), PLAIN), append_reply);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t held = ask_deletion(run, 1, "a", 3);
+    CHECK_TAG(run, ask_deletion(run, 2, "b", 4), append_reply);
+    CHECK_TAG(run, held, waits);
+    ask_settle(run, 1, true);
+    CHECK_TAG(run, held, append_reply);
+    ck_assert_uint_eq(told(run, held).u.append_reply.deleted, 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(nobody_overtakes_a_waiter_of_the_same_key_or_connection)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t both =
+        ask_prepare(run, 2, SHARES(WRITE(1, 2, "a"), WRITE(2, 3, "b")), of_connection(5));
+    const uint64_t same_key = ask_append(run, WRITE(2, 4, "b"), of_connection(6));
+    const uint64_t same_writer = ask_append(run, WRITE(3, 5, "c"), of_connection(5));
+    CHECK_TAG(run, ask_append(run, WRITE(4, 6, "d"), of_connection(7)), append_reply);
+    CHECK_TAG(run, same_key, waits);
+    CHECK_TAG(run, same_writer, waits);
+    ask_settle(run, 1, false);
+    CHECK_TAG(run, both, prepare_reply);
+    CHECK_TAG(run, same_writer, append_reply);
+    CHECK_TAG(run, same_key, waits);
+    ask_settle(run, 2, true);
+    ck_assert_uint_eq(appended(run, same_key).version, 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(the_requests_of_a_holder_pass_the_line)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t first = ask_prepare(run, 2, SHARES(WRITE(1, 2, "a"), {.key = 2}), PLAIN);
+    const uint64_t other = ask_append(run, WRITE(2, 3, "b"), PLAIN);
+    const uint64_t again = ask_prepare(run, 2, SHARES(WRITE(1, 2, "a"), {.key = 2}), PLAIN);
+    ask_settle(run, 1, true);
+    CHECK_TAG(run, first, prepare_reply);
+    CHECK_TAG(run, again, prepare_reply);
+    ck_assert_uint_eq(appended(run, ask_commit(run, 2, WRITE(2, 1002, "b"))).version, 0);
+    CHECK_TAG(run, other, waits);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_waiter_is_checked_when_its_turn_comes)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t stale = ask_prepare(run, 2, SHARES(WATCH(1, "a", 0)), PLAIN);
+    const uint64_t right = ask_prepare(run, 3, SHARES(WATCH(1, "a", 1)), PLAIN);
+    ask_settle(run, 1, true);
+    CHECK_FAILS(run, stale, ERR_CHANGED);
+    CHECK_TAG(run, right, prepare_reply);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_late_request_waits_no_longer)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t plain = ask_append(run, WRITE(1, 2, "a"), PLAIN);
+    const uint64_t commit = ask_commit(run, 2, WRITE(1, 1002, "a"));
+    const uint64_t prepare = ask_prepare(run, 3, SHARES(WRITE(1, 3, "a")), PLAIN);
+    CHECK_TAG(run, commit, waits);
+    ask_append(run, WRITE(2, 4, "b"), (struct msg_append_req){.proposal = DEADLINE + 1});
+    CHECK_FAILS(run, commit, ERR_LATE);
+    ck_assert_uint_gt(told(run, commit).u.fail_reply.high, DEADLINE);
+    CHECK_FAILS(run, prepare, ERR_LATE);
+    CHECK_TAG(run, plain, waits);
+    ask_settle(run, 1, false);
+    CHECK_TAG(run, plain, append_reply);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_waiter_leaves_with_its_abort_its_epoch_or_its_link)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t aborted = ask_prepare(run, 2, SHARES(WRITE(1, 2, "a")), PLAIN);
+    const uint64_t old = ask_append(run, WRITE(1, 3, "a"), (struct msg_append_req){.origin = 1});
+    const uint64_t again =
+        ask_append(run, WRITE(1, 3, "a"), (struct msg_append_req){.origin = 1, .epoch = 1});
+    CHECK_TAG(run, ask_settle(run, 2, false), settle_reply);
+    CHECK_FAILS(run, aborted, ERR_LATE);
+    ask_settle(run, 1, false);
+    CHECK_FAILS(run, old, ERR_ORDER);
+    ck_assert_uint_eq(appended(run, again).version, 0);
+    hold(run, 3, SHARES(WRITE(1, 4, "a")));
+    CHECK_TAG(run, ask_append(run, WRITE(1, 5, "a"), PLAIN), waits);
+    bucket_on_link_lost(run->bucket, LINK);
+    CHECK_TAG(run, ask_settle(run, 3, false), settle_reply);
+    ck_assert_uint_eq(run_stats(run).events, 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(prepared_parts_and_the_line_have_bounds)
+{
+    struct bucket_run *run = run_begin(LARGE);
+    hold(run, 1, SHARES(large(1, 1, "a")));
+    CHECK_FAILS(run, ask_prepare(run, 2, SHARES(large(2, 2, "b")), PLAIN), ERR_HELD);
+    hold(run, 3, SHARES(WRITE(3, 3, "c")));
+    CHECK_TAG(run, ask_append(run, large(3, 4, "c"), PLAIN), waits);
+    CHECK_FAILS(run, ask_append(run, large(3, 5, "c"), PLAIN), ERR_HELD);
+    CHECK_TAG(run, ask_append(run, WRITE(3, 6, "c"), PLAIN), waits);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(an_overdue_hold_is_reported_each_second_and_then_fails_its_waiters)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t first = ask_append(run, WRITE(1, 2, "a"), of_connection(5));
+    const uint64_t second = ask_append(run, WRITE(1, 3, "a"), of_connection(6));
+    const uint64_t behind = ask_append(run, WRITE(2, 4, "b"), of_connection(5));
+    run_pass_ms(run, ALLOWANCE_MS - 1);
+    ck_assert_uint_eq(count_told(run, TAG_overdue), 0);
+    ck_assert_uint_eq(bucket_turn(run->bucket), run->now_ns + NS_PER_MS);
+    for (uint64_t i = 1; i <= 5; i++) {
+        run_pass_ms(run, i == 1 ? 1 : 1000);
+        ck_assert_uint_eq(count_told(run, TAG_overdue), i);
+    }
+    CHECK_TAG(run, first, waits);
+    run_pass_ms(run, 1000);
+    CHECK_FAILS(run, first, ERR_HELD);
+    CHECK_FAILS(run, second, ERR_HELD);
+    CHECK_TAG(run, behind, append_reply);
+    const uint64_t later = ask_append(run, WRITE(1, 5, "a"), PLAIN);
+    CHECK_FAILS(run, later, ERR_HELD);
+    ck_assert(span_equal(told(run, later).u.fail_reply.text,
+                         span_str("a key is held by transaction 07000000-0100-0000-0000-"
+                                  "000000000000, which bucket 0 decides; see sierradb "
+                                  "transactions")));
+    ck_assert_uint_eq(run_stats(run).oldest_hold_ms, ALLOWANCE_MS + 5000);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(holds_are_listed_oldest_first)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a"), WATCH(2, "b", 0), {.key = 3}));
+    run_pass_ms(run, 30);
+    hold(run, 2, SHARES(WRITE(4, 2, "d")));
+    struct msg_holds_reply reply =
+        answer(run, ask(run, (struct msg){.tag = TAG_holds_req, .u.holds_req.count = 1}))
+            .u.holds_reply;
+    struct rec_hold_info info;
+    struct rec_stream_name name;
+    ck_assert_uint_eq(reply.total, 2);
+    ck_assert_int_eq(rec_next_hold_info(&reply.holds, &info), ERR_OK);
+    ck_assert_uint_eq(reply.holds.len, 0);
+    ck_assert(is_same_id(info.transaction_id, transaction_of(1)));
+    ck_assert_uint_eq(info.age_ms, 30);
+    ck_assert_uint_eq(info.keys, 3);
+    for (const char *each = "ab"; *each != 0; each++) {
+        ck_assert_int_eq(rec_next_stream_name(&info.streams, &name), ERR_OK);
+        ck_assert(span_equal(name.stream, span_of(each, 1)));
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("prepares");
+    tcase_add_test(tcase, a_prepare_is_answered_when_it_is_durable_and_a_repeat_alike);
+    tcase_add_test(tcase, a_refused_prepare_names_its_key_and_holds_nothing);
+    tcase_add_test(tcase, a_prepare_that_could_not_be_stored_is_refused);
+    tcase_add_test(tcase, appends_wait_for_written_and_watched_keys_only);
+    tcase_add_test(tcase, a_part_keeps_its_stream_and_its_event_id_from_other_keys);
+    tcase_add_test(tcase, a_deletion_waits_but_not_that_of_another_key);
+    tcase_add_test(tcase, nobody_overtakes_a_waiter_of_the_same_key_or_connection);
+    tcase_add_test(tcase, the_requests_of_a_holder_pass_the_line);
+    tcase_add_test(tcase, a_waiter_is_checked_when_its_turn_comes);
+    tcase_add_test(tcase, a_late_request_waits_no_longer);
+    tcase_add_test(tcase, a_waiter_leaves_with_its_abort_its_epoch_or_its_link);
+    tcase_add_test(tcase, prepared_parts_and_the_line_have_bounds);
+    tcase_add_test(tcase, an_overdue_hold_is_reported_each_second_and_then_fails_its_waiters);
+    tcase_add_test(tcase, holds_are_listed_oldest_first);
+    return run_case(tcase);
+}
