@@ -4,6 +4,8 @@ certificate_lib = static_library('certificate', 'tls/certificate.c',
 # The clients' protocol.
 resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
   include_directories: root, link_with: common_lib)
+# With hooks for planted bugs: the simulator compiles these again.
+netd_planted_sources = files('routing/route.c', 'transactions/plan.c', 'transactions/transaction.c')
 # The parts without sockets, loops and clocks: unit tests link these alone.
 netd_core_lib = static_library('netd_core',
   'clients/channels.c', 'cluster/contact.c', 'cluster/ranks.c',
@@ -18,10 +20,12 @@ netd_core_lib = static_library('netd_core',
   'peers/frame.c', 'peers/items.c', 'peers/session.c', 'peers/settings.c',
   'peers/tls.c', 'peers/warnings.c',
   'resp/entry.c', 'resp/events.c',
-  'routing/clock.c', 'routing/gather.c', 'routing/replicas.c', 'routing/route.c', 'routing/router.c',
+  'routing/clock.c', 'routing/gather.c', 'routing/replicas.c', 'routing/line.c', 'routing/router.c',
   'routing/fresh.c', 'routing/shelves.c', 'routing/scan_cursor.c', 'routing/slots.c',
   'subscriptions/clues.c', 'subscriptions/hub.c', 'subscriptions/push.c', 'subscriptions/subscription.c',
   'subscriptions/wait.c',
+  'transactions/coordinator.c', 'transactions/job.c', 'transactions/operator.c', 'transactions/recovery.c',
+  netd_planted_sources,
   'users/acts.c', 'users/redis_names.c', 'users/refusals.c', 'users/twins.c', 'users/user.c', 'users/users.c',
   include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],
   link_with: [resp_lib, proto_lib, common_lib])

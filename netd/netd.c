@@ -94,6 +94,17 @@ static void on_order_tail(void *ctx, uint32_t bucket, const struct msg_order_tai
     live_on_tail(netd->services.order.live, bucket, tail);
 }
 
+static void on_overdue(void *ctx, uint32_t bucket, const struct msg_overdue *overdue)
+{
+    struct netd *netd = ctx;
+    coordinator_on_overdue(netd->services.coordinator, bucket, overdue);
+}
+
+static void random_id(void *ctx, uint8_t bytes[static 16])
+{
+    memcpy(bytes, services_random(ctx, 16), 16);
+}
+
 static struct clock_reading read_clocks(void *ctx)
 {
     const struct netd *netd = ctx;
@@ -223,6 +234,30 @@ static void init_formats(struct netd *netd, const struct child_args *args)
         retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
 }
 
+static void init_routing(struct netd *netd, const struct child_args *args)
+{
+    struct services *services = &netd->services;
+    const struct config *config = services->config;
+    services->router = router_new(config, netd->log, args->boot, uv_available_parallelism(),
+                                  &(struct router_callbacks){
+                                      .ctx = netd,
+                                      .outbox = process_outbox,
+                                      .flush = flush_process,
+                                      .on_bucket_up = on_bucket_up,
+                                      .on_bucket_lost = on_bucket_lost,
+                                      .send = send_remote,
+                                      .on_tail = on_tail,
+                                      .on_order_tail = on_order_tail,
+                                      .on_overdue = on_overdue,
+                                      .read_clocks = read_clocks,
+                                  });
+    services->coordinator = coordinator_new(&(struct coordinator_config){.config = config,
+                                                                         .log = netd->log,
+                                                                         .router = services->router,
+                                                                         .ctx = services,
+                                                                         .random = random_id});
+}
+
 enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, const struct log *log,
                    const struct child_args *args)
 {
@@ -247,18 +282,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
                                 .on_process = on_process,
                                 .on_message = on_message,
                             });
-    services->router = router_new(config, log, args->boot, uv_available_parallelism(),
-                                  &(struct router_callbacks){
-                                      .ctx = netd,
-                                      .outbox = process_outbox,
-                                      .flush = flush_process,
-                                      .on_bucket_up = on_bucket_up,
-                                      .on_bucket_lost = on_bucket_lost,
-                                      .send = send_remote,
-                                      .on_tail = on_tail,
-                                      .on_order_tail = on_order_tail,
-                                      .read_clocks = read_clocks,
-                                  });
+    init_routing(netd, args);
     order_init(&services->order, services->router, config, services->started_ms);
     services->hubs = hubs_new(config->partition.count, &(struct tail_ops){
                                                            .ctx = netd,
@@ -310,6 +334,18 @@ static void print_times_and_refusals(const struct clients *clients, struct buf *
     histogram_print(&requests->read_times, "read_us", out);
 }
 
+static void print_transactions(const struct coordinator *coordinator, struct buf *out)
+{
+    struct coordinator_stats stats;
+    coordinator_get_stats(coordinator, &stats);
+    buf_printf(out,
+               "outcome_committed %lu\noutcome_repeated %lu\noutcome_changed %lu\n"
+               "outcome_refused %lu\noutcome_unknown %lu\ntransactions_late %lu\n"
+               "holds_recovered %lu\ntransactions_active %lu\n",
+               stats.committed, stats.repeated, stats.changed, stats.refused, stats.unknown,
+               stats.late, stats.recovered, stats.active);
+}
+
 void netd_print_stats(struct netd *netd, struct buf *out)
 {
     const struct clients *clients = &netd->clients;
@@ -338,6 +374,7 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                live_lag_ms(netd->services.order.live, services_now_ms(&netd->services)));
     buf_printf(out, "cut_off %d\n", netd->services.contact.is_cut_off);
     print_times_and_refusals(clients, out);
+    print_transactions(netd->services.coordinator, out);
     accounts_print_stats(&clients->accounts, out);
     faults_print(&netd->faults, out);
     cluster_print_stats(netd->services.cluster, out);
@@ -442,6 +479,7 @@ static void end_turn(void *ctx)
     do {
         order_run(order, services_now_ms(&netd->services));
         bool room = router_take_room_made(netd->services.router);
+        room |= coordinator_take_room_made(netd->services.coordinator);
         room |= formats_take_news(&netd->services.formats);
         room |= positions_take_news(&netd->services.positions);
         struct client *dirty = clients_process(clients, room);

@@ -15,7 +15,7 @@ ROOMS = {
     "netd/resp": "",
     "netd/discovery": "",
     "netd/peers": "netd/discovery",
-    "netd/routing": "",
+    "netd/routing": "bucketd/core/planted.h",
     "netd/order": "netd/routing",
     "netd/transactions": "netd/routing bucketd/core/planted.h",
     "netd/users": "",

@@ -1,6 +1,7 @@
 /* What the router's files share. router.c (all buckets) uses route.c (the calls of one bucket),
  * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
- * when a frame waits, clock.c proposes positions, and fresh.c says what a read must see. */
+ * when a frame waits, clock.c proposes positions, and fresh.c says what a read must see. line.c
+ * keeps the appends that wait for a held key. */
 #pragma once
 
 #include "common/assert.h"
@@ -21,7 +22,8 @@ struct slot {
     uint8_t kind; /* enum slot_kind */
 };
 
-enum slot_kind { SLOT_APPEND, SLOT_READ, SLOT_SCAN };
+/* An append or a read that was answered with `waits` gets one of the last two. */
+enum slot_kind { SLOT_APPEND, SLOT_READ, SLOT_SCAN, SLOT_IN_LINE, SLOT_AT_GATE, SLOT_KINDS };
 
 #define TARGET_VACANT UINT32_MAX
 
@@ -54,6 +56,9 @@ struct route {
     bool down;                /* the supervisor gave the local process up for now */
     struct call_list appends; /* waiting */
     struct call_list frame;   /* sent, in order; refused ones stay until all are answered */
+    struct call_list line;    /* appends that have left their frames, and wait for a held key */
+    bool line_is_void;        /* they must be sent again, before all others */
+    struct target *line_target;
     struct target *frame_target;
     uint64_t frame_sent_ms, frame_moved_ms; /* the last answer of it, or when its bytes are there */
     uint32_t frame_pending; /* answers the frame still owes, cancelled calls included */
@@ -67,7 +72,7 @@ struct route {
     struct shelf shelf; /* of the local process: proto/shelf.h */
     bool has_shelf;
     uint64_t shown;         /* reads answered from it that the process hasn't heard of yet */
-    uint32_t slots_used[3]; /* by slot_kind */
+    uint32_t slots_used[SLOT_KINDS];
     uint64_t queued_bytes, queued_appends;
     struct slot *slots;
     uint32_t slot_count, slot_free;
@@ -99,6 +104,7 @@ struct router {
     struct router_stats stats;
     struct call_list to_show; /* reads that a shelf may answer, since the last flush */
     struct buf events;      /* from a shelf, on their way to who asked */
+    int planted;            /* enum planted, tests only */
     struct node_clock clock;
     struct route routes[];
 };
@@ -123,15 +129,17 @@ static inline bool call_is_append(const struct call *call)
 /* It waits among the reads, since it has no order to keep and must hold up no append. */
 static inline bool call_needs_leader(const struct call *call)
 {
-    return call->msg.tag == TAG_close_req ||
+    return call->msg.tag == TAG_close_req || call->msg.tag == TAG_settle_req ||
+           call->msg.tag == TAG_outcome_req || call->msg.tag == TAG_holds_req ||
            (call->msg.tag == TAG_sequence_req && call->msg.u.sequence_req.mode == READ_STRONG) ||
            (call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT);
 }
 
-/* It may store something. */
+/* It may store something that a client can see. */
 static inline bool call_writes(const struct call *call)
 {
-    return call_is_append(call) ||
+    return (call_is_append(call) &&
+            (call->msg.u.append_req.flags & (APPEND_PREPARES | APPEND_LOOKS_UP)) == 0) ||
            (call->msg.tag == TAG_group_req && group_op_writes(call->msg.u.group_req.op));
 }
 
@@ -157,6 +165,12 @@ bool route_has_no_quorum(const struct route *route, uint64_t now_ms);
 /* A fail_reply's hint. */
 void route_learn_leader(struct route *route, uint64_t leader, uint64_t term);
 uint8_t target_bit(const struct target *target);
+
+/* --- line.c: appends that wait for a held key --- */
+/* An append of the frame was answered with `waits`. call: NULL if it was cancelled. */
+void line_add(struct target *target, struct call *call);
+/* Between two frames: if they must be sent again, they go to the front of the queue. */
+void line_recall(struct route *route);
 
 /* --- route.c --- */
 /* Waiting calls into outboxes: one frame of appends; all reads that their credit allows. */

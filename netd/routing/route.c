@@ -1,5 +1,6 @@
 /* The calls of one bucket: sends them, takes their answers, and sends them again where a replica
  * refused them or can't answer any more. */
+#include "bucketd/core/planted.h"
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
@@ -22,8 +23,11 @@
  * its node lives. Appends of many bytes get more time, for slow links. */
 #define SILENCE_MS_MAX    1500u
 #define SLOW_BYTES_PER_MS 2048u
+/* A replica answers a read that waits for a hold when that is 5 s overdue. */
+#define SILENCE_AT_GATE_MS_MAX 8000u
 
 static void on_reply(struct target *target, uint64_t req_id, const struct msg *msg);
+static void on_waits(struct target *target, uint32_t index);
 static void answer(struct call *call, const struct msg *msg);
 static bool is_refusal(struct target *target, struct call *call, const struct msg *msg);
 static bool is_refused_append(struct target *target, struct call *call,
@@ -57,6 +61,11 @@ void route_on_message(struct target *target, const struct msg *msg)
     case TAG_streams_reply:
     case TAG_find_reply:
     case TAG_close_reply:
+    case TAG_prepare_reply:
+    case TAG_settle_reply:
+    case TAG_outcome_reply:
+    case TAG_holds_reply:
+    case TAG_waits:
         /* Every answer begins with its req_id. */
         on_reply(target, msg->u.fail_reply.req_id, msg);
         break;
@@ -68,6 +77,11 @@ void route_on_message(struct target *target, const struct msg *msg)
         if (target == target->route->follow && router->callbacks.on_order_tail != NULL)
             router->callbacks.on_order_tail(router->callbacks.ctx, target->route->bucket,
                                             &msg->u.order_tail);
+        break;
+    case TAG_overdue:
+        if (router->callbacks.on_overdue != NULL)
+            router->callbacks.on_overdue(router->callbacks.ctx, target->route->bucket,
+                                         &msg->u.overdue);
         break;
     case TAG_reached:
         node_clock_learn(&router->clock, msg->u.reached.position);
@@ -93,6 +107,10 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
                      req_id);
         return;
     }
+    if (msg->tag == TAG_waits) {
+        on_waits(target, index);
+        return;
+    }
     struct call *call = route->slots[index].call;
     bool append = route->slots[index].kind == SLOT_APPEND;
     route_release_slot(route, index);
@@ -104,7 +122,7 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     bool refused = call != NULL && is_refusal(target, call, msg);
     if (call != NULL)
         call->in_flight = false;
-    if (msg->tag == TAG_append_reply ||
+    if (msg->tag == TAG_append_reply || msg->tag == TAG_prepare_reply ||
         (msg->tag != TAG_fail_reply && call != NULL && call_needs_leader(call)))
         route->leader = target->node + 1;
     if (refused && call->is_bound)
@@ -124,15 +142,37 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
         answer(call, msg);
 }
 
+/* The call gives up its place in the frame, or its credit: the hold that it waits for ends only by
+ * further calls to this bucket. */
+static void on_waits(struct target *target, uint32_t index)
+{
+    struct route *route = target->route;
+    struct slot *slot = &route->slots[index];
+    const bool append = slot->kind == SLOT_APPEND;
+    if (slot->kind == SLOT_IN_LINE || (append && PLANTED(route->router, PLANT_LEAVE_FRAME)))
+        return;
+    route->slots_used[slot->kind]--;
+    slot->kind = append ? SLOT_IN_LINE : SLOT_AT_GATE;
+    route->slots_used[slot->kind]++;
+    if (!append)
+        return;
+    line_add(target, slot->call);
+    route->leader = target->node + 1;
+    route->frame_moved_ms = max_u64(route->frame_moved_ms, route->router->now_ms);
+    if (--route->frame_pending == 0)
+        end_frame(route);
+}
+
 /* A replica that says "nothing was stored" knows only of this attempt. An earlier one may have been
- * stored: then the outcome is unknown. */
+ * stored: then the outcome is unknown. For a commit with a deadline, its owner finds that out. */
 static void answer(struct call *call, const struct msg *msg)
 {
     struct msg unknown = {
         .tag = TAG_fail_reply,
         .u.fail_reply = {.error = ERR_TIMEOUT, .text = span_str("outcome unknown")}};
     bool unsure = call_writes(call) && call->maybe && msg->tag == TAG_fail_reply &&
-                  err_class((enum err)msg->u.fail_reply.error) == ERR_CLASS_RETRY;
+                  err_class((enum err)msg->u.fail_reply.error) == ERR_CLASS_RETRY &&
+                  !(call_is_append(call) && call->msg.u.append_req.deadline != 0);
     call->done(call, unsure ? &unknown : msg);
 }
 
@@ -144,6 +184,7 @@ static void end_frame(struct route *route)
     call_list_prepend(&route->appends, &route->frame);
     route->epoch++;
     route->number = 0;
+    route->line_is_void |= route->line.first != NULL && route->router->origin != 0;
 }
 
 /* The replica refused the call for now, or doesn't lead, and there is time left. The call is sent
@@ -238,6 +279,7 @@ static void requeue_refused(struct route *route, struct call *call)
     if (call_is_append(call)) {
         route->queued_bytes += call->bytes;
         route->queued_appends++;
+        route->line_is_void |= call->list == &route->line;
     } else {
         call_list_remove(call);
         call_list_add(&route->reads, call);
@@ -258,8 +300,11 @@ void route_take_back(struct route *route, struct target *target)
         call_list_remove(call);
         call_list_add(&reading, call);
     }
+    /* The slots of the line stay until it is recalled. */
+    route->line_is_void |= route->line_target == target && route->slots_used[SLOT_IN_LINE] > 0;
     for (uint32_t i = 0; i < route->slot_count; i++) {
-        if (route->slots[i].used && route->slots[i].target == target)
+        const struct slot *slot = &route->slots[i];
+        if (slot->used && slot->target == target && slot->kind != SLOT_IN_LINE)
             route_release_slot(route, i);
     }
     call_list_prepend(&route->reads, &reading);
@@ -289,9 +334,17 @@ void route_take_back_silent(struct route *route, uint64_t now_ms)
         silent = route->frame_target;
     for (struct call *call = route->reading.first; call != NULL && silent == NULL;
          call = call->next) {
-        struct target *target = route->slots[call->slot].target;
-        if (call->msg.tag != TAG_follow_req && now_ms - call->sent_ms >= SILENCE_MS_MAX)
-            silent = target;
+        const struct slot *slot = &route->slots[call->slot];
+        const uint64_t ms_max =
+            slot->kind == SLOT_AT_GATE ? SILENCE_AT_GATE_MS_MAX : SILENCE_MS_MAX;
+        if (call->msg.tag != TAG_follow_req && now_ms - call->sent_ms >= ms_max)
+            silent = slot->target;
+    }
+    /* The leader at which appends wait may have been replaced while it stood still. */
+    if (route->line.first != NULL && route->leader != 0 &&
+        route->leader != route->line_target->node + 1) {
+        route->line_is_void = true;
+        route_mark(route);
     }
     if (silent == NULL)
         return;
@@ -307,7 +360,7 @@ void route_fail_without_quorum(struct route *route)
     char text[64];
     for (struct call *call = route->appends.first; call != NULL; call = next) {
         next = call == last ? NULL : call->next;
-        if (call->maybe)
+        if (call->maybe && call_writes(call))
             continue;
         snprintf(text, sizeof text, "no quorum for partition %lu",
                  call->msg.u.append_req.partition);
@@ -385,6 +438,8 @@ static bool waits_for_appends(const struct route *route, const struct call *call
         return false;
     const struct call *oldest =
         route->frame.first != NULL ? route->frame.first : route->appends.first;
+    if (PLANTED(route->router, PLANT_WAITS_BLOCKS_CLOSE) && route->line.first != NULL)
+        oldest = route->line.first;
     return oldest != NULL && oldest->msg.u.append_req.proposal <= call->msg.u.close_req.position;
 }
 
@@ -453,6 +508,7 @@ void route_remove(struct route *route, struct call *call)
 
 void route_expire(struct route *route, uint64_t now_ms, bool all)
 {
+    expire(route, &route->line, now_ms, all);
     expire(route, &route->frame, now_ms, all);
     expire(route, &route->appends, now_ms, all);
     expire(route, &route->reading, now_ms, all);

@@ -281,7 +281,19 @@ static void propose(struct route *route, struct msg_append_req *req)
 {
     struct router *router = route->router;
     struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
-    req->proposal = node_clock_propose(&router->clock, route->lane, req->count, now);
+    req->proposal = node_clock_propose(&router->clock, route->lane, max_u64(req->count, 1), now);
+}
+
+uint64_t router_next_position(struct router *router)
+{
+    struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
+    return max_u64(max_u64(node_clock_time_ns(&router->clock, now), router->clock.position + 1),
+                   POSITION_FLOOR);
+}
+
+uint64_t router_now_ms(const struct router *router)
+{
+    return router->now_ms;
 }
 
 void router_cancel(struct router *router, struct call *call)
@@ -349,6 +361,8 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         if (!router->marks[route->bucket])
             continue;
         router->marks[route->bucket] = false;
+        if (route->line_is_void && route->frame_pending == 0)
+            line_recall(route);
         bool waits = router->gathers && route->frame_pending == 0 &&
                      gather_waits(&router->gather, route->queued_appends, now_ns);
         bool large = route->queued_appends >= LARGE_FRAME_APPENDS;

@@ -15,6 +15,9 @@
  * epoch keep what is late or was lost on the way from changing the order
  * (bucketd/core/events/order.c).
  *
+ * A call that needs a key which a transaction holds is answered with `waits` first. An append then
+ * leaves its frame (line.c), and a read gives back its credit.
+ *
  * Positions: an append gets its proposal from the router's clock (clock.h) when it is submitted,
  * and keeps it when it is sent again. The clock learns each bucket's `reached` before the answers
  * that show it are handed on. A close_req waits for the answers to this netd's appends that it
@@ -94,6 +97,10 @@ void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64
 /* Appends that are submitted from now on get proposals. */
 void router_begin_positions(struct router *router);
 struct node_clock *router_clock(struct router *router);
+/* Above the time, and above all positions that were proposed or learned. */
+uint64_t router_next_position(struct router *router);
+/* The loop time of the last flush or tick. */
+uint64_t router_now_ms(const struct router *router);
 
 /* Queues a call whose msg, done and deadline_ms are set; its answer never comes from within. */
 void router_submit(struct router *router, uint32_t bucket, struct call *call);

@@ -1,0 +1,45 @@
+/* The coordinator's lifetime and its counters. transaction.c, recovery.c and operator.c have its
+ * three kinds of jobs. */
+#include "netd/transactions/job.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+struct coordinator *coordinator_new(const struct coordinator_config *config)
+{
+    struct coordinator *coordinator = calloc(1, sizeof *coordinator);
+    ASSERT(coordinator != NULL);
+    coordinator->config = *config;
+    return coordinator;
+}
+
+void coordinator_free(struct coordinator *coordinator)
+{
+    while (coordinator->jobs != NULL)
+        job_free(coordinator->jobs);
+    free(coordinator);
+}
+
+bool coordinator_has_room(const struct coordinator *coordinator)
+{
+    return jobs_have_room(coordinator);
+}
+
+bool coordinator_take_room_made(struct coordinator *coordinator)
+{
+    const bool made = coordinator->room_made;
+    coordinator->room_made = false;
+    return made;
+}
+
+void coordinator_forget(struct coordinator_job *job)
+{
+    job->forgotten = true;
+}
+
+void coordinator_get_stats(const struct coordinator *coordinator,
+                           struct coordinator_stats *ret_stats)
+{
+    *ret_stats = coordinator->stats;
+}

@@ -1,0 +1,107 @@
+/* See job.h. */
+#include "netd/transactions/job.h"
+
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/partition_map.h"
+
+/* Jobs outlive their clients, so the limits of clients don't bound them. */
+#define JOBS_BYTES_MAX (128U << 20)
+
+struct job_call {
+    struct call call; /* first: its answer leads here */
+    struct coordinator_job *job;
+    uint32_t index;
+};
+
+static void on_done(struct call *call, const struct msg *reply);
+
+void *job_new(struct coordinator *coordinator, size_t size,
+              void (*release)(struct coordinator_job *job))
+{
+    struct coordinator_job *job = calloc(1, size);
+    ASSERT(job != NULL);
+    job->coordinator = coordinator;
+    job->release = release;
+    job->next = coordinator->jobs;
+    if (job->next != NULL)
+        job->next->prev = job;
+    coordinator->jobs = job;
+    job_charge(job, size + sizeof(struct job_call));
+    return job;
+}
+
+void job_free(struct coordinator_job *job)
+{
+    struct coordinator *coordinator = job->coordinator;
+    const bool had_room = jobs_have_room(coordinator);
+    for (uint32_t i = 0; i < job->call_count; i++)
+        router_cancel(coordinator->config.router, &job->calls[i].call);
+    if (job->prev != NULL)
+        job->prev->next = job->next;
+    else
+        coordinator->jobs = job->next;
+    if (job->next != NULL)
+        job->next->prev = job->prev;
+    coordinator->bytes -= job->bytes;
+    coordinator->room_made |= !had_room && jobs_have_room(coordinator);
+    if (job->release != NULL)
+        job->release(job);
+    free(job->calls);
+    free(job);
+}
+
+void job_charge(struct coordinator_job *job, uint64_t bytes)
+{
+    job->bytes += bytes;
+    job->coordinator->bytes += bytes;
+}
+
+bool jobs_have_room(const struct coordinator *coordinator)
+{
+    return coordinator->bytes < JOBS_BYTES_MAX;
+}
+
+void job_begin_round(struct coordinator_job *job, const struct job_round *round)
+{
+    ASSERT(job->pending == 0 && round->calls_max > 0);
+    job->calls = realloc(job->calls, round->calls_max * sizeof *job->calls);
+    ASSERT(job->calls != NULL);
+    job->round = *round;
+    job->call_count = 0;
+    job->maybe = false;
+}
+
+void job_call(struct coordinator_job *job, uint32_t bucket, uint32_t index, const struct msg *msg)
+{
+    ASSERT(job->call_count < job->round.calls_max);
+    struct job_call *own = &job->calls[job->call_count++];
+    *own = (struct job_call){
+        .call = {.done = on_done, .deadline_ms = job->round.deadline_ms, .msg = *msg},
+        .job = job,
+        .index = index};
+    if (msg->tag == TAG_append_req) {
+        const struct msg_append_req *req = &msg->u.append_req;
+        own->call.bytes = (uint32_t)(req->events.len + req->keys.len + req->acks.len);
+    }
+    job->pending++;
+    router_submit(job->coordinator->config.router, bucket, &own->call);
+}
+
+uint32_t job_bucket_of(const struct coordinator_job *job, const struct uuid *key)
+{
+    const struct config *config = job->coordinator->config.config;
+    return bucket_of(uuid_hash(key) % config->partition.count, config->bucket.count);
+}
+
+static void on_done(struct call *call, const struct msg *reply)
+{
+    const struct job_call *own = (const struct job_call *)call;
+    struct coordinator_job *job = own->job;
+    job->maybe |= call->maybe;
+    if (job->round.on_answer != NULL)
+        job->round.on_answer(job, own->index, reply);
+    if (--job->pending == 0)
+        job->round.on_end(job);
+}

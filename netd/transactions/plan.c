@@ -1,0 +1,160 @@
+/* Sorts a transaction's keys, chooses the commit key, and packs one prepare for each bucket. */
+#include "netd/transactions/plan.h"
+
+#include <stdlib.h>
+
+#include "bucketd/core/planted.h"
+#include "common/assert.h"
+#include "common/partition_map.h"
+#include "proto/groups.h"
+
+static void sort_keys(struct plan *plan, const struct config *config,
+                      const struct transaction_request *request);
+static int compare_keys(const void *a, const void *b);
+static void pack_acks(struct buf *out, struct span acks, uint32_t bucket, uint32_t bucket_count);
+static void pack_keys(struct plan *plan, struct plan_prepare *prepare);
+static void read_record(struct span *list, struct rec_prepared_key *ret_record);
+static void shuffle(struct plan *plan, const struct coordinator_config *config);
+
+void plan_init(struct plan *plan, const struct coordinator_config *config,
+               const struct transaction_request *request)
+{
+    const uint32_t bucket_count = config->config->bucket.count;
+    const bool one_by_one = PLANTED(config, PLANT_ALL_KEYS_AT_ONCE);
+    *plan = (struct plan){0};
+    sort_keys(plan, config->config, request);
+    const uint32_t most = request->acks.len > 0 ? bucket_count : plan->key_count;
+    plan->prepares = calloc(one_by_one ? most + plan->key_count : min_u64(most, bucket_count),
+                            sizeof *plan->prepares);
+    ASSERT(plan->prepares != NULL);
+    for (uint32_t bucket = 0, at = 0; bucket < bucket_count;) {
+        struct plan_prepare prepare = {.bucket = bucket, .first = at};
+        while (at < plan->key_count && plan->keys[at].bucket == bucket &&
+               !(one_by_one && at > prepare.first))
+            at++;
+        prepare.count = at - prepare.first;
+        if (at == plan->key_count || plan->keys[at].bucket != bucket)
+            pack_acks(&prepare.acks, request->acks, bucket++, bucket_count);
+        const bool only_commits = prepare.count == 1 && prepare.acks.len == 0 &&
+                                  &plan->keys[prepare.first] == plan->commit_key;
+        if ((prepare.count > 0 || prepare.acks.len > 0) &&
+            !(only_commits && PLANTED(config, PLANT_HOLD_COMMIT_KEY)))
+            plan->prepares[plan->prepare_count++] = prepare;
+    }
+    /* If the commit key comes last and alone, its append waits as its prepare would. */
+    const struct plan_prepare *last = &plan->prepares[max_u64(plan->prepare_count, 1) - 1];
+    if (last->count == 1 && last->acks.len == 0 && &plan->keys[last->first] == plan->commit_key)
+        plan->prepare_count--;
+    for (uint32_t i = 0; i < plan->prepare_count; i++)
+        pack_keys(plan, &plan->prepares[i]);
+    if (PLANTED(config, PLANT_ASCENDING))
+        shuffle(plan, config);
+}
+
+void plan_release(struct plan *plan)
+{
+    for (uint32_t i = 0; i < plan->prepare_count; i++) {
+        buf_release(&plan->prepares[i].keys);
+        buf_release(&plan->prepares[i].acks);
+    }
+    buf_release(&plan->commit_record);
+    free(plan->prepares);
+    free(plan->keys);
+}
+
+/* Only the commit key's record is copied here. */
+static void sort_keys(struct plan *plan, const struct config *config,
+                      const struct transaction_request *request)
+{
+    ASSERT(request->key_count > 0 && request->key_count <= TRANSACTION_KEYS_MAX);
+    plan->key_count = request->key_count;
+    plan->keys = calloc(plan->key_count, sizeof *plan->keys);
+    ASSERT(plan->keys != NULL);
+    for (uint32_t i = 0; i < plan->key_count; i++) {
+        const struct rec_prepared_key *record = &request->keys[i];
+        const uint32_t partition = uuid_hash(&record->partition_key) % config->partition.count;
+        plan->keys[i] = (struct plan_key){.record = *record,
+                                          .submitted = i,
+                                          .bucket = bucket_of(partition, config->bucket.count)};
+        plan->events_in_all += record->count;
+    }
+    ASSERT(plan->events_in_all > 0);
+    qsort(plan->keys, plan->key_count, sizeof *plan->keys, compare_keys);
+    struct plan_key *key = &plan->keys[plan->key_count - 1];
+    while (key->record.count == 0)
+        key--;
+    plan->commit_key = key;
+    rec_pack_prepared_key(&plan->commit_record, &key->record);
+    struct span list = buf_span(&plan->commit_record);
+    plan->bytes = list.len;
+    read_record(&list, &key->record);
+    struct rec_new_event event;
+    list = key->record.events;
+    const enum err err = rec_next_new_event(&list, &event);
+    ASSERT(err == ERR_OK);
+    plan->commit_event = event.event_id;
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    const struct plan_key *x = a, *y = b;
+    if (x->bucket != y->bucket)
+        return x->bucket < y->bucket ? -1 : 1;
+    return memcmp(&x->record.partition_key, &y->record.partition_key, sizeof(struct uuid));
+}
+
+/* Those places of each group that lie in this bucket. */
+static void pack_acks(struct buf *out, struct span acks, uint32_t bucket, uint32_t bucket_count)
+{
+    struct buf places = {0};
+    struct rec_group_acks group;
+    while (acks.len > 0 && rec_next_group_acks(&acks, &group) == ERR_OK) {
+        places.len = 0;
+        for (struct group_place place; place_next(&group.places, &place);) {
+            if (bucket_of(place.partition, bucket_count) == bucket)
+                place_pack(&places, place);
+        }
+        group.places = buf_span(&places);
+        if (places.len > 0)
+            rec_pack_group_acks(out, &group);
+    }
+    buf_release(&places);
+}
+
+/* The keys' records point into the prepare from then on. */
+static void pack_keys(struct plan *plan, struct plan_prepare *prepare)
+{
+    struct plan_key *keys = &plan->keys[prepare->first];
+    for (uint32_t i = 0; i < prepare->count; i++) {
+        const struct rec_prepared_key *record = &keys[i].record;
+        const struct rec_prepared_key held = {.partition_key = record->partition_key,
+                                              .flags = record->flags & APPEND_NAMES_KEY,
+                                              .guards = record->guards};
+        rec_pack_prepared_key(&prepare->keys, &keys[i] == plan->commit_key ? &held : record);
+    }
+    struct span list = buf_span(&prepare->keys);
+    plan->bytes += list.len + prepare->acks.len;
+    for (uint32_t i = 0; i < prepare->count; i++) {
+        struct rec_prepared_key held;
+        read_record(&list, &keys[i] == plan->commit_key ? &held : &keys[i].record);
+    }
+}
+
+static void read_record(struct span *list, struct rec_prepared_key *ret_record)
+{
+    const enum err err = rec_next_prepared_key(list, ret_record);
+    ASSERT(err == ERR_OK);
+}
+
+/* A planted bug. */
+static void shuffle(struct plan *plan, const struct coordinator_config *config)
+{
+    uint8_t random[16];
+    config->random(config->ctx, random);
+    for (uint32_t i = 1; i < plan->prepare_count; i++) {
+        struct plan_prepare *other = &plan->prepares[random[i % sizeof random] % (i + 1)];
+        const struct plan_prepare own = plan->prepares[i];
+        plan->prepares[i] = *other;
+        *other = own;
+    }
+}

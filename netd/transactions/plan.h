@@ -1,0 +1,35 @@
+/* What a transaction sends to which bucket, and in which order. It is the same for all tries. */
+#pragma once
+
+#include "netd/transactions/coordinator.h"
+
+struct plan_key {
+    struct rec_prepared_key record; /* whole, also of the commit key */
+    uint32_t submitted;             /* its index in the request */
+    uint32_t bucket;
+};
+
+/* All that one bucket holds. */
+struct plan_prepare {
+    uint32_t bucket;
+    uint32_t first, count; /* in the plan's keys */
+    struct buf keys;       /* prepared_key records; the commit key's has no events */
+    struct buf acks;       /* group_acks records */
+};
+
+struct plan {
+    struct plan_key *keys; /* by bucket, then by value */
+    uint32_t key_count;
+    const struct plan_key *commit_key;
+    struct buf commit_record;
+    struct uuid commit_event;
+    struct plan_prepare *prepares; /* in the order of sending */
+    uint32_t prepare_count;
+    uint64_t events_in_all;
+    uint64_t bytes; /* of all records */
+};
+
+/* Copies what it needs of the request. */
+void plan_init(struct plan *plan, const struct coordinator_config *config,
+               const struct transaction_request *request);
+void plan_release(struct plan *plan);

@@ -1,0 +1,111 @@
+/* Ends holds that no client waits for: those of a try that has failed, and those that are overdue.
+ *
+ * Nothing here is repeated after a failure. The hold's leader reports it again each second. */
+#include "netd/transactions/job.h"
+
+/* So a hold has a few jobs at most, and a slow disk still has time to answer. */
+#define RECOVERY_MS_MAX 5000U
+#define RECOVERIES_MAX  16384U
+
+struct recovery {
+    struct coordinator_job job;
+    struct uuid transaction_id;
+    uint32_t bucket; /* of the hold */
+    bool is_overdue, is_known, committed;
+};
+
+static struct recovery *recovery_new(struct coordinator *coordinator,
+                                     const struct uuid *transaction_id, uint32_t bucket);
+static void release(struct coordinator_job *job);
+static void begin_round(struct recovery *recovery, struct job_round round);
+static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void settle(struct coordinator_job *job);
+static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+
+void recovery_abort(struct coordinator *coordinator, const struct uuid *transaction_id,
+                    uint32_t bucket)
+{
+    struct recovery *recovery = recovery_new(coordinator, transaction_id, bucket);
+    recovery->is_known = true;
+    settle(&recovery->job);
+}
+
+void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
+                            const struct msg_overdue *overdue)
+{
+    if (coordinator->recoveries >= RECOVERIES_MAX)
+        return;
+    /* The hold shows that positions are on, even if this netd hasn't found that out yet. */
+    router_begin_positions(coordinator->config.router);
+    struct recovery *recovery = recovery_new(coordinator, &overdue->transaction_id, bucket);
+    recovery->is_overdue = true;
+    coordinator->recoveries++;
+    begin_round(recovery, (struct job_round){.on_answer = on_outcome, .on_end = settle});
+    job_call(&recovery->job, job_bucket_of(&recovery->job, &overdue->commit_event), 0,
+             &(struct msg){.tag = TAG_outcome_req,
+                           .u.outcome_req = {.transaction_id = overdue->transaction_id,
+                                             .commit_event = overdue->commit_event,
+                                             .deadline = overdue->deadline}});
+}
+
+static struct recovery *recovery_new(struct coordinator *coordinator,
+                                     const struct uuid *transaction_id, uint32_t bucket)
+{
+    struct recovery *recovery = job_new(coordinator, sizeof *recovery, release);
+    recovery->transaction_id = *transaction_id;
+    recovery->bucket = bucket;
+    return recovery;
+}
+
+static void release(struct coordinator_job *job)
+{
+    job->coordinator->recoveries -= ((struct recovery *)job)->is_overdue;
+}
+
+static void begin_round(struct recovery *recovery, struct job_round round)
+{
+    round.deadline_ms = router_now_ms(recovery->job.coordinator->config.router) + RECOVERY_MS_MAX;
+    round.calls_max = 1;
+    job_begin_round(&recovery->job, &round);
+}
+
+static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct recovery *recovery = (struct recovery *)job;
+    (void)index;
+    recovery->is_known = reply->tag == TAG_outcome_reply;
+    recovery->committed = recovery->is_known && reply->u.outcome_reply.committed;
+    if (recovery->committed)
+        node_clock_learn(router_clock(job->coordinator->config.router),
+                         reply->u.outcome_reply.position);
+}
+
+static void settle(struct coordinator_job *job)
+{
+    struct recovery *recovery = (struct recovery *)job;
+    if (!recovery->is_known) {
+        job_free(job);
+        return;
+    }
+    const uint64_t proposal = router_next_position(job->coordinator->config.router);
+    begin_round(recovery, (struct job_round){.on_answer = on_settled, .on_end = job_free});
+    job_call(job, recovery->bucket, 0,
+             &(struct msg){.tag = TAG_settle_req,
+                           .u.settle_req = {.transaction_id = recovery->transaction_id,
+                                            .commit = recovery->committed,
+                                            .proposal = proposal}});
+}
+
+static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    const struct recovery *recovery = (const struct recovery *)job;
+    (void)index;
+    if (!recovery->is_overdue || reply->tag != TAG_settle_reply || !reply->u.settle_reply.held)
+        return;
+    char id[UUID_TEXT_LEN];
+    uuid_format(&recovery->transaction_id, id);
+    job->coordinator->stats.recovered++;
+    log_info(job->coordinator->config.log, "transaction.recovered",
+             "bucket=%u transaction=%.*s outcome=%s", recovery->bucket, UUID_TEXT_LEN, id,
+             recovery->committed ? "committed" : "aborted");
+}

@@ -1,0 +1,489 @@
+/* One transaction, from its first prepare to its answer.
+ *
+ *   prepare, ... -> commit -> settle [-> collect the parts that recovery has settled]
+ *                     '-> ask for the outcome, if an earlier copy of the commit is unanswered
+ *
+ * A try that can't commit any more is aborted. If it was only late, another one follows. If it may
+ * repeat a stored transaction, that one's answers are collected. */
+#include <stdlib.h>
+
+#include "bucketd/core/planted.h"
+#include "common/assert.h"
+#include "netd/transactions/job.h"
+#include "netd/transactions/plan.h"
+
+/* How long a try may take before its holds count as overdue. */
+#define ALLOWANCE_MS            1000U
+#define ALLOWANCE_MS_PER_BUCKET 10U
+#define ALLOWANCE_BYTES_PER_MS  ((8U << 20) / 1000)
+/* An abort may move positions ahead by the allowance, so it doubles only up to this. */
+#define ALLOWANCE_MS_MAX 30000U
+#define TRIES_MAX        16U
+/* A commit that is answered at the last moment is still settled. */
+#define SETTLE_MS_MIN 1000U
+
+struct tx {
+    struct coordinator_job job;
+    struct transaction_request request; /* without its views */
+    struct plan plan;
+    /* Of this try. */
+    struct uuid id;
+    uint64_t deadline, allowance_ms;
+    uint32_t tries;
+    uint32_t prepared; /* prepares that may hold something */
+    enum { OUTCOME_OPEN, OUTCOME_COMMITTED, OUTCOME_REPEATED, OUTCOME_UNKNOWN } outcome;
+    struct uuid stored_by; /* the transaction whose answers are collected */
+    bool part_is_stored;   /* by another transaction, as a prepare has found */
+    struct msg_fail_reply failure; /* `error` is ERR_OK while there is none */
+    struct buf failure_text;
+    /* By submitted key. `count` is 0 until it is known; `events` has no pointer until the end. */
+    struct msg_append_reply *parts;
+    size_t *answers_at;
+    struct buf answers;
+};
+
+static void begin_try(struct tx *tx);
+static void go_on(struct tx *tx);
+static void send_prepare(struct tx *tx);
+static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void after_prepare(struct coordinator_job *job);
+static void on_committed(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void after_commit(struct coordinator_job *job);
+static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void conclude(struct coordinator_job *job);
+static void abort_try(struct tx *tx);
+static void settle(struct tx *tx);
+static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void on_token(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void collect(struct coordinator_job *job);
+static void on_collected(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void finish(struct coordinator_job *job);
+static void count_outcome(const struct tx *tx);
+static void begin_round(struct tx *tx, struct job_round round);
+static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up);
+static bool keep_part(struct tx *tx, const struct plan_key *key,
+                      const struct msg_append_reply *reply);
+static void keep_failure(struct tx *tx, const struct plan_key *key, const struct msg *reply);
+static void fail(struct tx *tx, enum err err, const char *text);
+static void learn(const struct tx *tx, uint64_t position);
+static void release(struct coordinator_job *job);
+
+struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
+                                           const struct transaction_request *request)
+{
+    const struct coordinator_config *config = &coordinator->config;
+    struct tx *tx = job_new(coordinator, sizeof *tx, release);
+    router_begin_positions(config->router); /* the format of transactions includes them */
+    plan_init(&tx->plan, config, request);
+    tx->request = *request;
+    tx->request.keys = NULL;
+    tx->request.acks = span_of(NULL, 0);
+    tx->parts = calloc(request->key_count, sizeof *tx->parts);
+    tx->answers_at = calloc(request->key_count, sizeof *tx->answers_at);
+    ASSERT(tx->parts != NULL && tx->answers_at != NULL);
+    job_charge(&tx->job,
+               tx->plan.bytes + request->key_count * (sizeof *tx->parts + sizeof *tx->plan.keys));
+    tx->allowance_ms = config->allowance_ms;
+    if (tx->allowance_ms == 0)
+        tx->allowance_ms = ALLOWANCE_MS + ALLOWANCE_MS_PER_BUCKET * (tx->plan.prepare_count + 1) +
+                           tx->plan.bytes / ALLOWANCE_BYTES_PER_MS;
+    coordinator->stats.active++;
+    begin_try(tx);
+    return &tx->job;
+}
+
+static void begin_try(struct tx *tx)
+{
+    const struct coordinator_config *config = &tx->job.coordinator->config;
+    uint8_t random[16];
+    config->random(config->ctx, random);
+    tx->stored_by = tx->id = uuid_random(random);
+    tx->deadline = router_next_position(config->router) + tx->allowance_ms * POSITIONS_PER_MS;
+    tx->tries++;
+    tx->prepared = 0;
+    tx->failure.error = ERR_OK;
+    go_on(tx);
+}
+
+static void go_on(struct tx *tx)
+{
+    if (tx->prepared < tx->plan.prepare_count) {
+        send_prepare(tx);
+        return;
+    }
+    begin_round(tx, (struct job_round){.on_answer = on_committed, .on_end = after_commit});
+    send_part(tx, tx->plan.commit_key, false);
+}
+
+/* --- prepare --- */
+
+static void send_prepare(struct tx *tx)
+{
+    const struct plan_prepare *prepare = &tx->plan.prepares[tx->prepared];
+    begin_round(tx, (struct job_round){.on_answer = on_prepared, .on_end = after_prepare});
+    job_call(&tx->job, prepare->bucket, tx->prepared++,
+             &(struct msg){.tag = TAG_append_req,
+                           .u.append_req = {.flags = APPEND_PREPARES,
+                                            .partition = prepare->bucket, /* its first one */
+                                            .transaction_id = tx->id,
+                                            .acks = buf_span(&prepare->acks),
+                                            .connection = tx->request.connection,
+                                            .deadline = tx->deadline,
+                                            .events_in_all = tx->plan.events_in_all,
+                                            .keys = buf_span(&prepare->keys),
+                                            .commit_event = tx->plan.commit_event,
+                                            .allowance_ms = tx->allowance_ms}});
+}
+
+static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct tx *tx = (struct tx *)job;
+    const struct plan_prepare *prepare = &tx->plan.prepares[index];
+    if (reply->tag != TAG_prepare_reply) {
+        const uint64_t key = reply->tag == TAG_fail_reply ? reply->u.fail_reply.key : 0;
+        keep_failure(tx,
+                     key < prepare->count ? &tx->plan.keys[prepare->first + key]
+                                          : tx->plan.commit_key,
+                     reply);
+        if (!job->maybe && err_class(job_error_of(reply)) == ERR_CLASS_NONE)
+            tx->prepared--;
+    } else if (reply->u.prepare_reply.stored) {
+        tx->part_is_stored = true;
+        fail(tx, ERR_EXISTS, "an event of this transaction is already stored by another one");
+    } else if (!PLANTED(&job->coordinator->config, PLANT_COMMIT_ABOVE)) {
+        learn(tx, reply->u.prepare_reply.position);
+    }
+}
+
+static void after_prepare(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    if (tx->failure.error == ERR_OK) {
+        go_on(tx);
+        return;
+    }
+    /* A repeated transaction gets its first answer, whatever has changed since. */
+    const bool may_repeat =
+        (tx->plan.commit_key->record.flags & APPEND_GIVEN_ID) != 0 &&
+        err_class((enum err)tx->failure.error) == ERR_CLASS_NONE &&
+        (tx->part_is_stored || !PLANTED(&job->coordinator->config, PLANT_TOKEN_FIRST));
+    if (!may_repeat) {
+        conclude(job);
+        return;
+    }
+    abort_try(tx);
+    begin_round(tx, (struct job_round){.on_answer = on_token, .on_end = conclude});
+    send_part(tx, tx->plan.commit_key, true);
+}
+
+/* The answer to the look-up of the commit key's part. If there is none, the refusal stands. */
+static void on_token(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    if (job_error_of(reply) != ERR_NOTFOUND)
+        on_committed(job, index, reply);
+}
+
+/* --- commit --- */
+
+static void on_committed(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct tx *tx = (struct tx *)job;
+    const struct plan_key *key = &tx->plan.keys[index];
+    const struct msg_append_reply *stored = &reply->u.append_reply;
+    if (reply->tag != TAG_append_reply) {
+        keep_failure(tx, key, reply);
+        return;
+    }
+    tx->failure.error = ERR_OK;
+    if (stored->duplicate)
+        tx->stored_by = stored->transaction_id;
+    tx->outcome = uuid_equal(&tx->stored_by, &tx->id) ? OUTCOME_COMMITTED : OUTCOME_REPEATED;
+    if (!keep_part(tx, key, stored))
+        tx->outcome = OUTCOME_UNKNOWN;
+}
+
+/* A refusal speaks only of the last copy. An earlier one may still arrive. */
+static void after_commit(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    const bool unsure = (job->maybe && !PLANTED(&job->coordinator->config, PLANT_ASK_IF_MAYBE)) ||
+                        err_class((enum err)tx->failure.error) == ERR_CLASS_UNKNOWN;
+    if (tx->outcome != OUTCOME_OPEN || !unsure) {
+        conclude(job);
+        return;
+    }
+    begin_round(tx, (struct job_round){.on_answer = on_outcome, .on_end = conclude});
+    job_call(job, tx->plan.commit_key->bucket, 0,
+             &(struct msg){.tag = TAG_outcome_req,
+                           .u.outcome_req = {.transaction_id = tx->id,
+                                             .commit_event = tx->plan.commit_event,
+                                             .deadline = tx->deadline}});
+}
+
+static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct tx *tx = (struct tx *)job;
+    (void)index;
+    if (reply->tag != TAG_outcome_reply) {
+        tx->outcome = OUTCOME_UNKNOWN;
+    } else if (reply->u.outcome_reply.committed) {
+        tx->outcome = OUTCOME_COMMITTED;
+        tx->failure.error = ERR_OK;
+        learn(tx, reply->u.outcome_reply.position);
+    } else {
+        learn(tx, tx->deadline); /* it is closed */
+    }
+}
+
+/* The try has ended. While its outcome is unknown its holds stay, until they are overdue. */
+static void conclude(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    if (tx->outcome == OUTCOME_COMMITTED) {
+        settle(tx);
+        return;
+    }
+    if (tx->outcome == OUTCOME_UNKNOWN) {
+        finish(job);
+        return;
+    }
+    abort_try(tx);
+    if (tx->outcome == OUTCOME_REPEATED) {
+        collect(job);
+        return;
+    }
+    if (tx->failure.error == ERR_TIMEOUT)
+        fail(tx, ERR_LATE, "");
+    else if (err_class((enum err)tx->failure.error) == ERR_CLASS_UNKNOWN)
+        fail(tx, ERR_WRITE, "input/output error, nothing was stored");
+    if (tx->failure.error != ERR_LATE) {
+        finish(job);
+        return;
+    }
+    job->coordinator->stats.late++;
+    if (tx->tries == TRIES_MAX ||
+        router_now_ms(job->coordinator->config.router) >= tx->request.deadline_ms) {
+        fail(tx, ERR_LATE, "the transaction missed its deadline, and nothing was stored");
+        finish(job);
+        return;
+    }
+    tx->allowance_ms = max_u64(tx->allowance_ms, min_u64(2 * tx->allowance_ms, ALLOWANCE_MS_MAX));
+    begin_try(tx);
+}
+
+static void abort_try(struct tx *tx)
+{
+    for (uint32_t i = 0; i < tx->prepared; i++)
+        recovery_abort(tx->job.coordinator, &tx->id, tx->plan.prepares[i].bucket);
+    tx->prepared = 0;
+}
+
+/* --- settle --- */
+
+static void settle(struct tx *tx)
+{
+    const struct coordinator_config *config = &tx->job.coordinator->config;
+    const uint64_t proposal =
+        PLANTED(config, PLANT_PARTS_ABOVE) ? POSITION_FLOOR : router_next_position(config->router);
+    if (tx->prepared == 0) {
+        collect(&tx->job);
+        return;
+    }
+    tx->request.deadline_ms =
+        max_u64(tx->request.deadline_ms, router_now_ms(config->router) + SETTLE_MS_MIN);
+    begin_round(tx, (struct job_round){
+                        .on_answer = on_settled, .on_end = collect, .calls_max = tx->prepared});
+    for (uint32_t i = 0; i < tx->prepared; i++)
+        job_call(&tx->job, tx->plan.prepares[i].bucket, i,
+                 &(struct msg){.tag = TAG_settle_req,
+                               .u.settle_req = {.transaction_id = tx->id,
+                                                .commit = true,
+                                                .proposal = proposal}});
+}
+
+static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct tx *tx = (struct tx *)job;
+    const struct plan_prepare *prepare = &tx->plan.prepares[index];
+    if (reply->tag != TAG_settle_reply) {
+        tx->outcome = OUTCOME_UNKNOWN;
+        return;
+    }
+    struct span list = reply->u.settle_reply.parts;
+    const struct plan_key *key = &tx->plan.keys[prepare->first], *end = key + prepare->count;
+    for (struct rec_settled_part part; rec_next_settled_part(&list, &part) == ERR_OK;) {
+        while (key < end && !uuid_equal(&key->record.partition_key, &part.partition_key))
+            key++;
+        if (key < end)
+            (void)keep_part(tx, key,
+                            &(struct msg_append_reply){.first_sequence = part.first_sequence,
+                                                       .count = part.count,
+                                                       .events = part.events,
+                                                       .deleted = part.deleted});
+    }
+}
+
+/* --- the answer --- */
+
+static bool is_missing(const struct tx *tx, const struct plan_key *key)
+{
+    return key->record.count > 0 && tx->parts[key->submitted].count == 0;
+}
+
+/* The commit record is stored, so each part is stored or held. A look-up waits for a hold. */
+static void collect(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    uint32_t missing = 0;
+    for (uint32_t i = 0; i < tx->plan.key_count; i++)
+        missing += is_missing(tx, &tx->plan.keys[i]);
+    if (missing == 0 || tx->outcome == OUTCOME_UNKNOWN) {
+        finish(job);
+        return;
+    }
+    begin_round(
+        tx, (struct job_round){.on_answer = on_collected, .on_end = finish, .calls_max = missing});
+    for (uint32_t i = 0; i < tx->plan.key_count; i++) {
+        if (is_missing(tx, &tx->plan.keys[i]))
+            send_part(tx, &tx->plan.keys[i], true);
+    }
+}
+
+static void on_collected(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct tx *tx = (struct tx *)job;
+    const struct plan_key *key = &tx->plan.keys[index];
+    const bool found = reply->tag == TAG_append_reply;
+    if (found && uuid_equal(&reply->u.append_reply.transaction_id, &tx->stored_by) &&
+        keep_part(tx, key, &reply->u.append_reply))
+        return;
+    const enum err err = job_error_of(reply);
+    if (tx->outcome == OUTCOME_REPEATED && (found || err == ERR_NOTFOUND || err == ERR_EXISTS))
+        fail(tx, ERR_EXISTS, "an event of this transaction is already stored by another one");
+    else
+        tx->outcome = OUTCOME_UNKNOWN;
+}
+
+static void finish(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    if (tx->outcome == OUTCOME_UNKNOWN)
+        fail(tx, ERR_TIMEOUT, "outcome unknown");
+    const bool stored = tx->failure.error == ERR_OK;
+    for (uint32_t i = 0; stored && i < tx->plan.key_count; i++) {
+        if (tx->parts[i].count > 0)
+            tx->parts[i].events.ptr = tx->answers.ptr + tx->answers_at[i];
+    }
+    tx->failure.text = buf_span(&tx->failure_text);
+    count_outcome(tx);
+    if (!job->forgotten)
+        tx->request.done(tx->request.ctx,
+                         &(struct transaction_outcome){
+                             .failure = stored ? NULL : &tx->failure,
+                             .parts = stored ? tx->parts : NULL,
+                             .duplicate = stored && tx->outcome == OUTCOME_REPEATED,
+                             .transaction_id = tx->id,
+                         });
+    job_free(job);
+}
+
+static void count_outcome(const struct tx *tx)
+{
+    struct coordinator_stats *stats = &tx->job.coordinator->stats;
+    if (tx->failure.error == ERR_OK && tx->outcome == OUTCOME_COMMITTED)
+        stats->committed++;
+    else if (tx->failure.error == ERR_OK)
+        stats->repeated++;
+    else if (tx->failure.error == ERR_CHANGED)
+        stats->changed++;
+    else if (tx->outcome == OUTCOME_UNKNOWN)
+        stats->unknown++;
+    else
+        stats->refused++;
+}
+
+/* --- what the stages share --- */
+
+static void begin_round(struct tx *tx, struct job_round round)
+{
+    round.deadline_ms = tx->request.deadline_ms;
+    round.calls_max = (uint32_t)max_u64(round.calls_max, 1);
+    job_begin_round(&tx->job, &round);
+}
+
+/* As the commit, or only to ask for its first answer. */
+static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
+{
+    const struct rec_prepared_key *record = &key->record;
+    const uint32_t partition_count = tx->job.coordinator->config.config->partition.count;
+    struct msg_append_req req = {.flags = record->flags,
+                                 .partition = uuid_hash(&record->partition_key) % partition_count,
+                                 .partition_key = record->partition_key,
+                                 .transaction_id = tx->id,
+                                 .count = record->count,
+                                 .events = record->events,
+                                 .deletes = record->deletes,
+                                 .events_in_all = tx->plan.events_in_all};
+    if (looks_up) {
+        req.flags |= APPEND_LOOKS_UP | APPEND_GIVEN_ID;
+    } else {
+        req.guards = record->guards;
+        req.connection = tx->request.connection;
+        req.deadline = tx->deadline;
+    }
+    job_call(&tx->job, key->bucket, (uint32_t)(key - tx->plan.keys),
+             &(struct msg){.tag = TAG_append_req, .u.append_req = req});
+}
+
+/* False: the answer isn't one for this key's events. */
+static bool keep_part(struct tx *tx, const struct plan_key *key,
+                      const struct msg_append_reply *reply)
+{
+    struct span list = reply->events;
+    uint64_t count = 0;
+    for (struct rec_appended_event event; rec_next_appended_event(&list, &event) == ERR_OK; count++)
+        learn(tx, event.position);
+    if (count != key->record.count || count != reply->count)
+        return false;
+    tx->parts[key->submitted] = *reply;
+    tx->parts[key->submitted].events.ptr = NULL;
+    tx->answers_at[key->submitted] = tx->answers.len;
+    buf_append_span(&tx->answers, reply->events);
+    return true;
+}
+
+static void keep_failure(struct tx *tx, const struct plan_key *key, const struct msg *reply)
+{
+    fail(tx, job_error_of(reply), "");
+    if (reply->tag != TAG_fail_reply)
+        return;
+    tx->failure.event = reply->u.fail_reply.event;
+    tx->failure.length = reply->u.fail_reply.length;
+    tx->failure.key = key->submitted;
+    buf_append_span(&tx->failure_text, reply->u.fail_reply.text);
+    learn(tx, reply->u.fail_reply.high);
+}
+
+static void fail(struct tx *tx, enum err err, const char *text)
+{
+    tx->failure = (struct msg_fail_reply){.error = err, .key = tx->plan.commit_key->submitted};
+    tx->failure_text.len = 0;
+    buf_append_span(&tx->failure_text, span_str(text));
+}
+
+/* Later proposals lie above it. */
+static void learn(const struct tx *tx, uint64_t position)
+{
+    node_clock_learn(router_clock(tx->job.coordinator->config.router), position);
+}
+
+static void release(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    job->coordinator->stats.active--;
+    plan_release(&tx->plan);
+    buf_release(&tx->failure_text);
+    buf_release(&tx->answers);
+    free(tx->answers_at);
+    free(tx->parts);
+}
