@@ -156,6 +156,9 @@ static bool is_request(const struct msg *msg)
     case TAG_group_req:
     case TAG_streams_req:
     case TAG_find_req:
+    case TAG_settle_req:
+    case TAG_outcome_req:
+    case TAG_holds_req:
         return true;
     default:
         return false;

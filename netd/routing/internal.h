@@ -192,10 +192,12 @@ void route_remove(struct route *route, struct call *call);
 void route_expire(struct route *route, uint64_t now_ms, bool all);
 /* At once, not after a timeout. Appends that may be stored go on waiting. */
 void route_fail_without_quorum(struct route *route);
+struct buf *target_outbox(struct target *target);
+/* False: what was packed is dropped. */
+bool target_flush(struct target *target);
+
+/* --- follow.c --- */
 /* Follows the best target that there is now. */
 void route_follow_best(struct route *route);
 /* partition: may be FOLLOW_BUCKET. */
 void target_unfollow(struct target *target, uint32_t partition);
-struct buf *target_outbox(struct target *target);
-/* False: what was packed is dropped. */
-bool target_flush(struct target *target);

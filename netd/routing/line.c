@@ -1,8 +1,8 @@
 /* Appends that wait in their leader's line for a key that a transaction holds.
  *
- * They have left their frames, so later appends go on. The leader keeps each connection's order, but
- * only while it has the line. So they belong to the epoch in which they were sent: the next one,
- * which another leader may take, begins with them. */
+ * They have left their frames, so later appends go on. The leader keeps each connection's order,
+ * but only while it has the line. So they belong to the epoch in which they were sent: the next
+ * one, which another leader may take, begins with them. */
 #include "netd/routing/internal.h"
 
 void line_add(struct target *target, struct call *call)

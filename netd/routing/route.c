@@ -1,7 +1,6 @@
 /* The calls of one bucket: sends them, takes their answers, and sends them again where a replica
  * refused them or can't answer any more. */
 #include "bucketd/core/planted.h"
-#include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
 #include <stdio.h>
@@ -42,7 +41,6 @@ static void send_call(struct target *target, struct call *call, enum slot_kind k
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
 static void fail(struct route *route, struct call *call, enum err err, const char *text);
 static enum slot_kind read_kind(const struct call *call);
-static void leave_followed(struct route *route, struct target *old);
 
 void route_on_message(struct target *target, const struct msg *msg)
 {
@@ -553,57 +551,6 @@ static enum slot_kind read_kind(const struct call *call)
     bool scans = msg->tag == TAG_scan_partition_req || msg->tag == TAG_scan_stream_req ||
                  msg->tag == TAG_scan_order_req;
     return gives || scans ? SLOT_SCAN : SLOT_READ;
-}
-
-void route_follow_best(struct route *route)
-{
-    const struct router_callbacks *callbacks = &route->router->callbacks;
-    struct target *old = route->follow;
-    struct target *best = route_follow_target(route, route->router->now_ms);
-    if (best == old)
-        return;
-    route->follow = best;
-    if (old != NULL) {
-        leave_followed(route, old);
-        callbacks->on_bucket_lost(callbacks->ctx, route->bucket);
-    }
-    if (best != NULL)
-        callbacks->on_bucket_up(callbacks->ctx, route->bucket);
-}
-
-/* Asks the new replica again what the old one hasn't answered yet: an answer of the old one would
- * be taken for one of the new one, whose tail would then never come. The old one is told to send no
- * more of its tail. */
-static void leave_followed(struct route *route, struct target *old)
-{
-    const struct config *config = route->router->config;
-    for (struct call *call = route->reading.first, *next; call != NULL; call = next) {
-        next = call->next;
-        if (call->msg.tag != TAG_follow_req || route->slots[call->slot].target != old)
-            continue;
-        route_release_slot(route, call->slot);
-        call->in_flight = false;
-        call_list_remove(call);
-        call_list_add(&route->reads, call);
-        route_mark(route);
-    }
-    if (!old->up)
-        return;
-    for (uint32_t p = route->bucket; p < config->partition.count;
-         p = partition_after(p, config->bucket.count))
-        target_unfollow(old, p);
-    target_unfollow(old, FOLLOW_BUCKET);
-}
-
-void target_unfollow(struct target *target, uint32_t partition)
-{
-    if (partition == FOLLOW_BUCKET) {
-        if (!target->route->follows_bucket)
-            return;
-        target->route->follows_bucket = false;
-    }
-    msg_pack_unfollow_req(target_outbox(target),
-                          &(struct msg_unfollow_req){.partition = partition});
 }
 
 struct buf *target_outbox(struct target *target)
