@@ -5,6 +5,7 @@
 #include <lz4.h>
 #include <stdlib.h>
 
+#include "bucketd/core/division_prepare.h"
 #include "bucketd/core/groups/state.h"
 #include "bucketd/core/log/entries.h"
 #include "bucketd/core/log/event.h"
@@ -22,6 +23,7 @@ struct child {
     struct rewrite rewrite; /* has a file from the segment's first entry on */
     uint64_t marked_term;   /* the last that has the BOUND for the parent's lane */
     bool has_group[GROUPS_MAX];
+    struct buf open; /* struct uuid: the transactions of its prepares that aren't settled */
 };
 
 struct division {
@@ -44,10 +46,17 @@ static bool acknowledges_own(const struct wal_entry *entry, uint32_t bucket_coun
 static enum err add_transaction(struct division *division, struct child *child,
                                 const struct wal_entry *entry);
 static bool renumber_deletion(struct division *division, struct event_read *event, uint64_t idx);
+static enum err add_prepare(struct division *division, struct child *child,
+                            const struct wal_entry *entry);
+static enum err add_settled(struct division *division, struct child *child,
+                            const struct wal_entry *entry);
+static bool forget_open(struct child *child, const struct uuid *transaction_id);
 static enum err add_config(struct division *division, struct child *child,
                            const struct wal_entry *entry);
 static enum err add_changes(struct division *division, struct child *child,
                             const struct wal_entry *entry);
+static bool share_changes(struct division *division, struct child *child,
+                          const struct wal_entry *entry);
 static bool takes_change(struct child *child, const struct change *change);
 static enum err add_bound(struct child *child, uint64_t term, uint64_t bound);
 static enum err add_short(struct child *child, enum record_kind kind, uint64_t term,
@@ -92,6 +101,7 @@ static void release(struct division *division)
     for (uint32_t i = 0; i < division->task->child_count; i++) {
         rewrite_release(&division->children[i].rewrite);
         free(division->children[i].next.state.next_seq);
+        buf_release(&division->children[i].open);
     }
     free(division->children);
     buf_release(&division->changes.bytes);
@@ -174,7 +184,7 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < division->task->child_count; i++) {
         struct child *child = &division->children[i];
-        switch ((enum record_kind)head->kind) {
+        switch (head->kind) {
         case ENTRY_NOOP:
             err = add_short(child, ENTRY_NOOP, head->term, (struct span){0});
             continue;
@@ -187,9 +197,13 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
         case ENTRY_GROUP:
             err = add_changes(division, child, entry);
             continue;
-        case ENTRY_TX:
-        case RECORD_VOTE:
-        case RECORD_CUT:
+        case ENTRY_PREPARE:
+            err = add_prepare(division, child, entry);
+            continue;
+        case ENTRY_SETTLED:
+            err = add_settled(division, child, entry);
+            continue;
+        default:
             break;
         }
         err = ERR_INVALID;
@@ -305,6 +319,58 @@ static bool renumber_deletion(struct division *division, struct event_read *even
     return true;
 }
 
+/* --- transactions over several keys --- */
+
+static enum err add_prepare(struct division *division, struct child *child,
+                            const struct wal_entry *entry)
+{
+    const uint64_t term = entry->head->term;
+    struct prepare prepare;
+    division->bytes.len = 0;
+    if (!prepare_read(entry->bytes, &prepare, NULL) ||
+        !division_prepare_share(&prepare, &child->own->config, &division->bytes))
+        return ERR_CORRUPT;
+    if (!prepare.emptied && division->bytes.len == 0)
+        return ERR_OK;
+    buf_append(&child->open, &prepare.transaction_id, sizeof prepare.transaction_id);
+    enum err err = open_segment(child);
+    if (err == ERR_OK && child->marked_term != term)
+        err = add_bound(child, term, POSITION_OLD_END);
+    if (err != ERR_OK)
+        return err;
+    return prepare.emptied ? rewrite_add_records(&child->rewrite, entry->bytes)
+                           : add_short(child, ENTRY_PREPARE, term, buf_span(&division->bytes));
+}
+
+static enum err add_settled(struct division *division, struct child *child,
+                            const struct wal_entry *entry)
+{
+    struct settled settled;
+    if (!settled_read(entry->bytes, &settled) || !share_changes(division, child, entry))
+        return ERR_CORRUPT;
+    settled.changes = buf_span(&division->changes.bytes);
+    if (!forget_open(child, &settled.transaction_id))
+        return settled.changes.len == 0 ? ERR_OK : ERR_INVALID;
+    division->bytes.len = 0;
+    settled_write_body(&division->bytes, &settled);
+    return add_short(child, ENTRY_SETTLED, entry->head->term, buf_span(&division->bytes));
+}
+
+/* False: the child got nothing of that prepare. */
+static bool forget_open(struct child *child, const struct uuid *transaction_id)
+{
+    struct uuid *open = BUF_ITEMS(struct uuid, &child->open);
+    const size_t count = BUF_COUNT(struct uuid, &child->open);
+    for (size_t i = 0; i < count; i++) {
+        if (uuid_equal(&open[i], transaction_id)) {
+            open[i] = open[count - 1];
+            child->open.len -= sizeof *open;
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --- other entries --- */
 
 static enum err add_config(struct division *division, struct child *child,
@@ -333,6 +399,17 @@ static enum err add_config(struct division *division, struct child *child,
 static enum err add_changes(struct division *division, struct child *child,
                             const struct wal_entry *entry)
 {
+    const struct buf *bytes = &division->changes.bytes;
+    if (!share_changes(division, child, entry))
+        return ERR_CORRUPT;
+    return bytes->len == 0 ? ERR_OK
+                           : add_short(child, ENTRY_GROUP, entry->head->term, buf_span(bytes));
+}
+
+/* Into division->changes. False: they are malformed. */
+static bool share_changes(struct division *division, struct child *child,
+                          const struct wal_entry *entry)
+{
     const struct wal_config *parent = division->task->config;
     struct change_reader reader = changes_read(wal_entry_changes(entry));
     struct changes *changes = &division->changes;
@@ -345,11 +422,7 @@ static enum err add_changes(struct division *division, struct child *child,
         change.group += PLANTED(parent, PLANT_DIVIDED_RENUMBERED);
         changes_add(changes, &change);
     }
-    if (reader.at.bad)
-        return ERR_CORRUPT;
-    return changes->bytes.len == 0
-               ? ERR_OK
-               : add_short(child, ENTRY_GROUP, entry->head->term, buf_span(&changes->bytes));
+    return !reader.at.bad;
 }
 
 static bool takes_change(struct child *child, const struct change *change)

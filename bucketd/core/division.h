@@ -8,6 +8,9 @@
  *   GROUP           a child gets the groups whose keys show one of its partitions, and their
  * changes but those of other partitions. Groups and consumers keep their numbers, which
  *                   acknowledgements in transactions refer to
+ *   PREPARE         a child gets the keys and acknowledgements of its partitions, if there are any.
+ *                   One that is emptied doesn't say where its parts are, and goes to all
+ *   SETTLED         goes to the children that got some of its prepare, with their own changes
  *
  * Each segment becomes a sealed segment of the same age in every child that gets an entry of it.
  * Positions stay, so they lie in the parent's lane, which is wider than the child's. A BOUND of

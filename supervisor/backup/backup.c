@@ -14,6 +14,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/data_format.h"
 #include "supervisor/backup/align.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/names.h"
@@ -26,6 +27,8 @@
 #define RATE_DEFAULT (32ull << 20)
 /* The node's own processes come first. */
 #define NICENESS 10
+/* A further one links what the one before has copied, so it is short. */
+#define ATTEMPTS_MAX 10U
 
 struct backup {
     const struct options *options;
@@ -44,14 +47,17 @@ struct backup {
     size_t logs; /* buckets that it has */
     bool offline;
     bool incomplete;
+    bool lacks_parts; /* a later point helps: see unsettled.h */
     bool fails; /* incomplete, and not only because it is of the second of two nodes */
 };
 
 static bool parse(struct backup *backup, const struct options *options);
 static bool make(struct backup *backup);
+static bool make_whole(struct backup *backup, char part[static 4096]);
+static void forget_attempt(struct backup *backup);
 static bool find_points(struct backup *backup);
 static bool ask_node(struct backup *backup);
-static bool make_part(struct backup *backup, const char *part);
+static bool make_part(struct backup *backup, const char *part, const char *earlier);
 static void find_last(struct backup *backup, char last[static 4096]);
 static bool copy_buckets(struct backup *backup, json_t *buckets);
 static json_t *find_warnings(const struct point *point, const struct copied *copied);
@@ -80,12 +86,7 @@ int backup_run(const struct options *options)
         if (backup.keep > 0)
             made = names_prune(backup.target, backup.meta->node_index, backup.name, backup.keep);
     }
-    buf_release(&backup.copy.sums);
-    buf_release(&backup.copy.last_sums);
-    points_release(&backup.points);
-    align_release(&backup.alignment);
-    if (backup.meta != NULL)
-        meta_close(backup.meta);
+    forget_attempt(&backup);
     config_release(&backup.config);
     return made ? EXIT_SUCCESS : EXIT_FAILURE;
 }
@@ -120,9 +121,7 @@ static bool make(struct backup *backup)
                 "sierradb: warning: %s lies within the data directory: whoever loses that loses "
                 "the backup, too. Choose another disk.\n",
                 backup->target);
-    names_make(backup->meta->node_index, backup->name);
-    snprintf(part, sizeof part, "%s/" NAMES_PART "%s", backup->target, backup->name);
-    if (make_part(backup, part) && tree_sync(part) && publish(backup, part))
+    if (make_whole(backup, part) && tree_sync(part) && publish(backup, part))
         return true;
     (void)tree_remove(part); /* its room may be needed */
     fprintf(stderr, "No backup was made.\n");
@@ -132,6 +131,43 @@ static bool make(struct backup *backup)
         fprintf(stderr, "The node repairs it from the others now: try again in a minute.\n"
                         "If no replica has it intact, stop the node and use --offline.\n");
     return false;
+}
+
+/* Sets `part` to the directory that it has written last. */
+static bool make_whole(struct backup *backup, char part[static 4096])
+{
+    char earlier[4096] = "";
+    for (unsigned attempt = 1;; attempt++) {
+        names_make(backup->meta->node_index, backup->name);
+        snprintf(part, 4096, "%s/" NAMES_PART "%s-%u", backup->target, backup->name, attempt);
+        const bool made = make_part(backup, part, attempt > 1 ? earlier : NULL);
+        if (attempt > 1)
+            (void)tree_remove(earlier);
+        if (!made || !backup->lacks_parts)
+            return made;
+        fprintf(stderr, "sierradb: compaction has emptied a prepare that this backup needs: %s\n",
+                attempt < ATTEMPTS_MAX ? "starting again" : "raise --rate, or try again later");
+        snprintf(earlier, sizeof earlier, "%s", part);
+        forget_attempt(backup);
+        if (attempt == ATTEMPTS_MAX || !find_points(backup))
+            return false;
+    }
+}
+
+static void forget_attempt(struct backup *backup)
+{
+    buf_release(&backup->copy.sums);
+    buf_release(&backup->copy.last_sums);
+    points_release(&backup->points);
+    align_release(&backup->alignment);
+    if (backup->meta != NULL)
+        meta_close(backup->meta);
+    *backup = (struct backup){.options = backup->options,
+                              .config = backup->config,
+                              .target = backup->target,
+                              .keep = backup->keep,
+                              .bytes_per_s = backup->bytes_per_s,
+                              .offline = backup->offline};
 }
 
 static bool find_points(struct backup *backup)
@@ -165,7 +201,8 @@ static bool ask_node(struct backup *backup)
     return err == ERR_OK;
 }
 
-static bool make_part(struct backup *backup, const char *part)
+/* earlier: the attempt before this one, or NULL. */
+static bool make_part(struct backup *backup, const char *part, const char *earlier)
 {
     const struct meta *meta = backup->meta;
     char last[4096] = "";
@@ -181,6 +218,7 @@ static bool make_part(struct backup *backup, const char *part)
                 .listed = meta->listed},
         .repairable =
             min_u64(meta->node_count, meta->replication_factor) > 1 || meta->roster.count > 1,
+        .has_prepares = meta->format >= DATA_FORMAT_TRANSACTIONS,
         .pace = {.bytes_per_s = backup->bytes_per_s,
                  .on_copied = progress_told,
                  .ctx = &backup->progress},
@@ -188,7 +226,10 @@ static bool make_part(struct backup *backup, const char *part)
         .log = {.level = LOG_WARN, .proc = "backup"},
     };
     align_points(&backup->alignment, backup->config.dir, &backup->copy.wal, &backup->points);
-    find_last(backup, last);
+    if (earlier != NULL && sums_read(earlier, &backup->copy.last_sums) == ERR_OK)
+        backup->copy.last = earlier;
+    else
+        find_last(backup, last);
     json_t *buckets = json_array();
     bool made = tree_make(part) && copy_buckets(backup, buckets);
     if (made && backup->offline)
@@ -224,6 +265,7 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
         struct copied copied;
         if (!copy_bucket(&backup->copy, point, &copied))
             return false;
+        backup->lacks_parts |= copied.lacks_parts && point->kind == POINT_COMMITTED;
         backup->events += copied.end.events;
         backup->reached = max_u64(backup->reached, copied.end.reached);
         backup->logs += copied.end.last.idx > 0;

@@ -15,6 +15,7 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
+#include "supervisor/backup/unsettled.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/sums.h"
 
@@ -27,6 +28,7 @@ struct bucket_copy {
     bool refuses_damage; /* the node can repair it: a backup is made afterwards */
     bool behind_damage;  /* the segment before is corrupt or missing */
     struct copied done;  /* so far */
+    struct unsettled unsettled;
 };
 
 /* The files of one segment. */
@@ -35,6 +37,7 @@ struct paths {
 };
 
 static bool copy_log(struct bucket_copy *bucket);
+static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
 static void on_segment_name(void *ctx, const char *name);
 static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment);
 static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file);
@@ -87,6 +90,8 @@ bool copy_bucket(struct copy *copy, const struct point *point, struct copied *re
     const size_t sums_len = copy->sums.len;
     bool copied = bucket.to != NULL && copy_log(&bucket);
     struct copied *done = &bucket.done;
+    done->lacks_parts = !unsettled_is_empty(&bucket.unsettled);
+    unsettled_release(&bucket.unsettled);
     if (point->kind == POINT_COMMITTED) {
         done->end_lost |= done->end.last.idx < point->idx;
         done->commit_idx = done->end.last.idx;
@@ -160,12 +165,24 @@ static bool copy_log(struct bucket_copy *bucket)
         return true;
     while (listing.count > 1 && begins_behind_point(bucket, listing.count - 1))
         listing.count--;
-    for (uint64_t segment = 0; segment + 1 < listing.count; segment++) {
-        if (!copy_sealed(bucket, segment))
+    for (uint64_t segment = 0; segment < listing.count; segment++) {
+        const uint64_t copied_before = bucket->copy->copied_files;
+        if (!(segment + 1 < listing.count              ? copy_sealed(bucket, segment)
+              : bucket->point->kind == POINT_COMMITTED ? copy_to_point(bucket, segment)
+                                                       : salvage_newest(bucket, segment)))
             return false;
+        follow_prepares(bucket, segment, copied_before);
     }
-    return bucket->point->kind == POINT_COMMITTED ? copy_to_point(bucket, listing.count - 1)
-                                                  : salvage_newest(bucket, listing.count - 1);
+    return true;
+}
+
+/* What is emptied in a linked segment was settled before this backup's point was taken. */
+static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before)
+{
+    const struct copy *copy = bucket->copy;
+    if (copy->has_prepares && access(paths_of(bucket, segment, "data.evts").to, F_OK) == 0 &&
+        (copy->copied_files > copied_before || !unsettled_is_empty(&bucket->unsettled)))
+        unsettled_read_segment(&bucket->unsettled, bucket->to, &bucket->wal, segment, UINT64_MAX);
 }
 
 static void on_segment_name(void *ctx, const char *name)

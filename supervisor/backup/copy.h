@@ -22,6 +22,7 @@ struct copy {
     struct buf last_sums;  /* its SHA256SUMS */
     struct wal_config wal; /* but for `bucket` */
     bool repairable;       /* a bucket that is in sync has other replicas to repair it */
+    bool has_prepares;     /* the format allows that */
     struct pace pace;
     struct progress *progress;
     struct log log;
@@ -40,6 +41,7 @@ struct copied {
     uint64_t commit_idx;
     uint64_t corrupt, first_corrupt; /* how many segments are, or are missing; the first one */
     bool end_lost;                   /* the log went on behind `end` */
+    bool lacks_parts;                /* of an open prepare: see unsettled.h */
 };
 /* False: a message went to stderr. */
 bool copy_bucket(struct copy *copy, const struct point *point, struct copied *ret_copied);

@@ -7,11 +7,31 @@
 
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
+#include "common/config_keys.h"
 
 static enum err read_begin(struct disk *disk, const struct wal_config *wal, uint64_t segment,
                            struct log_end *ret_end);
 static bool is_followed(struct disk *disk, const struct wal_config *wal, uint64_t segment,
                         const struct log_end *end);
+
+bool cut_parse(const char *list, bool truncates[static BUCKET_COUNT_MAX])
+{
+    for (const char *at = list; at != NULL;) {
+        const char *comma = strchrnul(at, ',');
+        char word[24];
+        uint64_t bucket;
+        int len = snprintf(word, sizeof word, "%.*s", (int)(comma - at), at);
+        if (len >= (int)sizeof word || !config_parse_u64(word, &bucket) ||
+            bucket >= BUCKET_COUNT_MAX) {
+            fprintf(stderr, "sierradb: expected buckets after --truncate, as 0,3; got '%s'\n",
+                    list);
+            return false;
+        }
+        truncates[bucket] = true;
+        at = *comma == ',' ? comma + 1 : NULL;
+    }
+    return true;
+}
 
 bool cut_log(const char *dir, const struct wal_config *wal, const struct log *log, uint64_t segment,
              uint64_t *segments, struct log_end *ret_end)

@@ -2,9 +2,24 @@
 #include "supervisor/backup/horizon.h"
 
 #include "bucketd/core/log/entries.h"
+#include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 
 static enum err search_segment(const struct horizon_search *search, struct entries *entries,
                                uint64_t last_idx, struct horizon *horizon);
+
+bool horizon_position(const struct wal_entry *entry, uint64_t *ret_position)
+{
+    struct event_read first;
+    struct prepare prepare;
+    if (entry->head->kind == ENTRY_TX && event_read(entry->bytes, &first))
+        *ret_position = first.view.position;
+    else if (entry->head->kind == ENTRY_PREPARE && prepare_read(entry->bytes, &prepare, NULL))
+        *ret_position = prepare.position;
+    else
+        return false;
+    return true;
+}
 
 enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon)
 {
@@ -42,17 +57,12 @@ static enum err search_segment(const struct horizon_search *search, struct entri
             horizon->first_chain = head.chain;
         if (head.idx == search->last_idx)
             horizon->last_chain = head.chain;
-        if (head.kind != ENTRY_TX)
-            continue;
         const struct wal_entry entry = {
             .head = &head, .bytes = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head)};
-        struct event_view first;
-        uint64_t at = 0;
-        uint32_t offset;
-        err = wal_entry_event(&entry, &at, NULL, &first, &offset);
-        if (err != ERR_OK)
-            return err;
-        if (first.position <= search->position)
+        uint64_t position;
+        if (!horizon_position(&entry, &position))
+            continue;
+        if (position <= search->position)
             horizon->last = (struct wal_point){head.idx, head.term, head.chain};
         else if (search->on_beyond != NULL)
             search->on_beyond(search->ctx, &entry);

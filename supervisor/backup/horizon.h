@@ -1,4 +1,6 @@
-/* Where a position cuts a log: behind the last transaction that begins at or below it. */
+/* Where a position cuts a log: behind the last transaction that begins at or below it. A prepare
+ * counts as a transaction. It lies below its commit record, and the other parts lie above that. So
+ * logs that are cut at one position have all prepares of each commit record that they have. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -22,6 +24,8 @@ struct horizon {
     uint64_t first_chain, last_chain;
 };
 
+/* Where a transaction begins, or a prepare's position. False: it is another kind of entry. */
+bool horizon_position(const struct wal_entry *entry, uint64_t *ret_position);
 /* Reads from the newest segment back to the one with the cut. Events without a position are below
  * every position. ERR_CORRUPT: an entry on the way is corrupt or missing; ERR_IO. */
 enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon) MUST_CHECK;

@@ -6,8 +6,8 @@
 
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/log/entries.h"
-#include "bucketd/core/log/event.h"
 #include "proto/key.h"
+#include "supervisor/backup/horizon.h"
 
 struct reading {
     struct lifetimes *lifetimes;
@@ -69,7 +69,7 @@ static bool read_segment(struct reading *reading, struct entries *entries, uint6
     while (entries->idx < entries->front.footer.last_idx) {
         struct entry_head head;
         struct span bytes;
-        struct event_read first;
+        uint64_t position;
         if (entries_next(entries, entries->front.footer.last_idx, &head, &bytes) != ERR_OK)
             return false;
         const struct wal_entry entry = {
@@ -78,9 +78,9 @@ static bool read_segment(struct reading *reading, struct entries *entries, uint6
             .bytes = span_of(bytes.ptr + sizeof head, bytes.len - sizeof head)};
         if (head.kind == ENTRY_GROUP)
             note_edges(reading, &entry);
-        if (head.kind != ENTRY_TX)
+        if (!horizon_position(&entry, &position))
             continue;
-        if (!event_read(entry.bytes, &first) || first.view.position > reading->position)
+        if (position > reading->position)
             return false;
         date_edges(reading);
     }

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "common/assert.h"
-#include "common/config_keys.h"
 #include "common/data_format.h"
 #include "common/partition_map.h"
 #include "supervisor/backup/adopt.h"
@@ -48,7 +47,6 @@ struct place {
     struct wal_config wal; /* with the node that the backup's files name */
 };
 
-static bool parse_truncate(struct restore *restore, const char *list);
 static bool check_config(const struct restore *restore);
 static bool is_used(const struct restore *restore, const struct source *source);
 static bool check_sources(struct restore *restore);
@@ -64,7 +62,10 @@ static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket);
 static uint32_t count_readings(const struct restore *restore, uint32_t bucket);
 static bool is_copied(const struct restore *restore, uint32_t bucket);
 static struct place place_of(const struct restore *restore, const char *root, uint32_t bucket);
+static struct place log_of(const struct restore *restore, uint32_t bucket);
 static bool restore_bucket(struct restore *restore, uint32_t bucket);
+static bool decide_bucket(struct restore *restore, uint32_t bucket);
+static bool finish_bucket(struct restore *restore, uint32_t bucket);
 static bool adopt_bucket(struct restore *restore, uint32_t bucket);
 static bool restore_files(struct restore *restore, uint32_t bucket);
 static bool restore_file(struct restore *restore, const struct source *source, const char *name);
@@ -83,7 +84,7 @@ int restore_run(const struct options *options)
         fprintf(stderr, "sierradb: expected a backup; see `sierradb restore --help`\n");
         return 2;
     }
-    if (!parse_truncate(&restore, options_get(options, "truncate")) ||
+    if (!cut_parse(options_get(options, "truncate"), restore.truncates) ||
         !divide_parse(options_get(options, "buckets"), &restore.bucket_count) ||
         !until_parse(&restore.until, options_get(options, "until")))
         return 2;
@@ -121,25 +122,6 @@ static void release(struct restore *restore)
     buf_release(&restore->sequences);
     buf_release(&restore->warnings);
     config_release(&restore->config);
-}
-
-static bool parse_truncate(struct restore *restore, const char *list)
-{
-    for (const char *at = list; at != NULL;) {
-        const char *comma = strchrnul(at, ',');
-        char word[24];
-        uint64_t bucket;
-        int len = snprintf(word, sizeof word, "%.*s", (int)(comma - at), at);
-        if (len >= (int)sizeof word || !config_parse_u64(word, &bucket) ||
-            bucket >= BUCKET_COUNT_MAX) {
-            fprintf(stderr, "sierradb: expected buckets after --truncate, as 0,3; got '%s'\n",
-                    list);
-            return false;
-        }
-        restore->truncates[bucket] = true;
-        at = *comma == ',' ? comma + 1 : NULL;
-    }
-    return true;
 }
 
 /* A replica with an old log can depose the leader of those that live, and newer events are lost. */
@@ -297,7 +279,7 @@ static bool check_until(struct restore *restore)
         const struct source *source = &restore->sources[i];
         restore->high = max_u64(restore->high, source->position);
         if (is_used(restore, source))
-            until_add_backup(&restore->until, source->dir, source->position);
+            until_add_backup(&restore->until, source);
     }
     return until_check(&restore->until);
 }
@@ -336,10 +318,16 @@ static bool restore_buckets(struct restore *restore)
         const struct place place = place_of(restore, choice->source->dir, i);
         until_add_log(&restore->until, place.dir, &place.wal, choice, &restore->progress);
     }
-    for (uint32_t i = 0; i < count; i++) {
-        if (restore->buckets[i].source != NULL && !restore_bucket(restore, i))
-            return false;
+    bool (*const steps[])(struct restore *, uint32_t) = {restore_bucket, decide_bucket,
+                                                         finish_bucket};
+    for (size_t step = 0; step < sizeof steps / sizeof steps[0]; step++) {
+        for (uint32_t i = 0; i < count; i++) {
+            if (restore->buckets[i].source != NULL && !steps[step](restore, i))
+                return false;
+        }
     }
+    if (is_divided(restore) && !tree_remove(restore->copies))
+        return false;
     for (uint32_t i = 0; i < restore->bucket_count; i++) { /* now that `high` is known */
         if (restore->segments[i] > 0 && !adopt_bucket(restore, i))
             return false;
@@ -373,7 +361,8 @@ static uint32_t count_readings(const struct restore *restore, uint32_t bucket)
 /* A log that is divided whole is read where it is. */
 static bool is_copied(const struct restore *restore, uint32_t bucket)
 {
-    return !is_divided(restore) || restore->until.position != 0 || restore->buckets[bucket].corrupt;
+    const struct choice *choice = &restore->buckets[bucket];
+    return !is_divided(restore) || restore->until.position != 0 || choice->warnings != NULL;
 }
 
 /* bucket: one of the backup's, or a child of one. */
@@ -392,13 +381,17 @@ static struct place place_of(const struct restore *restore, const char *root, ui
     return place;
 }
 
+static struct place log_of(const struct restore *restore, uint32_t bucket)
+{
+    const char *backup = restore->buckets[bucket].source->dir;
+    return place_of(restore, is_copied(restore, bucket) ? restore->copies : backup, bucket);
+}
+
 static bool restore_bucket(struct restore *restore, uint32_t bucket)
 {
     struct choice *choice = &restore->buckets[bucket];
-    const bool copies = is_copied(restore, bucket);
-    const struct place place =
-        place_of(restore, copies ? restore->copies : choice->source->dir, bucket);
-    if (copies && !restore_files(restore, bucket))
+    const struct place place = log_of(restore, bucket);
+    if (is_copied(restore, bucket) && !restore_files(restore, bucket))
         return false;
     if (choice->source->meta->format >= DATA_FORMAT_ORDER)
         restore->high =
@@ -407,7 +400,21 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
         return false;
     if (choice->source == NULL)
         return tree_remove(place.dir);
-    if (!until_cut(&restore->until, place.dir, &place.wal, &restore->log, choice))
+    return until_cut(&restore->until, place.dir, &place.wal, &restore->log, choice);
+}
+
+static bool decide_bucket(struct restore *restore, uint32_t bucket)
+{
+    const struct place place = log_of(restore, bucket);
+    return until_decide(&restore->until, place.dir, &place.wal, &restore->buckets[bucket]);
+}
+
+static bool finish_bucket(struct restore *restore, uint32_t bucket)
+{
+    struct choice *choice = &restore->buckets[bucket];
+    const struct place place = log_of(restore, bucket);
+    if (!until_settle(&restore->until, place.dir, &place.wal, &restore->log, choice,
+                      &restore->warnings))
         return false;
     restore->segments[bucket] = choice->segments;
     const struct divide divide = {.from = place.dir,
@@ -417,8 +424,8 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
                                   .count = (uint32_t)restore->bucket_count,
                                   .log = &restore->log,
                                   .progress = &restore->progress};
-    return !is_divided(restore) ||
-           (divide_bucket(&divide, restore->segments) && tree_remove(restore->copies));
+    return !is_divided(restore) || (divide_bucket(&divide, restore->segments) &&
+                                    (!is_copied(restore, bucket) || tree_remove(place.dir)));
 }
 
 static bool adopt_bucket(struct restore *restore, uint32_t bucket)

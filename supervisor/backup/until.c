@@ -9,6 +9,7 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
 #include "common/config_keys.h"
+#include "common/data_format.h"
 #include "supervisor/backup/horizon.h"
 #include "supervisor/backup/prefix.h"
 #include "supervisor/files/disk_read.h"
@@ -23,6 +24,7 @@ static bool parse_position(const char *text, uint64_t *ret_position);
 static bool parse_time(const char *text, uint64_t *ret_position);
 static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
                              struct choice *choice);
+static void warn_of_parts(const struct until *until);
 static void note_erasures(void *ctx, const struct wal_entry *entry);
 static void note_erasure(struct until *until, const struct deletion *deletion);
 
@@ -48,11 +50,17 @@ bool until_parse(struct until *until, const char *text)
     return until->position >= POSITION_FLOOR;
 }
 
-void until_add_backup(struct until *until, const char *dir, uint64_t position)
+void until_add_backup(struct until *until, const struct source *source)
 {
+    const uint64_t position = source->position;
+    until->has_prepares |= source->meta->format >= DATA_FORMAT_TRANSACTIONS;
+    if (position != 0)
+        buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", source->dir, position);
+    else
+        buf_printf(&until->ends, "  %s: no consistent cut\n", source->dir);
     if (until->backups++ == 0 || position < until->lowest) {
         until->lowest = position;
-        until->lowest_dir = dir;
+        until->lowest_dir = source->dir;
     }
     until->highest = max_u64(until->highest, position);
 }
@@ -91,9 +99,16 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
                const struct log *log, struct choice *choice)
 {
     /* A complete backup is the cut at its position, with all that groups had done by then. */
-    if (until->position == 0 ||
-        (until->position == choice->source->position && choice->warnings == NULL))
+    if (choice->warnings == NULL &&
+        (until->position == 0 || until->position == choice->source->position))
         return true;
+    if (until->position == 0) {
+        const struct unsettled_log whole = {disk_read_open(dir), wal, choice->segments};
+        if (until->has_prepares)
+            unsettled_read(&until->unsettled[wal->bucket], &whole, choice->idx);
+        disk_read_close(whole.disk);
+        return true;
+    }
     struct disk *disk = disk_posix_open(dir, log);
     if (disk == NULL)
         return false;
@@ -109,6 +124,48 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
     return err == ERR_OK;
 }
 
+bool until_decide(struct until *until, const char *dir, const struct wal_config *wal,
+                  const struct choice *choice)
+{
+    const struct unsettled_log deciding = {disk_read_open(dir), wal, choice->segments};
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < wal->bucket_count && err == ERR_OK; i++)
+        err = unsettled_decide(&until->unsettled[i], &deciding, choice->idx);
+    disk_read_close(deciding.disk);
+    if (err != ERR_OK)
+        fprintf(stderr,
+                "sierradb: bucket %" PRIu32 ": can't tell whether a transaction was committed by "
+                "then: %s. Choose another position, or add --truncate %" PRIu32 "\n",
+                wal->bucket, err_text(err), wal->bucket);
+    return err == ERR_OK;
+}
+
+bool until_settle(const struct until *until, const char *dir, const struct wal_config *wal,
+                  const struct log *log, struct choice *choice, struct buf *warnings)
+{
+    const struct unsettled *unsettled = &until->unsettled[wal->bucket];
+    if (unsettled_is_empty(unsettled))
+        return true;
+    const struct unsettled_log cut = {disk_posix_open(dir, log), wal, choice->segments};
+    struct unsettled_written written;
+    if (cut.disk == NULL)
+        return false;
+    const enum err err = unsettled_write(unsettled, &cut, &written);
+    disk_posix_close(cut.disk);
+    if (err != ERR_OK) {
+        fprintf(stderr, "sierradb: %s: %s\n", dir, err_text(err));
+        return false;
+    }
+    choice->segments++;
+    choice->events += written.events;
+    if (written.lost > 0)
+        buf_printf(warnings,
+                   "sierradb: warning: bucket %" PRIu32 " may lack its parts of %" PRIu64
+                   " transactions over several keys\n",
+                   wal->bucket, written.lost);
+    return true;
+}
+
 void until_warn(const struct until *until)
 {
     if (until->erasure_count > 0)
@@ -117,8 +174,11 @@ void until_warn(const struct until *until)
                 "Their content is readable again, unless compaction had removed it before the "
                 "backup. Repeat them with XDEL and DEL before clients connect.\n",
                 (int)until->erasures.len, (const char *)until->erasures.ptr);
-    if (until->position != 0 || until->backups < 2 ||
-        (until->lowest != 0 && until->lowest == until->highest))
+    if (until->position != 0 || (until->lowest != 0 && until->lowest == until->highest))
+        return;
+    if (until->has_prepares)
+        warn_of_parts(until);
+    if (until->backups < 2)
         return;
     fprintf(stderr,
             "sierradb: warning: the buckets come from %zu backups, and are of different times. An "
@@ -134,6 +194,9 @@ void until_warn(const struct until *until)
 
 void until_release(struct until *until)
 {
+    for (uint32_t i = 0; i < BUCKET_COUNT_MAX; i++)
+        unsettled_release(&until->unsettled[i]);
+    buf_release(&until->ends);
     buf_release(&until->erasures);
     lifetimes_release(&until->lifetimes);
 }
@@ -192,6 +255,9 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
         horizon.last = edge->entry;
         horizon.segment = edge->segment;
     }
+    if (until->has_prepares)
+        unsettled_read(&until->unsettled[wal->bucket],
+                       &(struct unsettled_log){disk, wal, choice->segments}, horizon.last.idx);
     const struct prefix prefix = {.from = disk,
                                   .to = disk,
                                   .wal = wal,
@@ -210,13 +276,22 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
     return err;
 }
 
+static void warn_of_parts(const struct until *until)
+{
+    fprintf(stderr,
+            "sierradb: warning: a transaction over several keys may be restored in part, because "
+            "the buckets don't end at one position:\n%.*s",
+            (int)until->ends.len, (const char *)until->ends.ptr);
+}
+
 static void note_erasures(void *ctx, const struct wal_entry *entry)
 {
     struct event_view event;
     struct deletion deletion;
     uint64_t at = 0;
     uint32_t offset;
-    while (wal_entry_event(entry, &at, NULL, &event, &offset) == ERR_OK) {
+    while (entry->head->kind == ENTRY_TX &&
+           wal_entry_event(entry, &at, NULL, &event, &offset) == ERR_OK) {
         while (deletion_next(&event.deletes, &deletion)) {
             if (deletion_erases(&deletion))
                 note_erasure(ctx, &deletion);

@@ -4,6 +4,7 @@
 #include "bucketd/core/log/log.h"
 #include "supervisor/backup/lifetimes.h"
 #include "supervisor/backup/source.h"
+#include "supervisor/backup/unsettled.h"
 
 /* Starts zeroed. */
 struct until {
@@ -12,16 +13,19 @@ struct until {
     size_t backups;
     uint64_t lowest, highest; /* of their positions; 0 for one that has none */
     const char *lowest_dir;
+    struct buf ends;   /* a line for each */
+    bool has_prepares; /* their format allows that */
     /* Those behind the cut; a line for each. */
     struct buf erasures;
     uint64_t erasure_count;
     struct lifetimes lifetimes;
+    struct unsettled unsettled[BUCKET_COUNT_MAX]; /* by bucket */
 };
 
 /* False, here and below: a message went to stderr. text: a position, an id, a time, or NULL. */
 bool until_parse(struct until *until, const char *text);
 /* One that a bucket is taken from. */
-void until_add_backup(struct until *until, const char *dir, uint64_t position);
+void until_add_backup(struct until *until, const struct source *source);
 /* All of them have every event up to the position. */
 bool until_check(const struct until *until);
 /* Each log of the backups, before the first is cut. dir: the bucket's in its backup. */
@@ -30,6 +34,12 @@ void until_add_log(struct until *until, const char *dir, const struct wal_config
 /* Cuts the log in this bucket's directory, and brings *choice up to date. */
 bool until_cut(struct until *until, const char *dir, const struct wal_config *wal,
                const struct log *log, struct choice *choice);
+/* When all logs are cut, for each: finds the commit records that emptied prepares wait for. */
+bool until_decide(struct until *until, const char *dir, const struct wal_config *wal,
+                  const struct choice *choice);
+/* After that, for each: settles its emptied prepares. Adds a line to `warnings` if parts are lost. */
+bool until_settle(const struct until *until, const char *dir, const struct wal_config *wal,
+                  const struct log *log, struct choice *choice, struct buf *warnings);
 /* Says on stderr which erasures were undone, or that the buckets are of different times. */
 void until_warn(const struct until *until);
 void until_release(struct until *until);

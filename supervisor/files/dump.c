@@ -17,6 +17,7 @@
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/dump_groups.h"
 #include "supervisor/files/dump_json.h"
+#include "supervisor/files/dump_prepares.h"
 #include "supervisor/files/escaped.h"
 
 #define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
@@ -213,11 +214,13 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     unsigned kind = head->kind;
     printf("  @%" PRIu64 " entry %" PRIu64 ": %s, term %" PRIu64 ", bytes %zu, chain %016" PRIx64,
            entry->offset, head->idx,
-           kind == ENTRY_TX       ? "transaction"
-           : kind == ENTRY_CONFIG ? "configuration"
-           : kind == ENTRY_GROUP  ? "consumer groups"
-           : kind == ENTRY_BOUND  ? "bound"
-                                  : "no-op",
+           kind == ENTRY_TX        ? "transaction"
+           : kind == ENTRY_CONFIG  ? "configuration"
+           : kind == ENTRY_GROUP   ? "consumer groups"
+           : kind == ENTRY_BOUND   ? "bound"
+           : kind == ENTRY_PREPARE ? "prepare"
+           : kind == ENTRY_SETTLED ? "settled"
+                                   : "no-op",
            head->term, entry->bytes.len, head->chain);
     if (kind == ENTRY_TX)
         dump_events(ctx, entry);
@@ -225,6 +228,10 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
         dump_config(entry);
     else if (kind == ENTRY_BOUND)
         printf(", position %" PRIu64 "\n", entry->position);
+    else if (kind == ENTRY_PREPARE)
+        dump_prepare(entry->bytes, ((const struct dump *)ctx)->payload);
+    else if (kind == ENTRY_SETTLED)
+        dump_settled(entry->bytes);
     else
         printf("\n");
     (void)dump_changes(wal_entry_changes(entry));
@@ -275,6 +282,8 @@ static void dump_events(struct dump *dump, const struct wal_entry *entry)
         printf(", metadata %zu, payload %zu", event.metadata.len, event.payload.len);
         if (event.position != 0)
             printf(", position %" PRIu64, event.position);
+        if (event.events_in_all > 0)
+            printf(", part of %" PRIu32 " events", event.events_in_all);
         printf("\n");
         dump_deleted(&event);
         if (dump->payload && event.metadata.len > 0) {

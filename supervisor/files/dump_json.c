@@ -9,8 +9,10 @@
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/log.h"
+#include "bucketd/core/log/prepare.h"
 #include "common/assert.h"
 #include "common/stream_name.h"
+#include "proto/messages.h"
 #include "supervisor/files/disk_read.h"
 
 #define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
@@ -30,6 +32,9 @@ static void on_batch(void *ctx, const struct batch_mark *mark);
 static void on_record(void *ctx, uint64_t offset, const struct wal_record *record);
 static void on_entry(void *ctx, const struct wal_entry *entry);
 static void print_events(struct dump *dump, const struct wal_entry *entry);
+static void put_prepare(json_t *line, const struct prepare *prepare);
+static void print_prepared(const struct dump *dump, struct prepare *prepare);
+static void print_prepared_key(const struct dump *dump, struct rec_prepared_key *key);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
 static bool print_changes(struct span changes);
 static void on_index_line(void *ctx, const char *text);
@@ -274,6 +279,10 @@ static const char *kind_name(unsigned kind)
         return "groups";
     case ENTRY_BOUND:
         return "bound";
+    case ENTRY_PREPARE:
+        return "prepare";
+    case ENTRY_SETTLED:
+        return "settled";
     default:
         return "noop";
     }
@@ -284,6 +293,8 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     const struct entry_head *head = entry->head;
     struct config_body body;
     struct span voters;
+    struct prepare prepare = {0};
+    struct settled settled;
     json_t *line = begin("entry");
     put(line, "offset", entry->offset);
     put(line, "idx", head->idx);
@@ -299,7 +310,14 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
         put(line, "events", head->count);
     if (head->kind == ENTRY_BOUND)
         put_position(line, "position", entry->position);
+    if (head->kind == ENTRY_PREPARE && prepare_read(entry->bytes, &prepare, NULL))
+        put_prepare(line, &prepare);
+    if (head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled)) {
+        put_uuid(line, "transaction", &settled.transaction_id);
+        put_bytes(line, "outcome", span_str(settled.committed ? "commit" : "abort"));
+    }
     print(line);
+    print_prepared(ctx, &prepare);
     if (head->kind == ENTRY_TX)
         print_events(ctx, entry);
     (void)print_changes(wal_entry_changes(entry));
@@ -325,8 +343,69 @@ static void print_events(struct dump *dump, const struct wal_entry *entry)
         put_position(line, "position", event.position);
         put_uuid(line, "partition_key", &key);
         put_uuid(line, "transaction", &event.transaction_id);
+        if (event.events_in_all > 0)
+            put(line, "transaction_events", event.events_in_all);
         if (event.first > 0)
             put(line, "first_version", event.first);
+        put(line, "metadata_bytes", event.metadata.len);
+        put(line, "payload_bytes", event.payload.len);
+        if (dump->payload) {
+            put_bytes(line, "metadata", event.metadata);
+            put_bytes(line, "payload", event.payload);
+        }
+        print(line);
+    }
+}
+
+static void put_prepare(json_t *line, const struct prepare *prepare)
+{
+    put_uuid(line, "transaction", &prepare->transaction_id);
+    put_uuid(line, "commit_event", &prepare->commit_event);
+    put_position(line, "position", prepare->position);
+    put_position(line, "deadline", prepare->deadline);
+    put(line, "allowance_ms", prepare->allowance_ms);
+    put(line, "transaction_events", prepare->events_in_all);
+    json_object_set_new(line, "emptied", json_boolean(prepare->emptied));
+}
+
+static void print_prepared(const struct dump *dump, struct prepare *prepare)
+{
+    struct rec_prepared_key key;
+    struct rec_group_acks acks;
+    struct rec_group_place place;
+    while (rec_next_prepared_key(&prepare->keys, &key) == ERR_OK)
+        print_prepared_key(dump, &key);
+    while (rec_next_group_acks(&prepare->acks, &acks) == ERR_OK) {
+        while (rec_next_group_place(&acks.places, &place) == ERR_OK) {
+            json_t *line = begin("prepared_ack");
+            put_bytes(line, "key", acks.key);
+            put_bytes(line, "group", acks.group);
+            put(line, "partition", place.partition);
+            put(line, "event", place.number);
+            print(line);
+        }
+    }
+}
+
+static void print_prepared_key(const struct dump *dump, struct rec_prepared_key *key)
+{
+    struct rec_guard guard;
+    struct rec_new_event event;
+    json_t *line = begin("prepared_key");
+    json_t *watches = json_array();
+    put_uuid(line, "partition_key", &key->partition_key);
+    while (rec_next_guard(&key->guards, &guard) == ERR_OK) {
+        json_t *one = json_object();
+        put_bytes(one, "stream", guard.stream);
+        json_array_append_new(watches, one);
+    }
+    json_object_set_new(line, "watches", watches);
+    print(line);
+    while (rec_next_new_event(&key->events, &event) == ERR_OK) {
+        line = begin("prepared_event");
+        put_bytes(line, "stream", event.stream);
+        put_bytes(line, "name", event.name);
+        put_uuid(line, "id", &event.event_id);
         put(line, "metadata_bytes", event.metadata.len);
         put(line, "payload_bytes", event.payload.len);
         if (dump->payload) {

@@ -369,6 +369,11 @@ static void check_entry(struct walk *walk, const struct wal_entry *entry)
     verify_positions_on_entry(&walk->positions, entry->head->term,
                               entry->head->kind == ENTRY_BOUND ? entry->position : 0);
     walk->positions.inherited |= walk->hole; /* it may hide the bound that says so */
+    const char *wrong = entry->head->kind == ENTRY_PREPARE
+                            ? verify_positions_on_event(&walk->positions, entry->position)
+                            : NULL;
+    if (wrong != NULL)
+        problem(walk, entry->offset, "the prepare has %s", wrong);
     if (entry->head->kind != ENTRY_TX || partition >= walk->out->partition_count)
         return;
     uint64_t *next_seq = &walk->next_seq[partition];

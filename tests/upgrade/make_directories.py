@@ -276,6 +276,30 @@ def zoned(build: str, port: int, folder: str) -> None:
         maker.pack("zoned", answers, ["n0", "n1", "n2", "n3"], joined=[3], placed=placed)
 
 
+def transactions(build: str, port: int, folder: str) -> None:
+    """Format 11: transactions over several keys, in sealed segments and in the newest one. An erasure has emptied the
+    prepares of the first ones."""
+    config = SMALL | {"bucket.count": 2, "segment.compression": False, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
+        node = maker.cluster.nodes[0]
+
+        def transfer(number: int) -> list[Command]:
+            options = ["Moved", "PAYLOAD", "." * 5000, "IDEMPOTENCY_KEY", f"transfer-{number}"]
+            appends = [["EAPPEND", f"account-{(number + step) % 8}", *options] for step in range(2 + number % 3)]
+            return [["MULTI"], *appends, ["EXEC"]]
+
+        maker.store(map(transfer, range(8)))
+        maker.store([[["XDEL", f"account-{number}", "1-1"]] for number in range(0, 8, 2)])
+        wait_gone(node)
+        maker.store(map(transfer, range(8, 24)))
+        with node.client() as client:
+            words = ["XRANGE", "$all", "-", "+"]
+            answers = [*maker.answers(), (words, ask(client, words))]
+        assert all(len(paths) > 2 for paths in node.segments().values()), "each bucket has two sealed segments"
+        node.kill()
+        maker.pack("transactions", answers)
+
+
 def placement(node: ClusterNode) -> list[list[list[object]]]:
     """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
     report = wait_for("a report", node.report)
@@ -284,5 +308,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 
 def make(build: str, port: int, folder: str) -> None:
-    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned:
+    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions:
         kind(build, port, folder)

@@ -15,15 +15,17 @@ import make_directories
 import mixed
 import positions
 import rolling
+import transactions
 import zones
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
 from support.node import build_dir, first_port
 from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "mixed"]
+PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "transactions",
+         "mixed"]
 QUICK_PARTS = PARTS[:2]
-BEFORE_ORDER = BEFORE_ZONES = BY_VERSION["0.2.0"]
+BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BY_VERSION["0.2.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -63,6 +65,9 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{FIRST.version}/growth", FIRST, growth.run, options.seed)
         case "zones":
             yield case(f"{BEFORE_ZONES.version}/zones", BEFORE_ZONES, zones.run, BEFORE_ZONES, options.seed)
+        case "transactions":
+            release = BEFORE_TRANSACTIONS
+            yield case(f"{release.version}/transactions", release, transactions.run, release)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:
