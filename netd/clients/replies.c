@@ -64,7 +64,7 @@ struct request *request_new(struct replies *replies, enum command_class class, i
     request->class = class;
     request->proto = proto;
     request->read_ns = replies->read_ns;
-    request->done = false;
+    request->done = request->linearizable = false;
     request->resume = request->sent = request->cancel = NULL;
     request->command = NULL;
     memset(&request->append, 0, sizeof request->append); /* the largest of the union */

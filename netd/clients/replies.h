@@ -14,6 +14,7 @@ struct command;
 struct exec;
 struct filter;
 struct group_work;
+struct holds_task;
 struct ordered_read;
 struct replies;
 struct services;
@@ -52,6 +53,7 @@ struct request_append {
     bool given_id;   /* a client chose an event's id, or a token for it */
     bool given_key;  /* ... or a partition key */
     bool must_exist; /* XADD's NOMKSTREAM */
+    bool several_keys; /* of a transaction: its errors name the stream */
     uint32_t format; /* that its events need: common/data_format.h; 0: none does */
     uint32_t partition;
     uint64_t event_count;
@@ -80,6 +82,7 @@ struct request {
     int proto;
     uint64_t read_ns; /* when its last byte was read; 0: its time isn't measured */
     bool done;
+    bool linearizable;  /* its lookups are, whatever its connection has chosen */
     struct buf out;     /* the reply, where it has to wait */
     size_t reply_start; /* where it begins in the buffer that request_out gave */
     /* What the command sets, where it needs it. */
@@ -99,6 +102,7 @@ struct request {
         struct request_range range;
         struct subscription *subscription; /* ESUB, EPSUB */
         struct ordered_read *ordered;      /* in the order of all events */
+        struct holds_task *holds_task;     /* ETRANSACTIONS */
         uint64_t info_sections;            /* INFO */
         uint64_t virtual_keys;             /* EXISTS: those that always do */
         uint8_t xinfo_subcommand;

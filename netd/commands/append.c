@@ -231,19 +231,27 @@ enum handled append_check(struct request *request)
     const uint32_t partition =
         uuid_hash(&request->append.partition_key) % services->config->partition.count;
     request->append.partition = partition;
-    if (!append_has_room(services, partition))
-        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
-    if (positions_refuse_append(&services->positions,
-                                bucket_of(partition, services->config->bucket.count))) {
-        buf_printf(&services->error, "no quorum for partition %u", partition);
-        request_error(request, err_code(ERR_NO_QUORUM), buf_span(&services->error));
-        return HANDLED_DONE;
-    }
+    const enum handled handled = append_check_partition(request, partition);
+    if (handled != HANDLED_LATER)
+        return handled;
     if (request->append.given_id && request->append.event_count > 1 &&
         !ids_differ(request, &services->error))
         return HANDLED_FAILED;
     return request->append.format == 0 ? HANDLED_LATER
                                        : append_check_format(request, request->append.format);
+}
+
+enum handled append_check_partition(struct request *request, uint32_t partition)
+{
+    struct services *services = request->services;
+    if (!append_has_room(services, partition))
+        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
+    if (!positions_refuse_append(&services->positions,
+                                 bucket_of(partition, services->config->bucket.count)))
+        return HANDLED_LATER;
+    buf_printf(&services->error, "no quorum for partition %u", partition);
+    request_error(request, err_code(ERR_NO_QUORUM), buf_span(&services->error));
+    return HANDLED_DONE;
 }
 
 bool append_has_room(struct services *services, uint32_t partition)
@@ -291,10 +299,26 @@ void append_send(struct request *request, struct span guards, struct span acks,
         .guards = guards,
         .acks = acks,
         .deletes = buf_span(&request->trims),
+        .connection = request->replies->client->id,
     };
     router_submit(services->router,
                   bucket_of(request->append.partition, services->config->bucket.count),
                   &request->call);
+}
+
+bool append_end(struct request *request, bool is_new)
+{
+    request->writing = false;
+    if (is_new) {
+        request->services->stats.appends++;
+        request->services->stats.events_appended += request->append.event_count;
+    }
+    if (request->replies != NULL)
+        return true;
+    if (request->cancel != NULL)
+        request->cancel(request);
+    request_done(request);
+    return false;
 }
 
 static void on_append(struct call *call, const struct msg *reply)
@@ -302,17 +326,8 @@ static void on_append(struct call *call, const struct msg *reply)
     struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
     struct services *services = request->services;
     bool stored = reply->tag == TAG_append_reply;
-    request->writing = false;
-    if (stored && !reply->u.append_reply.duplicate) {
-        services->stats.appends++;
-        services->stats.events_appended += request->append.event_count;
-    }
-    if (request->replies == NULL) { /* the client has left */
-        if (request->cancel != NULL)
-            request->cancel(request);
-        request_done(request);
+    if (!append_end(request, stored && !reply->u.append_reply.duplicate))
         return;
-    }
     if (stored && config_has_others(services->config))
         session_saw(&request->replies->client->session, request->append.partition,
                     reply->u.append_reply.first_sequence + request->append.event_count);
@@ -405,6 +420,10 @@ void append_error(struct request *request, const struct command *command, const 
     }
     if (err == ERR_WRONGVER && in_redis_words) {
         print_wrong_version(error, &event, fail->length);
+        if (request->append.several_keys) {
+            buf_printf(error, ", in stream ");
+            text_quote(error, event.stream);
+        }
     } else if (err == ERR_TIMEOUT && in_redis_words) {
         buf_printf(error,
                    "outcome unknown, all or nothing is stored: with IDMP keys it is safe to retry");
@@ -412,8 +431,6 @@ void append_error(struct request *request, const struct command *command, const 
         char id[UUID_TEXT_LEN];
         uuid_format(&event.event_id, id);
         buf_printf(error, "outcome unknown, retry with EVENT_ID %.*s", UUID_TEXT_LEN, id);
-    } else if (err == ERR_CROSSSLOT) {
-        buf_printf(error, "%s", APPEND_ACKS_ELSEWHERE);
     } else if (err == ERR_INVALID && request->append.given_key && is_of_other_key(fail->text)) {
         buf_append_span(error, fail->text);
         buf_printf(error, ". {UUID}name means the stream `name` with that partition key; for a "

@@ -3,14 +3,11 @@
 
 #include "netd/commands/command.h"
 
-#define APPEND_ACKS_ELSEWHERE                                                                      \
-    "Keys in request don't hash to the same slot. Nothing was stored: XACK beside appends is for " \
-    "events of their partition key, as order-17 is that of invoice-{order-17}. To write "          \
-    "elsewhere, send XADD with IDMP first, then XACK"
-
 /* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);
+/* What append_check asks of a partition. HANDLED_DONE: it is refused. */
+enum handled append_check_partition(struct request *request, uint32_t partition);
 /* False: an append to this partition must stall its client. */
 bool append_has_room(struct services *services, uint32_t partition);
 /* As append_check, for anything that stores what needs this format (common/data_format.h).
@@ -20,6 +17,9 @@ enum handled append_check_format(struct request *request, uint32_t format);
  * has left; NULL: the command's own reply is written. */
 void append_send(struct request *request, struct span guards, struct span acks,
                  void (*done)(struct request *request, const struct msg *reply));
+/* The answer has come to a request that is `writing`; is_new: its events were stored just now.
+ * False: the client has left, and the request is gone. */
+bool append_end(struct request *request, bool is_new);
 /* Writes the error that says why the request's events weren't stored. command: the one that the
  * refused event belongs to. */
 void append_error(struct request *request, const struct command *command, const struct msg *reply);

@@ -176,6 +176,7 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
         .count = 1,
         .events = span_of(body->ptr, event_len),
         .deletes = span_of(body->ptr + event_len, body->len - event_len),
+        .connection = lookup->request->replies->client->id,
     };
 }
 

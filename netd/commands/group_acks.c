@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "netd/commands/append.h"
 #include "netd/commands/group_work.h"
 
 struct ack_command {
@@ -57,14 +56,17 @@ bool group_acks_pack(struct group_acks *acks, struct request *request)
                       span_str("No such consumer group: none was ever created here"));
         return false;
     }
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i].place.partition != request->append.partition) {
-            request_error(request, "CROSSSLOT", span_str(APPEND_ACKS_ELSEWHERE));
-            return false;
-        }
-    }
     qsort_r(ids, count, sizeof *ids, compare_ids, acks->commands.ptr);
     pack_sorted(acks);
+    return true;
+}
+
+bool group_acks_are_in(const struct group_acks *acks, uint32_t partition)
+{
+    for (size_t i = 0; i < BUF_COUNT(struct ack_id, &acks->ids); i++) {
+        if (BUF_ITEMS(struct ack_id, &acks->ids)[i].place.partition != partition)
+            return false;
+    }
     return true;
 }
 

@@ -1,4 +1,4 @@
-/* XACK in a transaction that appends: the events are acknowledged by the same entry of the log, and
+/* XACK in a transaction that appends: the events are acknowledged together with the appends, and
  * only if all of them are pending. */
 #pragma once
 
@@ -18,6 +18,7 @@ enum handled group_acks_add(struct group_acks *acks, const struct services *serv
 /* Fills `packed` for the request's appends. False: they can't go together, and the error is
  * written. */
 bool group_acks_pack(struct group_acks *acks, struct request *request);
+bool group_acks_are_in(const struct group_acks *acks, uint32_t partition);
 /* What the next XACK answers, once the transaction is stored. */
 uint64_t group_acks_next_reply(struct group_acks *acks);
 void group_acks_release(struct group_acks *acks);

@@ -71,6 +71,8 @@ static enum consistency consistency_of(const struct request *request)
     const enum consistency asked = client_consistency(request->replies->client);
     if (asked == CONSISTENCY_ANY || (request->command->flags & COMMAND_ANY_REPLICA) != 0)
         return CONSISTENCY_ANY;
+    if (request->linearizable)
+        return CONSISTENCY_LINEARIZABLE;
     return request->wait != NULL ? CONSISTENCY_NODE : asked;
 }
 

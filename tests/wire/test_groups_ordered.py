@@ -373,15 +373,14 @@ def test_a_refused_append_acknowledges_nothing(orders: Orders) -> None:
     assert orders.pending() == [("a0", "c", 1)] and orders.results("a0") == ""
 
 
-def test_the_event_must_have_the_partition_key_of_the_appends(orders: Orders) -> None:
-    orders.add("a0 b0")
+def test_the_event_may_have_another_partition_key_than_the_appends(orders: Orders) -> None:
+    orders.add("a0 a1 b0 c0")
     orders.read()
     elsewhere = "XADD", ids.stream_in_partition(f"elsewhere{orders.name}", PARTITION + 1), "*", "a", "b"
-    for append in orders.result("b0"), elsewhere:
-        reply = transaction(orders.client, append, orders.acknowledgement("a0"))
-        assert isinstance(reply, Error) and reply.code == "CROSSSLOT", reply
-        assert orders.client.ok("XLEN", append[1]) == 0
-    assert transaction(orders.client, orders.acknowledgement("a0"), orders.acknowledgement("b0 a0")) == [1, 1]
+    assert transaction(orders.client, elsewhere, orders.acknowledgement("a1")) is None, "a0 must come first"
+    for append, event in (orders.result("b0"), "a0"), (elsewhere, "a1"):
+        assert transaction(orders.client, append, orders.acknowledgement(event)) == [b"0-1", 1]
+    assert transaction(orders.client, orders.acknowledgement("c0"), orders.acknowledgement("b0 c0")) == [1, 1]
 
 
 def test_a_group_that_is_gone_stores_nothing(orders: Orders) -> None:

@@ -98,19 +98,6 @@ def test_reads_in_a_transaction(client, names):
     assert nothing(replies[21]) and replies[22:] == [0, b"x"]
 
 
-@pytest.mark.parametrize("shared", [True, False], ids=["one partition", "two partitions"])
-def test_two_partition_keys(client, name, shared):
-    """What counts is the key: names that share a partition by luck are refused, too."""
-    first = ids.stream_in_partition(name + "a", 3)
-    second = ids.stream_in_partition(name + "b", 3 if shared else 4)
-    appends = [("XADD", first, "*", "n", 1), ("XADD", second, "*", "n", 1)]
-    refused(transaction(client, *appends), "CROSSSLOT Keys in request don't hash")
-    client.ok("WATCH", second)
-    refused(transaction(client, appends[0]), "CROSSSLOT ")
-    assert client.ok("EXISTS", first, second) == 0
-    assert transaction(client, appends[0]) == [b"0-1"], "EXEC has ended WATCH"
-
-
 def test_a_watched_stream(node, tagged):
     """It needn't be written, nor exist; what another client does in between stores nothing of the transaction."""
     written, watched = tagged("written"), tagged("watched")
@@ -292,7 +279,7 @@ def test_20_clients_count(node, tagged, count):
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_pys_pipelines(node, names, protocol):
-    """pipeline() is a MULTI: good for reads of many partitions, and for appends of one."""
+    """pipeline() is a MULTI: good for reads and appends of any streams."""
     streams = [names() for _ in range(20)]
     with redis.Redis(port=node.port, protocol=protocol, decode_responses=True) as r:
         adds = r.pipeline(transaction=False)
@@ -304,8 +291,7 @@ def test_redis_pys_pipelines(node, names, protocol):
             reads.xrange(stream).xlen(stream)
         assert reads.execute() == [item for stream in streams for item in ([("0-1", {"name": stream})], 1)]
         both = r.pipeline()
-        with pytest.raises(redis.exceptions.ClusterCrossSlotError):
-            both.xadd(streams[0], {"a": "b"}).xadd(streams[1], {"a": "b"}).execute()
+        assert both.xadd(streams[2], {"a": "b"}).xadd(streams[3], {"a": "b"}).execute() == ["1-1", "1-1"]
         with pytest.raises(redis.WatchError):
             with r.pipeline() as tx:
                 tx.watch(streams[0])

@@ -1,0 +1,70 @@
+/* An EXEC under way.
+ *
+ *   multi.c         MULTI, DISCARD, EXEC: one command after another
+ *   watch.c         WATCH, UNWATCH, and the check of an EXEC that appends nothing
+ *   exec_appends.c  the appends: prepared, sent together, and answered one by one
+ *   exec_keys.c     the same sorted by partition key, for the coordinator */
+#pragma once
+
+#include "netd/commands/command.h"
+#include "netd/commands/group_acks.h"
+
+/* What one append command adds to the transaction. */
+struct exec_append {
+    const struct command *command;
+    struct uuid partition_key;
+    bool given_id, given_key;     /* as in struct request_append */
+    uint64_t first, count;        /* its events, among those of all commands */
+    size_t events_at, events_end; /* their records in the request's bytes */
+    size_t trims_at, trims_end;   /* ... and in its trims */
+    uint32_t key;                 /* by exec_keys_pack: the index of its partition key */
+    uint64_t first_in_key;        /* ... and its first event among those of that key */
+    uint64_t first_sequence;      /* once it is stored */
+    bool (*write)(struct request *request, const struct msg_append_reply *reply);
+};
+
+/* The keys of a transaction as the coordinator takes them. Zeroed is empty. */
+struct exec_keys {
+    struct buf list;                  /* struct rec_prepared_key, with views into the others */
+    struct buf events, guards, trims; /* key after key */
+};
+
+struct exec {
+    struct replies replies; /* of the queued commands */
+    struct request *request;
+    struct transaction transaction;
+    struct queued *next; /* command whose turn it is */
+    bool stepping;       /* a command that ends within its own start must not start the next one */
+    /* The watched streams are checked, or the appends stored. False: EXEC's reply is written. */
+    void (*go_on)(struct exec *exec, bool succeeded);
+
+    struct exec_append *appends; /* one for each append command, in order */
+    uint32_t append_count, next_append;
+    struct buf guards;     /* where there is one key */
+    struct exec_keys keys; /* where it takes two phases */
+    struct group_acks acks;
+    bool stored;
+    struct buf appended;       /* appended_event records of all events */
+    struct span appended_left; /* of those whose commands aren't answered yet */
+};
+
+/* --- watch.c --- */
+/* Where nothing is appended, no bucket checks the watched streams. Ends with `go_on`. */
+void watch_check(struct exec *exec);
+
+/* --- exec_appends.c --- */
+/* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
+enum handled exec_appends_prepare(struct exec *exec, struct buf *error);
+/* Ends with `go_on`, unless the client has left. */
+void exec_appends_send(struct exec *exec);
+/* Writes the reply of the next append command. */
+void exec_appends_answer(struct exec *exec);
+void exec_appends_release(struct exec *exec);
+
+/* --- exec_keys.c --- */
+/* All appends and watched streams have the same partition key. Sharing a partition isn't enough. */
+bool exec_has_one_key(const struct exec *exec);
+void exec_pack_guard(struct buf *out, const struct transaction *transaction, uint32_t watched);
+/* Fills exec->keys. */
+void exec_keys_pack(struct exec *exec);
+void exec_keys_release(struct exec_keys *keys);

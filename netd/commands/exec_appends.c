@@ -1,0 +1,296 @@
+/* The appends of a transaction. With one partition key they are one entry of one log; otherwise the
+ * coordinator stores them in two phases. Either way they are stored only if no watched stream has
+ * changed, and if the events that XACK names are pending. */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "netd/commands/append.h"
+#include "netd/commands/exec.h"
+
+static enum handled prepare_append(struct exec *exec, const struct queued *queued,
+                                   struct buf *error);
+static enum handled prepare_acks(struct exec *exec, struct buf *error);
+static enum handled admit_keys(struct exec *exec);
+static void on_appended(struct request *request, const struct msg *reply);
+static void fall_back(struct request *request);
+static void submit(struct exec *exec);
+static void on_outcome(void *ctx, const struct transaction_outcome *outcome);
+static bool take_parts(struct exec *exec, const struct msg_append_reply *parts);
+static uint64_t event_among_all(const struct exec *exec, const struct msg_fail_reply *failure);
+static void succeed(struct exec *exec);
+static void fail(struct exec *exec, const struct msg *reply);
+
+static uint32_t key_count(const struct exec *exec)
+{
+    return (uint32_t)BUF_COUNT(struct rec_prepared_key, &exec->keys.list);
+}
+
+static uint32_t partition_of_key(const struct exec *exec, const struct uuid *key)
+{
+    return uuid_hash(key) % exec->request->services->config->partition.count;
+}
+
+enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
+{
+    struct request *request = exec->request;
+    enum handled handled = HANDLED_LATER;
+    exec->appends = calloc(exec->transaction.count + 1, sizeof *exec->appends);
+    ASSERT(exec->appends != NULL);
+    for (const struct queued *queued = exec->transaction.first;
+         queued != NULL && handled == HANDLED_LATER; queued = queued->next) {
+        if (queued->command->class == CLASS_APPEND)
+            handled = prepare_append(exec, queued, error);
+    }
+    if (handled != HANDLED_LATER || exec->append_count == 0)
+        return handled;
+    if ((handled = append_check(request)) != HANDLED_LATER ||
+        (handled = prepare_acks(exec, error)) != HANDLED_LATER)
+        return handled;
+    if (!exec_has_one_key(exec) || !group_acks_are_in(&exec->acks, request->append.partition))
+        return admit_keys(exec);
+    for (uint32_t i = 0; i < exec->transaction.watched_count; i++)
+        exec_pack_guard(&exec->guards, &exec->transaction, i);
+    return HANDLED_LATER;
+}
+
+static enum handled prepare_append(struct exec *exec, const struct queued *queued,
+                                   struct buf *error)
+{
+    struct request *request = exec->request;
+    struct request_append *all = &request->append;
+    const struct request_append before = *all;
+    const size_t events_at = request->bytes.len, trims_at = request->trims.len;
+    struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
+    all->given_id = all->given_key = false;
+    const enum handled handled = command_handle(queued->command, request, &args);
+    exec->appends[exec->append_count++] = (struct exec_append){
+        .command = queued->command,
+        .partition_key = all->partition_key,
+        .given_id = all->given_id,
+        .given_key = all->given_key,
+        .first = before.event_count,
+        .count = all->event_count - before.event_count,
+        .events_at = events_at,
+        .events_end = request->bytes.len,
+        .trims_at = trims_at,
+        .trims_end = request->trims.len,
+        .write = all->write,
+    };
+    all->given_id |= before.given_id;
+    all->given_key |= before.given_key;
+    return handled;
+}
+
+static enum handled prepare_acks(struct exec *exec, struct buf *error)
+{
+    for (const struct queued *queued = exec->next; queued != NULL; queued = queued->next) {
+        if ((queued->command->flags & COMMAND_ACKS) == 0)
+            continue;
+        struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
+        enum handled handled = group_acks_add(&exec->acks, exec->request->services, &args);
+        if (handled != HANDLED_LATER)
+            return handled;
+    }
+    return group_acks_pack(&exec->acks, exec->request) ? HANDLED_LATER : HANDLED_DONE;
+}
+
+/* As append_check, for two phases. */
+static enum handled admit_keys(struct exec *exec)
+{
+    struct request *request = exec->request;
+    struct services *services = request->services;
+    if (key_count(exec) == 0)
+        exec_keys_pack(exec);
+    request->append.several_keys = key_count(exec) > 1;
+    if (key_count(exec) > TRANSACTION_KEYS_MAX) {
+        buf_printf(&services->error,
+                   "the transaction writes or watches %u partition keys: expected at most %u. "
+                   "Nothing was stored: split it, or send the commands without MULTI",
+                   key_count(exec), TRANSACTION_KEYS_MAX);
+        request_error(request, "MAXSIZE", buf_span(&services->error));
+        return HANDLED_DONE;
+    }
+    if (!coordinator_has_room(services->coordinator))
+        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
+    const struct rec_prepared_key *keys = BUF_ITEMS(struct rec_prepared_key, &exec->keys.list);
+    for (uint32_t i = 0; i < key_count(exec); i++) {
+        const enum handled handled =
+            append_check_partition(request, partition_of_key(exec, &keys[i].partition_key));
+        if (handled != HANDLED_LATER)
+            return handled;
+    }
+    return append_check_format(request, DATA_FORMAT_TRANSACTIONS);
+}
+
+void exec_appends_send(struct exec *exec)
+{
+    if (key_count(exec) > 0)
+        submit(exec);
+    else
+        append_send(exec->request, buf_span(&exec->guards), buf_span(&exec->acks.packed),
+                    on_appended);
+}
+
+/* --- one entry --- */
+
+static void on_appended(struct request *request, const struct msg *reply)
+{
+    struct exec *exec = request->exec;
+    const struct msg_append_reply *stored = &reply->u.append_reply;
+    if (reply->tag == TAG_append_reply && stored->count == request->append.event_count) {
+        for (uint32_t i = 0; i < exec->append_count; i++)
+            exec->appends[i].first_sequence = stored->first_sequence + exec->appends[i].first;
+        buf_append_span(&exec->appended, stored->events);
+        succeed(exec);
+    } else if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CROSSSLOT) {
+        fall_back(request);
+    } else {
+        fail(exec, reply);
+    }
+}
+
+/* An acknowledged event has another key than the appends, which only its bucket could tell. */
+static void fall_back(struct request *request)
+{
+    struct exec *exec = request->exec;
+    buf_clear(&request->services->error, 4096);
+    const enum handled handled = admit_keys(exec);
+    if (handled == HANDLED_LATER)
+        submit(exec);
+    else if (handled == HANDLED_STALL)
+        request->resume = fall_back;
+    else
+        exec->go_on(exec, false);
+}
+
+/* --- two phases --- */
+
+static void submit(struct exec *exec)
+{
+    struct request *request = exec->request;
+    struct services *services = request->services;
+    request->writing = true;
+    (void)coordinator_submit(
+        services->coordinator,
+        &(struct transaction_request){
+            .keys = BUF_ITEMS(struct rec_prepared_key, &exec->keys.list),
+            .key_count = key_count(exec),
+            .acks = buf_span(&exec->acks.packed),
+            .connection = request->replies->client->id,
+            .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
+            .ctx = exec,
+            .done = on_outcome,
+        });
+    exec_keys_release(&exec->keys);
+}
+
+static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
+{
+    struct exec *exec = ctx;
+    if (!append_end(exec->request, outcome->failure == NULL && !outcome->duplicate))
+        return;
+    if (outcome->failure != NULL) {
+        struct msg reply = {.tag = TAG_fail_reply, .u.fail_reply = *outcome->failure};
+        reply.u.fail_reply.event = event_among_all(exec, outcome->failure);
+        fail(exec, &reply);
+    } else if (take_parts(exec, outcome->parts)) {
+        succeed(exec);
+    } else {
+        fail(exec, &(struct msg){.tag = TAG_append_reply});
+    }
+}
+
+/* Puts the parts' answers into the order of the commands. False: they can't be read. */
+static bool take_parts(struct exec *exec, const struct msg_append_reply *parts)
+{
+    struct request *request = exec->request;
+    /* By key; there are no more keys than appends and watched streams. */
+    struct span *left = calloc(exec->append_count + exec->transaction.watched_count, sizeof *left);
+    ASSERT(left != NULL);
+    bool whole = true;
+    for (uint32_t i = 0; i < exec->append_count && whole; i++) {
+        struct exec_append *append = &exec->appends[i];
+        const struct msg_append_reply *part = &parts[append->key];
+        struct span *events = &left[append->key];
+        if (append->first_in_key == 0)
+            *events = part->events;
+        const struct span before = *events;
+        struct rec_appended_event event;
+        for (uint64_t k = 0; k < append->count && whole; k++)
+            whole = rec_next_appended_event(events, &event) == ERR_OK;
+        buf_append(&exec->appended, before.ptr, before.len - events->len);
+        append->first_sequence = part->first_sequence + append->first_in_key;
+        if (config_has_others(request->services->config))
+            session_saw(&request->replies->client->session,
+                        partition_of_key(exec, &append->partition_key),
+                        part->first_sequence + part->count);
+    }
+    free(left);
+    return whole;
+}
+
+/* A failure counts the events within one key. */
+static uint64_t event_among_all(const struct exec *exec, const struct msg_fail_reply *failure)
+{
+    for (uint32_t i = 0; i < exec->append_count; i++) {
+        const struct exec_append *append = &exec->appends[i];
+        if (append->key == failure->key && failure->event < append->first_in_key + append->count)
+            return append->first + failure->event - append->first_in_key;
+    }
+    return 0;
+}
+
+/* --- replies --- */
+
+static void succeed(struct exec *exec)
+{
+    exec->stored = true;
+    exec->appended_left = buf_span(&exec->appended);
+    exec->go_on(exec, true);
+}
+
+static void fail(struct exec *exec, const struct msg *reply)
+{
+    struct request *request = exec->request;
+    const uint64_t event = reply->tag == TAG_fail_reply ? reply->u.fail_reply.event : 0;
+    uint32_t refused = 0;
+    while (refused + 1 < exec->append_count && event >= exec->appends[refused + 1].first)
+        refused++;
+    if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CHANGED)
+        resp_null_array(request_out(request), request->proto);
+    else
+        append_error(request, exec->appends[refused].command, reply);
+    exec->go_on(exec, false);
+}
+
+void exec_appends_answer(struct exec *exec)
+{
+    const struct exec_append *append = &exec->appends[exec->next_append++];
+    const struct request *request = exec->request;
+    struct request *own =
+        command_request(request->services, &exec->replies, append->command, CLASS_LOCAL);
+    own->append.partition_key = append->partition_key;
+    own->append.partition = partition_of_key(exec, &append->partition_key);
+    own->append.event_count = append->count;
+    buf_append(&own->bytes, request->bytes.ptr + append->events_at,
+               append->events_end - append->events_at);
+    struct msg_append_reply reply = {.first_sequence = append->first_sequence,
+                                     .count = append->count,
+                                     .events = exec->appended_left};
+    bool whole = append->write(own, &reply);
+    struct rec_appended_event event;
+    for (uint64_t i = 0; i < append->count && whole; i++)
+        whole = rec_next_appended_event(&exec->appended_left, &event) == ERR_OK;
+    ASSERT(whole); /* they were counted when they came */
+    request_done(own);
+}
+
+void exec_appends_release(struct exec *exec)
+{
+    buf_release(&exec->guards);
+    exec_keys_release(&exec->keys);
+    group_acks_release(&exec->acks);
+    buf_release(&exec->appended);
+    free(exec->appends);
+}

@@ -1,0 +1,133 @@
+/* Sorts a transaction's appends and watched streams by partition key. They aren't hashed: a client
+ * could choose keys that all have the same hash. */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "netd/commands/exec.h"
+
+/* An append, or a watched stream. */
+struct member {
+    struct uuid key;
+    uint32_t number; /* the appends come first */
+};
+
+static struct member member_at(const struct exec *exec, uint32_t number);
+static int compare_members(const void *a, const void *b);
+static void add_append(struct exec *exec, struct exec_append *append, struct rec_prepared_key *key);
+static void set_views(struct exec_keys *keys);
+static struct span take(struct span *rest, size_t len);
+
+bool exec_has_one_key(const struct exec *exec)
+{
+    const struct uuid first = member_at(exec, 0).key;
+    for (uint32_t i = 1; i < exec->append_count + exec->transaction.watched_count; i++) {
+        const struct uuid key = member_at(exec, i).key;
+        if (!uuid_equal(&key, &first))
+            return false;
+    }
+    return true;
+}
+
+void exec_pack_guard(struct buf *out, const struct transaction *transaction, uint32_t watched)
+{
+    const struct watched *stream = &transaction->watched[watched];
+    rec_pack_guard(out, &(struct rec_guard){.stream = watched_name(transaction, stream),
+                                            .length = stream->length,
+                                            .gone = stream->gone});
+}
+
+/* The buffers move while they grow, so the keys' views have only their lengths until the end. */
+void exec_keys_pack(struct exec *exec)
+{
+    struct exec_keys *keys = &exec->keys;
+    const uint32_t count = exec->append_count + exec->transaction.watched_count;
+    struct member *members = calloc(count, sizeof *members);
+    ASSERT(members != NULL);
+    for (uint32_t i = 0; i < count; i++)
+        members[i] = member_at(exec, i);
+    qsort(members, count, sizeof *members, compare_members);
+    for (uint32_t i = 0; i < count;) {
+        struct rec_prepared_key key = {.partition_key = members[i].key, .flags = APPEND_NAMES_KEY};
+        const size_t events = keys->events.len, guards = keys->guards.len, trims = keys->trims.len;
+        for (; i < count && uuid_equal(&members[i].key, &key.partition_key); i++) {
+            const uint32_t number = members[i].number;
+            if (number < exec->append_count)
+                add_append(exec, &exec->appends[number], &key);
+            else
+                exec_pack_guard(&keys->guards, &exec->transaction, number - exec->append_count);
+        }
+        key.flags = key.count > 0 ? key.flags : 0;
+        key.events.len = keys->events.len - events;
+        key.guards.len = keys->guards.len - guards;
+        key.deletes.len = keys->trims.len - trims;
+        BUF_PUSH(struct rec_prepared_key, &keys->list, key);
+    }
+    free(members);
+    set_views(keys);
+}
+
+void exec_keys_release(struct exec_keys *keys)
+{
+    buf_release(&keys->list);
+    buf_release(&keys->events);
+    buf_release(&keys->guards);
+    buf_release(&keys->trims);
+}
+
+static struct member member_at(const struct exec *exec, uint32_t number)
+{
+    if (number < exec->append_count)
+        return (struct member){exec->appends[number].partition_key, number};
+    return (struct member){exec->transaction.watched[number - exec->append_count].key, number};
+}
+
+static int compare_members(const void *a, const void *b)
+{
+    const struct member *x = a, *y = b;
+    const int order = memcmp(&x->key, &y->key, sizeof x->key);
+    return order != 0 ? order : (x->number > y->number) - (x->number < y->number);
+}
+
+static void add_append(struct exec *exec, struct exec_append *append, struct rec_prepared_key *key)
+{
+    const struct request *request = exec->request;
+    struct exec_keys *keys = &exec->keys;
+    append->key = (uint32_t)BUF_COUNT(struct rec_prepared_key, &keys->list);
+    append->first_in_key = key->count;
+    key->count += append->count;
+    if (append->given_id)
+        key->flags |= APPEND_GIVEN_ID;
+    if (append->given_key)
+        key->flags &= ~(uint64_t)APPEND_NAMES_KEY;
+    buf_append(&keys->events, request->bytes.ptr + append->events_at,
+               append->events_end - append->events_at);
+    if (append->trims_at == append->trims_end)
+        return;
+    struct span trims =
+        span_of(request->trims.ptr + append->trims_at, append->trims_end - append->trims_at);
+    struct rec_deletion_ask trim;
+    while (rec_next_deletion_ask(&trims, &trim) == ERR_OK) {
+        trim.event = trim.event - append->first + append->first_in_key;
+        rec_pack_deletion_ask(&keys->trims, &trim);
+    }
+}
+
+static void set_views(struct exec_keys *keys)
+{
+    struct span events = buf_span(&keys->events), guards = buf_span(&keys->guards);
+    struct span trims = buf_span(&keys->trims);
+    for (size_t i = 0; i < BUF_COUNT(struct rec_prepared_key, &keys->list); i++) {
+        struct rec_prepared_key *key = &BUF_ITEMS(struct rec_prepared_key, &keys->list)[i];
+        key->events = take(&events, key->events.len);
+        key->guards = take(&guards, key->guards.len);
+        key->deletes = take(&trims, key->deletes.len);
+    }
+}
+
+static struct span take(struct span *rest, size_t len)
+{
+    const struct span taken = span_of(rest->ptr, len);
+    if (len > 0)
+        *rest = span_of(rest->ptr + len, rest->len - len);
+    return taken;
+}

@@ -1,0 +1,170 @@
+"""What waits for a transaction that has prepared one bucket while the deciding one stands still, and what doesn't."""
+
+import os
+import signal
+
+import pytest
+from support.groups import Group
+from support.node import wait_for
+from support.resp import Client, as_dict
+from test_cluster import Cluster
+from test_streams import nothing, refused
+from test_transactions import encoded, transaction
+from test_transactions_across_keys import add, lengths, streams_in
+
+DECIDING = 3
+
+
+class Halfway:
+    """A transaction that holds `held` in bucket 0, and waits to commit with `last`."""
+
+    def __init__(self, node):
+        self.node, self.clients = node, []
+        self.held, self.free, self.last = streams_in(0, 0, DECIDING)
+        self.writer, self.other = self.client(), self.client()
+        transaction(self.writer, add(self.held), add(self.last))
+        self.other.ok("XRANGE", self.held, "-", "+")  # it is in the cache from now on
+        self.pid = node.kill_child(DECIDING, signal.SIGSTOP)
+        self.writer.send_raw(encoded(add(self.held), add(self.last)))
+        assert [self.writer.reply() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
+        self.other.ok(*add(self.free))  # behind the prepare in the bucket's log
+
+    def client(self):
+        self.clients.append(self.node.client())
+        return self.clients[-1]
+
+    def waiting(self, *commands):
+        """Connections that have sent one command each, which its bucket has passed over."""
+        clients = [self.client() for _ in commands]
+        for client, command in zip(clients, commands):
+            client.send(*command)
+        for _ in range(2):
+            self.other.ok(*add(self.free))
+        assert all(client.silent(0.001) for client in clients)
+        return clients
+
+    def go_on(self):
+        os.kill(self.pid, signal.SIGCONT)
+
+
+@pytest.fixture(scope="module")
+def node(start):
+    with start({"deletion.streams": "*"}) as made:
+        yield made
+
+
+@pytest.fixture
+def halfway(node):
+    made = Halfway(node)
+    yield made
+    made.go_on()
+    for client in made.clients:
+        client.close()
+
+
+def test_reads_of_the_stream_wait_for_its_part(halfway):
+    held = halfway.held
+    readers = halfway.waiting(("XLEN", held), ("ESVER", held), ("XRANGE", held, "-", "+"),
+                              ("XREAD", "STREAMS", held, "0-1"), ("SCAN", 0, "MATCH", held, "COUNT", 1000))
+    halfway.go_on()
+    assert halfway.writer.reply() == [b"1-1", b"1-1"]
+    length, version, entries, new, page = (reader.reply() for reader in readers)
+    assert (length, version, len(entries), len(new[held.encode()]), page[1]) == (2, 1, 2, 1, [held.encode()])
+
+
+def test_many_waiting_reads_hold_up_nothing_else(halfway):
+    readers = halfway.waiting(*[("XRANGE", halfway.held, "-", "+")] * 100)
+    assert as_dict(halfway.other.ok("EPSCAN", 0, "+", "-", "COUNT", 1))["events"]
+    halfway.go_on()
+    assert [len(reader.reply()) for reader in readers] == [2] * 100
+
+
+def test_appends_and_deletions_wait_in_their_order(halfway):
+    appender, = halfway.waiting(add(halfway.held))
+    deleter, = halfway.waiting(("XTRIM", halfway.held, "MAXLEN", 1))
+    halfway.go_on()
+    assert (halfway.writer.reply(), appender.reply(), deleter.reply()) == ([b"1-1", b"1-1"], b"2-1", 2)
+
+
+def test_feeds_do_not_wait(halfway):
+    held, subscriber = halfway.held, halfway.client()
+    subscriber.ok("ESUB", held, "FROM", 0)
+    assert subscriber.messages(1)[0][2]["stream_version"] == 0
+    group = Group(halfway.other, held).create()
+    assert [entry for entry, _ in group.read("worker")] == ["0-1"]
+    assert len(as_dict(halfway.other.ok("EPSCAN", 0, "-", "+", "MATCH", held, "COUNT", 1000))["events"]) == 1
+    reader, = halfway.waiting(("XLEN", held))  # the feeds' reads haven't put it into the cache
+    halfway.go_on()
+    assert subscriber.messages(1)[0][2]["stream_version"] == 1 and reader.reply() == 2
+
+
+def test_a_client_that_leaves_changes_nothing(halfway):
+    halfway.writer.close()
+    halfway.waiting(("XLEN", halfway.held))[0].close()
+    halfway.go_on()
+    assert lengths(halfway.other, [halfway.held, halfway.last]) == [2, 2]
+
+
+@pytest.mark.slow
+def test_an_overdue_hold_is_named_and_listed(halfway):
+    held = halfway.held
+    waiting = halfway.waiting(("XLEN", held), add(held))
+    listed = as_dict(halfway.other.ok("ETRANSACTIONS"))
+    assert (listed["total"], listed["unreachable"]) == (1, [DECIDING])
+    hold = as_dict(listed["transactions"][0])
+    assert (hold["bucket"], hold["deciding_bucket"], hold["keys"], hold["streams"]) == (0, DECIDING, 1, [held.encode()])
+    for reply in (client.reply() for client in waiting):
+        refused(reply, "TRYAGAIN ")
+        assert hold["transaction_id"].decode() in reply.text and f"bucket {DECIDING}" in reply.text
+    halfway.go_on()
+    assert halfway.writer.reply() == [b"1-1", b"1-1"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome, length", [("COMMIT", 2), ("ABORT", 1)])
+def test_the_operator_settles_what_cannot_be_read(start, outcome, length):
+    halfway = Halfway(start())
+    hold = as_dict(as_dict(halfway.other.ok("ETRANSACTIONS"))["transactions"][0])
+    assert halfway.other.ok("ETRANSACTIONS", "SETTLE", hold["transaction_id"], outcome, timeout=30) == 1
+    assert halfway.other.ok("XLEN", halfway.held) == length
+
+
+@pytest.mark.slow
+def test_the_operator_cannot_contradict_the_commit_record(start):
+    """The transaction holds keys in buckets 0 and 1 and waits for bucket 2, so its commit was never sent."""
+    node = start()
+    streams = streams_in(0, 2, DECIDING)
+    with node.client() as writer, node.client() as operator:
+        transaction(writer, *map(add, streams))
+        node.kill_child(2, signal.SIGSTOP)
+        writer.send_raw(encoded(*map(add, streams)))
+        hold = wait_for("a hold", lambda: as_dict(operator.ok("ETRANSACTIONS"))["transactions"])[0]
+        reply = operator.cmd("ETRANSACTIONS", "SETTLE", as_dict(hold)["transaction_id"], "COMMIT")
+        assert reply.code == "NOTFOUND" or reply.text == (
+            f"ERR bucket {DECIDING} knows that this transaction is aborted: it can't be committed")
+        assert operator.ok("XLEN", streams[0]) == 1
+
+
+@pytest.mark.slow
+def test_reads_in_a_cluster(tmp_path, next_port):
+    ports = [next_port() for _ in range(6)]
+    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
+    try:
+        cluster.start()
+        check_reads(*map(Client, ports[:3]))
+    finally:
+        cluster.close()
+
+
+def check_reads(writer, neighbour, stranger):
+    streams = streams_in(0, 1, 2)
+    stranger.ok("ECONSISTENCY", "LINEARIZABLE")
+    for count in range(1, 40):
+        neighbour.ok("WATCH", *streams)
+        writer.send_raw(encoded(*map(add, streams)))
+        wait_for("the commit", lambda: stranger.ok("XLEN", streams[2]) == count, every=0)  # noqa: B023
+        assert lengths(stranger, streams) == [count] * 3, "who has seen one part sees the others"
+        assert nothing(transaction(neighbour)), "the snapshot is out of date"
+        assert max(lengths(neighbour, streams)) == count
+        assert len([writer.reply() for _ in range(5)][-1]) == 3
+        assert lengths(writer, streams) == [count] * 3
