@@ -166,6 +166,23 @@ START_TEST(linearizable_reads_share_the_next_round_not_the_one_under_way)
 }
 END_TEST
 
+/* A follower may have the watermark, and still lack the prepare. Each replica leads once. */
+START_TEST(linearizable_read_goes_to_the_leader_while_it_has_prepared_parts)
+{
+    struct test_call read;
+    router_hint(world.router, 0, world.replicas[_i] + 1, 1);
+    read_stream(&read, CONSISTENCY_LINEARIZABLE, "a");
+    const struct sent *question = next_question();
+    ck_assert_uint_eq(question->node, world.replicas[_i]);
+    world_answer(question->node,
+                 &(struct msg){.tag = TAG_number_reply,
+                               .u.number_reply = {.req_id = question->msg.u.sequence_req.req_id,
+                                                  .held = 1}});
+    world_flush();
+    ck_assert_uint_eq(world_next_of(TAG_version_req)->node, question->node);
+}
+END_TEST
+
 START_TEST(linearizable_read_fails_without_a_quorum)
 {
     struct test_call read;
@@ -234,6 +251,8 @@ int main(void)
     tcase_add_test(tcase, new_netd_asks_the_leader_once);
     tcase_add_test(tcase, new_netd_without_a_leader_reads_when_its_start_is_old);
     tcase_add_test(tcase, linearizable_reads_share_the_next_round_not_the_one_under_way);
+    tcase_add_loop_test(tcase, linearizable_read_goes_to_the_leader_while_it_has_prepared_parts, 0,
+                        3);
     tcase_add_test(tcase, linearizable_read_fails_without_a_quorum);
     tcase_add_test(tcase, list_goes_to_the_leader_while_a_write_is_recent);
     tcase_add_test(tcase, call_that_expires_may_cancel_the_next_one);

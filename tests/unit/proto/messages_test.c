@@ -333,6 +333,9 @@ static struct rec_stored_event random_event(uint64_t *seed)
         .metadata = span_of(bytes.ptr, next_number(seed) % 3),
         .payload = span_of(bytes.ptr, next_number(seed) % bytes.len),
     };
+    const uint32_t counts[] = {1, STORED_COUNT_LONG - 1, STORED_COUNT_LONG, UINT32_MAX};
+    event.transaction_events = counts[next_number(seed) % 4];
+    event.position = event.transaction_events > 1 ? next_number(seed) | 1 : 0;
     for (unsigned i = 0; i < 16; i++) {
         event.event_id.bytes[i] = (uint8_t)next_number(seed);
         event.partition_key.bytes[i] = (uint8_t)next_number(seed);
@@ -350,6 +353,8 @@ static void check_equal(const struct rec_stored_event *a, const struct rec_store
     ck_assert_uint_eq(a->sequence, b->sequence);
     ck_assert_uint_eq(a->version, b->version);
     ck_assert_uint_eq(a->timestamp_ms, b->timestamp_ms);
+    ck_assert_uint_eq(a->position, b->position);
+    ck_assert_uint_eq(a->transaction_events, b->transaction_events);
     ck_assert(span_equal(a->stream, b->stream) && span_equal(a->name, b->name));
     ck_assert(span_equal(a->metadata, b->metadata) && span_equal(a->payload, b->payload));
 }
