@@ -56,8 +56,6 @@ void overdue_list(struct events *events, uint32_t link, const struct msg_holds_r
         gate_fail_not_leader(&events->gate, link, req->req_id);
         return;
     }
-    if (!store_knows_holds(events, link, req->req_id))
-        return;
     struct buf list = {0}, streams = {0};
     const struct hold *hold = NULL;
     for (uint64_t left = min_u64(req->count, LISTED_MAX);

@@ -29,7 +29,9 @@ static struct msg_append_req part_of(const struct errand *errand, const struct h
 enum err settle_step(struct events *events, struct errand *errand)
 {
     const struct msg_settle_req *req = &errand->settle;
-    if (!store_knows_holds(events, errand->link, errand->req_id))
+    const struct hold *hold = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
+    if (hold == NULL && events->holds->incomplete &&
+        !store_knows_holds(events, errand->link, errand->req_id))
         return ERR_OK;
     if (raft_is_damaged(events->raft)) {
         store_fail_damaged(events, errand->link, errand->req_id);
@@ -37,7 +39,6 @@ enum err settle_step(struct events *events, struct errand *errand)
     }
     if (!req->commit)
         line_abort(events, &req->transaction_id);
-    const struct hold *hold = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
     enum err err = ERR_OK;
     if (hold != NULL)
         err = req->commit ? commit(events, errand, hold) : abort_hold(events, errand, hold);

@@ -72,20 +72,28 @@ uint64_t ask(struct bucket_run *run, struct msg msg)
     return req_id;
 }
 
-uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct share *shares,
-                     struct msg_append_req req)
+void pack_keys(struct buf *keys, const struct share *shares)
 {
-    struct buf keys = {0}, events = {0}, guards = {0};
+    struct buf events = {0}, guards = {0};
     for (; shares != NULL && shares->key != 0; shares++) {
         events.len = guards.len = 0;
         pack_share(*shares, &events, &guards);
-        rec_pack_prepared_key(&keys,
+        rec_pack_prepared_key(keys,
                               &(struct rec_prepared_key){.partition_key = key_of(shares->key),
                                                          .flags = APPEND_GIVEN_ID,
                                                          .count = shares->event != 0,
                                                          .events = buf_span(&events),
                                                          .guards = buf_span(&guards)});
     }
+    buf_release(&events);
+    buf_release(&guards);
+}
+
+uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct share *shares,
+                     struct msg_append_req req)
+{
+    struct buf keys = {0};
+    pack_keys(&keys, shares);
     req.flags |= APPEND_PREPARES;
     req.transaction_id = transaction_of(transaction);
     req.commit_event = event_of(1000 + transaction);
@@ -96,8 +104,6 @@ uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct 
     req.events_in_all = IN_ALL;
     const uint64_t req_id = ask(run, (struct msg){.tag = TAG_append_req, .u.append_req = req});
     buf_release(&keys);
-    buf_release(&events);
-    buf_release(&guards);
     return req_id;
 }
 

@@ -41,6 +41,7 @@ struct uuid transaction_of(uint32_t transaction);
 
 /* Gives the message a req_id and sends it. The bucket takes no turn. */
 uint64_t ask(struct bucket_run *run, struct msg msg);
+void pack_keys(struct buf *keys, const struct share *shares);
 /* These complete `req`, which may be {0}. A transaction's commit event is 1000 + its number. */
 uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct share *shares,
                      struct msg_append_req req);

@@ -15,6 +15,19 @@ static struct share large(uint32_t key, uint32_t event, const char *stream)
     return (struct share){.key = key, .event = event, .stream = stream, .payload_len = 9U << 20};
 }
 
+static uint64_t readable(struct bucket_run *run, uint32_t key, const char *stream)
+{
+    const uint64_t req_id = ask(run, (struct msg){.tag = TAG_scan_stream_req,
+                                                  .u.scan_stream_req = {.partition_key = key_of(key),
+                                                                        .stream = span_str(stream),
+                                                                        .to = UINT64_MAX,
+                                                                        .count = 10,
+                                                                        .bytes = UINT64_MAX,
+                                                                        .watermark = UINT64_MAX}});
+    CHECK_TAG(run, req_id, events_reply);
+    return told(run, req_id).u.events_reply.count;
+}
+
 START_TEST(a_prepare_is_answered_when_it_is_durable_and_a_repeat_alike)
 {
     struct bucket_run *run = run_begin(SMALL);
@@ -286,6 +299,55 @@ START_TEST(holds_are_listed_oldest_first)
 }
 END_TEST
 
+START_TEST(a_rule_by_age_passes_over_a_held_key_and_comes_back)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    struct span word;
+    ck_assert_ptr_null(retention_parse(span_str("*=4d"), &run->config.rules, &word));
+    run->config.may_have_deletions = true;
+    run->config.erase_within_ns = RETENTION_DAY_MS * NS_PER_MS;
+    run_restart(run);
+    CHECK_TAG(run, ask_append(run, WRITE(1, 1, "a"), PLAIN), append_reply);
+    CHECK_TAG(run, ask_append(run, WRITE(2, 2, "b"), PLAIN), append_reply);
+    hold(run, 1, SHARES(WATCH(1, "a", 1)));
+    for (unsigned hour = 0; hour < 10 * 24; hour++)
+        run_pass_ms(run, RETENTION_DAY_MS / 24);
+    ck_assert_uint_eq(readable(run, 1, "a"), 1);
+    ck_assert_uint_eq(readable(run, 2, "b"), 0);
+    CHECK_TAG(run, ask_settle(run, 1, false), settle_reply);
+    for (unsigned hour = 0; hour < 24; hour++)
+        run_pass_ms(run, RETENTION_DAY_MS / 24);
+    ck_assert_uint_eq(readable(run, 1, "a"), 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Each bit of a prepare's keys is flipped in turn. */
+START_TEST(whatever_is_prepared_can_be_committed)
+{
+    struct bucket_run *run = run_begin(LARGE);
+    unsigned prepared = 0, refused = 0;
+    for (uint32_t bit = 0, bits = 1; bit < bits; bit++) {
+        struct buf keys = {0};
+        pack_keys(&keys, SHARES(WRITE(1, 2 * bit + 1, "a"), WATCH(2, "b", 0),
+                                WRITE(3, 2 * bit + 2, "c")));
+        bits = 8 * (uint32_t)keys.len;
+        keys.ptr[bit / 8] ^= (uint8_t)(1U << bit % 8);
+        run->out.len = 0;
+        const struct msg reply = answer(
+            run, ask_prepare(run, 1 + bit, NULL, (struct msg_append_req){.keys = buf_span(&keys)}));
+        refused += reply.tag == TAG_fail_reply;
+        prepared += reply.tag == TAG_prepare_reply;
+        CHECK_TAG(run, ask_settle(run, 1 + bit, true), settle_reply);
+        ck_assert_uint_eq(run_stats(run).holds, 0);
+        ck_assert_uint_eq(prepared + refused, bit + 1);
+        buf_release(&keys);
+    }
+    ck_assert(prepared > 100 && refused > 100);
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("prepares");
@@ -303,5 +365,7 @@ int main(void)
     tcase_add_test(tcase, prepared_parts_and_the_line_have_bounds);
     tcase_add_test(tcase, an_overdue_hold_is_reported_each_second_and_then_fails_its_waiters);
     tcase_add_test(tcase, holds_are_listed_oldest_first);
+    tcase_add_test(tcase, a_rule_by_age_passes_over_a_held_key_and_comes_back);
+    tcase_add_test(tcase, whatever_is_prepared_can_be_committed);
     return run_case(tcase);
 }

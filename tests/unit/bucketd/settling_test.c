@@ -1,5 +1,6 @@
 /* The commit of a transaction over several keys, its outcome, and the end of its holds. */
 #include "proto/groups.h"
+#include "tests/unit/bucketd/group_world.h"
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
 
@@ -214,6 +215,70 @@ START_TEST(what_cannot_be_read_is_no_abort)
 }
 END_TEST
 
+START_TEST(older_corruption_does_not_keep_a_part_from_being_stored)
+{
+    struct bucket_run *run = run_begin(SEGMENT_BYTES);
+    CHECK_TAG(run, ask_append(run, WRITE(8, 50, "old"), PLAIN), append_reply);
+    for (uint32_t i = 60; bucket_run_segments(run) < 2; i++)
+        CHECK_TAG(run, ask_append(run, sized(9, i, "filler", 20000), PLAIN), append_reply);
+    CHECK_TAG(run, ask_append(run, WRITE(1, 1, "a"), PLAIN), append_reply);
+    hold(run, 1, SHARES(WRITE(1, 2, "a")));
+    const char *const lost[] = {"segments/0000000000/index.eidx", "segments/0000000000/data.evts"};
+    for (size_t i = 0; i < 2; i++)
+        mem_disk_resize(run->mem, lost[i], 0);
+    run_restart(run);
+    CHECK_FAILS(run, ask_append(run, WRITE(9, 3, "filler"), PLAIN), ERR_READ);
+    struct msg_settle_reply reply = settled(run, ask_settle(run, 1, true));
+    ck_assert(reply.held && reply.parts.len > 0 && run_stats(run).holds == 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_corrupt_prepare_stops_appends_until_it_is_aborted)
+{
+    struct bucket_run *run = run_begin(SEGMENT_BYTES);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    corrupt(run, 1);
+    CHECK_FAILS(run, ask_append(run, WRITE(9, 2, "filler"), PLAIN), ERR_READ);
+    CHECK_FAILS(run, ask_settle(run, 1, true), ERR_READ);
+    run_pass_ms(run, ALLOWANCE_MS);
+    ck_assert_uint_eq(count_told(run, TAG_overdue), 1);
+    CHECK_TAG(run, ask(run, (struct msg){.tag = TAG_holds_req}), holds_reply);
+    ck_assert(settled(run, ask_settle(run, 1, false)).held);
+    CHECK_TAG(run, ask_append(run, WRITE(9, 2, "filler"), PLAIN), append_reply);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second)
+{
+    struct group_world *group = group_new(NS_PER_MS);
+    const uint32_t old = group_leader(group), next = (old + 1) % GROUP_NODES;
+    struct bucket_run at = {.bucket = group->nodes[old].bucket};
+    ask_prepare(&at, 1, SHARES(WRITE(1, 1, "a")), PLAIN);
+    ask_append(&at, WRITE(1, 2, "a"), PLAIN);
+    group_run(group, 5900 * NS_PER_MS, NS_PER_MS);
+    ck_assert(group->refused == 0 && run_stats(&at).hold_waiters == 1);
+    bucket_transfer(at.bucket, next);
+    group_run(group, 200 * NS_PER_MS, NS_PER_MS);
+    ck_assert_uint_eq(group_leader(group), next);
+    ck_assert(group->refused == 1 && group->last_error == ERR_NOT_LEADER);
+    at.bucket = group->nodes[next].bucket;
+    ask_append(&at, WRITE(1, 2, "a"), PLAIN);
+    group_run(group, 700 * NS_PER_MS, NS_PER_MS);
+    ck_assert(group->refused == 1 && run_stats(&at).hold_waiters == 1);
+    group_run(group, 400 * NS_PER_MS, NS_PER_MS);
+    ck_assert(group->refused == 2 && group->last_error == ERR_HELD);
+    ask_settle(&at, 1, true);
+    group_run(group, 200 * NS_PER_MS, NS_PER_MS);
+    for (uint32_t i = 0; i < GROUP_NODES; i++) {
+        at.bucket = group->nodes[i].bucket;
+        ck_assert(run_stats(&at).events == 1 && run_stats(&at).holds == 0);
+    }
+    group_free(group);
+}
+END_TEST
+
 START_TEST(malformed_questions_are_refused)
 {
     struct bucket_run *run = run_begin(SEGMENT_BYTES);
@@ -343,5 +408,8 @@ int main(void)
     tcase_add_test(tcase, malformed_questions_are_refused);
     tcase_add_test(tcase, a_pending_event_is_acknowledged_by_one_transaction_only);
     tcase_add_test(tcase, a_settlement_acknowledges_what_is_still_pending);
+    tcase_add_test(tcase, older_corruption_does_not_keep_a_part_from_being_stored);
+    tcase_add_test(tcase, a_corrupt_prepare_stops_appends_until_it_is_aborted);
+    tcase_add_test(tcase, a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second);
     return run_case(tcase);
 }
