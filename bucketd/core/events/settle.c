@@ -127,9 +127,10 @@ static bool is_damage_older(struct events *events, const struct hold *hold)
 {
     struct segments *segments = events->segments;
     for (uint32_t i = segments->count; i > 0; i--) {
-        if (segments->list[i - 1].number < hold->at.segment)
+        const struct segment *part = &segments->list[i - 1];
+        if (part->number < hold->at.segment)
             break;
-        if (segments->list[i - 1].hole_before || segments->list[i - 1].damaged)
+        if (part->damaged || (part->hole_before && part->number > hold->at.segment))
             return false;
     }
     struct event_search search = {.left = segments->count};

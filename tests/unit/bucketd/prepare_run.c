@@ -78,12 +78,11 @@ void pack_keys(struct buf *keys, const struct share *shares)
     for (; shares != NULL && shares->key != 0; shares++) {
         events.len = guards.len = 0;
         pack_share(*shares, &events, &guards);
-        rec_pack_prepared_key(keys,
-                              &(struct rec_prepared_key){.partition_key = key_of(shares->key),
-                                                         .flags = APPEND_GIVEN_ID,
-                                                         .count = shares->event != 0,
-                                                         .events = buf_span(&events),
-                                                         .guards = buf_span(&guards)});
+        rec_pack_prepared_key(keys, &(struct rec_prepared_key){.partition_key = key_of(shares->key),
+                                                               .flags = APPEND_GIVEN_ID,
+                                                               .count = shares->event != 0,
+                                                               .events = buf_span(&events),
+                                                               .guards = buf_span(&guards)});
     }
     buf_release(&events);
     buf_release(&guards);

@@ -17,13 +17,14 @@ static struct share large(uint32_t key, uint32_t event, const char *stream)
 
 static uint64_t readable(struct bucket_run *run, uint32_t key, const char *stream)
 {
-    const uint64_t req_id = ask(run, (struct msg){.tag = TAG_scan_stream_req,
-                                                  .u.scan_stream_req = {.partition_key = key_of(key),
-                                                                        .stream = span_str(stream),
-                                                                        .to = UINT64_MAX,
-                                                                        .count = 10,
-                                                                        .bytes = UINT64_MAX,
-                                                                        .watermark = UINT64_MAX}});
+    const uint64_t req_id =
+        ask(run, (struct msg){.tag = TAG_scan_stream_req,
+                              .u.scan_stream_req = {.partition_key = key_of(key),
+                                                    .stream = span_str(stream),
+                                                    .to = UINT64_MAX,
+                                                    .count = 10,
+                                                    .bytes = UINT64_MAX,
+                                                    .watermark = UINT64_MAX}});
     CHECK_TAG(run, req_id, events_reply);
     return told(run, req_id).u.events_reply.count;
 }
@@ -329,8 +330,8 @@ START_TEST(whatever_is_prepared_can_be_committed)
     unsigned prepared = 0, refused = 0;
     for (uint32_t bit = 0, bits = 1; bit < bits; bit++) {
         struct buf keys = {0};
-        pack_keys(&keys, SHARES(WRITE(1, 2 * bit + 1, "a"), WATCH(2, "b", 0),
-                                WRITE(3, 2 * bit + 2, "c")));
+        pack_keys(&keys,
+                  SHARES(WRITE(1, 2 * bit + 1, "a"), WATCH(2, "b", 0), WRITE(3, 2 * bit + 2, "c")));
         bits = 8 * (uint32_t)keys.len;
         keys.ptr[bit / 8] ^= (uint8_t)(1U << bit % 8);
         run->out.len = 0;

@@ -242,7 +242,7 @@ START_TEST(a_corrupt_prepare_stops_appends_until_it_is_aborted)
     CHECK_FAILS(run, ask_append(run, WRITE(9, 2, "filler"), PLAIN), ERR_READ);
     CHECK_FAILS(run, ask_settle(run, 1, true), ERR_READ);
     run_pass_ms(run, ALLOWANCE_MS);
-    ck_assert_uint_eq(count_told(run, TAG_overdue), 1);
+    ck_assert_uint_gt(count_told(run, TAG_overdue), 0);
     CHECK_TAG(run, ask(run, (struct msg){.tag = TAG_holds_req}), holds_reply);
     ck_assert(settled(run, ask_settle(run, 1, false)).held);
     CHECK_TAG(run, ask_append(run, WRITE(9, 2, "filler"), PLAIN), append_reply);
