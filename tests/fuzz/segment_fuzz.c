@@ -13,6 +13,7 @@
 
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/internal.h"
 #include "common/partition_map.h"
 #include "tests/unit/bucketd/mem_disk.h"
@@ -109,6 +110,16 @@ static void append_deletions(struct wal *wal)
     buf_release(&list);
 }
 
+static void append_hold(struct wal *wal)
+{
+    const struct prepare prepare = {
+        .position = POSITION_FLOOR, .keys = span_str("keys"), .acks = span_str("acks")};
+    struct wal_entry entry;
+    ASSERT(wal_fits(wal, prepare_bound(&prepare) + WAL_SETTLED_BOUND, ROOM_MUST) == ERR_OK);
+    wal_append_prepare(wal, &prepare, &entry);
+    wal_append_settled(wal, &(struct settled){.committed = true}, &entry);
+}
+
 static void image_make(struct image *image)
 {
     struct mem_disk *mem = mem_disk_new();
@@ -138,6 +149,7 @@ static void image_make(struct image *image)
         }
     }
     append_deletions(wal);
+    append_hold(wal);
     wal_flush(wal);
     mem_disk_settle(mem);
     struct format_salt salt = {.cluster_id = config.cluster_id, .bucket = config.bucket};
@@ -306,13 +318,29 @@ static void read_event(struct span bytes)
     const struct event_view *before = &event.view, *after = &emptied.view;
     ASSERT((after->more & MORE_EMPTIED) != 0 && emptied.chain == bytes.len && emptied.raw_len == 0);
     ASSERT(uuid_equal(&after->event_id, &before->event_id) && after->version == before->version);
-    ASSERT(after->position == before->position);
+    ASSERT(after->position == before->position && after->events_in_all == before->events_in_all);
     ASSERT(after->first_before == before->first_before && after->first == before->first);
     ASSERT(span_equal(after->deletes, before->deletes) && span_equal(emptied.acks, event.acks));
     enum err err = event_complete(&event, &scratch);
     ASSERT(err == ERR_OK || err == ERR_CORRUPT);
     buf_release(&scratch);
     free(room);
+}
+
+/* The same for a prepare. */
+static void read_prepare(struct span bytes)
+{
+    struct prepare whole, emptied;
+    struct settled settled;
+    struct buf out = {0};
+    uint64_t chain = 0;
+    if (settled_read(bytes, &settled) || !prepare_read(bytes, &whole, NULL))
+        return;
+    prepare_write_emptied(&out, &whole, 1, bytes.len);
+    ASSERT(prepare_read(buf_span(&out), &emptied, &chain) && emptied.emptied && chain == bytes.len);
+    ASSERT(uuid_equal(&emptied.transaction_id, &whole.transaction_id) && emptied.keys.len == 0);
+    ASSERT(emptied.position == whole.position && emptied.deadline == whole.deadline);
+    buf_release(&out);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
@@ -324,6 +352,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         return 0;
     if (bytes[0] == ONE_EVENT) {
         read_event(span_of(bytes + 1, len - 1));
+        read_prepare(span_of(bytes + 1, len - 1));
         return 0;
     }
     struct buf file = {0};

@@ -137,6 +137,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['expiry', ['bucketd/expiry_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['holds', ['bucketd/holds_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['emptying', ['bucketd/emptying_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['full', ['bucketd/full_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],

@@ -73,7 +73,7 @@ void carry_begin(struct holds *holds, uint64_t segment, const struct wal_point *
 void carry_open(struct holds *holds)
 {
     const bool alone = !wal_config_replicated(wal_settings(holds->wal));
-    const char *effect = "this replica refuses appends and reads of streams";
+    const char *effect = "this replica takes no appends";
     /* Those that couldn't be found may have been settled since, in entries that stay. */
     if (alone && holds->count >= wal_open_prepares(holds->wal))
         holds->incomplete = false;

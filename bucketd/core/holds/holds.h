@@ -57,8 +57,8 @@ struct holds {
     uint64_t commit_idx;
     uint64_t count, bytes; /* HOLDS_NEWEST: how many there are, and their keys and acks */
     bool is_open;          /* recovery has ended */
-    /* Any key may be held, so this replica takes no appends and serves no streams. That is so
-     * while a hold is unreadable, or if damage may hide whole holds. */
+    /* Any key may be held, so this replica takes no appends. That is so while a hold
+     * is unreadable, or if damage may hide whole holds. */
     bool lost, incomplete;
     uint64_t unreadable, damaged_segment;
 };
