@@ -50,11 +50,12 @@ ROOMS = {
     "bucketd": "bucketd/core",
 
     "supervisor/node": "bucketd/core/log/format.h",
-    "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log",
+    "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
+                        " bucketd/core/holds/file.h",
     "supervisor/operator": "supervisor/node supervisor/files",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
-                         " bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
+                         " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
     "webd": "supervisor/operator netd/tls/certificate.h",
 
     "supervisor": "supervisor/node supervisor/operator supervisor/files supervisor/backup netd/tls/certificate.h"

@@ -10,8 +10,7 @@
 #include <unistd.h>
 
 #include "bucketd/core/log/entries.h"
-#include "bucketd/core/groups/file.h"
-#include "bucketd/core/index/index.h"
+#include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
@@ -130,8 +129,10 @@ void copy_file_name(uint32_t bucket, uint64_t segment, const char *file,
 
 const char *copy_derived_file(unsigned i)
 {
-    _Static_assert(COPY_DERIVED_FILES == INDEX_FILES + 1, "the indexes, and the groups");
-    return i < INDEX_FILES ? index_file_names[i] : GROUPS_FILE;
+    _Static_assert(COPY_DERIVED_FILES == INDEX_FILES + 2, "the indexes, groups and holds");
+    if (i < INDEX_FILES)
+        return index_file_names[i];
+    return segment_files[i == INDEX_FILES ? SEGMENT_FILE_GROUPS : SEGMENT_FILE_HOLDS].name;
 }
 
 bool copy_is_corrupt(struct span sums, uint32_t bucket, uint64_t segment)

@@ -1,7 +1,7 @@
 /* Emptied prepares that are open where a log ends.
  *
  * A restored node settles an open prepare by itself, but only from its content. Compaction removes
- * that once the prepare is settled, and a cut may lie between the two entries. `backup` then chooses
+ * that once the prepare is settled, and a cut may lie between the two entries. `backup` then takes
  * a later cut. `restore` settles the prepare in the files, with the parts from behind the cut. */
 #pragma once
 

@@ -37,7 +37,7 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
 /* When all logs are cut, for each: finds the commit records that emptied prepares wait for. */
 bool until_decide(struct until *until, const char *dir, const struct wal_config *wal,
                   const struct choice *choice);
-/* After that, for each: settles its emptied prepares. Adds a line to `warnings` if parts are lost. */
+/* After that, for each: settles its emptied prepares. Lost parts are told in `warnings`. */
 bool until_settle(const struct until *until, const char *dir, const struct wal_config *wal,
                   const struct log *log, struct choice *choice, struct buf *warnings);
 /* Says on stderr which erasures were undone, or that the buckets are of different times. */

@@ -334,6 +334,8 @@ static int dump_whole(struct disk *disk, struct file *file, uint64_t magic, cons
     bool is_index = memcmp(&magic, "SRDB", 4) == 0 && magic != NEWEST_MAGIC;
     if (magic == GROUPS_MAGIC) {
         status = json ? dump_json_groups(buf_span(&bytes)) : dump_groups_file(buf_span(&bytes));
+    } else if (magic == HOLDS_MAGIC) {
+        status = json ? dump_json_holds(buf_span(&bytes)) : dump_holds_file(buf_span(&bytes));
     } else if (magic == ERASED_MAGIC && bytes.len >= sizeof(struct erased_header)) {
         printf(json ? "{\"type\":\"erased\",\"idx\":%" PRIu64 "}\n"
                     : "erasures are carried out up to idx %" PRIu64 "\n",

@@ -499,6 +499,34 @@ static bool print_changes(struct span changes)
     return !reader.at.bad;
 }
 
+/* --- holds --- */
+
+int dump_json_holds(struct span bytes)
+{
+    struct holds_header header;
+    struct stored_hold hold;
+    if (bytes.len < sizeof header || (bytes.len - sizeof header) % sizeof hold != 0) {
+        print_problem("damaged", "the file is too short");
+        return 1;
+    }
+    memcpy(&header, bytes.ptr, sizeof header);
+    json_t *line = begin("holds");
+    put(line, "last_idx", header.last_idx);
+    put_hash(line, "chain", header.last_chain);
+    print(line);
+    for (size_t at = sizeof header; at < bytes.len; at += sizeof hold) {
+        memcpy(&hold, bytes.ptr + at, sizeof hold);
+        line = begin("hold");
+        put(line, "idx", hold.idx);
+        put(line, "segment", hold.segment);
+        put_uuid(line, "transaction", &hold.transaction_id);
+        put_uuid(line, "commit_event", &hold.commit_event);
+        put_position(line, "deadline", hold.deadline);
+        print(line);
+    }
+    return 0;
+}
+
 /* --- index files --- */
 
 int dump_json_index(struct span bytes)

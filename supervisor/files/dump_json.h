@@ -10,4 +10,5 @@ int dump_json_segment(const char *path, struct disk *disk, struct file *file,
                       const struct segment_header *header, bool payload);
 /* A segment's file `groups`. */
 int dump_json_groups(struct span bytes);
+int dump_json_holds(struct span bytes);
 int dump_json_index(struct span bytes);

@@ -47,6 +47,29 @@ void dump_settled(struct span record)
     print_line(&out);
 }
 
+int dump_holds_file(struct span bytes)
+{
+    struct holds_header header;
+    struct stored_hold hold;
+    if (bytes.len < sizeof header || (bytes.len - sizeof header) % sizeof hold != 0) {
+        printf("DAMAGED: the file is too short\n");
+        return 1;
+    }
+    memcpy(&header, bytes.ptr, sizeof header);
+    printf("open prepares behind idx %" PRIu64 ", chain %016" PRIx64 "\n", header.last_idx,
+           header.last_chain);
+    for (size_t at = sizeof header; at < bytes.len; at += sizeof hold) {
+        struct buf out = {0};
+        memcpy(&hold, bytes.ptr + at, sizeof hold);
+        buf_printf(&out, "    entry %" PRIu64 " in segment %" PRIu64, hold.idx, hold.segment);
+        print_uuid(&out, ": transaction ", &hold.transaction_id);
+        print_uuid(&out, ", commit event ", &hold.commit_event);
+        buf_printf(&out, ", deadline %" PRIu64, hold.deadline);
+        print_line(&out);
+    }
+    return 0;
+}
+
 static void print_key(struct buf *out, struct rec_prepared_key *key, bool payload)
 {
     struct rec_guard guard;

@@ -9,6 +9,7 @@
 
 #include "common/assert.h"
 #include "bucketd/core/groups/file.h"
+#include "bucketd/core/holds/file.h"
 #include "bucketd/core/log/segment.h"
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
@@ -50,14 +51,9 @@ struct held_entry {
     struct entry_head head;
 };
 
-struct numbers {
-    struct buf list; /* uint64_t */
-};
-
 static void numbers_each(void *ctx, const char *name);
-static enum err walk_segments(struct walk *walk, const struct numbers *numbers);
+static enum err walk_segments(struct walk *walk, const struct buf *numbers);
 static void segments_missing(struct walk *walk, uint64_t first, uint64_t last);
-static uint64_t number_at(const struct numbers *numbers, size_t i);
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size);
 static enum err walk_running(struct walk *walk);
 static enum err walk_segment(struct walk *walk, bool newest);
@@ -106,14 +102,14 @@ enum err verify_bucket(struct verify_bucket *out)
         .next_seq = calloc(out->partition_count + 1, sizeof(uint64_t)),
     };
     ASSERT(walk.next_seq != NULL);
-    struct numbers numbers = {0};
+    struct buf numbers = {0}; /* uint64_t */
     enum err err = walk.disk->ops->list(walk.disk, "segments", numbers_each, &numbers);
     if (err == ERR_OK || err == ERR_NOTFOUND)
         err = walk_segments(&walk, &numbers);
     if (walk.summary != NULL)
         index_summary_free(walk.summary);
     out->streams = verify_streams_count(walk.streams);
-    buf_release(&numbers.list);
+    buf_release(&numbers);
     buf_release(&walk.scratch);
     buf_release(&walk.name);
     buf_release(&walk.held);
@@ -137,29 +133,30 @@ void verify_bucket_release(struct verify_bucket *out)
 
 static void numbers_each(void *ctx, const char *name)
 {
-    struct numbers *numbers = ctx;
+    struct buf *numbers = ctx;
     char *end = NULL;
     uint64_t number = strtoull(name, &end, 10);
     if (strlen(name) == 10 && *end == '\0')
-        buf_append(&numbers->list, &number, sizeof number);
+        buf_append(numbers, &number, sizeof number);
 }
 
 /* Segments are numbered from 0 without holes up to the one that segments/newest names. Directories
  * behind that one may be without data.evts: they are segments in preparation. */
-static enum err walk_segments(struct walk *walk, const struct numbers *numbers)
+static enum err walk_segments(struct walk *walk, const struct buf *numbers)
 {
-    size_t count = numbers->list.len / sizeof(uint64_t);
+    const uint64_t *list = BUF_ITEMS(uint64_t, numbers);
+    size_t count = BUF_COUNT(uint64_t, numbers);
     struct newest_record newest;
     enum err recorded = wal_newest_read(walk->disk, &walk->salt, &newest);
     walk->disk_id = recorded == ERR_OK ? newest.disk_id : 0;
     uint64_t next = 0, end = recorded == ERR_OK ? newest.segment + 1 : walk->out->had_log;
     enum err err = ERR_OK;
-    while (count > 0 && data_size(walk, number_at(numbers, count - 1), NULL) == ERR_NOTFOUND)
+    while (count > 0 && data_size(walk, list[count - 1], NULL) == ERR_NOTFOUND)
         count--;
     if (walk->out->running)
         end = 0; /* it moves */
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        uint64_t number = number_at(numbers, i);
+        uint64_t number = list[i];
         if (data_size(walk, number, NULL) == ERR_NOTFOUND)
             continue;
         if (number > next)
@@ -188,11 +185,6 @@ static void segments_missing(struct walk *walk, uint64_t first, uint64_t last)
         problem(walk, 0, "the file is missing");
     else
         problem(walk, 0, "the file is missing, and those of all segments up to %" PRIu64, last);
-}
-
-static uint64_t number_at(const struct numbers *numbers, size_t i)
-{
-    return load_u64(numbers->list.ptr + i * sizeof(uint64_t));
 }
 
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size)
@@ -250,6 +242,8 @@ static enum err walk_segment(struct walk *walk, bool newest)
     close_index(walk, result.events);
     if (err == ERR_OK && !newest && groups_file_is_damaged(walk->disk, &walk->salt, &result))
         index_problem(walk, "the file groups is corrupt; it is rebuilt at startup if needed");
+    if (!newest && holds_file_is_damaged(walk->disk, &walk->salt))
+        index_problem(walk, "the file holds is corrupt; it is rebuilt at startup if needed");
     out->on_read(out->ctx, max_u64(result.data_end, walk->batch_offset) - walk->batch_offset);
     out->bytes += size;
     out->segments++;

@@ -282,7 +282,7 @@ def test_dump_and_verify_know_prepares(start):
 
     holds = Path(firsts[0]).with_name("holds")
     assert "open prepares" in node.cli("dump", str(holds)).stdout
-    assert dumped(node, holds)[0]["open_prepares"] == []
+    assert [line["type"] for line in dumped(node, holds)] == ["holds"]
     assert node.verify()[0]
     flip(holds, 20, 1)
     assert "the file holds is corrupt" in node.cli("verify", node.dir, check=False).stdout
