@@ -25,6 +25,7 @@
 #include "supervisor/operator/streams.h"
 #include "supervisor/operator/tail.h"
 #include "supervisor/operator/top.h"
+#include "supervisor/operator/transactions.h"
 #include "supervisor/operator/verify.h"
 
 static bool takes(struct options *options, const char *name);

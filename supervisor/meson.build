@@ -31,7 +31,7 @@ sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_di
   'operator/selection.c', 'operator/sources.c', 'operator/tail.c', 'operator/top.c', 'operator/verify.c',
   'operator/deletion_log.c',
   'operator/deletions.c', 'operator/events.c', 'operator/find.c', 'operator/metrics_json.c',
-  'operator/search.c', 'operator/streams.c',
+  'operator/search.c', 'operator/streams.c', 'operator/transactions.c',
   c_args: '-DSIERRADB_LIBEXEC_DIR="' + get_option('prefix') / get_option('libexecdir') / 'sierradb' + '"',
   include_directories: root, dependencies: [uv, jansson, threads, crypto],
   link_with: [supervisor_core_lib, supervisor_files_lib, operator_lib, bucket_core_lib, link_lib,

@@ -12,6 +12,7 @@ import {ask, look, node, verdict} from "./node.js";
 import * as now from "./now.js";
 import {copyable, decoded, make, show} from "./parts.js";
 import * as streams from "./streams.js";
+import {lookAtHolds} from "./holds.js";
 import {lookAtGroups} from "./workers.js";
 
 // A screen has title, open(main, argument) -> close, update(main), and shell(argument).
@@ -69,6 +70,7 @@ async function watch() {
   const turn = turns++;
   await Promise.all([look(), turn % 2 === 0 && read()]);
   // Buckets that don't answer mustn't hold up the verdict on them.
+  if (node.status) lookAtHolds();
   if (node.status && turn % 5 === 0) await Promise.race([lookAtGroups(), new Promise(done => setTimeout(done, 500))]);
   tick();
   setTimeout(

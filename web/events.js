@@ -133,10 +133,20 @@ function streamLink(e) {
   return link;
 }
 
+// Its id, and how many events it has if this isn't the only one.
+function transactionOf(e) {
+  const place = make("span", e.transaction_id), at = e.partition_sequence;
+  run("EPSCAN", e.partition_id, at, at, "FIELDS", 1, "transaction_events").then(reply => {
+    const [events] = reply.at(-1)[0] ?? [];
+    if (events > 1) place.append(`, ${count(events)} events`);
+  }, () => {});
+  return place;
+}
+
 function inside(e, stream) {
   const facts = [
     e.event_name.length > 20 && ["Event type", visible(e.event_name)], stream && ["Stream", streamLink(e)],
-    ["Event id", e.event_id], ["Transaction", e.transaction_id],
+    ["Event id", e.event_id], ["Transaction", transactionOf(e)],
     ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`], e.position && ["Position", e.position],
     ["Stored", clock(e.timestamp)]
   ];

@@ -1,5 +1,6 @@
 // Is all well, and how do events flow?
 
+import {holds} from "./holds.js";
 import {facts} from "./metrics.js";
 import {buckets, isStuck, netd, node, rates, redisCli, run, sierradb, verdict} from "./node.js";
 import {bytes, chart, copyable, count, make, rate, seconds, show, some} from "./parts.js";
@@ -22,7 +23,7 @@ export function update(main) {
         make("path", {d: SIGNS[level]})),
       make("div", make("h1", how), make("p", meaning || (node.status ? calm() : "")),
         problems.length > 0 && list(problems))),
-    node.status && [netd()?.stats && stored() === 0 && first(), flow(), small()]);
+    node.status && [netd()?.stats && stored() === 0 && first(), holds(), flow(), small()]);
 }
 
 const stored = () => buckets().reduce((sum, b) => sum + (b.events ?? 0), 0);

@@ -10,9 +10,12 @@
 
 /* Shorter times give no useful rate. */
 #define RATE_MS_MIN 500
+/* A failover ends sooner, so an older hold waits for a bucket that is down. */
+#define HOLD_MS_MAX 5000
 
 static bool pack_readiness(const struct node *node, struct buf *waits_for, struct buf *problems);
 static void pack_netd_faults(struct span stats, struct buf *waits_for, struct buf *problems);
+static unsigned pack_old_holds(const struct node *node, struct buf *problems);
 static void pack_text(struct buf *list, struct span text);
 static struct ready_word word_of(const struct node *node, unsigned number);
 static const char *pack_processes(const struct node *node, struct buf *out);
@@ -104,7 +107,7 @@ unsigned report_hidden_faults(const struct node *node, struct buf *problems)
         pack_text(problems, span_str(text));
         count++;
     }
-    return count;
+    return count + pack_old_holds(node, problems);
 }
 
 /* What the node waits for, and what is wrong and won't be well by itself. True: there is a fault,
@@ -134,6 +137,7 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
     if (buckets > 0 && lost == buckets)
         pack_text(waits_for, span_str("no bucket of this node takes appends"));
     pack_netd_faults(buf_span(&node->children[0].stats.text), waits_for, problems);
+    pack_old_holds(node, problems);
     return faulty || problems->len > 0;
 }
 
@@ -153,6 +157,27 @@ static void pack_netd_faults(struct span stats, struct buf *waits_for, struct bu
             pack_text(waits_for, span_str(kind->text));
         pack_text(problems, why);
     }
+}
+
+/* The text has no age, so that the console recognises it in both of its sources. */
+static unsigned pack_old_holds(const struct node *node, struct buf *problems)
+{
+    unsigned count = 0;
+    for (unsigned i = 1; i < node->supervisor.count; i++) {
+        uint64_t age_ms = 0;
+        char text[160];
+        stats_find(buf_span(&node->children[i].stats.text), "oldest_hold_ms", &age_ms);
+        if (node->supervisor.children[i].state != CHILD_UP || node->supervisor.children[i].silent ||
+            age_ms < HOLD_MS_MAX)
+            continue;
+        snprintf(text, sizeof text,
+                 "bucket %u: a transaction has held keys for over %u s; `sierradb transactions` "
+                 "names the bucket that it waits for",
+                 node->supervisor.children[i].index, HOLD_MS_MAX / 1000);
+        pack_text(problems, span_str(text));
+        count++;
+    }
+    return count;
 }
 
 static void pack_text(struct buf *list, struct span text)
