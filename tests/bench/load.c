@@ -5,6 +5,8 @@
  *       lines in turn, from the first one again after the last. COUNT: that many commands, or as
  *       many as fit into a time: 2s, 200ms. THINK_US: so long a connection rests between a reply
  *       and its next command, like a client that thinks or is far away.
+ *   load batches ...
+ *       The same, but each PIPELINE counts as one request: MULTI, its commands and EXEC.
  *   load streams PORT fill|load|cycle CONNECTIONS STREAMS COUNT PAYLOAD
  *       What an event-sourced service does. fill: COUNT events, one to each stream in turn. load:
  *       XRANGE of a random stream. cycle: the same, then XADD with the version that it has seen; if
@@ -72,6 +74,7 @@ struct run {
     const char *payload;
     struct prng prng;
     unsigned pipeline;
+    bool as_batches;
     uint64_t issued, done, total, end_ns;
     uint64_t think_ns;
     struct thinkers thinkers; /* in the order of their time */
@@ -95,7 +98,7 @@ int main(int argc, char **argv)
 {
     const char *mode = argc >= 2 ? argv[1] : "";
 
-    if (strcmp(mode, "requests") == 0 && (argc == 7 || argc == 8)) {
+    if ((strcmp(mode, "requests") == 0 || strcmp(mode, "batches") == 0) && argc >= 7 && argc <= 8) {
         run_requests(prepare_file(argv), argv);
     } else if (strcmp(mode, "streams") == 0 && argc == 8) {
         run_requests(prepare_streams(argv), argv);
@@ -105,6 +108,7 @@ int main(int argc, char **argv)
         run_fanout(argv[2], argv[3], argv[4], NULL, NULL);
     } else {
         fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
+                        "       load batches PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
                         "       load streams PORT WORK CONNECTIONS STREAMS COUNT PAYLOAD\n"
                         "       load live PORT COUNT [SUBSCRIPTION [THINK_US]]\n"
                         "       load fanout PORT SUBSCRIBERS COUNT\n");
@@ -408,6 +412,7 @@ static void set_count(struct run *run, char *count)
 static struct run prepare_file(char **argv)
 {
     struct run run = {.commands = load_commands(argv[3]),
+                      .as_batches = strcmp(argv[1], "batches") == 0,
                       .pipeline = (unsigned)parse_number(argv[5], "pipeline", PIPELINE_MAX)};
     set_count(&run, argv[6]);
     if (argv[7])
@@ -487,10 +492,10 @@ static void run_requests(struct run run, char **argv)
             if (replies == 0 || (run.work >= WORK_LOAD && !cycle_is_over(&run, connection)))
                 continue;
             uint64_t took = now_ns() - connection->sent_ns;
-            for (uint64_t j = 0; j < replies; j++)
-                samples_add(&samples, took);
             run.done += replies;
             connection->outstanding -= (unsigned)replies;
+            for (uint64_t j = run.as_batches ? connection->outstanding == 0 : replies; j > 0; j--)
+                samples_add(&samples, took);
             if (connection->outstanding == 0 && run.issued < run.total)
                 go_on(&run, connection);
         }
@@ -498,7 +503,7 @@ static void run_requests(struct run run, char **argv)
     uint64_t took = now_ns() - start;
     for (unsigned long i = 0; i < count; i++)
         events += connections[i].counter.events;
-    print_result(&samples, took, run.done, events);
+    print_result(&samples, took, run.as_batches ? samples.count : run.done, events);
 }
 
 /* --- live and fan-out ------------------------------------------------------------------------- */
@@ -576,11 +581,14 @@ static uint32_t percentile(const struct samples *samples, unsigned per_thousand)
 static void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events)
 {
     double seconds = (double)ns / 1e9;
+    uint64_t sum_us = 0;
+    for (size_t i = 0; i < samples->count; i++)
+        sum_us += samples->us[i];
     qsort(samples->us, samples->count, sizeof *samples->us, compare_us);
     printf("{\"done\": %lu, \"events\": %lu, \"seconds\": %.6f, \"per_second\": %.1f, "
            "\"events_per_second\": %.1f, \"p50_us\": %u, \"p99_us\": %u, \"p999_us\": %u, "
-           "\"max_us\": %u}\n",
+           "\"max_us\": %u, \"mean_us\": %lu}\n",
            (unsigned long)done, (unsigned long)events, seconds, (double)done / seconds,
            (double)events / seconds, percentile(samples, 500), percentile(samples, 990),
-           percentile(samples, 999), samples->us[samples->count - 1]);
+           percentile(samples, 999), samples->us[samples->count - 1], sum_us / samples->count);
 }

@@ -1,12 +1,12 @@
-"""What tests/bench/run measures of SierraDB alone: single events, a filter, live events, fan-out, groups, a restart,
-memory."""
+"""What tests/bench/run measures of SierraDB alone: single events, a filter, live events, fan-out, groups, transfers,
+a restart, memory."""
 
 import os
 import random
 import signal
 import time
 
-from tests.bench import consumers
+from tests.bench import consumers, transfers
 from tests.bench.stores import APPEND_STREAMS, CHUNK, SierraDB, bench_load, settle, times
 from tests.support.node import process_rss
 
@@ -31,6 +31,7 @@ def measure(bench):
                 for name in wanted:
                     bench.record(name, *case(bench, store, name, ids))
     groups(bench)
+    transactions(bench)
     if bench.wanted(RESTART) or bench.wanted(MEMORY):
         restart(bench)
 
@@ -81,6 +82,17 @@ def groups(bench):
         for name in wanted * bench.options.rounds:
             result = consumers.consume(store, consumers.KEY, *consumers.ROWS[name], bench.options.seconds)
             bench.record(name, "events/s", store, result)
+
+
+def transactions(bench):
+    wanted = [name for name in transfers.ROWS if bench.wanted(name)]
+    if not wanted or dict(bench.options.set).get("bucket.count") == "1":
+        return
+    with bench.open(SierraDB) as store:
+        across, _ = transfers.files(store)
+        for name in wanted * bench.options.rounds:
+            bench.record(name, "transfers/s", store,
+                         transfers.run(store, across, transfers.ROWS[name], bench.options.seconds))
 
 
 def memory_mib(node):
