@@ -64,8 +64,8 @@ static bool settle(struct search *search, const char *id, const char *outcome)
     const uint64_t holds = resp_text_number(next_item(&reply).text);
     const char *done = strcmp(outcome, "commit") == 0 ? "committed" : "aborted";
     if (search->json) /* the node has accepted the id, so it needs no quoting */
-        buf_printf(&search->out, "{\"transaction_id\":\"%s\",\"outcome\":\"%s\",\"holds\":%lu}\n", id, done,
-                   holds);
+        buf_printf(&search->out, "{\"transaction_id\":\"%s\",\"outcome\":\"%s\",\"holds\":%lu}\n",
+                   id, done, holds);
     else
         buf_printf(&search->out, "%s is %s in %lu bucket%s\n", id, done, holds,
                    holds == 1 ? "" : "s");
