@@ -124,6 +124,13 @@ groups:
         annotations:
           summary: "ordered readers on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for a bucket"
 
+      # A failover ends sooner.
+      - alert: TransactionHeld
+        expr: max by (job, bucket) (sierradb_oldest_hold_seconds) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "a transaction has held keys in bucket {{ $labels.bucket }} for {{ $value | humanizeDuration }}"
+
       # All nodes of a cluster share the highest position.
       - alert: PositionsAhead
         expr: max by (job) (sierradb_position_ahead_seconds) > 60

@@ -258,6 +258,22 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "ordered readers on a have waited 1m 30s for a bucket"}
 
+  - name: one transaction waits for a bucket that is down, and another for a failover
+    interval: 1m
+    input_series:
+      - series: 'sierradb_oldest_hold_seconds{job="j", instance="a", bucket="0"}'
+        values: '0 9 69 0'
+      - series: 'sierradb_oldest_hold_seconds{job="j", instance="b", bucket="1"}'
+        values: '0 0 2 0'
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TransactionHeld}
+      - eval_time: 2m
+        alertname: TransactionHeld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, bucket: "0"}
+            exp_annotations: {summary: "a transaction has held keys in bucket 0 for 1m 9s"}
+      - {eval_time: 3m, alertname: TransactionHeld}
+
   - name: the clocks of one cluster were a day ahead, and another has changed a leader
     interval: 1m
     input_series:
