@@ -44,9 +44,9 @@ def apply(account: Account, event: Event) -> Account:
     match event.name:
         case "Opened":
             return replace(account, is_open=True)
-        case "Deposited":
+        case "Deposited" | "TransferReceived":
             return replace(account, cents=account.cents + event.data["cents"])
-        case "Withdrawn":
+        case "Withdrawn" | "TransferSent":
             return replace(account, cents=account.cents - event.data["cents"])
         case "Closed":
             return replace(account, is_open=False)
@@ -73,6 +73,11 @@ def withdraw(account: Account, cents: int) -> Event:
     if cents > account.cents:
         raise Refused(f"there are only {account.cents / 100:.2f} in the account")
     return Event("Withdrawn", {"cents": cents})
+
+
+def transfer(source: Account, target: Account, cents: int) -> tuple[Event, Event]:
+    """One event for each account. The rules are those of a withdrawal and a deposit."""
+    return Event("TransferSent", withdraw(source, cents).data), Event("TransferReceived", deposit(target, cents).data)
 
 
 def close(account: Account) -> Event:

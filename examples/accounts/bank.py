@@ -9,6 +9,7 @@ import sys
 import uuid
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
+from functools import partial
 
 import account
 import redis
@@ -32,14 +33,16 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--cause", default=str(uuid.uuid4()), help="a command that is sent again with the same cause is"
                                                                    " carried out once")
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    for name in "register", "open", "deposit", "withdraw", "close", "show":
+    for name in "register", "open", "deposit", "withdraw", "transfer", "close", "show":
         command = commands.add_parser(name)
         command.add_argument("number")
         if name == "register":
             command.add_argument("name")
         elif name == "open":
             command.add_argument("owner", help="the number of a registered customer, or a name")
-        elif name in ("deposit", "withdraw"):
+        elif name == "transfer":
+            command.add_argument("to", help="the number of the account that receives the money")
+        if name in ("deposit", "withdraw", "transfer"):
             command.add_argument("amount", type=cents)
     commands.add_parser("richest").add_argument("--file", default="overview.db")
     return parser.parse_args()
@@ -70,11 +73,15 @@ def run(options: argparse.Namespace) -> None:
         Customers(db).register(f"customer-{options.number}", options.name)
         print(f"customer-{options.number}: {options.name}")
         return
-    accounts, stream = Accounts(db), f"account-{options.number}"
-    if options.command != "show":
-        accounts.handle(stream, options.cause, decision(db, options))
-    state, _ = accounts.load(stream)
-    print(f"{stream}: {state.cents / 100:.2f}" if state.is_open else f"{stream} isn't open")
+    accounts, streams = Accounts(db), [f"account-{options.number}"]
+    if options.command == "transfer":
+        streams.append(f"account-{options.to}")
+        accounts.handle_all(streams, options.cause, partial(account.transfer, cents=options.amount))
+    elif options.command != "show":
+        accounts.handle(streams[0], options.cause, decision(db, options))
+    for stream in streams:
+        state, _ = accounts.load(stream)
+        print(f"{stream}: {state.cents / 100:.2f}" if state.is_open else f"{stream} isn't open")
 
 
 if __name__ == "__main__":

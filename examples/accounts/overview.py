@@ -79,8 +79,8 @@ class Overview:
                 self.sql.execute("INSERT INTO accounts (stream, customer, owner, open) VALUES (?, ?, ?, 1)"
                                  " ON CONFLICT DO UPDATE SET customer = excluded.customer, owner = excluded.owner,"
                                  " open = 1", (stream, event.data["customer"], event.data.get("owner")))
-            case "Deposited" | "Withdrawn":
-                sign = 1 if event.name == "Deposited" else -1
+            case "Deposited" | "Withdrawn" | "TransferReceived" | "TransferSent":
+                sign = 1 if event.name in ("Deposited", "TransferReceived") else -1
                 self.sql.execute("UPDATE accounts SET cents = cents + ? WHERE stream = ?",
                                  (sign * event.data["cents"], stream))
             case "Closed":

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -91,18 +91,26 @@ class Accounts:
     def handle(self, stream: str, cause: str, command: Callable[[Account], Event]) -> None:
         """Carries out a command once, however often it is called with the same cause: the number of a payment, the id
         of a message. So whoever doesn't know whether it was done, after a lost connection for example, calls again."""
-        id = event_id(stream, cause)
+        self.handle_all([stream], cause, lambda account: [command(account)])
+
+    def handle_all(self, streams: Sequence[str], cause: str, command: Callable[..., Sequence[Event]]) -> None:
+        """The same for a command that takes several accounts, and returns one event for each. All are stored or none,
+        and only if no account has changed since it was loaded."""
+        if len(set(streams)) < len(streams):
+            raise Refused("the accounts must differ")
         while True:
-            account, version = self.load(stream)
-            # Asked after `load`: if the event is stored only now, the append below finds it by its id.
-            if self.db.execute_command("EGET", id):
+            accounts, versions = zip(*map(self.load, streams), strict=True)
+            # Asked after `load`: if the events are stored only now, the appends below find them by their ids.
+            if self.db.execute_command("EGET", event_id(streams[0], cause)):
                 return
-            event = command(account)
-            try:
-                self.db.execute_command(
-                    "EAPPEND", stream, event.name, "EVENT_ID", id, "PAYLOAD", json.dumps(event.data),
-                    "METADATA", json.dumps({"form": EVENT_FORM}),
+            appends = self.db.pipeline()  # MULTI ... EXEC
+            for stream, version, event in zip(streams, versions, command(*accounts), strict=True):
+                appends.execute_command(
+                    "EAPPEND", stream, event.name, "EVENT_ID", event_id(stream, cause),
+                    "PAYLOAD", json.dumps(event.data), "METADATA", json.dumps({"form": EVENT_FORM}),
                     "EXPECTED_VERSION", version - 1 if version else "empty")
+            try:
+                appends.execute()
                 return
             except redis.ResponseError as error:
                 if not str(error).startswith("WRONGVER"):

@@ -9,11 +9,12 @@ import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial, reduce
+from itertools import compress, permutations
 from pathlib import Path
 
 import pytest
 import redis
-from account import Account, Event, Refused, apply, as_today, close, deposit, open_for, withdraw
+from account import Account, Event, Refused, apply, as_today, close, deposit, open_for, transfer, withdraw
 from overview import Overview
 from store import SNAPSHOT_EVERY, Accounts, Customers, connect
 
@@ -89,6 +90,47 @@ def test_rules_hold_beside_others(db: redis.Redis, stream: str) -> None:
     with ThreadPoolExecutor(10) as programs:
         assert sum(programs.map(spend, range(1, 11))) == 3
     assert Accounts(db).load(stream) == (Account(is_open=True, cents=100), 5)
+
+
+def opened_with(db: redis.Redis, cents: int) -> str:
+    stream = f"account-{uuid.uuid4()}"
+    Accounts(db).handle(stream, "form 1", lambda account: open_for(account, owner="Ann"))
+    Accounts(db).handle(stream, "payment 0", lambda account: deposit(account, cents))
+    return stream
+
+
+def test_a_transfer_is_carried_out_once_or_not_at_all(db: redis.Redis, stream: str) -> None:
+    accounts, source, target = Accounts(db), opened_with(db, 1000), opened_with(db, 1)
+    for _ in range(2):
+        accounts.handle_all([source, target], "transfer 1", partial(transfer, cents=600))
+    for other, cents, reason in (target, 401, "only 4.00"), (stream, 1, "isn't open"), (source, 1, "must differ"):
+        with pytest.raises(Refused, match=reason):
+            accounts.handle_all([source, other], "transfer 2", partial(transfer, cents=cents))
+    assert [accounts.load(one)[0].cents for one in (source, target, stream)] == [400, 601, 0]
+
+
+def test_transfers_neither_lose_nor_make_money(db: redis.Redis, tmp_path: Path) -> None:
+    """Eight programs move money between four accounts, in all directions, and often want more than there is."""
+    streams = [opened_with(db, 500) for _ in range(4)]
+    expected = dict.fromkeys(streams, 500)
+
+    def move(pair: tuple[str, ...]) -> bool:
+        try:
+            Accounts(db).handle_all(pair, str(uuid.uuid4()), partial(transfer, cents=300))
+            return True
+        except Refused:
+            return False
+
+    pairs = list(permutations(streams, 2)) * 4
+    with ThreadPoolExecutor(8) as programs:
+        moved = list(compress(pairs, programs.map(move, pairs)))
+    for source, target in moved:
+        expected[source] -= 300
+        expected[target] += 300
+    assert moved and min(expected.values()) >= 0
+    assert {stream: Accounts(db).load(stream)[0].cents for stream in streams} == expected
+    found = rows(Overview(db, str(tmp_path / "overview.db")))
+    assert {stream: found[stream][1] for stream in streams} == expected
 
 
 def test_snapshots_change_nothing(db: redis.Redis, stream: str) -> None:
