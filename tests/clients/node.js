@@ -24,6 +24,28 @@ async function checkStreams(client, stream) {
   assert.deepStrictEqual(await addNext(), ["2-1"]);
 }
 
+// Eight tasks with connections of the client's pool. Each wants 30 of the 100 that there are.
+async function checkTransfers(client, stream) {
+  const accounts = Array.from({ length: 9 }, (_, i) => `${stream}-${i}`), [source, ...targets] = accounts;
+  const opening = accounts.reduce((all, account) => all.xAdd(account, "*", { cents: "100" }), client.multi());
+  assert.deepStrictEqual(await opening.exec(), accounts.map(() => "0-1"));
+  const balance = async (connection, account) =>
+    (await connection.xRange(account, "-", "+")).reduce((sum, entry) => sum + Number(entry.message.cents), 0);
+  await Promise.all(targets.map((target) => client.executeIsolated(async (own) => {
+    for (;;) {
+      await own.watch(source);
+      if (await balance(own, source) < 30) return own.unwatch();
+      try {
+        return await own.multi().xAdd(source, "*", { cents: "-30" }).xAdd(target, "*", { cents: "30" }).exec();
+      } catch (error) {
+        if (!(error instanceof WatchError)) throw error;
+      }
+    }
+  })));
+  const balances = await Promise.all(accounts.map((account) => balance(client, account)));
+  assert.deepStrictEqual(balances.sort((a, b) => a - b), [10, 100, 100, 100, 100, 100, 130, 130, 130]);
+}
+
 async function checkDeletion(client, stream) {
   const TRIM = { strategy: "MAXLEN", strategyModifier: "~", threshold: 3, limit: 10 };
   for (let i = 0; i < 5; i++) await client.xAdd(stream, "*", { a: "b" }, { TRIM });
@@ -48,7 +70,8 @@ async function checkOrder(client, stream) {
 
 async function main([port, stream]) {
   const tls = process.env.CA ? { tls: true, ca: readFileSync(process.env.CA) } : {};
-  const client = createClient({ socket: { host: "localhost", port: Number(port), ...tls } });
+  const socket = { host: "localhost", port: Number(port), ...tls };
+  const client = createClient({ socket, isolationPoolOptions: { max: 4 } });
   client.on("error", (error) => { throw error; });
   await client.connect();
   const made = map(await client.sendCommand(["EAPPEND", stream, "Made", "PAYLOAD", "a\0b"]));
@@ -60,6 +83,7 @@ async function main([port, stream]) {
   assert(page.has_more === 0 && page.events.length === 1);
   assert.strictEqual(await client.sendCommand(["ESVER", stream]), 0);
   await checkStreams(client, stream + "-redis");
+  await checkTransfers(client, stream + "-account");
   await checkDeletion(client, stream + "-deleted");
   await checkOrder(client, stream + "-all");
   await client.quit();

@@ -3,6 +3,7 @@
 import importlib
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 redis = importlib.import_module(os.environ.get("LIBRARY", "redis"))
 
@@ -47,6 +48,32 @@ def check_streams(client, stream):
     assert client.transaction(add_next, stream) == [b"2-1"] and attempts == [1, 2], attempts
 
 
+def check_transfers(client, stream):
+    """Eight threads share the client's pool. Each wants 30 of the 100 that there are."""
+    source, *targets = (f"{stream}-{number}" for number in range(9))
+    opening = client.pipeline()
+    for account in source, *targets:
+        opening.xadd(account, {"cents": 100})
+    assert opening.execute() == [b"0-1"] * 9
+
+    def balance(connection, account):
+        return sum(int(fields[b"cents"]) for _, fields in connection.xrange(account))
+
+    def transfer(target):
+        def decide(transaction):
+            if balance(transaction, source) >= 30:
+                transaction.multi()
+                transaction.xadd(source, {"cents": -30})
+                transaction.xadd(target, {"cents": 30})
+
+        client.transaction(decide, source)
+
+    with ThreadPoolExecutor(8) as threads:
+        list(threads.map(transfer, targets))
+    balances = sorted(balance(client, account) for account in (source, *targets))
+    assert balances == [10] + [100] * 5 + [130] * 3, balances
+
+
 def check_order(client, stream):
     start = client.xrevrange("$all", count=1)[0][0]
     told = [mapped(client.execute_command("EAPPEND", f"{stream}-{number}", "Made")) for number in range(8)]
@@ -64,6 +91,7 @@ def main(port, stream):
         client = redis.Redis(port=int(port), **protocol, **tls)
         check(client, f"{stream}-{number}")
         check_streams(client, f"{stream}-{number}-redis")
+        check_transfers(client, f"{stream}-{number}-account")
         check_order(client, f"{stream}-{number}-all")
     print("ok")
 

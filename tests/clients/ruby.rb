@@ -1,4 +1,5 @@
 # ruby-redis. What each of these programs does: tests/clients/run.
+require "connection_pool"
 require "redis"
 
 def check(good, what)
@@ -35,6 +36,26 @@ counted = [true, false].map do |disturbed|
   end
 end
 check(counted == [nil, ["2-1"]], counted)
+
+# Eight threads share a pool. Each wants 30 of the 100 that there are.
+pool = ConnectionPool.new(size: 4, timeout: 120) { Redis.new(host: "localhost", port: port.to_i, **tls) }
+source, *targets = accounts = (0..8).map { |n| "#{stream}-account-#{n}" }
+opened = redis.multi { |all| accounts.each { |account| all.xadd(account, { cents: 100 }) } }
+check(opened == ["0-1"] * 9, opened)
+balance = ->(connection, account) { connection.xrange(account).sum { |_, fields| fields["cents"].to_i } }
+transfer = lambda do |own, target|
+  own.watch(source) do
+    next own.unwatch if balance.(own, source) < 30
+
+    own.multi do |all|
+      all.xadd(source, { cents: -30 })
+      all.xadd(target, { cents: 30 })
+    end
+  end
+end
+targets.map { |target| Thread.new { pool.with { |own| nil until transfer.(own, target) } } }.each(&:join)
+balances = accounts.map { |account| balance.(redis, account) }.sort
+check(balances == [10] + [100] * 5 + [130] * 3, balances)
 
 start, = redis.xrevrange("$all", count: 1).first
 ids = (0...8).map { |n| Hash[*redis.call("EAPPEND", "#{stream}-#{n}", "Made")]["position"].to_i.divmod(10**6).join("-") }
