@@ -1,0 +1,19 @@
+"""Transactions over several keys in the console."""
+
+from support.held import SOURCE, held_transfer
+from test_console import findings, go
+
+
+def test_a_held_transaction(start, open_page, tmp_path):
+    with start({"bucket.count": 2}) as node:
+        page = open_page(node.url)
+        with held_transfer(node):
+            row = page.locator(".holds tbody tr")
+            row.wait_for()
+            assert row.inner_text().split()[-3:] == ["0", "1", SOURCE]
+            page.screenshot(path=tmp_path / "held.png")
+            assert findings(page, None) == []
+        row.wait_for(state="detached")
+        go(page, f"streams/{SOURCE}")
+        page.locator("details.event summary").first.click()
+        page.wait_for_selector("dd:has-text(', 2 events')")
