@@ -22,16 +22,15 @@ export async function lookAtHolds() {
   asking = false;
 }
 
-const streamLink = name => typeof name === "string" &&
-  [make("a", {href: "#streams/" + encodeURIComponent(name)}, visible(name)), " "];
+const streamLink = name =>
+  typeof name === "string" && [make("a", {href: "#streams/" + encodeURIComponent(name)}, visible(name)), " "];
 
-const row = one =>
-  [one.transaction_id, seconds(one.age_ms / 1000), one.bucket, one.deciding_bucket, one.streams.map(streamLink)];
+const row =
+  one => [one.transaction_id, seconds(one.age_ms / 1000), one.bucket, one.deciding_bucket, one.streams.map(streamLink)];
 
 export const holds = () => held.length > 0 &&
   make("section.holds", make("h2", "Held transactions"),
     make("p.dim", "Appends to their streams wait. They finish automatically when the deciding bucket is back."),
     table("Held transactions", ["Transaction", "Age#", "Bucket#", "Deciding bucket#", "Streams"],
       held.slice(0, ROWS).map(row)),
-    held.length > ROWS &&
-      make("p.line", `${count(held.length - ROWS)} more: `, copyable(sierradb("transactions"))));
+    held.length > ROWS && make("p.line", `${count(held.length - ROWS)} more: `, copyable(sierradb("transactions"))));
