@@ -1,4 +1,4 @@
-/* Bugs planted on purpose, in the simulator's build only: each must be found.
+/* Bugs planted on purpose, in the tests' builds only: the simulator must find each.
  * Elsewhere PLANTED is false, and the compiler drops what depends on it. */
 #pragma once
 

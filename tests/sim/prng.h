@@ -49,3 +49,13 @@ static inline void prng_fill(struct prng *prng, void *to, size_t len)
         memcpy((uint8_t *)to + at, &word, len - at < sizeof word ? len - at : sizeof word);
     }
 }
+
+static inline uint64_t prng_pick(struct prng *prng, const uint64_t *values, unsigned count)
+{
+    return values[prng_below(prng, count)];
+}
+
+/* One of the numbers behind the generator. */
+#define PICK(prng, ...)                                                                            \
+    prng_pick((prng), (const uint64_t[]){__VA_ARGS__},                                             \
+              sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))

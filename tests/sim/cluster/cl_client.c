@@ -33,6 +33,8 @@ struct cl_client *cl_client_new(struct cluster *cluster, uint32_t index)
     subscriptions_init(client);
     if (cl_has(cluster, CL_ORDER))
         positions_init(client);
+    if (cl_has(cluster, CL_TRANSACTIONS))
+        cross_init(client);
     client_plan_turn(client, prng_range(&client->prng, 1, 100) * MS);
     return client;
 }
@@ -88,6 +90,8 @@ static void on_turn(void *ctx, uint64_t number)
         positions_turn(client);
     subscriptions_turn(client);
     worker_turn(client);
+    if (cl_has(client->cluster, CL_TRANSACTIONS))
+        cross_turn(client);
     if (client->finish == FINISH_NOT)
         work(client);
     else
@@ -154,6 +158,7 @@ static void submit(struct cl_request *request)
         return;
     if (is_stamped && !request->unknown && !client->model->txs[request->tx]->acked)
         client->model->txs[request->tx]->causes = positions_causes(client);
+    request->asked_ns = client_now(client);
     request->call.done = on_answer;
     request->call.deadline_ms = netd_now_ms(client) + client->workload->patience_ns / MS;
     netd_submit(client, &request->call);

@@ -10,6 +10,19 @@ struct cl_client;
 struct cl_swarm;
 struct model;
 
+/* Transactions over several keys. */
+struct cl_cross_workload {
+    uint64_t chance;           /* of each request of a turn, to bring one along */
+    uint32_t window;           /* in flight */
+    uint64_t neighbour_chance; /* of a key, to be in the second bucket */
+    uint64_t watch_chance;     /* ... to be only watched */
+    uint64_t allowance_ms;     /* 0: netd's own */
+    uint64_t stuck_chance;     /* of a hold of the second bucket, to stay for seconds */
+    uint64_t away_chance;      /* of what that receives, to find it away for a second or so */
+};
+/* An append's `connection` is below this. That of a transaction is its index plus this. */
+#define CL_CROSS_CONNECTIONS 4U
+
 /* What clients do in a seed. Chances are in a million. */
 struct cl_workload {
     uint32_t streams, partitions_used, tx_events_max, payload_max;
@@ -31,6 +44,7 @@ struct cl_workload {
     uint64_t delete_chance;      /* of an append, to be a deletion; 0: there are none */
     uint64_t erase_chance;       /* of a deletion, to erase */
     uint64_t trim_chance;        /* of an event, to trim its stream */
+    struct cl_cross_workload cross;
 };
 /* Before it, the swarm's config, clients, storms and ops are drawn. */
 void cl_workload_draw(struct cl_workload *workload, const struct cl_swarm *swarm,

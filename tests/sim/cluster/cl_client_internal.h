@@ -9,6 +9,7 @@
  *   cl_worker.c     their consumer
  *   cl_positions.c  its clock, and what their appends must come behind
  *   cl_readers.c    their reads in the order of positions
+ *   cl_cross.c      their transactions over several keys
  *   cl_finish.c     what they do when faults have ended */
 #pragma once
 
@@ -17,6 +18,7 @@
 #include "netd/order/reader.h"
 #include "netd/routing/router.h"
 #include "netd/subscriptions/subscription.h"
+#include "netd/transactions/coordinator.h"
 #include "tests/sim/cluster/cl_client.h"
 #include "tests/sim/cluster/cl_groups.h"
 #include "tests/sim/cluster/cluster.h"
@@ -27,6 +29,7 @@
 #define CL_NO_NODE      UINT32_MAX
 #define CL_READERS      3u
 #define CL_NEIGHBOUR_CALLS 8u
+#define CL_CROSS_CALLS     8u
 
 /* What netd/netd.c joins, and the nodes that it reaches. */
 struct cl_netd {
@@ -34,6 +37,7 @@ struct cl_netd {
     struct log log;
     struct router *router;
     struct hubs *hubs;
+    struct coordinator *coordinator;
     struct order order;
     uint64_t boots;
     struct buf to_neighbour;
@@ -74,6 +78,7 @@ struct cl_request {
     uint64_t mode;     /* of a read: enum read_mode */
     uint64_t least;    /* of a read: its answer must know so many of the partition's events */
     struct cl_demand demand; /* of a read */
+    uint64_t asked_ns;
     uint32_t stream;   /* ... about which it is */
     uint32_t tx;       /* an append's; NO_TX */
     struct buf events; /* an append's */
@@ -154,6 +159,22 @@ struct cl_readers {
     uint64_t acked; /* when it began; 0: there is none */
 };
 
+/* A transaction over several keys, until its user knows the outcome. */
+struct cl_cross_call {
+    struct cl_client *client;
+    struct cross *cross; /* NULL: none */
+    uint64_t asked_ns;
+    bool has_tokens;
+    bool waits, unknown; /* as in struct cl_request */
+};
+
+struct cl_crosses {
+    struct call probe;  /* first: a close_req */
+    uint64_t probed_ns; /* 0: none is under way */
+    struct prng prng;
+    struct cl_cross_call calls[CL_CROSS_CALLS];
+};
+
 enum cl_finish {
     FINISH_NOT,
     FINISH_OUTCOMES,
@@ -180,6 +201,7 @@ struct cl_client {
     struct cl_worker worker;
     struct cl_positions positions;
     struct cl_readers readers;
+    struct cl_crosses cross;
     enum cl_finish finish;
     uint32_t finish_reads;                     /* made so far */
     uint32_t finish_replica, finish_partition; /* whose log is read next */
@@ -220,6 +242,11 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
 struct tx *request_invent_tx(struct cl_client *client);
 /* ... under the partition key of this stream. */
 struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream);
+struct tx *request_invent_small_tx(struct cl_client *client, uint32_t stream, uint32_t events_max);
+/* It has no events, and watches this stream. */
+struct tx *request_invent_watch(struct cl_client *client, uint32_t stream);
+void request_pack_events(const struct cl_client *client, const struct tx *tx, struct buf *out);
+void request_pack_guards(const struct cl_client *client, const struct tx *tx, struct buf *out);
 /* NULL: none now. */
 struct cl_request *request_invent_read(struct cl_client *client);
 /* Of a stream, its partition, or the names of all streams. */
@@ -269,6 +296,8 @@ void positions_init(struct cl_client *client);
 void positions_cancel(struct cl_client *client);
 void positions_turn(struct cl_client *client);
 bool positions_are_idle(const struct cl_client *client);
+bool positions_may_restart(const struct cl_client *client);
+void positions_restart_netd(struct cl_client *client);
 /* For struct router_callbacks. */
 struct clock_reading positions_read_clocks(void *ctx);
 /* False: appends have to wait. */
@@ -283,6 +312,17 @@ void positions_on_answer(struct cl_client *client, const struct msg *reply);
 void readers_release(struct cl_client *client);
 void readers_turn(struct cl_client *client);
 bool readers_are_idle(const struct cl_client *client);
+
+/* --- cl_cross.c --- */
+void cross_init(struct cl_client *client);
+/* What is under way gets no answer. */
+void cross_on_netd_end(struct cl_client *client);
+void cross_turn(struct cl_client *client);
+bool cross_is_idle(const struct cl_client *client);
+/* False: the consumer doesn't want such a transaction now. */
+bool cross_acknowledge(struct cl_client *client, struct span acks);
+/* For struct coordinator_config. */
+void cross_draw_id(void *ctx, uint8_t bytes[static 16]);
 
 /* --- cl_planted.c --- */
 /* Bugs of the order of all events: where an append was just submitted (clock: the position before

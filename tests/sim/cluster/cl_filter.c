@@ -61,7 +61,7 @@ static void add_name(const struct model *model, struct prng *prng, struct buf *w
     struct span name = {0};
     if (model->tx_count > 0 && prng_chance(prng, 500000)) {
         const struct tx *tx = model->txs[prng_below(prng, model->tx_count)];
-        const struct tx_event *event = &tx->events[prng_below(prng, tx->count)];
+        const struct tx_event *event = &tx->events[prng_below(prng, max_u64(tx->count, 1))];
         name = tx_bytes(tx, event->name_at, event->name_len);
     }
     rec_pack_filter_word(words, &(struct rec_filter_word){.is_name = true, .text = name});

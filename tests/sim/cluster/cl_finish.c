@@ -18,7 +18,7 @@ void cl_client_finish(struct cl_client *client)
 
 void finish_turn(struct cl_client *client)
 {
-    if (client->request_count > 0)
+    if (client->request_count > 0 || !cross_is_idle(client))
         return;
     switch (client->finish) {
     case FINISH_OUTCOMES:
@@ -29,7 +29,7 @@ void finish_turn(struct cl_client *client)
         client->finish = FINISH_READS;
         return;
     case FINISH_READS:
-        if (!all_have_appended(client))
+        if (!all_have_appended(client) || oracle_holds_keys(client->cluster->oracle))
             return;
         if (client->finish_reads++ < FINAL_READS)
             client_send(client, request_invent_read(client));
@@ -71,8 +71,8 @@ static void begin_logs(struct cl_client *client)
 static uint64_t count_committed(const struct cl_client *client)
 {
     uint64_t count = 0;
-    for (uint32_t p = 0; p < client->model->partition_count && client->workload->delete_chance > 0;
-         p++)
+    const bool may_grow = client->workload->delete_chance > 0 || client->workload->cross.chance > 0;
+    for (uint32_t p = 0; p < client->model->partition_count && may_grow; p++)
         count += oracle_committed(client->cluster->oracle, p);
     return count;
 }
@@ -117,6 +117,10 @@ void cl_client_describe(const struct cl_client *client, struct buf *out)
     if (client->request_count > 0)
         buf_printf(out, ", %u requests (%s, tx %u)", client->request_count,
                    msg_name(client->requests[0]->call.msg.tag), client->requests[0]->tx);
+    for (uint32_t i = 0; i < CL_CROSS_CALLS; i++) {
+        if (client->cross.calls[i].cross != NULL)
+            buf_printf(out, ", transaction %u", client->cross.calls[i].cross->index);
+    }
     if (!worker_is_idle(client))
         buf_printf(out, ", group %u", client->worker.drained);
     if (client->positions.are_on && !readers_are_idle(client))

@@ -96,9 +96,9 @@ void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx)
     else if (tag == TAG_sequence_req || tag == TAG_scan_partition_req)
         least = acked->last;
     const enum consistency consistency = draw_consistency(client);
+    request->stream = stream;
     if (request->mode == READ_STRONG)
         return;
-    request->stream = stream;
     request->demand = demand_of(client, consistency, request->partition, least);
     request->call.consistency = consistency;
     if (consistency == CONSISTENCY_NODE &&
@@ -187,6 +187,23 @@ static void check_list(const struct cl_request *request, const struct msg_stream
                    client->index, model->streams[request->stream].name, promised(demand));
 }
 
+/* A linearizable read sees every transaction that was committed, settled or not. */
+static void note_stream_read(const struct cl_request *request, uint64_t watermark)
+{
+    const struct cl_client *client = request->client;
+    const struct msg *msg = &request->call.msg;
+    const struct msg_scan_stream_req *scan = &msg->u.scan_stream_req;
+    const bool sees_end =
+        msg->tag == TAG_version_req ||
+        (msg->tag == TAG_scan_stream_req && scan->watermark == UINT64_MAX &&
+         (scan->reverse ? scan->from : scan->to) == UINT64_MAX);
+    if (sees_end && cl_has(client->cluster, CL_TRANSACTIONS) &&
+        (request->mode == READ_STRONG || client->cluster->swarm.nodes == 1 ||
+         request->demand.consistency == CONSISTENCY_LINEARIZABLE))
+        oracle_on_stream_read(client->cluster->oracle, request->stream, watermark,
+                              request->asked_ns, UINT64_MAX);
+}
+
 void freshness_check(const struct cl_request *request, const struct msg *reply)
 {
     const struct cl_client *client = request->client;
@@ -199,6 +216,7 @@ void freshness_check(const struct cl_request *request, const struct msg *reply)
     const uint64_t watermark =
         has_events ? reply->u.events_reply.watermark : reply->u.number_reply.watermark;
     const uint64_t stale = has_events ? reply->u.events_reply.stale : reply->u.number_reply.stale;
+    note_stream_read(request, watermark);
     if (watermark < demand->least && freshness_is_owed(client, demand, stale != 0))
         trace_fail(&client->cluster->trace,
                    "[fresh reads] client %u: a %s sees %lu events of p%u, and not all of the %lu "

@@ -23,6 +23,12 @@ uint32_t cl_leader(struct cluster *cluster);
  * are. */
 void cl_begin_anew(struct cluster *cluster);
 
+/* --- cl_swarm_cross.c --- */
+/* When the classes are drawn; when all else is. */
+void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_options *options,
+                                   struct prng *prng);
+void cl_swarm_draw_transactions(struct cl_swarm *swarm, int plant, struct prng *prng);
+
 /* --- cl_node.c --- */
 void cl_node_init(struct cluster *cluster, uint32_t index);
 void cl_node_release(struct cl_node *node);
@@ -78,6 +84,9 @@ void cl_neighbour_free(struct cl_neighbour *neighbour);
 /* The client's netd has started. The neighbour is a local bucket of each. */
 void cl_neighbour_link(struct cl_neighbour *neighbour, uint32_t client);
 void cl_neighbour_send(struct cl_neighbour *neighbour, uint32_t client, struct span frame);
+/* It has holds, or requests that wait. */
+bool cl_neighbour_holds_keys(const struct cl_neighbour *neighbour);
+uint64_t cl_neighbour_length(const struct cl_neighbour *neighbour, uint32_t key);
 static inline uint32_t cl_neighbour_bucket(const struct cluster *cluster)
 {
     return 1 - cluster->swarm.config.bucket;

@@ -285,6 +285,9 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
            oracle->searches);
     printf("promises=%lu ordered=%lu divisions=%lu\n", oracle->promises, oracle->ordered,
            oracle->divisions);
+    printf("transactions=%lu repeated=%lu refused=%lu late=%lu waits=%lu overdue=%lu\n",
+           oracle->cross_stored, oracle->cross_repeated, oracle->cross_refused, oracle->late,
+           oracle->waits, oracle->overdue);
     printf("ops=%lu acked_txs=%lu acked_events=%lu refusals=%lu unknown=%lu reads=%lu shown=%lu "
            "tails=%lu group_answers=%lu; "
            "node-hours per minute of CPU: %.1f, operations per second of CPU: %.0f\n",

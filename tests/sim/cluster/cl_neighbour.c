@@ -1,28 +1,15 @@
 /* The second bucket of a store with positions. It is a model that never fails: one list of events,
  * each committed when it arrives. So readers have something to merge, the real bucket has to
  * promise positions that it hasn't reached, and causes lie in another log than their effects. */
+#include "tests/sim/cluster/cl_neighbour.h"
+
 #include <stdlib.h>
 
 #include "tests/sim/cluster/cl_client_internal.h"
-#include "tests/sim/cluster/cl_internal.h"
-
-struct cl_neighbour {
-    struct cluster *cluster;
-    struct prng prng;
-    uint64_t high;
-    struct buf positions; /* uint64_t, by sequence */
-    struct neighbour_link {
-        struct cl_neighbour *neighbour;
-        struct buf requests, replies; /* on their way */
-        uint64_t number;              /* of its netd: what was planned for an earlier one is void */
-        bool follows;
-    } links[CL_CLIENTS_MAX];
-};
 
 static void plan(struct neighbour_link *link, void (*arrive)(void *ctx, uint64_t number));
 static void on_requests(void *ctx, uint64_t number);
 static void on_replies(void *ctx, uint64_t number);
-static struct buf *outbox(struct neighbour_link *link);
 static void on_request(struct neighbour_link *link, const struct msg *msg);
 static void append(struct neighbour_link *link, const struct msg_append_req *req);
 static void tell_followers(struct cl_neighbour *neighbour, uint64_t after, struct span events);
@@ -69,6 +56,7 @@ void cl_neighbour_free(struct cl_neighbour *neighbour)
         buf_release(&neighbour->links[i].replies);
     }
     buf_release(&neighbour->positions);
+    neighbour_holds_release(neighbour);
     free(neighbour);
 }
 
@@ -78,7 +66,7 @@ void cl_neighbour_link(struct cl_neighbour *neighbour, uint32_t client)
     link->requests.len = link->replies.len = 0;
     link->follows = false;
     link->number++;
-    (void)outbox(link);
+    (void)neighbour_outbox(link);
 }
 
 void cl_neighbour_send(struct cl_neighbour *neighbour, uint32_t client, struct span frame)
@@ -97,14 +85,50 @@ static void plan(struct neighbour_link *link, void (*arrive)(void *ctx, uint64_t
                 link, link->number);
 }
 
+static bool is_away(struct cl_neighbour *neighbour)
+{
+    struct cluster *cluster = neighbour->cluster;
+    const uint64_t chance = cluster->swarm.workload.cross.away_chance;
+    const uint64_t now_ns = cluster->sched.now_ns;
+    if (chance > 0 && cluster->phase != CL_END && now_ns > neighbour->away_until_ns + SECOND &&
+        prng_chance(&neighbour->prng, chance)) {
+        trace_line(&cluster->trace, "the neighbour is away");
+        neighbour->away_until_ns = now_ns + prng_range(&neighbour->prng, 100 * MS, 2 * SECOND);
+        oracle_on_trouble(cluster->oracle, neighbour->away_until_ns);
+    }
+    return now_ns < neighbour->away_until_ns;
+}
+
+static void trace_message(const struct neighbour_link *link, const char *way, const struct msg *msg)
+{
+    struct trace *trace = &link->neighbour->cluster->trace;
+    struct buf text = {0};
+    if (!trace->print)
+        return;
+    msg_print(&text, msg);
+    trace_line(trace, "the neighbour %s c%u %.*s", way, client_of(link)->index,
+               (int)min_u64(text.len, 300), (const char *)text.ptr);
+    buf_release(&text);
+}
+
 static void on_requests(void *ctx, uint64_t number)
 {
     struct neighbour_link *link = ctx;
     struct msg msg;
     if (number != link->number)
         return;
-    for (struct span rest = buf_span(&link->requests); msg_unpack(&rest, &msg) == ERR_OK;)
-        on_request(link, &msg);
+    if (is_away(link->neighbour)) {
+        struct sched *sched = &link->neighbour->cluster->sched;
+        sched_after(sched, link->neighbour->away_until_ns - sched->now_ns, on_requests, link,
+                    number);
+        return;
+    }
+    for (struct span rest = buf_span(&link->requests); msg_unpack(&rest, &msg) == ERR_OK;) {
+        trace_message(link, "<-", &msg);
+        if (!neighbour_holds_on_request(link, &msg))
+            on_request(link, &msg);
+        neighbour_holds_advance(link->neighbour);
+    }
     link->requests.len = 0;
 }
 
@@ -115,11 +139,14 @@ static void on_replies(void *ctx, uint64_t number)
         return;
     struct buf frame = link->replies;
     link->replies = (struct buf){0};
+    struct msg msg;
+    for (struct span rest = buf_span(&frame); msg_unpack(&rest, &msg) == ERR_OK;)
+        trace_message(link, "->", &msg);
     netd_on_neighbour_frame(client_of(link), buf_span(&frame));
     buf_release(&frame);
 }
 
-static struct buf *outbox(struct neighbour_link *link)
+struct buf *neighbour_outbox(struct neighbour_link *link)
 {
     if (link->replies.len == 0)
         plan(link, on_replies);
@@ -136,16 +163,14 @@ static void on_request(struct neighbour_link *link, const struct msg *msg)
     } else if (msg->tag == TAG_scan_order_req) {
         scan(link, &msg->u.scan_order_req);
     } else if (msg->tag == TAG_close_req) {
-        neighbour->high = max_u64(neighbour->high, msg->u.close_req.position);
-        if (reached(neighbour) != before)
-            tell_followers(neighbour, before, (struct span){0});
-        msg_pack_close_reply(outbox(link),
+        neighbour_close(neighbour, msg->u.close_req.position);
+        msg_pack_close_reply(neighbour_outbox(link),
                              &(struct msg_close_reply){.req_id = msg->u.close_req.req_id,
                                                        .last = reached(neighbour),
                                                        .empty = event_count(neighbour) == 0});
     } else if (msg->tag == TAG_follow_req) {
         link->follows = true;
-        msg_pack_follow_reply(outbox(link),
+        msg_pack_follow_reply(neighbour_outbox(link),
                               &(struct msg_follow_reply){.req_id = msg->u.follow_req.req_id,
                                                          .partition = FOLLOW_BUCKET,
                                                          .watermark = before});
@@ -154,24 +179,45 @@ static void on_request(struct neighbour_link *link, const struct msg *msg)
     }
 }
 
-/* In place of events, the request has their causes. */
-static void append(struct neighbour_link *link, const struct msg_append_req *req)
+void neighbour_close(struct cl_neighbour *neighbour, uint64_t position)
 {
-    struct cl_neighbour *neighbour = link->neighbour;
-    const uint64_t before = reached(neighbour), sequence = event_count(neighbour);
+    const uint64_t before = reached(neighbour);
+    neighbour->high = max_u64(neighbour->high, position);
+    if (reached(neighbour) != before)
+        tell_followers(neighbour, before, (struct span){0});
+}
+
+uint64_t neighbour_next_position(const struct cl_neighbour *neighbour, uint64_t proposal)
+{
     const struct lane lane = position_lane(cl_neighbour_bucket(neighbour->cluster), 2);
-    struct order_causes causes;
+    return position_place(lane, max_u64(proposal, neighbour->high + 1), 1);
+}
+
+uint64_t neighbour_store(struct cl_neighbour *neighbour, uint64_t proposal,
+                         struct order_causes causes)
+{
+    const uint64_t before = reached(neighbour), sequence = event_count(neighbour);
     struct buf bytes = {0};
-    memcpy(&causes, req->events.ptr, sizeof causes);
-    neighbour->high = position_place(lane, max_u64(req->proposal, neighbour->high + 1), 1);
+    neighbour->high = neighbour_next_position(neighbour, proposal);
     BUF_PUSH(uint64_t, &neighbour->positions, neighbour->high);
     trace_line(&neighbour->cluster->trace, "the neighbour stores %lu", neighbour->high);
     oracle_on_neighbour_event(neighbour->cluster->oracle, neighbour->high, causes);
     pack_event(neighbour, sequence, &bytes);
     tell_followers(neighbour, before, buf_span(&bytes));
-    bytes.len = 0;
+    buf_release(&bytes);
+    return sequence;
+}
+
+/* In place of events, the request has their causes. */
+static void append(struct neighbour_link *link, const struct msg_append_req *req)
+{
+    struct cl_neighbour *neighbour = link->neighbour;
+    struct order_causes causes;
+    struct buf bytes = {0};
+    memcpy(&causes, req->events.ptr, sizeof causes);
+    const uint64_t sequence = neighbour_store(neighbour, req->proposal, causes);
     rec_pack_appended_event(&bytes, &(struct rec_appended_event){.position = neighbour->high});
-    msg_pack_append_reply(outbox(link), &(struct msg_append_reply){.req_id = req->req_id,
+    msg_pack_append_reply(neighbour_outbox(link), &(struct msg_append_reply){.req_id = req->req_id,
                                                                    .first_sequence = sequence,
                                                                    .count = 1,
                                                                    .events = buf_span(&bytes)});
@@ -182,7 +228,7 @@ static void tell_followers(struct cl_neighbour *neighbour, uint64_t after, struc
 {
     for (uint32_t i = 0; i < CL_CLIENTS_MAX; i++) {
         if (neighbour->links[i].follows)
-            msg_pack_order_tail(outbox(&neighbour->links[i]),
+            msg_pack_order_tail(neighbour_outbox(&neighbour->links[i]),
                                 &(struct msg_order_tail){.after = after,
                                                          .reached = reached(neighbour),
                                                          .events = events});
@@ -211,7 +257,7 @@ static void scan(struct neighbour_link *link, const struct msg_scan_order_req *r
         reply.count += !reply.more;
     }
     reply.events = buf_span(&events);
-    msg_pack_events_reply(outbox(link), &reply);
+    msg_pack_events_reply(neighbour_outbox(link), &reply);
     buf_release(&events);
 }
 

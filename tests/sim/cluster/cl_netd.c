@@ -82,6 +82,12 @@ static void on_order_tail(void *ctx, uint32_t bucket, const struct msg_order_tai
     live_on_tail(client->netd.order.live, bucket, tail);
 }
 
+static void on_overdue(void *ctx, uint32_t bucket, const struct msg_overdue *overdue)
+{
+    struct cl_client *client = ctx;
+    coordinator_on_overdue(client->netd.coordinator, bucket, overdue);
+}
+
 /* --- what subscriptions call --- */
 
 static void tail_submit(void *ctx, uint32_t partition, struct call *call)
@@ -153,9 +159,18 @@ void netd_init(struct cl_client *client)
                                                          .send = on_send,
                                                          .on_tail = on_tail,
                                                          .on_order_tail = on_order_tail,
+                                                         .on_overdue = on_overdue,
                                                          .read_clocks = positions_read_clocks});
     plant_in_new_router(bucket, netd->router);
     netd->hubs = new_hubs(client);
+    netd->coordinator = coordinator_new(
+        &(struct coordinator_config){.config = config,
+                                     .log = &netd->log,
+                                     .router = netd->router,
+                                     .ctx = client,
+                                     .random = cross_draw_id,
+                                     .allowance_ms = client->workload->cross.allowance_ms,
+                                     .planted = cluster->options.plant});
     order_init(&netd->order, netd->router, config, netd_now_ms(client));
     if (cl_has(cluster, CL_ORDER))
         link_neighbour(client);
@@ -193,6 +208,8 @@ void netd_release(struct cl_client *client)
     struct cl_netd *netd = &client->netd;
     readers_release(client);
     positions_cancel(client);
+    cross_on_netd_end(client);
+    coordinator_free(netd->coordinator);
     order_release(&netd->order);
     hubs_free(netd->hubs);
     router_free(netd->router);

@@ -50,6 +50,7 @@ void oracle_free(struct oracle *oracle)
 {
     oracle_groups_release(oracle);
     oracle_order_release(oracle);
+    oracle_cross_release(oracle);
     for (uint32_t n = 0; n < CL_NODES_MAX; n++) {
         for (uint32_t c = 0; c < CL_CLIENTS_MAX; c++) {
             drop_link(oracle, &oracle->links[c][n]);
@@ -89,6 +90,15 @@ struct model *oracle_model(struct oracle *oracle)
 uint64_t oracle_committed(const struct oracle *oracle, uint32_t partition)
 {
     return oracle->partitions[partition].committed;
+}
+
+uint64_t oracle_committed_before(const struct oracle *oracle, uint32_t partition, uint64_t ns)
+{
+    const struct oracle_partition *p = &oracle->partitions[partition];
+    uint64_t at = p->mark_count;
+    while (at > 0 && p->marks[at - 1].time_ns >= ns)
+        at--;
+    return at == 0 ? 0 : p->marks[at - 1].count;
 }
 
 uint64_t oracle_commit_idx(const struct oracle *oracle)
@@ -202,7 +212,7 @@ void oracle_on_request(struct oracle *oracle, uint32_t client, uint32_t node, st
             link->last->next = op;
         link->last = op;
         oracle->totals.ops++;
-        if (msg.tag == TAG_append_req)
+        if (msg.tag == TAG_append_req && !op->of_cross)
             oracle_append_arrives(oracle, op, &msg.u.append_req);
     }
 }
@@ -224,7 +234,7 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
     ASSERT(op != NULL);
     *op = (struct oracle_op){
         .tag = msg->tag, .client = client, .node = node, .tx = NO_TX, .watermark = UINT64_MAX};
-    if (!oracle_order_arrives(oracle, op, msg))
+    if (!oracle_order_arrives(oracle, op, msg) && !oracle_cross_arrives(oracle, op, msg))
         set_request(oracle, op, msg);
     const struct replica_state *state = &oracle->nodes[node].state;
     op->arrived_ns = oracle_now(oracle);
@@ -232,6 +242,7 @@ static struct oracle_op *new_op(struct oracle *oracle, uint32_t client, uint32_t
     op->low = oracle->partitions[op->partition].committed;
     op->node_low = oracle->nodes[node].marks[op->partition];
     op->last_idx = state->last_idx;
+    op->commit_idx = state->commit_idx;
     op->term = state->role == ROLE_LEADER ? state->term : 0;
     return op;
 }
@@ -325,7 +336,15 @@ void oracle_on_reply(struct oracle *oracle, uint32_t client, uint32_t node, stru
         }
         if (msg.tag == TAG_order_tail)
             oracle_order_on_tail(oracle, node, &msg.u.order_tail);
-        if (msg.tag == TAG_order_tail || msg.tag == TAG_reached)
+        if (msg.tag == TAG_overdue)
+            oracle_on_overdue(oracle, &msg.u.overdue);
+        for (const struct oracle_op *op = link->first; msg.tag == TAG_waits && op != NULL;
+             op = op->next) {
+            if (op->id == msg.u.waits.req_id)
+                oracle_op_waits(oracle, op);
+        }
+        if (msg.tag == TAG_order_tail || msg.tag == TAG_reached || msg.tag == TAG_overdue ||
+            msg.tag == TAG_waits)
             continue;
         struct oracle_op *op = take_op(link, answered_id(&msg));
         if (op == NULL) {
@@ -348,6 +367,8 @@ static void on_answer(struct oracle *oracle, const struct oracle_op *op, const s
     bool number = op->tag == TAG_version_req || op->tag == TAG_sequence_req;
     if (op->of_order)
         oracle_order_answered(oracle, op, msg);
+    else if (op->of_cross)
+        oracle_cross_answered(oracle, op, msg);
     else if (msg->tag == TAG_fail_reply && op->tag == TAG_append_req)
         oracle_append_failed(oracle, op, &msg->u.fail_reply);
     else if (msg->tag == TAG_fail_reply && op->tag == TAG_group_req)
@@ -407,6 +428,12 @@ static uint64_t answered_id(const struct msg *msg)
         return msg->u.close_reply.req_id;
     case TAG_streams_reply:
         return msg->u.streams_reply.req_id;
+    case TAG_prepare_reply:
+        return msg->u.prepare_reply.req_id;
+    case TAG_settle_reply:
+        return msg->u.settle_reply.req_id;
+    case TAG_outcome_reply:
+        return msg->u.outcome_reply.req_id;
     default:
         return 0;
     }
@@ -420,6 +447,8 @@ void oracle_at_rest(struct oracle *oracle)
         oracle_voters_at_rest(oracle);
     if (!oracle_failed(oracle))
         oracle_append_at_rest(oracle);
+    if (!oracle_failed(oracle))
+        oracle_serial_at_rest(oracle);
     if (!oracle_failed(oracle))
         oracle_read_at_rest(oracle);
     if (!oracle_failed(oracle))

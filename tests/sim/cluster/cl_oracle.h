@@ -9,6 +9,8 @@
  *   cl_oracle_groups.c  consumer groups
  *   cl_oracle_delete.c  what is shown of deleted events, and what is left of them on disks
  *   cl_oracle_order.c   positions, promises, and what ordered readers get
+ *   cl_oracle_cross.c   transactions over several keys, step by step
+ *   cl_oracle_serial.c  ... compared with a store that commits at once
  *   cl_oracle_divide.c  copies of the logs are divided, as by `restore --buckets`
  *   cl_oracle_rewind.c  old copies of all disks are put back
  *
@@ -48,6 +50,13 @@ struct oracle_op {
     struct group_place place; /* the last one that it names */
     uint64_t token;
     bool acks;
+    uint64_t commit_idx; /* of the node when it came */
+    /* A step of a transaction over several keys. Its deadline is in `to`. */
+    bool of_cross;
+    struct uuid transaction_id;
+    uint64_t flags;
+    uint64_t high; /* that the node had promised when it came */
+    uint32_t keys[CROSS_KEYS_MAX], key_count; /* struct tx */
 };
 
 /* Whether a client gets a partition's new events on this link. */
@@ -65,7 +74,7 @@ struct oracle_link {
 
 /* Beside the model's: what is known of a transaction's attempts. */
 struct oracle_tx {
-    uint32_t client;
+    uint32_t client, connection;
     uint32_t attempts;  /* that reached a bucket */
     uint32_t stored_by; /* attempt + 1, as its answer says; 0: not known */
     uint64_t maybe;     /* bit i: attempt i may have had its effect; those from 63 on share one */
@@ -75,11 +84,12 @@ struct oracle_tx {
     bool old;           /* sent before old copies of the disks were put back */
     bool acks;          /* it acknowledges an event of a group */
     bool resent;        /* its client was told that the outcome is unknown */
+    uint64_t refused_at; /* a part: so many events were committed when a repeat was refused */
 };
 
 /* A refusal that rests on what is stored. */
 struct oracle_claim {
-    struct claim claim;
+    struct model_claim claim;
     uint32_t node;
     uint64_t low, high;
 };
@@ -101,6 +111,7 @@ struct oracle_entry {
     uint64_t commit_term; /* of the node that committed it first, at that time */
     uint64_t marks;       /* hash of all watermarks behind this entry; 0: not seen */
     uint64_t groups;      /* ... of the consumer groups */
+    uint64_t holds;       /* ... of the open prepares */
     uint64_t high;        /* the log's `high` behind it + 1; 0: not seen */
     uint32_t node;        /* that committed it first */
 };
@@ -176,6 +187,23 @@ struct oracle_order {
     uint64_t highest;  /* position that any log has had */
 };
 
+/* What has happened under one transaction id. */
+struct oracle_try {
+    struct uuid id;
+    uint32_t cross;
+    uint64_t deadline, begun_ns;
+    uint64_t prepared_at;      /* the highest position of its prepares */
+    bool committing, aborting; /* such a settle_req has arrived */
+    bool denied;               /* a leader has said that it never commits */
+};
+
+struct oracle_cross {
+    struct buf tries; /* struct oracle_try */
+    struct buf reads;
+    /* The last time that a transaction moved, that one had a reason not to, and of an election. */
+    uint64_t step_ns, trouble_ns, election_ns;
+};
+
 struct oracle {
     struct cluster *cluster;
     struct model model;
@@ -204,6 +232,7 @@ struct oracle {
     uint64_t resting_ns;          /* since when only erasures are waited for; 0: not yet */
     uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
     struct oracle_order order;
+    struct oracle_cross cross;
     struct prng prng;
     struct oracle_totals totals;
 };
@@ -230,6 +259,8 @@ static inline bool is_alone(const struct oracle *oracle)
 {
     return oracle->cluster->swarm.config.replica_count <= 1;
 }
+/* Events of a partition that were committed before that time. */
+uint64_t oracle_committed_before(const struct oracle *oracle, uint32_t partition, uint64_t ns);
 /* Room for element `at` of an array; what is new is zero. */
 void *oracle_grow(void *array, uint64_t *cap, uint64_t at, size_t size);
 
@@ -268,6 +299,10 @@ void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
 /* An answer showed this event. The node had committed `low` events of the partition before. */
 void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event,
                       uint64_t low);
+bool oracle_refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op, enum err err);
+/* The refusal rests on what is stored, and is judged when that is known. */
+void oracle_add_claim(struct oracle *oracle, const struct oracle_op *op, enum err err,
+                      struct span text);
 void oracle_append_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_delete.c --- */
@@ -307,7 +342,32 @@ void oracle_order_answered(struct oracle *oracle, const struct oracle_op *op,
 void oracle_order_on_tail(struct oracle *oracle, uint32_t node, const struct msg_order_tail *tail);
 /* After a turn of the node. */
 void oracle_order_step(struct oracle *oracle, uint32_t node);
+/* The node has said that it stores nothing more at or below op->to. */
+void oracle_check_promise(struct oracle *oracle, const struct oracle_op *op);
 void oracle_order_at_rest(struct oracle *oracle);
+
+/* --- cl_oracle_cross.c --- */
+static inline bool has_transactions(const struct oracle *oracle)
+{
+    return oracle->cluster->swarm.faults[CL_TRANSACTIONS];
+}
+void oracle_cross_release(struct oracle *oracle);
+void oracle_cross_rewind(struct oracle *oracle);
+/* NULL: none. Valid until the next request arrives. */
+struct oracle_try *oracle_find_try(const struct oracle *oracle, const struct uuid *id);
+/* False: the request is no step of such a transaction. */
+bool oracle_cross_arrives(struct oracle *oracle, struct oracle_op *op, const struct msg *msg);
+void oracle_cross_answered(struct oracle *oracle, const struct oracle_op *op,
+                           const struct msg *msg);
+/* The node says that a request of any kind waits for a hold. */
+void oracle_op_waits(struct oracle *oracle, const struct oracle_op *op);
+/* The node has committed up to this idx. */
+void oracle_holds_step(struct oracle *oracle, uint32_t node, uint64_t idx);
+/* It is stored, with what it acknowledges. */
+void oracle_cross_took_effect(struct oracle *oracle, struct cross *cross);
+
+/* --- cl_oracle_serial.c --- */
+void oracle_serial_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_divide.c --- */
 void oracle_divide_at_rest(struct oracle *oracle);

@@ -13,12 +13,9 @@ static void on_nothing_deleted(struct oracle *oracle, const struct oracle_op *op
                                const struct msg_append_reply *reply);
 static bool is_young(const struct oracle *oracle, uint32_t index);
 static bool came_before_it(struct oracle *oracle, const struct oracle_op *op);
-static bool refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op, enum err err);
 static bool is_too_large(const struct oracle *oracle, const struct tx *tx);
 static void settle(struct oracle *oracle, const struct oracle_op *op, bool also_before);
 static void check_tail_committed(struct oracle *oracle, const struct oracle_op *op);
-static void add_claim(struct oracle *oracle, const struct oracle_op *op, enum err err,
-                      struct span text);
 static void check_place(struct oracle *oracle, uint32_t node, struct tx *tx);
 static void judge_claims(struct oracle *oracle);
 static void judge_claim(struct oracle *oracle, const struct oracle_claim *claim);
@@ -52,6 +49,7 @@ void oracle_append_arrives(struct oracle *oracle, struct oracle_op *op,
     oracle_acks_arrive(oracle, op, req->acks);
     if (own->attempts++ == 0) {
         own->client = op->client;
+        own->connection = (uint32_t)req->connection;
         own->low = op->low;
         own->came_ns = op->arrived_ns;
         own->acks = op->acks;
@@ -156,7 +154,7 @@ static void on_nothing_deleted(struct oracle *oracle, const struct oracle_op *op
     }
     settle(oracle, op, true);
     check_tail_committed(oracle, op);
-    add_claim(oracle, op, ERR_OK, span_str("nothing is to be deleted"));
+    oracle_add_claim(oracle, op, ERR_OK, span_str("nothing is to be deleted"));
 }
 
 void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
@@ -169,7 +167,7 @@ void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
         oracle->totals.unknown++;
         return;
     }
-    if (!refusal_is_allowed(oracle, op, err)) {
+    if (!oracle_refusal_is_allowed(oracle, op, err)) {
         oracle_fail(oracle, "refusals", "node %u refuses tx %u: %s %.*s", op->node, op->tx,
                     err_name(err), (int)min_u64(reply->text.len, 200),
                     (const char *)reply->text.ptr);
@@ -193,7 +191,7 @@ void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
     check_tail_committed(oracle, op);
     bool of_group = op->acks && (err == ERR_CHANGED || err == ERR_NOGROUP);
     if (!of_group || !oracle_acks_may_fail(oracle, op))
-        add_claim(oracle, op, err, reply->text);
+        oracle_add_claim(oracle, op, err, reply->text);
 }
 
 /* A later attempt stored it: the refusal of this one was true then, and comes late. */
@@ -203,7 +201,7 @@ static bool came_before_it(struct oracle *oracle, const struct oracle_op *op)
     return op->attempt + 1 < (own->stored_by != 0 ? own->stored_by : own->attempts);
 }
 
-static bool refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op, enum err err)
+bool oracle_refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op, enum err err)
 {
     const struct cl_swarm *swarm = &oracle->cluster->swarm;
     const struct tx *tx = oracle->model.txs[op->tx];
@@ -218,6 +216,8 @@ static bool refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op
     case ERR_ORDER:
     case ERR_BUSY:
         return true;
+    case ERR_HELD:
+        return has_transactions(oracle);
     case ERR_ERASING:
         return swarm->config.erasures_max != 0;
     case ERR_NO_QUORUM:
@@ -290,7 +290,7 @@ static void check_tail_committed(struct oracle *oracle, const struct oracle_op *
                     op->node, op->tx, state->commit_idx, op->last_idx);
 }
 
-static void add_claim(struct oracle *oracle, const struct oracle_op *op, enum err err,
+void oracle_add_claim(struct oracle *oracle, const struct oracle_op *op, enum err err,
                       struct span text)
 {
     uint64_t cap = oracle->claim_cap;
@@ -358,7 +358,8 @@ void oracle_append_at_rest(struct oracle *oracle)
     }
     for (uint32_t i = 0; i < model->tx_count && !oracle_failed(oracle); i++) {
         const struct tx *tx = model->txs[i];
-        if (tx->placed && !tx->acked && !tx->by_rule && !oracle_tx_of(oracle, i)->old)
+        if (tx->placed && !tx->acked && !tx->by_rule && !tx_is_part(tx) &&
+            !oracle_tx_of(oracle, i)->old)
             oracle_fail(oracle, "outcomes",
                         "tx %u is stored at p%u seq %lu, and its client was "
                         "never told",
@@ -409,19 +410,21 @@ static bool may_be_late(const struct oracle *oracle, const struct tx *tx)
     return refusable && oracle->txs[tx->index].attempts > 1;
 }
 
-/* A client's transactions are numbered in the order it sent them. */
+/* A client's transactions are numbered in the order it sent them. Where keys are held, only those
+ * of one connection keep it. */
 static void check_client_order(struct oracle *oracle)
 {
     const struct model *model = &oracle->model;
     for (uint32_t p = 0; p < model->partition_count; p++) {
-        uint32_t last[CL_CLIENTS_MAX] = {0};
+        uint32_t lasts[CL_CROSS_CONNECTIONS][CL_CLIENTS_MAX] = {0};
         const struct partition_log *log = &model->partitions[p];
         for (uint64_t at = 0; at < log->count;) {
             const struct tx *tx = model->txs[log->slots[at].tx];
             const struct oracle_tx *own = oracle_tx_of(oracle, tx->index);
             uint32_t client = own->client;
+            uint32_t *last = lasts[own->connection];
             at += tx->count;
-            if (tx->by_rule)
+            if (tx->by_rule || tx_is_part(tx))
                 continue;
             bool late = tx->index + 1 < last[client] && !own->old && !own->resent;
             if (late && !may_be_late(oracle, tx))

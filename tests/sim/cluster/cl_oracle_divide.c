@@ -6,6 +6,7 @@
 #include "bucketd/core/division.h"
 #include "bucketd/core/groups/state.h"
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/planted.h"
 #include "supervisor/files/verify_positions.h"
@@ -40,6 +41,7 @@ static bool must_have(const struct whole_log *child, const struct live_entry *en
 static const char *compare_events(struct span old, struct span own, uint64_t idx);
 static bool is_renumbered(struct event_read *old, struct event_read *own, uint64_t idx);
 static const char *check_positions(const struct whole_log *child);
+static bool have_same_holds(const struct whole_log *parent, const struct whole_log *child);
 static const char *compare_groups(const struct whole_log *parent, const struct whole_log *child);
 static bool is_same_part(const struct part *old, const struct part *own);
 static bool has_same_consumers(const struct group *old, const struct group *own);
@@ -102,6 +104,8 @@ static void divide(struct oracle *oracle, struct whole_log *parent, uint32_t chi
         if (wrong == NULL && logs[i].segments != children[i].segments)
             wrong = "it has other segments than were told";
         wrong = wrong != NULL ? wrong : compare_entries(parent, &logs[i]);
+        if (wrong == NULL && !have_same_holds(parent, &logs[i]))
+            wrong = "it holds other keys between its transactions";
         wrong = wrong != NULL ? wrong : check_positions(&logs[i]);
         wrong = wrong != NULL ? wrong : compare_groups(parent, &logs[i]);
         if (wrong != NULL && !oracle_failed(oracle))
@@ -228,7 +232,8 @@ static bool must_have(const struct whole_log *child, const struct live_entry *en
 {
     if (entry->head.kind == ENTRY_TX)
         return entry->head.partition % child->config.bucket_count == child->config.bucket;
-    return entry->head.kind != ENTRY_GROUP;
+    return entry->head.kind != ENTRY_GROUP && entry->head.kind != ENTRY_PREPARE &&
+           entry->head.kind != ENTRY_SETTLED;
 }
 
 static const char *compare_events(struct span old, struct span own, uint64_t idx)
@@ -298,6 +303,68 @@ static const char *check_positions(const struct whole_log *child)
             wrong = verify_positions_on_event(&positions, event.position);
     }
     return wrong;
+}
+
+/* --- holds --- */
+
+static bool is_of_child(const struct whole_log *child, uint64_t partition)
+{
+    return partition % child->config.bucket_count == child->config.bucket;
+}
+
+/* Appends the child's keys of a prepare as they stand there; false: it has none. */
+static bool print_keys(const struct prepare *prepare, const struct whole_log *child, bool all,
+                       struct buf *out)
+{
+    const size_t before = out->len;
+    struct rec_prepared_key key;
+    for (struct span list = prepare->keys;
+         list.len > 0 && rec_next_prepared_key(&list, &key) == ERR_OK;) {
+        const uint32_t partition = uuid_hash(&key.partition_key) % child->config.partition_count;
+        if (all || is_of_child(child, partition))
+            rec_pack_prepared_key(out, &key);
+    }
+    return out->len > before;
+}
+
+/* Where the child's keys are held and freed among its transactions, and with which outcome. */
+static void print_holds(const struct whole_log *log, const struct whole_log *child, struct buf *out)
+{
+    struct buf open = {0};
+    for (size_t i = 0; i < BUF_COUNT(struct live_entry, &log->entries); i++) {
+        const struct live_entry *live = &BUF_ITEMS(struct live_entry, &log->entries)[i];
+        const struct span bytes = entry_of(log, live).bytes;
+        struct prepare prepare;
+        struct settled settled;
+        if (live->head.kind == ENTRY_TX && is_of_child(child, live->head.partition)) {
+            buf_printf(out, "tx;");
+        } else if (live->head.kind == ENTRY_PREPARE && prepare_read(bytes, &prepare, NULL) &&
+                   print_keys(&prepare, child, log == child, out)) {
+            BUF_PUSH(struct uuid, &open, prepare.transaction_id);
+            buf_append(out, &prepare.commit_event, sizeof prepare.commit_event);
+            buf_printf(out, "%lu %lu;", prepare.position, prepare.deadline);
+        } else if (live->head.kind == ENTRY_SETTLED && settled_read(bytes, &settled)) {
+            for (size_t k = 0; k < BUF_COUNT(struct uuid, &open); k++) {
+                if (!uuid_equal(&BUF_ITEMS(struct uuid, &open)[k], &settled.transaction_id))
+                    continue;
+                BUF_ITEMS(struct uuid, &open)[k] = (struct uuid){0};
+                buf_printf(out, "%zu %d;", k, settled.committed);
+            }
+        }
+    }
+    buf_release(&open);
+}
+
+static bool have_same_holds(const struct whole_log *parent, const struct whole_log *child)
+{
+    struct buf old = {0};
+    struct buf own = {0};
+    print_holds(parent, child, &old);
+    print_holds(child, child, &own);
+    const bool same = span_equal(buf_span(&old), buf_span(&own));
+    buf_release(&old);
+    buf_release(&own);
+    return same;
 }
 
 /* --- groups --- */

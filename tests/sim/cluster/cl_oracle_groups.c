@@ -191,11 +191,7 @@ static uint64_t committed_at(const struct oracle *oracle, uint32_t partition,
 {
     if (!has_deletions(oracle) || partition >= oracle->partition_count)
         return 0;
-    const struct oracle_partition *p = &oracle->partitions[partition];
-    uint64_t at = p->mark_count;
-    while (at > 0 && p->marks[at - 1].time_ns >= op->arrived_ns)
-        at--;
-    return at == 0 ? 0 : p->marks[at - 1].count;
+    return oracle_committed_before(oracle, partition, op->arrived_ns);
 }
 
 static void judge_events(struct oracle *oracle, const struct oracle_op *op, struct span found)

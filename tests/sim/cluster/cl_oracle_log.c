@@ -296,6 +296,7 @@ static void on_leader(struct oracle *oracle, uint32_t node, const struct replica
         committed--;
     oracle->nodes[node].lead_since_ns = oracle_now(oracle);
     oracle->totals.elections++;
+    oracle->cross.election_ns = oracle_now(oracle);
     struct oracle_term *term = term_of(oracle, now->term);
     if (term->leader != 0 && term->leader != node + 1)
         inside_fail(oracle, "one leader", "term %lu is led by node %u and by node %u", now->term,
@@ -374,6 +375,8 @@ static void on_commit(struct oracle *oracle, uint32_t node, const struct replica
     check_marks(oracle, node, idx, now->damaged);
     if (idx > before->commit_idx)
         oracle_groups_step(oracle, node, idx);
+    if (idx > before->commit_idx && has_transactions(oracle) && !now->damaged)
+        oracle_holds_step(oracle, node, idx);
     if (idx > known)
         check_quorum(oracle, idx);
 }

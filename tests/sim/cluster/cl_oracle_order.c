@@ -258,8 +258,6 @@ static void see_events(struct oracle *oracle, uint32_t node, struct span list)
 
 static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64_t last)
 {
-    const struct replica_state *state = &oracle->nodes[op->node].state;
-    const struct bucket *bucket = cluster_bucket(oracle->cluster, op->node);
     oracle->totals.promises++;
     if (last < op->need && !oracle->cluster->crippled)
         oracle_fail(oracle, "the end", "node %u tells the head %lu; %lu was committed before",
@@ -267,6 +265,13 @@ static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64
     oracle_on_gap(
         oracle,
         (struct order_gap){.from = last + 1, .to = op->to, .is_promise = true, .whose = op->node});
+    oracle_check_promise(oracle, op);
+}
+
+void oracle_check_promise(struct oracle *oracle, const struct oracle_op *op)
+{
+    const struct replica_state *state = &oracle->nodes[op->node].state;
+    const struct bucket *bucket = cluster_bucket(oracle->cluster, op->node);
     if (bucket == NULL || state->role != ROLE_LEADER)
         return;
     /* An only voter needs to ask nobody, even if it adds others before it replies. */

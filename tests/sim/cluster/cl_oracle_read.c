@@ -156,6 +156,7 @@ void oracle_read_failed(struct oracle *oracle, const struct oracle_op *op,
                    ((err == ERR_READ || err == ERR_CORRUPT || err == ERR_IO) && damage);
     if (is_alone(oracle) && !damage)
         allowed = err == ERR_BUSY;
+    allowed |= err == ERR_HELD && has_transactions(oracle) && op->mode != READ_FEED;
     oracle->model.refusals++;
     if (!allowed)
         oracle_fail(oracle, "refusals", "node %u refuses a %s: %s %.*s", op->node,
@@ -249,6 +250,12 @@ static bool check_watermark(struct oracle *oracle, const struct oracle_op *op, u
         oracle_fail(oracle, "stale", "node %u flags an answer as stale that can't be", op->node);
     if (!stale && op->watermark == UINT64_MAX)
         check_fresh(oracle, op, watermark);
+    const bool sees_end = op->tag == TAG_version_req ||
+                          (op->tag == TAG_scan_stream_req && op->watermark == UINT64_MAX &&
+                           (op->reverse ? op->from : op->to) == UINT64_MAX);
+    if (sees_end && has_transactions(oracle) && op->mode != READ_FEED &&
+        !oracle->cluster->options.outside)
+        oracle_on_stream_read(oracle, op->stream, watermark, op->arrived_ns, op->commit_idx);
     struct partition_log *log = &oracle->model.partitions[op->partition];
     log->watermark = max_u64(log->watermark, watermark);
     return !oracle_failed(oracle);

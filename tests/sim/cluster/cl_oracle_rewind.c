@@ -29,10 +29,13 @@ void oracle_on_restore(struct oracle *oracle)
         rewind_node(oracle, n);
     oracle_delete_rewind(oracle);
     oracle_order_rewind(oracle);
+    oracle_cross_rewind(oracle);
     for (uint32_t i = 0; i < oracle->model.tx_count; i++) {
         struct tx *tx = oracle->model.txs[i];
         struct oracle_tx *own = oracle_tx_of(oracle, i);
         own->old = true;
+        if (tx_is_part(tx))
+            continue;
         tx->possible = (own->attempts > 0 || tx->by_rule) && !tx->invalid && tx->copy_of == NO_TX;
     }
 }

@@ -6,6 +6,7 @@
 
 void plant_in_new_router(const struct bucket_config *config, struct router *router)
 {
+    router->planted = config->planted;
     if (PLANTED(config, PLANT_START_KNOWS_ALL))
         router->routes[config->bucket].fresh.recent_until_ms[WRITE_FORGOTTEN] = 0;
 }

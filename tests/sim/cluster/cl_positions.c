@@ -98,17 +98,28 @@ void positions_turn(struct cl_client *client)
     if (cluster->ops >= cluster->swarm.ops || !own->are_on)
         return;
     if (cl_has(cluster, CL_NETD) && prng_chance(&own->prng, RESTART_CHANCE) &&
-        client->request_count == 0 && !client->worker.asks && positions_are_idle(client)) {
-        if (cluster->swarm.wrong_clocks)
-            set_clocks(cluster, &own->prng);
-        client_restart_netd(client);
-        router_begin_positions(client->netd.router);
-        own->started_ns = client_now(client);
-        own->heard_home = false;
-        own->told = cluster->swarm.nodes == 1 ? own->told : 0;
-    }
+        positions_may_restart(client))
+        positions_restart_netd(client);
     if (prng_chance(&own->prng, cluster->swarm.neighbour_chance) && positions_have_room(client))
         append_to_neighbour(client);
+}
+
+bool positions_may_restart(const struct cl_client *client)
+{
+    return client->request_count == 0 && !client->worker.asks && positions_are_idle(client);
+}
+
+void positions_restart_netd(struct cl_client *client)
+{
+    struct cluster *cluster = client->cluster;
+    struct cl_positions *own = &client->positions;
+    if (cluster->swarm.wrong_clocks)
+        set_clocks(cluster, &own->prng);
+    client_restart_netd(client);
+    router_begin_positions(client->netd.router);
+    own->started_ns = client_now(client);
+    own->heard_home = false;
+    own->told = cluster->swarm.nodes == 1 ? own->told : 0;
 }
 
 static void hear_clocks(struct cl_client *client)
@@ -133,12 +144,13 @@ bool positions_have_room(struct cl_client *client)
            PLANTED(&client->cluster->swarm.config, PLANT_LEARN_AT_START);
 }
 
-/* Pipelines keep their order where one netd is the only source of events. */
+/* Pipelines keep their order where one netd is the only source of events, and none waits. */
 struct order_causes positions_causes(struct cl_client *client)
 {
     struct cl_positions *own = &client->positions;
     const struct cl_swarm *swarm = &client->cluster->swarm;
     const bool is_only = swarm->nodes == 1 && swarm->clients == 1 &&
+                         !swarm->faults[CL_TRANSACTIONS] &&
                          swarm->config.rules.count == 0 && own->started_ns == 0 && own->are_on;
     return (struct order_causes){.behind = max_u64(own->told, client->cluster->positions.barrier),
                                  .number = is_only ? ++own->submitted : 0};

@@ -6,11 +6,11 @@
 #include "tests/sim/cluster/cl_client_internal.h"
 
 static struct cl_request *new_request(struct cl_client *client, uint32_t partition, uint32_t tx);
-static void pack_events(const struct cl_client *client, const struct tx *tx, struct buf *out);
 static struct tx *invent_deletion(struct cl_client *client);
 static void fill_event(struct cl_client *client, struct tx *tx, uint32_t i, uint32_t stream);
 static void draw_expectation(struct cl_client *client, const struct tx *tx, uint32_t i);
 static void draw_guards(struct cl_client *client, struct tx *tx);
+static void add_guard(struct cl_client *client, struct tx *tx, uint32_t stream);
 static uint64_t remembered_length(struct cl_client *client, uint32_t stream);
 static uint32_t add_bytes(struct cl_client *client, struct tx *tx, uint32_t len);
 static struct tx *copy_with_other_content(struct cl_client *client, const struct tx *original);
@@ -52,14 +52,8 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
 {
     struct cl_request *request = new_request(client, tx->partition, tx->index);
     request->session = &client->sessions[prng_below(&client->prng, client->workload->sessions)];
-    pack_events(client, tx, &request->events);
-    for (uint32_t i = 0; i < tx->guard_count; i++) {
-        const struct model_stream *stream = &client->model->streams[tx->guards[i].stream];
-        rec_pack_guard(&request->guards,
-                       &(struct rec_guard){.stream = span_of(stream->name, stream->name_len),
-                                           .length = tx->guards[i].length,
-                                           .gone = tx->guards[i].gone});
-    }
+    request_pack_events(client, tx, &request->events);
+    request_pack_guards(client, tx, &request->guards);
     delete_pack_asks(client->model, tx, &request->deletes);
     if (tx->deletes)
         flags |= APPEND_DELETES;
@@ -73,10 +67,23 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
                                                       .events = buf_span(&request->events),
                                                       .guards = buf_span(&request->guards),
                                                       .deletes = buf_span(&request->deletes)}};
+    if (client->cluster->swarm.faults[CL_TRANSACTIONS])
+        request->call.msg.u.append_req.connection =
+            (uint64_t)(request->session - client->sessions) + 1;
     return request;
 }
 
-static void pack_events(const struct cl_client *client, const struct tx *tx, struct buf *out)
+void request_pack_guards(const struct cl_client *client, const struct tx *tx, struct buf *out)
+{
+    for (uint32_t i = 0; i < tx->guard_count; i++) {
+        const struct model_stream *stream = &client->model->streams[tx->guards[i].stream];
+        rec_pack_guard(out, &(struct rec_guard){.stream = span_of(stream->name, stream->name_len),
+                                                .length = tx->guards[i].length,
+                                                .gone = tx->guards[i].gone});
+    }
+}
+
+void request_pack_events(const struct cl_client *client, const struct tx *tx, struct buf *out)
 {
     for (uint32_t i = 0; i < tx->count; i++) {
         const struct tx_event *event = &tx->events[i];
@@ -100,7 +107,7 @@ static struct tx *draw_acked(struct cl_client *client)
     if (model->tx_count == 0)
         return NULL;
     struct tx *tx = model->txs[prng_below(&client->prng, model->tx_count)];
-    return tx->acked && tx->copy_of == NO_TX ? tx : NULL;
+    return tx->acked && tx->copy_of == NO_TX && !tx_is_part(tx) ? tx : NULL;
 }
 
 static bool is_under_way(const struct cl_client *client, uint32_t tx)
@@ -129,7 +136,19 @@ static struct tx *invent_deletion(struct cl_client *client)
     return tx;
 }
 
+struct tx *request_invent_watch(struct cl_client *client, uint32_t stream)
+{
+    struct tx *tx = model_add_tx(client->model, stream, 0);
+    add_guard(client, tx, stream);
+    return tx;
+}
+
 struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream)
+{
+    return request_invent_small_tx(client, stream, MODEL_TX_EVENTS_MAX);
+}
+
+struct tx *request_invent_small_tx(struct cl_client *client, uint32_t stream, uint32_t events_max)
 {
     struct model *model = client->model;
     const struct cl_workload *workload = client->workload;
@@ -137,7 +156,7 @@ struct tx *request_invent_tx_of(struct cl_client *client, uint32_t stream)
     struct prng *prng = &client->prng;
     uint32_t count = 1;
     if (prng_chance(prng, workload->multi_chance))
-        count = (uint32_t)prng_range(prng, 1, workload->tx_events_max);
+        count = (uint32_t)prng_range(prng, 1, min_u64(workload->tx_events_max, events_max));
     struct tx *tx = model_add_tx(model, stream, count);
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -227,14 +246,18 @@ static void draw_guards(struct cl_client *client, struct tx *tx)
         uint32_t stream = (uint32_t)prng_below(prng, model->stream_count);
         if (prng_chance(prng, 500000))
             stream = tx->events[prng_below(prng, tx->count)].stream;
-        if (!uuid_equal(&model->streams[stream].key, &tx->key))
-            continue;
-        uint64_t length = remembered_length(client, stream);
-        if (prng_chance(prng, client->workload->outdated_chance))
-            length -= min_u64(length, prng_range(prng, 1, 3));
-        bool gone = length > 0 && model_stream_first(model, stream, NEVER - 1) == length;
-        tx->guards[tx->guard_count++] = (struct tx_guard){stream, length, gone};
+        if (uuid_equal(&model->streams[stream].key, &tx->key))
+            add_guard(client, tx, stream);
     }
+}
+
+static void add_guard(struct cl_client *client, struct tx *tx, uint32_t stream)
+{
+    uint64_t length = remembered_length(client, stream);
+    if (prng_chance(&client->prng, client->workload->outdated_chance))
+        length -= min_u64(length, prng_range(&client->prng, 1, 3));
+    bool gone = length > 0 && model_stream_first(client->model, stream, NEVER - 1) == length;
+    tx->guards[tx->guard_count++] = (struct tx_guard){stream, length, gone};
 }
 
 /* As far as it is known. A pipeline counts on what it has sent before. */
@@ -322,7 +345,7 @@ struct cl_request *request_invent_read(struct cl_client *client)
     if (model->tx_count == 0)
         return NULL;
     const struct tx *tx = model->txs[prng_below(prng, model->tx_count)];
-    if (tx->invalid || tx->copy_of != NO_TX)
+    if (tx->invalid || tx->copy_of != NO_TX || tx->count == 0)
         return NULL;
     struct cl_request *request = new_read(client, tx->partition);
     request->call.msg =

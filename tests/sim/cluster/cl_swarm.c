@@ -40,6 +40,7 @@ const char *const cl_fault_names[CL_FAULT_COUNT] = {
     [CL_DELETE] = "delete",
     [CL_ORDER] = "order",
     [CL_ZONES] = "zones",
+    [CL_TRANSACTIONS] = "transactions",
 };
 
 /* Chance in a million that a seed has the class at all. */
@@ -55,17 +56,8 @@ static const uint64_t fault_chances[CL_FAULT_COUNT] = {
     [CL_JUMP] = 250000,      [CL_NARROW] = 300000,     [CL_LOSE] = 250000,
     [CL_FRONT] = 150000,     [CL_RESTORE] = 200000,    [CL_RETURN] = 200000,
     [CL_GONE] = 100000,      [CL_GROW] = 200000,       [CL_DELETE] = 200000,
-    [CL_ORDER] = 400000,     [CL_ZONES] = 60000,
+    [CL_ORDER] = 400000,     [CL_ZONES] = 60000,       [CL_TRANSACTIONS] = 250000,
 };
-
-static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
-{
-    return values[prng_below(prng, count)];
-}
-
-#define PICK(prng, ...)                                                                            \
-    pick((prng), (const uint64_t[]){__VA_ARGS__},                                                  \
-         sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng);
 static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng);
@@ -105,6 +97,7 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     draw_disks(swarm, &parts[4]);
     draw_classes(swarm, &parts[5]);
     swarm->faults[CL_ZONES] = prng_chance(&parts[0], fault_chances[CL_ZONES]);
+    swarm->faults[CL_TRANSACTIONS] = prng_chance(&parts[0], fault_chances[CL_TRANSACTIONS]);
     if (options->plant != PLANT_NONE)
         suit_plant(swarm, options->plant);
     if (options->ops_max < swarm->ops)
@@ -116,6 +109,9 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
         swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
     swarm->faults[CL_ZONES] &= !options->without[CL_GROW];
+    swarm->faults[CL_TRANSACTIONS] &= !options->without[CL_ORDER];
+    if (swarm->faults[CL_TRANSACTIONS])
+        cl_swarm_prepare_transactions(swarm, options, &parts[0]);
     if (swarm->faults[CL_ZONES])
         prepare_zones(swarm);
     if (swarm->faults[CL_DELETE]) /* files that are written anew take the time of the others */
@@ -128,12 +124,16 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     memcpy(swarm->birth.list, swarm->config.replicas, sizeof swarm->birth.list);
     if (swarm->faults[CL_GROW])
         prepare_grow(swarm, &parts[7]);
+    if (swarm->faults[CL_TRANSACTIONS]) /* each leader needs a netd, for its overdue holds */
+        swarm->clients = (uint32_t)max_u64(swarm->clients, swarm->nodes);
     cl_workload_draw(&swarm->workload, swarm, &parts[6]);
     struct prng of_groups = prng_fork(&seed);
     draw_groups(swarm, options->plant, &of_groups);
     struct prng of_deletions = prng_fork(&seed);
     if (swarm->faults[CL_DELETE])
         draw_deletions(swarm, &of_deletions);
+    if (swarm->faults[CL_TRANSACTIONS])
+        cl_swarm_draw_transactions(swarm, options->plant, &parts[0]);
 #ifdef PLANTED_BUGS
     swarm->config.planted = options->plant;
 #endif
@@ -292,8 +292,8 @@ static void draw_disks(struct cl_swarm *swarm, struct prng *prng)
 static void draw_classes(struct cl_swarm *swarm, struct prng *prng)
 {
     bool none = prng_chance(prng, 30000);
-    for (unsigned i = 0; i < CL_FAULT_COUNT; i++) /* zones come from another generator */
-        swarm->faults[i] = i != CL_ZONES && prng_chance(prng, fault_chances[i]) && !none;
+    for (unsigned i = 0; i < CL_ZONES; i++) /* the others come from another generator */
+        swarm->faults[i] = prng_chance(prng, fault_chances[i]) && !none;
     /* A disk that is lost or rots needs a minority to be in. A single replica shows what it has
      * left. */
     uint32_t replicas = swarm->config.replica_count;
@@ -316,6 +316,7 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
         swarm->config.partition_count = 8;
     swarm->faults[CL_ZONES] =
         plant >= PLANT_ZONES_COUNT_EARLY && plant <= PLANT_SILENT_STAYS_WANTED;
+    swarm->faults[CL_TRANSACTIONS] = plant >= PLANT_ASCENDING && plant <= PLANT_WAITS_BLOCKS_CLOSE;
     swarm->faults[CL_NETD] |= plant == PLANT_START_KNOWS_ALL;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */

@@ -139,15 +139,20 @@ static void commit(struct cl_client *client, const struct rec_stored_event *even
     const struct tx *cause = model_find_event(client->model, &event->event_id, &i);
     if (cause == NULL || cause->deletes)
         return;
+    struct buf acks = {0};
+    worker->places.len = 0;
+    place_pack(&worker->places, cl_group_place(worker->group, event));
+    rec_pack_group_acks(&acks, &(struct rec_group_acks){.key = buf_span(&worker->key),
+                                                        .group = span_str(CL_GROUP_NAME),
+                                                        .places = buf_span(&worker->places)});
+    if (cluster->swarm.faults[CL_TRANSACTIONS] && cross_acknowledge(client, buf_span(&acks))) {
+        buf_release(&acks);
+        return;
+    }
     cluster->ops++;
     struct cl_request *request =
         request_new_append(client, request_invent_tx_of(client, cause->events[i].stream), 0);
-    worker->places.len = 0;
-    place_pack(&worker->places, cl_group_place(worker->group, event));
-    rec_pack_group_acks(&request->acks,
-                        &(struct rec_group_acks){.key = buf_span(&worker->key),
-                                                 .group = span_str(CL_GROUP_NAME),
-                                                 .places = buf_span(&worker->places)});
+    request->acks = acks;
     request->call.msg.u.append_req.acks = buf_span(&request->acks);
     client_send(client, request);
 }

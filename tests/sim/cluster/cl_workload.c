@@ -8,15 +8,6 @@
 
 #define KEYS 6u
 
-static uint64_t pick(struct prng *prng, const uint64_t *values, unsigned count)
-{
-    return values[prng_below(prng, count)];
-}
-
-#define PICK(prng, ...)                                                                            \
-    pick((prng), (const uint64_t[]){__VA_ARGS__},                                                  \
-         sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
-
 static void draw_pace(struct cl_workload *workload, const struct cl_swarm *swarm,
                       struct prng *prng);
 
@@ -94,6 +85,13 @@ void cl_workload_print(const struct cl_workload *w, struct buf *out)
         w->copy_chance, w->invalid_chance, w->strong_chance, w->new_session_chance, w->alone_chance,
         w->follow_chance, w->move_mean_ns / MS, w->guard_chance, w->outdated_chance, w->groups,
         w->delete_chance, w->erase_chance, w->trim_chance);
+    if (w->cross.chance > 0)
+        buf_printf(out,
+                   "  transactions=%lu window=%u neighbour=%lu watch=%lu allowance_ms=%lu "
+                   "stuck=%lu away=%lu\n",
+                   w->cross.chance, w->cross.window, w->cross.neighbour_chance,
+                   w->cross.watch_chance, w->cross.allowance_ms, w->cross.stuck_chance,
+                   w->cross.away_chance);
 }
 
 void cl_workload_add_streams(struct model *model, const struct cl_swarm *swarm, struct prng *prng)

@@ -51,6 +51,7 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
         cluster->fault_prng[i] = prng_fork(&cluster->prng);
     cluster->fault_prng[CL_ORDER].state = ~cluster->prng.state;
     cluster->fault_prng[CL_ZONES].state = cluster->prng.state * 3;
+    cluster->fault_prng[CL_TRANSACTIONS].state = cluster->prng.state * 5;
     cl_swarm_draw(&cluster->swarm, options);
     cluster->trace = (struct trace){
         .hash = options->seed, .now_ns = &cluster->sched.now_ns, .print = options->trace};
@@ -233,6 +234,10 @@ static bool at_rest(struct cluster *cluster, struct buf *why)
 {
     if (!cl_grow_is_done(cluster, why) || !replicas_agree(cluster, why))
         return false;
+    if (oracle_holds_keys(cluster->oracle)) {
+        buf_printf(why, "keys are held");
+        return false;
+    }
     for (uint32_t i = 0; i < cluster->swarm.clients; i++) {
         if (cl_client_idle(cluster->clients[i]))
             continue;

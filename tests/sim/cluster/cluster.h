@@ -15,7 +15,7 @@
  *   cl_gone.c        one of them is gone for good, at the worst moment
  *   cl_grow.c        other nodes are wanted: copies come and go
  *   cl_zones.c       placement wants them, by zones; in the end a zone is lost
- *   cl_neighbour.c   a second bucket, for the order of all events
+ *   cl_neighbour*.c  a second bucket, for the order of all events and for transactions
  *   cl_planted.c     bugs that are planted to see whether the oracle finds them
  *   cl_main.c        the command line; cl_run.c: a process for each seed, and shrinking
  *
@@ -74,6 +74,7 @@ enum cl_fault {
     CL_DELETE,  /* clients trim and erase, and replicas write their files anew */
     CL_ORDER,   /* events get positions, and clients read by them */
     CL_ZONES,   /* nodes get zones, which decide the wanted nodes; in the end one zone is lost */
+    CL_TRANSACTIONS, /* clients make transactions over several keys, in both buckets */
     CL_FAULT_COUNT
 };
 extern const char *const cl_fault_names[CL_FAULT_COUNT];
@@ -131,6 +132,7 @@ struct cl_swarm {
     bool late_in_lanes;        /* they show only times at the end of a lane */
     uint64_t old_ns_max;       /* until a netd begins to propose */
     uint64_t neighbour_chance; /* of a client's turn, to append to the second bucket */
+    bool peaceful; /* nothing breaks, so nothing may stand still */
     struct bucket_config config; /* .node and .boot are each node's own */
     struct cl_workload workload; /* what clients do: drawn by cl_workload_draw */
 };

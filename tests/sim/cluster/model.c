@@ -7,8 +7,8 @@
 
 #include "common/assert.h"
 #include "common/stream_name.h"
+#include "tests/sim/cluster/model_cross.h"
 
-static bool guards_hold(const struct model *model, const struct tx *tx, uint64_t k);
 static void apply_event(struct model *model, struct tx *tx, uint32_t i, uint64_t sequence);
 static bool expectation_holds(const struct tx_event *event, uint64_t first, uint64_t next);
 
@@ -36,6 +36,7 @@ void model_release(struct model *model)
     free(model->txs);
     buf_release(&model->by_rule);
     model_release_filters(model);
+    model_release_crosses(model);
 }
 
 void model_add_stream(struct model *model, uint32_t partition, const struct uuid *key,
@@ -73,8 +74,8 @@ struct tx *model_add_tx(struct model *model, uint32_t stream, uint32_t count)
         ASSERT(model->txs != NULL);
     }
     struct tx *tx = calloc(1, sizeof *tx);
-    ASSERT(tx != NULL && count > 0 && count <= MODEL_TX_EVENTS_MAX);
-    tx->events = calloc(count, sizeof *tx->events);
+    ASSERT(tx != NULL && count <= MODEL_TX_EVENTS_MAX);
+    tx->events = calloc(max_u64(count, 1), sizeof *tx->events);
     ASSERT(tx->events != NULL);
     tx->index = model->tx_count;
     store_u32(tx->id.bytes + 12, tx->index);
@@ -82,6 +83,7 @@ struct tx *model_add_tx(struct model *model, uint32_t stream, uint32_t count)
     tx->key = model->streams[stream].key;
     tx->count = count;
     tx->copy_of = NO_TX;
+    tx->cross = NO_CROSS;
     tx->deleted = tx->deleted_told = NEVER;
     for (uint32_t i = 0; i < count; i++)
         tx->events[i] = (struct tx_event){
@@ -148,12 +150,18 @@ bool model_match(struct model *model, const struct rec_stored_event *event, stru
     const struct model_stream *stream = &model->streams[sent->stream];
     const struct uuid key = stream_name_key(&event->partition_key, event->stream);
     const char *wrong = NULL;
+    if (tx_is_part(tx) && uuid_equal(&tx->id, &(struct uuid){0}))
+        tx->id = event->transaction_id;
     if (event->partition != tx->partition)
         wrong = "partition";
     else if (!uuid_equal(&key, &tx->key))
         wrong = "partition key";
-    else if (!uuid_equal(&event->transaction_id, tx->count == 1 ? &event->event_id : &tx->id))
+    else if (!uuid_equal(&event->transaction_id,
+                         tx->count == 1 && !tx_is_part(tx) ? &event->event_id : &tx->id))
         wrong = "transaction id";
+    else if (event->transaction_events !=
+             (tx_is_part(tx) ? model_cross(model, tx->cross)->events : tx->count))
+        wrong = "number of events in all";
     else if (event->timestamp_ms != sent->timestamp_ms)
         wrong = "timestamp";
     else if (!span_equal(event->stream, span_of(stream->name, stream->name_len)))
@@ -244,7 +252,7 @@ void model_advance(struct model *model, uint32_t partition)
     while (log->known < log->count && log->slots[log->known].tx != NO_TX && !model->trace->failed) {
         struct slot slot = log->slots[log->known];
         struct tx *tx = model->txs[slot.tx];
-        if (slot.event == 0 && !guards_hold(model, tx, log->known))
+        if (slot.event == 0 && !model_guards_hold(model, tx, log->known))
             trace_fail(model->trace,
                        "tx %u was stored at p%u seq %lu, and a stream that it watches had changed",
                        tx->index, partition, log->known);
@@ -255,8 +263,7 @@ void model_advance(struct model *model, uint32_t partition)
     }
 }
 
-/* Whether what it watches was unchanged when its partition held k events. */
-static bool guards_hold(const struct model *model, const struct tx *tx, uint64_t k)
+bool model_guards_hold(const struct model *model, const struct tx *tx, uint64_t k)
 {
     for (uint32_t i = 0; i < tx->guard_count; i++) {
         const struct tx_guard *guard = &tx->guards[i];
@@ -373,7 +380,7 @@ static const char *version_text(char text[static 24], uint64_t version)
     return text;
 }
 
-bool model_claim_holds(const struct model *model, const struct claim *claim, uint64_t k)
+bool model_claim_holds(const struct model *model, const struct model_claim *claim, uint64_t k)
 {
     const struct tx *tx = model->txs[claim->tx];
     if (claim->err == ERR_OK)
@@ -381,8 +388,8 @@ bool model_claim_holds(const struct model *model, const struct claim *claim, uin
     if (claim->err == ERR_EXISTS)
         return tx->copy_of != NO_TX && model->txs[tx->copy_of]->placed &&
                model->txs[tx->copy_of]->first_seq < k;
-    if (claim->err == ERR_CHANGED || !guards_hold(model, tx, k))
-        return claim->err == ERR_CHANGED && !guards_hold(model, tx, k);
+    if (claim->err == ERR_CHANGED || !model_guards_hold(model, tx, k))
+        return claim->err == ERR_CHANGED && !model_guards_hold(model, tx, k);
     char key[UUID_TEXT_LEN + 1] = {0}, owner_key[UUID_TEXT_LEN + 1] = {0}, text[400], a[24], b[24];
     uuid_format(&tx->key, key);
     for (uint32_t i = 0; i < tx->count; i++) {

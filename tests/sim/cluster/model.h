@@ -18,6 +18,7 @@
 #define NEVER               UINT64_MAX
 #define NO_VERSION          UINT64_MAX
 #define NO_TX               UINT32_MAX
+#define NO_CROSS            UINT32_MAX
 #define NO_STREAM           UINT32_MAX
 
 /* What clients use as a stream: a name under a key. Two of them may share a name in one
@@ -78,7 +79,8 @@ struct order_causes {
 
 struct tx {
     uint32_t index, partition, count;
-    struct uuid key, id;
+    struct uuid key, id; /* id: of a part, zero until it has shown itself */
+    uint32_t cross;      /* the transaction over several keys that it is a part of; NO_CROSS */
     struct tx_event *events;
     struct tx_guard guards[MODEL_GUARDS_MAX];
     uint32_t guard_count;
@@ -101,6 +103,11 @@ struct tx {
     struct buf report;
 };
 
+static inline bool tx_is_part(const struct tx *tx)
+{
+    return tx->cross != NO_CROSS;
+}
+
 struct slot {
     uint32_t tx; /* NO_TX: not seen */
     uint32_t event;
@@ -114,7 +121,7 @@ struct partition_log {
 };
 
 /* An answer whose truth shows when the log is known. */
-struct claim {
+struct model_claim {
     uint32_t tx;
     enum err err; /* ERR_OK: there was nothing to delete */
     char text[400];
@@ -139,6 +146,7 @@ struct model {
     struct tx **txs;
     uint32_t tx_count, tx_cap;
     struct model_filter *filters;
+    struct buf crosses; /* struct cross * (model_cross.h) */
     uint64_t acked_txs, acked_events, refusals;
 };
 
@@ -169,6 +177,9 @@ void model_see(struct model *model, const struct rec_stored_event *event);
 void model_place(struct model *model, struct tx *tx, uint64_t first_seq);
 /* Extends what is known of a log, checking versions, owners, expectations and order as it goes. */
 void model_advance(struct model *model, uint32_t partition);
+
+/* Whether what it watches was unchanged when its partition held k events. */
+bool model_guards_hold(const struct model *model, const struct tx *tx, uint64_t k);
 
 /* Old copies of disks are put back: only the first `count` events of the partition are certain to
  * be there still. */
@@ -233,4 +244,4 @@ struct passing model_count_passing(const struct model *model, const struct filte
 
 /* Whether the refusal, to the letter, is what a bucket whose partition holds k events must answer.
  */
-bool model_claim_holds(const struct model *model, const struct claim *claim, uint64_t k);
+bool model_claim_holds(const struct model *model, const struct model_claim *claim, uint64_t k);

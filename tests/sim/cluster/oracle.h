@@ -3,16 +3,18 @@
 #pragma once
 
 #include "proto/messages.h"
-#include "tests/sim/cluster/model.h"
+#include "tests/sim/cluster/model_cross.h"
 #include "tests/sim/node.h"
 
 struct cluster;
 struct filter;
 struct oracle;
 struct model;
+struct transaction_outcome;
 
 struct oracle_totals {
     uint64_t promises, ordered; /* close_reply; events that ordered readers got */
+    uint64_t cross_stored, cross_repeated, cross_refused, late, waits, overdue;
     uint64_t ops, acked_txs, acked_events, refusals, unknown, reads, stale_reads, tails, elections,
         entries, durable_checks, recoveries, group_answers, changes, one_to_three, released,
         deletions, emptied, searches, divisions;
@@ -115,3 +117,27 @@ void oracle_on_delivered(struct oracle *oracle, uint32_t client,
 void oracle_on_gap(struct oracle *oracle, struct order_gap gap);
 /* Of all that is committed, in both buckets. */
 uint64_t oracle_last_position(const struct oracle *oracle);
+
+/* --- transactions over several keys --- */
+
+/* A user is about to submit it, and is told of a call that began at asked_ns. */
+void oracle_on_cross(struct oracle *oracle, uint32_t client, struct cross *cross);
+void oracle_on_cross_told(struct oracle *oracle, struct cross *cross,
+                          const struct transaction_outcome *outcome, uint64_t asked_ns);
+/* What either bucket is asked, and does. */
+void oracle_on_cross_request(struct oracle *oracle, const struct msg_append_req *req);
+void oracle_on_prepared(struct oracle *oracle, const struct uuid *id, uint64_t position);
+void oracle_on_settle_request(struct oracle *oracle, const struct msg_settle_req *req);
+void oracle_on_overdue(struct oracle *oracle, const struct msg_overdue *overdue);
+void oracle_on_neighbour_part(struct oracle *oracle, const struct uuid *event_id,
+                              const struct uuid *transaction_id, uint64_t position);
+/* A read to the end of a stream must have the parts of all transactions that were committed before
+ * it began, and when the real bucket had committed no more than `idx`. */
+void oracle_on_stream_read(struct oracle *oracle, uint32_t stream, uint64_t watermark,
+                           uint64_t asked_ns, uint64_t idx);
+/* Until then, transactions have a reason to stand still. */
+void oracle_on_trouble(struct oracle *oracle, uint64_t until_ns);
+/* The run is peaceful, and the real bucket has had the same leader since well before then. */
+bool oracle_is_steady_since(const struct oracle *oracle, uint64_t ns);
+/* Some replica of either bucket has a hold. */
+bool oracle_holds_keys(struct oracle *oracle);

@@ -1,0 +1,70 @@
+/* Transactions over several keys, as their users made them up. What one does with a key of the real
+ * bucket is a `struct tx` of the model, which has no events where the key is only watched. */
+#pragma once
+
+#include "tests/sim/cluster/model.h"
+
+#define CROSS_KEYS_MAX 4U
+#define NEIGHBOUR_KEYS 3U
+
+struct cross_key {
+    uint32_t tx; /* NO_TX: the key is the neighbour's; it has one stream, and a part is one event */
+    struct uuid key;
+    bool writes;
+    /* Of the neighbour's: */
+    bool watches;
+    uint64_t length;
+    struct uuid event_id;
+    uint64_t position; /* 0: not stored */
+    struct uuid stored_by;
+};
+
+struct cross {
+    uint32_t index, key_count;
+    struct cross_key keys[CROSS_KEYS_MAX];
+    uint64_t events;
+    struct buf acks;
+    bool invalid; /* must be refused whatever is stored */
+    bool borrows; /* some of its parts are those of earlier transactions: it must be refused */
+    bool may_be_repeat;  /* ... unless that is its only part */
+    bool acked;          /* a user was told that it is stored */
+    bool uncertain;      /* ... that the outcome is unknown, or nothing */
+    bool old;            /* made before old copies of the disks were put back */
+    uint64_t refused_ns; /* when the last call began that was refused for what is stored */
+    bool committed;      /* as the logs show at the end */
+    /* Its commit: the time, and the real bucket's committed idx then. 0: not known. */
+    uint64_t commit_ns, commit_idx;
+    struct uuid winner; /* the transaction id that its events have */
+};
+
+struct cross *model_add_cross(struct model *model);
+void model_release_crosses(struct model *model);
+
+static inline uint32_t model_cross_count(const struct model *model)
+{
+    return (uint32_t)BUF_COUNT(struct cross *, &model->crosses);
+}
+
+static inline struct cross *model_cross(const struct model *model, uint64_t index)
+{
+    return BUF_ITEMS(struct cross *, &model->crosses)[index];
+}
+
+/* NULL: it has no such key. */
+struct cross_key *cross_find_key(struct cross *cross, const struct uuid *key);
+/* The last key with events, by bucket and then by value. */
+struct cross_key *cross_commit_key(struct cross *cross);
+
+/* The neighbour's keys, and ids of events that name their key and their transaction. */
+struct uuid neighbour_key(uint32_t bucket, uint32_t number);
+struct uuid neighbour_event_id(const struct uuid *key, uint32_t cross);
+/* Of a key or an event's id. */
+static inline uint32_t neighbour_key_number(const struct uuid *id)
+{
+    return id->bytes[1];
+}
+
+static inline uint32_t neighbour_event_cross(const struct uuid *id)
+{
+    return load_u32(id->bytes + 12);
+}
