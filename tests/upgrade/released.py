@@ -54,4 +54,5 @@ BY_VERSION = {release.version: release for release in RELEASES}
 UNRELEASED = [
     Release("format-9", "35da98193d2f025d1e50612eee3ca0cab05d434a"),
     Release("format-10", "2f7de4fd6e0c1e86eaeab4b4512cd502327b7db0"),
+    Release("format-11", "7f3162e3ff25173a07f1f0c01ed589822c6252dc"),
 ]

@@ -1,11 +1,14 @@
 """Backups and `restore --until` hold a transaction over several keys whole, or not at all.
 
-SIERRADB_TEST_CUTS says how many backups and positions each test tries."""
+TEST_CUTS says how many backups and positions each test tries."""
 
 import itertools
+import json
 import os
 import random
 import re
+import signal
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -14,14 +17,17 @@ from typing import NamedTuple
 
 import pytest
 from support.groups import Group
+from support.held import held_transfer
+from support.ids import stream_in_partition
 from support.marks import on_disk, wait_gone
 from support.node import wait_for
 from support.resp import as_dict
+from support.timing import DEADLINE_S
 from test_backup import flip
 from test_cluster import Cluster
 from test_order_backup import ERASING, backup, dumped, restore
 
-CUTS = int(os.environ.get("SIERRADB_TEST_CUTS", "100"))
+CUTS = int(os.environ.get("TEST_CUTS", "100"))
 CONFIG = ERASING | {"deletion.within_ms": 1000}
 DIVIDED = 8
 # A restored node waits a second before it settles its holds, so several run at a time.
@@ -159,27 +165,32 @@ def test_backups_under_load_have_whole_transactions(start, tmp_path):
 
 
 @pytest.mark.slow
-def test_backups_beside_erasures_have_whole_transactions(start, tmp_path):
-    """The backups are slow, so compaction empties prepares that are open where they end."""
-    node = start(CONFIG)
-    done = threading.Event()
-
-    def erase():
-        with node.client() as client:
-            while not done.wait(0.2):
-                client.ok("XADD", "person-1", "*", "event_name", "Registered")
-                client.ok("DEL", "person-1")
-
-    with ThreadPoolExecutor(1) as pool, load(node, 0.02) as stored:
-        eraser = pool.submit(erase)
+def test_a_backup_starts_again_if_compaction_empties_an_open_prepare(start, tmp_path):
+    """The backup is paused when it has chosen its position. Under load, some prepare is usually open there."""
+    node, stored, said = start(CONFIG), [], ""
+    people = [f"person-{number}" for number in range(20)]
+    words = [node.binary, "backup", str(tmp_path), "-d", node.dir, "--json", "--rate", "512KiB"]
+    for _ in range(20):
+        with load(node, 0) as more:
+            wait_for("some load", lambda more=more: len(more) > 100)
+            process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            wait_for("it copies", lambda it=process: list(tmp_path.glob(".part-*")) or it.poll() is not None)
+            process.send_signal(signal.SIGSTOP)
         try:
-            wait_for("some load", lambda: len(stored) > 100)
-            made = [backup(node, tmp_path, rate="512KiB") for _ in range(max(2, CUTS // 25))]
+            with node.client() as client:
+                stored += [*more, transact(client, people)]
+                client.ok("DEL", *people)
+            wait_gone(node)
         finally:
-            done.set()
-        eraser.result()
-    assert not list(tmp_path.glob(".part-*"))
-    assert_cuts(start, stored, [(int(one["position"]), (one["path"],)) for one in made])
+            process.send_signal(signal.SIGCONT)
+        printed, said = process.communicate(timeout=DEADLINE_S)
+        assert process.returncode == 0, said
+        if "starting again" in said:
+            break
+    assert "starting again" in said and not list(tmp_path.glob(".part-*"))
+    made = json.loads(printed)
+    assert made["linked_files"] > 0 and node.cli("verify", made["path"]).returncode == 0
+    assert_cuts(start, stored, [(int(made["position"]), (made["path"],))], lambda event: event.stream in people)
 
 
 @pytest.mark.slow
@@ -260,8 +271,6 @@ def test_dump_and_verify_know_prepares(start):
     node = start(ERASING)
     with node.client() as client:
         events = transact(client, [f"account-{number}" for number in range(20)])
-        for number in range(40):
-            client.ok("EAPPEND", f"account-{number % 20}", "Filled", "PAYLOAD", "." * 40_000)
     node.stop()
     lines = lines_of(node, node.dir)
     [transaction] = {line["transaction"] for line in prepares(lines)}
@@ -279,10 +288,26 @@ def test_dump_and_verify_know_prepares(start):
     assert text.count("part of 20 events") == 20 and "<mark" not in text
     text = "".join(node.cli("dump", "--payload", path).stdout for path in firsts)
     assert text.count("<mark") == 20 + 19
+    assert node.verify()[0]
 
-    holds = Path(firsts[0]).with_name("holds")
-    assert "open prepares" in node.cli("dump", str(holds)).stdout
-    assert [line["type"] for line in dumped(node, holds)] == ["holds"]
+
+@pytest.mark.slow
+def test_dump_and_verify_know_the_file_of_holds(start):
+    node = start(ERASING)
+    filled = stream_in_partition("filled", 4)
+    with held_transfer(node), node.client() as client:
+        while len(node.segments()[0]) < 3:
+            client.ok("EAPPEND", filled, "Filled", "PAYLOAD", "." * 20_000)
+        first = node.segments()[0][0]
+        holds = Path(first).with_name("holds")
+        wait_for("the file", holds.exists)
+    node.stop()
+    prepare = prepares(dumped(node, first))[-1]
+    head, hold = dumped(node, holds)
+    assert (head["type"], hold["type"], hold["segment"]) == ("holds", "hold", 0)
+    assert all(hold[field] == prepare[field] for field in ("idx", "transaction", "commit_event", "deadline"))
+    text = node.cli("dump", str(holds)).stdout
+    assert f"entry {hold['idx']} in segment 0: transaction {hold['transaction']}, " in text
     assert node.verify()[0]
     flip(holds, 20, 1)
     assert "the file holds is corrupt" in node.cli("verify", node.dir, check=False).stdout
