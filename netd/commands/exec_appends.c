@@ -44,8 +44,10 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
     }
     if (handled != HANDLED_LATER || exec->append_count == 0)
         return handled;
-    if ((handled = append_check(request)) != HANDLED_LATER ||
-        (handled = prepare_acks(exec, error)) != HANDLED_LATER)
+    handled = append_check(request);
+    if (handled == HANDLED_LATER)
+        handled = prepare_acks(exec, error);
+    if (handled != HANDLED_LATER)
         return handled;
     if (!exec_has_one_key(exec) || !group_acks_are_in(&exec->acks, request->append.partition))
         return admit_keys(exec);

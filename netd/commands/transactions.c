@@ -37,6 +37,10 @@ static void write_streams(const struct request *request, struct buf *out, struct
 static uint32_t deciding_bucket(const struct request *request, const struct rec_hold_info *hold);
 static void on_found(void *ctx, const struct bucket_holds *buckets);
 static void on_outcome(struct call *call, const struct msg *reply);
+static void settle(struct request *request, bool commit,
+                   void (*done)(void *ctx, const struct bucket_holds *buckets));
+static void on_committed(void *ctx, const struct bucket_holds *buckets);
+static void refuse_contradiction(struct request *request);
 static void on_settled(void *ctx, const struct bucket_holds *buckets);
 static void end(struct request *request);
 static void cancel(struct request *request);
@@ -70,8 +74,8 @@ static bool parse_list(struct args *args, struct holds_task *task)
     const bool is_named = args_take_word(args, "LIST");
     task->count = COUNT_DEFAULT;
     if (!args_take_word(args, "COUNT"))
-        return args->left == 0 || args_unexpected(args, is_named ? "COUNT or end of input"
-                                                                 : "LIST, COUNT or SETTLE");
+        return args->left == 0 ||
+               args_unexpected(args, is_named ? "COUNT or end of input" : "LIST, COUNT or SETTLE");
     if (!args_u64(args, "count", &task->count))
         return false;
     if (task->count >= 1 && task->count <= COUNT_MAX)
@@ -232,22 +236,51 @@ static void on_found(void *ctx, const struct bucket_holds *buckets)
 static void on_outcome(struct call *call, const struct msg *reply)
 {
     struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
+    const bool commit = request->holds_task->commit;
+    if (reply->tag != TAG_outcome_reply || reply->u.outcome_reply.committed == commit)
+        settle(request, commit, on_settled);
+    else if (commit || config_has_others(request->services->config))
+        refuse_contradiction(request);
+    else
+        settle(request, true, on_committed);
+}
+
+static void settle(struct request *request, bool commit,
+                   void (*done)(void *ctx, const struct bucket_holds *buckets))
+{
     struct holds_task *task = request->holds_task;
-    if (reply->tag == TAG_outcome_reply && reply->u.outcome_reply.committed != task->commit) {
-        struct buf *error = &request->services->error;
-        buf_clear(error, 4096);
-        buf_printf(error, "bucket %u knows that this transaction is %s: it can't be %s",
-                   call->bucket, task->commit ? "aborted" : "committed",
-                   task->commit ? "committed" : "aborted");
-        request_error(request, "ERR", buf_span(error));
-        end(request);
-        return;
-    }
     task->job = coordinator_settle(
-        request->services->coordinator, &task->transaction_id, task->commit,
-        &(struct holds_request){.deadline_ms = deadline_in(request, LIST_WAIT_MS),
-                                .ctx = request,
-                                .done = on_settled});
+        request->services->coordinator, &task->transaction_id, commit,
+        &(struct holds_request){
+            .deadline_ms = deadline_in(request, LIST_WAIT_MS), .ctx = request, .done = done});
+}
+
+/* A single node can't repair a corrupt prepare. So a committed transaction may lose such parts, but
+ * only when all others are stored. */
+static void on_committed(void *ctx, const struct bucket_holds *buckets)
+{
+    struct request *request = ctx;
+    bool is_corrupt = false, rest_is_stored = true;
+    for (uint32_t i = 0; i < request->services->config->bucket.count; i++) {
+        is_corrupt |= buckets[i].error == ERR_READ;
+        rest_is_stored &= buckets[i].error == ERR_READ || buckets[i].error == ERR_OK;
+    }
+    if (is_corrupt && rest_is_stored)
+        settle(request, false, on_settled);
+    else
+        refuse_contradiction(request);
+}
+
+static void refuse_contradiction(struct request *request)
+{
+    const bool commit = request->holds_task->commit;
+    struct buf *error = &request->services->error;
+    buf_clear(error, 4096);
+    buf_printf(error, "bucket %u knows that this transaction is %s: it can't be %s",
+               request->call.bucket, commit ? "aborted" : "committed",
+               commit ? "committed" : "aborted");
+    request_error(request, "ERR", buf_span(error));
+    end(request);
 }
 
 /* Where no hold has ended, a bucket's failure says why. */

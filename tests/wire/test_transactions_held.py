@@ -13,6 +13,7 @@ from test_transactions import encoded, transaction
 from test_transactions_across_keys import add, lengths, streams_in
 
 DECIDING = 3
+PREPARED = b"only in the prepare"
 
 
 class Halfway:
@@ -25,7 +26,7 @@ class Halfway:
         transaction(self.writer, add(self.held), add(self.last))
         self.other.ok("XRANGE", self.held, "-", "+")  # it is in the cache from now on
         self.pid = node.kill_child(DECIDING, signal.SIGSTOP)
-        self.writer.send_raw(encoded(add(self.held), add(self.last)))
+        self.writer.send_raw(encoded((*add(self.held), "payload", PREPARED), add(self.last)))
         assert [self.writer.reply() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
         self.other.ok(*add(self.free))  # behind the prepare in the bucket's log
 
@@ -102,7 +103,7 @@ def test_a_client_that_leaves_changes_nothing(halfway):
     halfway.writer.close()
     halfway.waiting(("XLEN", halfway.held))[0].close()
     halfway.go_on()
-    assert lengths(halfway.other, [halfway.held, halfway.last]) == [2, 2]
+    assert [halfway.other.ok("XLEN", stream) for stream in (halfway.held, halfway.last)] == [2, 2]
 
 
 @pytest.mark.slow
@@ -131,18 +132,41 @@ def test_the_operator_settles_what_cannot_be_read(start, outcome, length):
 
 @pytest.mark.slow
 def test_the_operator_cannot_contradict_the_commit_record(start):
-    """The transaction holds keys in buckets 0 and 1 and waits for bucket 2, so its commit was never sent."""
-    node = start()
-    streams = streams_in(0, 2, DECIDING)
+    """It waits for bucket 2, so its commit was never sent. Its many bytes keep its hold from becoming overdue."""
+    node = start({"append.max_transaction_bytes": 64 << 20})
+    first, second, last = streams_in(0, 2, DECIDING)
     with node.client() as writer, node.client() as operator:
-        transaction(writer, *map(add, streams))
+        transaction(writer, add(first), add(last))
         node.kill_child(2, signal.SIGSTOP)
-        writer.send_raw(encoded(*map(add, streams)))
+        writer.send_raw(encoded(add(first), add(second), *[("XADD", last, "*", "a", bytes(1 << 19))] * 120))
         hold = wait_for("a hold", lambda: as_dict(operator.ok("ETRANSACTIONS"))["transactions"])[0]
         reply = operator.cmd("ETRANSACTIONS", "SETTLE", as_dict(hold)["transaction_id"], "COMMIT")
-        assert reply.code == "NOTFOUND" or reply.text == (
-            f"ERR bucket {DECIDING} knows that this transaction is aborted: it can't be committed")
-        assert operator.ok("XLEN", streams[0]) == 1
+        assert reply.text == f"ERR bucket {DECIDING} knows that this transaction is aborted: it can't be committed"
+        assert operator.ok("ETRANSACTIONS", "SETTLE", as_dict(hold)["transaction_id"], "ABORT") == 1
+        assert operator.ok("XLEN", first) == 1
+
+
+@pytest.mark.slow
+def test_the_operator_gives_up_a_corrupt_part(start):
+    """In a sealed segment: corruption in the active one makes the bucket read-only."""
+    node = start({"segment.size_bytes": 131072})
+    halfway = Halfway(node)
+    for _ in range(12):
+        halfway.other.ok("XADD", halfway.free, "*", "a", os.urandom(30000))
+    segment = os.path.join(node.dir, "buckets/00000/segments/0000000000")
+    wait_for("the segment's holds", lambda: os.path.exists(f"{segment}/holds"))
+    node.kill_child(0, signal.SIGSTOP)
+    halfway.go_on()
+    wait_for("the commit", lambda: halfway.other.ok("XLEN", halfway.last) == 2)
+    node.kill()
+    with open(f"{segment}/data.evts", "r+b") as log:
+        log.seek(log.read(1 << 20).index(PREPARED))
+        log.write(b"X")
+    node.start()
+    with node.client() as operator:
+        hold = as_dict(as_dict(operator.ok("ETRANSACTIONS"))["transactions"][0])
+        assert operator.ok("ETRANSACTIONS", "SETTLE", hold["transaction_id"], "ABORT") == 1
+        assert as_dict(operator.ok("ETRANSACTIONS"))["total"] == 0
 
 
 @pytest.mark.slow
