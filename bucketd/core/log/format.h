@@ -165,10 +165,10 @@ enum record_kind {
     RECORD_CUT,
     ENTRY_GROUP,
     ENTRY_BOUND,
+    ENTRY_PREPARE,
+    ENTRY_SETTLED,
     ENTRY_TX = 0x80, /* the other bits are flags of the event */
 };
-#define ENTRY_PREPARE 7
-#define ENTRY_SETTLED 8
 
 #define RECORD_CRC_BYTES 4u
 /* What is before a record's fields, at most. */

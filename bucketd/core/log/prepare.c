@@ -112,8 +112,9 @@ static struct varint_reader body_of(struct span record, enum record_kind kind)
     struct varint_reader at = {.at = record.ptr, .end = record.ptr + record.len};
     (void)varint_take_bytes(&at, RECORD_CRC_BYTES);
     uint64_t len = varint_take(&at);
-    if (len == 0 || len != (uint64_t)(at.end - at.at) || *at.at++ != kind)
+    if (len == 0 || len != (uint64_t)(at.end - at.at) || *at.at != kind)
         at.at = at.end;
+    (void)varint_take_bytes(&at, 1);
     (void)varint_take(&at);
     return at;
 }
