@@ -32,7 +32,8 @@ void derived_on_entry(struct derived *derived, const struct wal_entry *entry)
         derived_on_commit(derived, entry->commit_idx);
     ledger_on_entry(derived->ledger, entry);
     deletions_on_entry(derived->deletions, entry);
-    if (entry->head->kind != ENTRY_TX && !PLANTED(wal_settings(derived->wal), PLANT_HOLD_LOGGED))
+    if (entry->head->kind != ENTRY_TX &&
+        !(PLANTED(wal_settings(derived->wal), PLANT_HOLD_LOGGED) && derived->recovering))
         holds_on_entry(derived->holds, entry);
     if (derived->recovering)
         segments_on_entry(derived->segments, entry);
@@ -52,8 +53,6 @@ void derived_on_written(struct derived *derived)
         .head = &head,
         .bytes = wal_tail_bytes(wal, last->at.segment, last->at.offset, last->len)};
     derived_on_entry(derived, &entry);
-    if (PLANTED(wal_settings(wal), PLANT_HOLD_LOGGED))
-        holds_on_entry(derived->holds, &entry);
 }
 
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx)
@@ -101,8 +100,6 @@ void derived_on_roll(struct derived *derived, uint64_t new_segment)
 void derived_on_deposed(struct derived *derived)
 {
     ledger_on_deposed(derived->ledger);
-    if (PLANTED(wal_settings(derived->wal), PLANT_HOLD_LOGGED))
-        holds_release(derived->holds);
 }
 
 /* Newest first, because the index can only take back the event that it got last. */
