@@ -7,7 +7,7 @@ import pytest
 from support import ids
 from support.groups import PARKED, Group, Held, entries_of
 from support.node import Node, wait_for
-from support.resp import Client, Error, NullArray, as_dict
+from support.resp import Client, NullArray, as_dict
 from test_groups import category, either, error  # noqa: F401
 from test_streams import blocked_clients
 

@@ -175,9 +175,9 @@ START_TEST(linearizable_read_goes_to_the_leader_while_it_has_prepared_parts)
     const struct sent *question = next_question();
     ck_assert_uint_eq(question->node, world.replicas[_i]);
     world_answer(question->node,
-                 &(struct msg){.tag = TAG_number_reply,
-                               .u.number_reply = {.req_id = question->msg.u.sequence_req.req_id,
-                                                  .held = 1}});
+                 &(struct msg){
+                     .tag = TAG_number_reply,
+                     .u.number_reply = {.req_id = question->msg.u.sequence_req.req_id, .held = 1}});
     world_flush();
     ck_assert_uint_eq(world_next_of(TAG_version_req)->node, question->node);
 }

@@ -28,8 +28,8 @@ static void add_event(struct rewrite *rewrite, uint64_t idx)
     const uint64_t chain = 5;
     const struct event_place place = {.sequence = rewrite->state.next_seq[0],
                                       .count = 1,
-                                      .transaction_id = idx == OTHER ? (struct uuid){.bytes = {8}}
-                                                                     : transaction,
+                                      .transaction_id =
+                                          idx == OTHER ? (struct uuid){.bytes = {8}} : transaction,
                                       .chain = idx == SECOND_PART ? &chain : NULL};
     const struct wal_event event = {.event_id.bytes = {(uint8_t)idx},
                                     .position = PREPARED + idx,
