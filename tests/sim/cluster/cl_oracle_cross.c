@@ -65,7 +65,7 @@ void oracle_on_cross(struct oracle *oracle, uint32_t client, struct cross *cross
 {
     if (cross->acked)
         return;
-    (void)read_acks(oracle, cross, &(struct oracle_op){0});
+    (void)read_acks(oracle, cross, &(struct oracle_op){.tag = TAG_append_req});
     for (uint32_t i = 0; i < cross->key_count; i++) {
         if (!is_own(oracle, cross, &cross->keys[i]))
             continue;
@@ -79,7 +79,7 @@ void oracle_on_cross(struct oracle *oracle, uint32_t client, struct cross *cross
 
 void oracle_cross_took_effect(struct oracle *oracle, struct cross *cross)
 {
-    struct oracle_op op = {.attempt = 1};
+    struct oracle_op op = {.tag = TAG_append_req, .attempt = 1};
     if (!read_acks(oracle, cross, &op))
         return;
     op.tx = CROSS_EFFECTS + cross->index;
@@ -405,8 +405,11 @@ static void on_parts(struct oracle *oracle, const struct oracle_op *op, struct s
 static void on_part(struct oracle *oracle, uint32_t node, uint32_t tx,
                     const struct msg_append_reply *reply)
 {
-    const struct oracle_op op = {
-        .node = node, .tx = tx, .partition = oracle->model.txs[tx]->partition, .attempt = 1};
+    const struct oracle_op op = {.tag = TAG_append_req,
+                                 .node = node,
+                                 .tx = tx,
+                                 .partition = oracle->model.txs[tx]->partition,
+                                 .attempt = 1};
     oracle->cross.step_ns = oracle_now(oracle);
     oracle_append_answered(oracle, &op, reply);
 }
@@ -430,7 +433,7 @@ static void on_refusal(struct oracle *oracle, const struct oracle_op *op,
     if (try == NULL || err_class(err) == ERR_CLASS_UNKNOWN)
         return;
     struct cross *cross = model_cross(&oracle->model, try->cross);
-    struct oracle_op part = {.attempt = 1};
+    struct oracle_op part = {.tag = TAG_append_req, .attempt = 1};
     const bool of_acks = op->acks && (err == ERR_CHANGED || err == ERR_NOGROUP) &&
                          read_acks(oracle, cross, &part) &&
                          (cross->uncertain || cross->acked || try->committing ||

@@ -6,7 +6,9 @@
 
 void plant_in_new_router(const struct bucket_config *config, struct router *router)
 {
+#ifdef PLANTED_BUGS
     router->planted = config->planted;
+#endif
     if (PLANTED(config, PLANT_START_KNOWS_ALL))
         router->routes[config->bucket].fresh.recent_until_ms[WRITE_FORGOTTEN] = 0;
 }

@@ -150,8 +150,8 @@ struct order_causes positions_causes(struct cl_client *client)
     struct cl_positions *own = &client->positions;
     const struct cl_swarm *swarm = &client->cluster->swarm;
     const bool is_only = swarm->nodes == 1 && swarm->clients == 1 &&
-                         !swarm->faults[CL_TRANSACTIONS] &&
-                         swarm->config.rules.count == 0 && own->started_ns == 0 && own->are_on;
+                         !swarm->faults[CL_TRANSACTIONS] && swarm->config.rules.count == 0 &&
+                         own->started_ns == 0 && own->are_on;
     return (struct order_causes){.behind = max_u64(own->told, client->cluster->positions.barrier),
                                  .number = is_only ? ++own->submitted : 0};
 }
