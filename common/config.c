@@ -42,6 +42,7 @@ struct config_memory {
 
 static const struct config_key *find_env_key(const char *name, size_t len);
 static bool is_service_link(const char *name, size_t len, const char *value);
+static bool is_for_adapter(const char *assignment);
 static bool may_be_empty(const struct config_key *key);
 static void print_expected(const struct config_key *key, struct buf *out);
 static const char *type_name(enum config_type type);
@@ -125,7 +126,7 @@ enum err config_load_env(struct config *config, char *const envp[], struct buf *
         const char *name = *var + strlen(ENV_PREFIX);
         size_t name_len = (size_t)(value - name);
         const struct config_key *key = find_env_key(name, name_len);
-        if (key == NULL ? is_service_link(name, name_len, value + 1)
+        if (key == NULL ? is_service_link(name, name_len, value + 1) || is_for_adapter(name)
                         : value[1] == '\0' && !may_be_empty(key))
             continue;
         struct buf where = {0};
@@ -445,6 +446,17 @@ static bool is_service_link(const char *name, size_t len, const char *value)
                  strcmp((char *)text.ptr + len + 1 - suffix, link_name) == 0);
     buf_release(&text);
     return link;
+}
+
+/* The settings of adapters/python: the shell that has them may also start a node. */
+static bool is_for_adapter(const char *assignment)
+{
+    static const char *const starts[] = {"URL=", "PREFIX=", "TIMEOUT="};
+    for (size_t i = 0; i < sizeof starts / sizeof *starts; i++) {
+        if (strncmp(assignment, starts[i], strlen(starts[i])) == 0)
+            return true;
+    }
+    return false;
 }
 
 /* For other keys an empty variable is none, as ${COUNT:-} leaves it in a compose file, and as

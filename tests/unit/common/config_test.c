@@ -395,6 +395,9 @@ START_TEST(environment_sets_keys)
                    "SIERRADB_MAIN_NAME=/client/sierradb-main",
                    "SIERRADB_ENV_SIERRADB_DIR=/data",
                    "SIERRADB_ENV_PATH=/bin",
+                   "SIERRADB_URL=redis://localhost",
+                   "SIERRADB_PREFIX=acme:",
+                   "SIERRADB_TIMEOUT=5",
                    "SIERRADB_CLUSTER_NAME=/a/b",
                    NULL};
     ck_assert_int_eq(config_load_env(&config, env, &error), ERR_OK);
