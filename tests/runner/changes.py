@@ -10,13 +10,14 @@ from .step import ROOT, Step
 
 ALWAYS = ["lint", "tidy", "docs"]
 BUCKETD = "unit tsan sim fuzz crash wire upgrade instructions symbols"
-NETD = "unit tsan sim fuzz wire clients redis-suite example instructions symbols"
+NETD = "unit tsan sim fuzz wire clients adapter redis-suite example instructions symbols"
 
 # The first pattern that matches a path counts; `*` also matches `/`. A path that none matches touches every step.
 # `wire:TEXT` stands for the files of wire tests that contain this text.
 TOUCHES = [
     ("tests/model/*", "model"),
     ("examples/*", "example wire:examples"),
+    ("adapters/*", "adapter"),
     ("README.md", "clients wire:doc_tables"),
     ("docs/clients.md", "clients wire:doc_tables"),
     ("docs/connecting.md", "clients wire:doc_tables"),
@@ -47,6 +48,7 @@ TOUCHES = [
     ("tests/web/*", "web"),
     ("tests/wire/*", "wire"),
     ("tests/clients/*", "clients"),
+    ("tests/adapter/*", "adapter"),
     ("tests/redis/*", "redis-suite"),
     ("tests/platforms/*", "platforms"),
     ("tests/bench/*", "instructions"),

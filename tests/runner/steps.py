@@ -26,6 +26,7 @@ def short() -> list[Step]:
         on(ASAN, "upgrade", SCENARIOS, "tests/upgrade/run --quick"),
         on(ASAN, "crash-kills", SCENARIOS, "tests/crash/run --cycles 10 --seed 1"),
         on(ASAN, "example", CASES, "tests/example --fraction 0.005"),
+        adapter("adapter", ASAN, "-m 'not slow'"),
         on(ASAN, "web", CASES, f"tests/web/run {PYTEST}", lane=WAITING, needs=("install-web",),
            selection=["tests/web/test_live.py::test_begins_with_the_newest_of_all_streams"]),
         on(ASAN, "clients", CASES, "tests/clients/run --quick", lane=WAITING),
@@ -65,6 +66,8 @@ def full() -> list[Step]:
         on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
         on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
         on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
+        adapter("adapter-node", RELEASE),
+        adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not test_faults and not test_install'"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
         on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], lane=WAITING, minutes=120),
         on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", lane=WAITING, needs=("install-web",), selection=[]),
@@ -84,6 +87,7 @@ def full() -> list[Step]:
         Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",), lane=BACKGROUND),
         Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), lane=BACKGROUND),
         *checks(RELEASE, "tests/lint --full"),
+        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), lane=BACKGROUND),
         *tsan(TSAN_PROGRAMS),
         on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", lane=BACKGROUND),
         on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", lane=BACKGROUND),
@@ -130,6 +134,10 @@ def wire(name: str, build: str, options: str = "", prefix: str = "", workers: in
     """Each worker has ports of its own (first_port in support/node.py)."""
     command = f"{prefix}tests/wire/run {PYTEST} -n {workers} --dist loadfile {options}".rstrip()
     return on(build, name, CASES, command, selection=[], ports=100 * max(workers, 1), **more)
+
+
+def adapter(name: str, build: str, options: str = "") -> Step:
+    return on(build, name, CASES, f"tests/adapter/run {PYTEST} {options}".rstrip(), selection=[])
 
 
 def unit(name: str, build: str, quick: bool = False) -> Step:

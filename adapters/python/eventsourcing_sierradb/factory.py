@@ -1,0 +1,75 @@
+"""Builds recorders from an application's environment variables."""
+
+import math
+from typing import TypeVar
+
+from eventsourcing.persistence import InfrastructureFactory, InfrastructureFactoryError
+from eventsourcing.utils import Environment, EnvType, resolve_topic
+
+from .client import Client
+from .datastore import Datastore
+from .recorders import (
+    SierraDBAggregateRecorder,
+    SierraDBApplicationRecorder,
+    SierraDBProcessRecorder,
+    SierraDBRecorder,
+    SierraDBSnapshotRecorder,
+    SierraDBTrackingRecorder,
+)
+
+TRecorder = TypeVar("TRecorder", bound=SierraDBRecorder)
+
+
+class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
+    SIERRADB_URL = "SIERRADB_URL"
+    SIERRADB_PREFIX = "SIERRADB_PREFIX"
+    SIERRADB_TIMEOUT = "SIERRADB_TIMEOUT"
+
+    def __init__(self, env: Environment | EnvType | None) -> None:
+        super().__init__(env)
+        urls = self.env.get(self.SIERRADB_URL, "").split()
+        if not urls:
+            keys = " or ".join(self.env.create_keys(self.SIERRADB_URL))
+            raise OSError(f"Set {keys} to the address of SierraDB, such as redis://localhost:9090")
+        name = self.env.get(self.SIERRADB_PREFIX, "") + (self.env.name or "Application")
+        self.datastore = Datastore(Client(urls, self._timeout_s()), name)
+
+    def aggregate_recorder(self, purpose: str = "events") -> SierraDBAggregateRecorder:
+        if purpose == "snapshots":
+            return SierraDBSnapshotRecorder(self.datastore)
+        return SierraDBAggregateRecorder(self.datastore)
+
+    def application_recorder(self) -> SierraDBApplicationRecorder:
+        return self._construct(SierraDBApplicationRecorder, self.APPLICATION_RECORDER_TOPIC)
+
+    def process_recorder(self) -> SierraDBProcessRecorder:
+        return self._construct(SierraDBProcessRecorder, self.PROCESS_RECORDER_TOPIC)
+
+    def tracking_recorder(
+        self, tracking_recorder_class: type[SierraDBTrackingRecorder] | None = None
+    ) -> SierraDBTrackingRecorder:
+        return self._construct(SierraDBTrackingRecorder, self.TRACKING_RECORDER_TOPIC, tracking_recorder_class)
+
+    def close(self) -> None:
+        self.datastore.client.close()
+
+    def _construct(self, base: type[TRecorder], topic_key: str, chosen: type[TRecorder] | None = None) -> TRecorder:
+        """An instance of the chosen class, else of the one that the environment names, else of `base`."""
+        topic = self.env.get(topic_key)
+        recorder_class: type[TRecorder] = chosen or (resolve_topic(topic) if topic else base)
+        if not issubclass(recorder_class, base):
+            raise InfrastructureFactoryError(
+                f"{recorder_class.__name__} is not a {base.__name__}. If it belongs to another database, name its "
+                f"module in {self.env.create_keys(self.PERSISTENCE_MODULE)[0]}"
+            )
+        return recorder_class(self.datastore)
+
+    def _timeout_s(self) -> float:
+        text = self.env.get(self.SIERRADB_TIMEOUT) or "30"
+        try:
+            seconds = float(text)
+        except ValueError:
+            seconds = math.nan
+        if not seconds >= 0:
+            raise OSError(f"{self.SIERRADB_TIMEOUT} must be a number of seconds, such as 30, not {text!r}")
+        return seconds

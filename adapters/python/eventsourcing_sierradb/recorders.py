@@ -1,0 +1,193 @@
+"""The library's recorders for aggregates, snapshots, notifications and tracking."""
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+from uuid import UUID
+
+from eventsourcing.persistence import (
+    AggregateRecorder,
+    ApplicationRecorder,
+    IntegrityError,
+    Notification,
+    ProcessRecorder,
+    StoredEvent,
+    Subscription,
+    Tracking,
+    TrackingRecorder,
+)
+
+from . import streams
+from .client import Command, as_map
+from .datastore import BLOCK_MS, ERASED, PAGE_EVENTS, Datastore
+from .streams import NewEvent
+
+# The most event types that the server accepts in a filter.
+FILTER_TOPICS_MAX = 100
+
+
+class SierraDBRecorder:
+    def __init__(self, datastore: Datastore) -> None:
+        datastore.client.connect()
+        self.datastore = datastore
+
+
+class SierraDBAggregateRecorder(SierraDBRecorder, AggregateRecorder):
+    """One stream for each aggregate."""
+
+    kind = "aggregate"
+
+    def insert_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> Sequence[int] | None:
+        streams.append(self.datastore, self._new_events(stored_events, **kwargs))
+        return None
+
+    def select_events(
+        self,
+        originator_id: UUID | str,
+        *,
+        gt: int | None = None,
+        lte: int | None = None,
+        desc: bool = False,
+        limit: int | None = None,
+    ) -> Sequence[StoredEvent]:
+        reader = streams.Reader(self.datastore.client, self.datastore.stream(self.kind, originator_id))
+        return [
+            StoredEvent(originator_id, event.number, event.name, event.payload)
+            for event in reader.select(gt, lte, desc, limit)
+        ]
+
+    def _new_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> list[NewEvent]:
+        return [
+            NewEvent(
+                stream=self.datastore.stream(self.kind, event.originator_id),
+                number=event.originator_version,
+                name=event.topic,
+                payload=event.state,
+                text_id=isinstance(event.originator_id, str),
+            )
+            for event in stored_events
+        ]
+
+
+class SierraDBSnapshotRecorder(SierraDBAggregateRecorder):
+    """Drops a snapshot unless it is the newest. Two writers' snapshots can arrive in either order, and a save whose
+    events are stored must not fail for that."""
+
+    kind = "snapshot"
+
+    def insert_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> None:
+        for snapshot in self._new_events(stored_events):
+            while not self._try_insert(snapshot):
+                pass
+
+    def _try_insert(self, snapshot: NewEvent) -> bool:
+        """False if an older snapshot got in between."""
+        try:
+            streams.append(self.datastore, [snapshot])
+        except IntegrityError:
+            newest = streams.find_ends(self.datastore.client, [snapshot.stream])[snapshot.stream].number
+            return newest is not None and newest >= snapshot.number
+        return True
+
+
+class Page(NamedTuple):
+    notifications: list[Notification]
+    next: int  # the partition sequence at which to continue
+    has_more: bool
+
+
+class SierraDBApplicationRecorder(SierraDBAggregateRecorder, ApplicationRecorder):
+    """A notification's id is its event's partition sequence plus 1."""
+
+    def insert_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> Sequence[int]:
+        sequences = streams.append(self.datastore, self._new_events(stored_events, **kwargs))
+        return [sequence + 1 for sequence in sequences[: len(stored_events)]]
+
+    def select_notifications(
+        self,
+        start: int | None,
+        limit: int,
+        stop: int | None = None,
+        topics: Sequence[str] = (),
+        *,
+        inclusive_of_start: bool = True,
+    ) -> Sequence[Notification]:
+        sequence = max(0, (start or 0) - 1 if inclusive_of_start else start or 0)
+        found: list[Notification] = []
+        has_more = True
+        while has_more and len(found) < limit and (stop is None or sequence < stop):
+            end = "+" if stop is None else stop - 1
+            notifications, sequence, has_more = self._scan(sequence, end, limit - len(found), topics)
+            found += notifications
+        return found
+
+    def max_notification_id(self) -> int | None:
+        page = self._scan("+", "-", count=1)
+        while page.has_more and not page.notifications:
+            page = self._scan(page.next, "-", count=100)
+        return page.notifications[0].id if page.notifications else None
+
+    def subscribe(self, gt: int | None = None, topics: Sequence[str] = ()) -> Subscription[ApplicationRecorder]:
+        return SierraDBSubscription(self, gt, topics)
+
+    def _scan(
+        self, start: int | str, end: int | str, count: int, topics: Sequence[str] = (), options: Command = ()
+    ) -> Page:
+        command = ["EPSCAN", self.datastore.partition_key, start, end, "COUNT", count, *options]
+        command += ["MATCH", self.datastore.pattern(self.kind)]
+        command += ["FIELDS", 6, "partition_sequence", "stream_id", "stream_version", "event_name"]
+        command += ["metadata", "payload"]
+        if 0 < len(topics) <= FILTER_TOPICS_MAX:
+            command += ["EVENT", len(topics), *topics]
+        reply = as_map(self.datastore.client.execute(command)[0])
+        notifications = [self._notification(*row) for row in reply[b"events"] if row[3] != ERASED]
+        wanted = [each for each in notifications if not topics or each.topic in topics]
+        return Page(wanted, reply.get(b"next", 0), bool(reply[b"has_more"]))
+
+    def _notification(self, sequence: int, stream: bytes, *fields: Any) -> Notification:
+        event = streams.parse(stream.decode(), *fields)
+        name = self.datastore.name_in(stream.decode())
+        originator_id = name if event.text_id else UUID(name)
+        return Notification(originator_id, event.number, event.name, event.payload, sequence + 1)
+
+
+class SierraDBSubscription(Subscription[SierraDBApplicationRecorder]):
+    """Blocking reads in the caller's thread. The server keeps no state for them, so they resume on any node."""
+
+    def __init__(self, recorder: SierraDBApplicationRecorder, gt: int | None, topics: Sequence[str]) -> None:
+        super().__init__(recorder, gt, topics)
+        self._sequence = max(0, gt or 0)
+        self._received: deque[Notification] = deque()
+
+    def __next__(self) -> Notification:
+        while not self._has_been_stopped:
+            if self._received:
+                return self._received.popleft()
+            page = self._recorder._scan(self._sequence, "+", PAGE_EVENTS, self._topics, ["BLOCK", BLOCK_MS])
+            self._received.extend(page.notifications)
+            self._sequence = max(self._sequence, page.next)
+        raise StopIteration
+
+
+class SierraDBTrackingRecorder(SierraDBRecorder, TrackingRecorder):
+    """One stream for each upstream application, with an event for each processed notification."""
+
+    def insert_tracking(self, tracking: Tracking) -> None:
+        streams.append(self.datastore, [self._tracking_event(tracking)])
+
+    def max_tracking_id(self, application_name: str) -> int | None:
+        stream = self.datastore.stream("tracking", application_name)
+        return streams.find_ends(self.datastore.client, [stream])[stream].number
+
+    def _tracking_event(self, tracking: Tracking) -> NewEvent:
+        stream = self.datastore.stream("tracking", tracking.application_name)
+        return NewEvent(stream, tracking.notification_id, "NotificationProcessed")
+
+
+class SierraDBProcessRecorder(SierraDBTrackingRecorder, SierraDBApplicationRecorder, ProcessRecorder):
+    """Stores new events in one atomic append with the id of the notification that caused them."""
+
+    def _new_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> list[NewEvent]:
+        events = super()._new_events(stored_events)
+        tracking: Tracking | None = kwargs.get("tracking")
+        return events if tracking is None else [*events, self._tracking_event(tracking)]

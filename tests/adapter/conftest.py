@@ -1,0 +1,41 @@
+"""Fixtures of the adapter's tests: one store for the whole run, and in it a restricted tenant for each test."""
+
+import os
+
+import pytest
+from proxy import Proxy
+from store import Store
+from support.node import first_port
+
+
+def pytest_addoption(parser):
+    parser.addoption("--nodes", type=int, default=1, help="how many nodes the shared store has")
+
+
+@pytest.fixture(scope="session")
+def store(request, tmp_path_factory):
+    with Store(tmp_path_factory.mktemp("store"), request.config.getoption("nodes"), first_port(9140)) as made:
+        made.start()
+        yield made
+
+
+@pytest.fixture
+def own_store(tmp_path_factory):
+    """own_store(node_count), for a test that kills nodes."""
+    return lambda node_count: Store(tmp_path_factory.mktemp("store"), node_count, first_port(9140) + 50)
+
+
+@pytest.fixture
+def env(store, monkeypatch):
+    """Sets a new tenant's variables, as a user would, and returns them."""
+    variables = store.environment()
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    return variables
+
+
+@pytest.fixture
+def proxy(env, monkeypatch):
+    with Proxy(os.environ["SIERRADB_URL"]) as made:
+        monkeypatch.setenv("SIERRADB_URL", made.url)
+        yield made

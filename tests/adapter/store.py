@@ -1,0 +1,72 @@
+"""The server as the adapter's tests see it: nodes, with a restricted user for each of many tenants."""
+
+import re
+import uuid
+from pathlib import Path
+
+from eventsourcing_sierradb.datastore import PARTITION_KEYS
+from support.loopback import LoopbackCluster, Ports
+from support.node import ROOT, Node, port_free
+
+PACKAGE = Path(ROOT, "adapters", "python")
+README = (PACKAGE / "README.md").read_text(encoding="utf-8")
+APPLICATIONS = ["Application", "Bank", "BankAccounts", "Counters", "Receipts", "School"]
+TENANTS = 200
+
+
+def users_line(tenant):
+    """The README's line, with its patterns repeated for each application."""
+    patterns, commands = re.search(r"^user bank on >password (~.*\}) (.*)$", README, re.M).groups()
+    repeated = " ".join(patterns.replace("{Bank}", f"{{{tenant}:{name}}}") for name in APPLICATIONS)
+    return f"user {tenant} on >password {repeated} {commands}\n"
+
+
+class Store:
+    def __init__(self, folder, node_count, port):
+        users = folder / "users"
+        users.touch(0o600)
+        users.write_text("".join(users_line(f"t{number}") for number in range(TENANTS))
+                         + "user no-multi on >password ~* +@all -multi\n")
+        config = {"partition.count": 256, "bucket.count": 2, "network.users_file": users, "deletion.streams": "*",
+                  "network.password": LoopbackCluster.PASSWORD, "append.strict_versioning": True,
+                  "deletion.rules": "snapshot-trimmed*=1 tracking-*=1"}
+        self.tenants = (f"t{number}" for number in range(TENANTS))
+        free = (each for each in range(port, port + 30) if port_free(each))
+        if node_count == 1:
+            self.cluster = None
+            self.nodes = [Node(folder / "data", next(free), config, wait=None, password=LoopbackCluster.PASSWORD)]
+        else:
+            self.cluster = LoopbackCluster(folder, Ports(*(next(free) for _ in Ports._fields)), node_count, config)
+            self.nodes = self.cluster.nodes
+
+    def start(self):
+        if self.cluster:
+            self.cluster.start()
+        else:
+            self.nodes[0].start()
+
+    def admin(self, *command):
+        """Runs a command as a user who may do everything."""
+        node = next(node for node in self.nodes if node.process)
+        with node.client(None) as client:
+            client.ok("AUTH", LoopbackCluster.PASSWORD)
+            client.ok("HELLO", 3)
+            client.ok("ECONSISTENCY", "LINEARIZABLE")
+            return client.ok(*command)
+
+    def environment(self, application="Application"):
+        """The variables of a new tenant. That application's partition is empty, so its notifications count from 1."""
+        tenant = next(tenant for tenant in self.tenants
+                      if self.admin("EPSEQ", str(uuid.uuid5(PARTITION_KEYS, f"{tenant}:{application}"))) is None)
+        first = int(tenant[1:]) % len(self.nodes)
+        nodes = self.nodes[first:] + self.nodes[:first]
+        return {"PERSISTENCE_MODULE": "eventsourcing_sierradb", "SIERRADB_PREFIX": f"{tenant}:",
+                "SIERRADB_URL": " ".join(f"redis://{tenant}:password@{node.listen}:{node.port}" for node in nodes),
+                "SIERRADB_TIMEOUT": "120"}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for node in self.nodes:
+            node.kill()
