@@ -29,7 +29,7 @@
 #define CL_NO_NODE      UINT32_MAX
 #define CL_READERS      3u
 #define CL_NEIGHBOUR_CALLS 8u
-#define CL_CROSS_CALLS     8u
+#define CL_CROSS_CALLS     10u
 
 /* What netd/netd.c joins, and the nodes that it reaches. */
 struct cl_netd {

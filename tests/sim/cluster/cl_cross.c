@@ -6,6 +6,7 @@
 
 #define PART_EVENTS_MAX 3U
 #define LOOK_CHANCE     500000U
+#define ACK_CHANCE      700000U
 #define RESTART_CHANCE  100000U
 #define GIVE_UP_CHANCE  300000U
 /* In a peaceful run, a close_req takes a few commits. */
@@ -62,12 +63,12 @@ bool cross_is_idle(const struct cl_client *client)
     return true;
 }
 
-static struct cl_cross_call *free_call(struct cl_client *client)
+static struct cl_cross_call *free_call(struct cl_client *client, uint32_t window)
 {
     const struct cluster *cluster = client->cluster;
     if (client->finish != FINISH_NOT || cluster->ops >= cluster->swarm.ops)
         return NULL;
-    for (uint32_t i = 0; i < client->workload->cross.window; i++) {
+    for (uint32_t i = 0; i < window; i++) {
         if (client->cross.calls[i].cross == NULL)
             return &client->cross.calls[i];
     }
@@ -85,7 +86,8 @@ void cross_turn(struct cl_client *client)
     if (client->cluster->swarm.peaceful && client->finish == FINISH_NOT)
         probe(client);
     for (uint64_t count = prng_range(prng, 1, workload->batch); count > 0; count--) {
-        if (free_call(client) == NULL || !prng_chance(prng, workload->cross.chance))
+        if (free_call(client, workload->cross.window) == NULL ||
+            !prng_chance(prng, workload->cross.chance))
             continue;
         struct cross *acked = draw_acked(client);
         if (acked != NULL && prng_chance(prng, workload->repeat_chance)) {
@@ -99,13 +101,13 @@ void cross_turn(struct cl_client *client)
     }
 }
 
-/* Often a second worker has got the same event. */
+/* Often a second worker has got the same event. Workers don't wait for the other users' window. */
 bool cross_acknowledge(struct cl_client *client, struct span acks)
 {
-    if (!prng_chance(&client->cross.prng, client->workload->cross.chance))
+    if (!prng_chance(&client->cross.prng, ACK_CHANCE))
         return false;
     for (uint64_t count = prng_range(&client->cross.prng, 1, 2);
-         count > 0 && free_call(client) != NULL; count--) {
+         count > 0 && free_call(client, CL_CROSS_CALLS) != NULL; count--) {
         struct cross *cross = invent(client);
         buf_append_span(&cross->acks, acks);
         begin(client, cross, false);
@@ -115,7 +117,7 @@ bool cross_acknowledge(struct cl_client *client, struct span acks)
 
 static void begin(struct cl_client *client, struct cross *cross, bool has_tokens)
 {
-    struct cl_cross_call *call = free_call(client);
+    struct cl_cross_call *call = free_call(client, CL_CROSS_CALLS);
     client->cluster->ops++;
     *call = (struct cl_cross_call){.client = client, .cross = cross, .has_tokens = has_tokens};
     oracle_on_cross(client->cluster->oracle, client->index, cross);

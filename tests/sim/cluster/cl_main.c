@@ -8,6 +8,7 @@
  *   csim --plant all                       each planted bug of the core must be found
  *   csim --plant no-noop                   ... this one
  *   csim --plant no-noop --seed 4 --trace  one seed with it
+ *   ... --unplanted                        the same faults and work, without the bug
  *   csim --plant all --outside             found by what clients see alone
  *
  * --with grow,gone   these classes in every seed
@@ -58,7 +59,7 @@ _Noreturn static void usage(void)
     fprintf(stderr, "usage: csim [--seed N] [--seeds N] [--trace] [--check-determinism] [--shrink] "
                     "[--outside]\n"
                     "            [--plant NAME|all|list] [--with CLASS,...] [--without CLASS,...]\n"
-                    "            [--ops N] [--crashes N] [--storms N]\nclasses:");
+                    "            [--unplanted] [--ops N] [--crashes N] [--storms N]\nclasses:");
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
         fprintf(stderr, " %s", cl_fault_names[i]);
     fprintf(stderr, "\nplanted bugs:");
@@ -107,6 +108,9 @@ static struct arguments parse(int argc, char **argv)
             continue;
         } else if (strcmp(argv[i], "--outside") == 0) {
             args.options.outside = true;
+            continue;
+        } else if (strcmp(argv[i], "--unplanted") == 0) {
+            args.options.unplanted = true;
             continue;
         } else if (strcmp(argv[i], "--shrink") == 0) {
             args.shrink = true;
@@ -254,12 +258,20 @@ static bool search_plant(const struct arguments *args, int plant)
         cl_run(&options, SECONDS_PER_SEED_MAX, &result);
         options.seed += result.ok;
     }
-    if (result.ok)
+    if (result.ok) {
         printf("planted: %s: NOT FOUND in %lu seeds\n", cl_plant_names[plant], seeds);
-    else
+        return false;
+    }
+    struct cl_result control;
+    options.unplanted = true;
+    cl_run(&options, SECONDS_PER_SEED_MAX, &control);
+    if (control.ok)
         printf("planted: %s: found after %lu seeds (%lu): %s\n", cl_plant_names[plant], seeds,
                options.seed, result.failure);
-    return !result.ok;
+    else
+        printf("planted: %s: seed %lu FAILS WITHOUT IT, too: %s\n", cl_plant_names[plant],
+               options.seed, control.failure);
+    return control.ok;
 }
 
 static void print_totals(const struct cl_totals *sum, double seconds, double cpu, uint64_t seeds)

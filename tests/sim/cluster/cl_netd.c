@@ -170,7 +170,7 @@ void netd_init(struct cl_client *client)
                                      .ctx = client,
                                      .random = cross_draw_id,
                                      .allowance_ms = client->workload->cross.allowance_ms,
-                                     .planted = cluster->options.plant});
+                                     .planted = cl_planted_bug(&cluster->options)});
     order_init(&netd->order, netd->router, config, netd_now_ms(client));
     if (cl_has(cluster, CL_ORDER))
         link_neighbour(client);

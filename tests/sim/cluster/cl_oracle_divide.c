@@ -67,7 +67,7 @@ void oracle_divide_at_rest(struct oracle *oracle)
                                               .segment_bytes = config->segment_bytes,
                                               .replica_count = config->replica_count}};
 #ifdef PLANTED_BUGS
-        parent.config.planted = plant;
+        parent.config.planted = cl_planted_bug(&cluster->options);
 #endif
         /* Damage that the replica hasn't met yet would end a backup. */
         if (read_log(&parent) == NULL)

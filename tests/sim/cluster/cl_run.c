@@ -264,6 +264,8 @@ void cl_print_arguments(const struct cl_options *options, struct buf *out)
         buf_printf(out, " --storms %lu", options->storms_max);
     if (options->plant != PLANT_NONE)
         buf_printf(out, " --plant %s", cl_plant_names[options->plant]);
+    if (options->unplanted)
+        buf_printf(out, " --unplanted");
 }
 
 /* --- shrinking --- */

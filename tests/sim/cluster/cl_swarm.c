@@ -135,7 +135,7 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     if (swarm->faults[CL_TRANSACTIONS])
         cl_swarm_draw_transactions(swarm, options->plant, &parts[0]);
 #ifdef PLANTED_BUGS
-    swarm->config.planted = options->plant;
+    swarm->config.planted = cl_planted_bug(options);
 #endif
 }
 

@@ -39,7 +39,7 @@ static const unsigned needs[PLANT_COUNT] = {
     [PLANT_ASK_IF_MAYBE] = NEEDS_LEADERS | NEEDS_READ_ERRORS,
     [PLANT_TOKEN_FIRST] = NEEDS_TOKENS,
     [PLANT_OVERDUE] = NEEDS_NETD_ENDS,
-    [PLANT_HOLD_ACKS] = NEEDS_GROUPS,
+    [PLANT_HOLD_ACKS] = NEEDS_GROUPS | NEEDS_LONG_HOLD,
     [PLANT_CUT_PREPARE_HOLDS] = NEEDS_LEADERS,
     [PLANT_HOLDS_LOST_AT_ROLL] = NEEDS_LEADERS | NEEDS_LONG_HOLD,
     [PLANT_DELETION_PASSES_HOLD] = NEEDS_ERASURES,
@@ -128,6 +128,8 @@ static void suit_workload(struct cl_swarm *swarm, unsigned need)
     }
     if ((need & NEEDS_TOKENS) != 0)
         workload->repeat_chance = workload->copy_chance = 300000;
-    if ((need & NEEDS_GROUPS) != 0)
+    if ((need & NEEDS_GROUPS) != 0) {
         workload->groups = swarm->config.may_have_groups = true;
+        cross->window = 1;
+    }
 }

@@ -142,9 +142,15 @@ struct cl_options {
     bool trace;
     bool outside; /* judge only by what clients see: shows what the checks inside add */
     int plant;    /* enum planted */
+    bool unplanted; /* the run that suits the bug, without the bug */
     bool with[CL_FAULT_COUNT], without[CL_FAULT_COUNT];
     uint64_t ops_max, crashes_max, storms_max; /* UINT64_MAX: as the swarm wants */
 };
+
+static inline int cl_planted_bug(const struct cl_options *options)
+{
+    return options->unplanted ? 0 : options->plant;
+}
 
 struct cl_totals {
     uint64_t virtual_ns, node_ns; /* node_ns: of running processes, summed */
