@@ -29,6 +29,7 @@ struct call {
     uint32_t slot;
     uint32_t bytes;   /* appends: of the events, for the queue's bound */
     uint64_t sent_ms; /* loop time of the last sending */
+    uint64_t arrival; /* appends: counts those of its bucket */
     uint8_t tried;    /* targets whose data for it is damaged, a bit each */
     bool is_bound;    /* by `consistency` */
     bool at_witness;  /* only one replica is known to have what it must see */

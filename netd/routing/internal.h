@@ -63,6 +63,7 @@ struct route {
     uint64_t frame_sent_ms, frame_moved_ms; /* the last answer of it, or when its bytes are there */
     uint32_t frame_pending; /* answers the frame still owes, cancelled calls included */
     uint64_t epoch, number; /* of the next append */
+    uint64_t arrivals;
     struct call_list reads, reading;
     struct fresh fresh;
     /* While calls expire: those left to look at. The owner of one may cancel others. */

@@ -31,7 +31,16 @@ void line_recall(struct route *route)
         route->queued_appends++;
         route->router->stats.resent++;
     }
-    call_list_prepend(&route->appends, &route->line);
+    /* An older append of the same frame may have come back, too. */
+    struct call_list merged = {0};
+    while (route->line.first != NULL) {
+        struct call *call = route->appends.first;
+        if (call == NULL || call->arrival > route->line.first->arrival)
+            call = route->line.first;
+        call_list_remove(call);
+        call_list_add(&merged, call);
+    }
+    call_list_prepend(&route->appends, &merged);
     route->epoch++;
     route->number = 0;
 }

@@ -271,6 +271,7 @@ void router_submit(struct router *router, uint32_t bucket, struct call *call)
             propose(route, &call->msg.u.append_req);
         route->queued_bytes += call->bytes;
         route->queued_appends++;
+        call->arrival = route->arrivals++;
         call_list_add(&route->appends, call);
     } else {
         fresh_add_read(route, call);

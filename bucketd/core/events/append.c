@@ -136,6 +136,20 @@ void append_fail_waiting(struct events *events)
     events->waiting_at = 0;
 }
 
+void append_drop_waiting(struct events *events, uint32_t link)
+{
+    struct buf *waiting = &events->waiting;
+    size_t kept = events->waiting_at;
+    for (size_t at = kept, len = 0; at < waiting->len; at += len) {
+        len = 8 + (size_t)load_u32(waiting->ptr + at + 4);
+        if (load_u32(waiting->ptr + at) == link)
+            continue;
+        memmove(waiting->ptr + kept, waiting->ptr + at, len);
+        kept += len;
+    }
+    waiting->len = kept;
+}
+
 void append_retry_waiting(struct events *events)
 {
     groups_retry_waiting(events);

@@ -276,6 +276,8 @@ void append_on_close(struct events *events, uint32_t link, const struct msg *msg
 void append_retry_waiting(struct events *events);
 /* This replica doesn't lead any more: fails those that wait, and names the new leader. */
 void append_fail_waiting(struct events *events);
+/* Those of a link that is lost. */
+void append_drop_waiting(struct events *events, uint32_t link);
 
 /* --- store.c --- */
 /* Room for the request's entry. With any error but ERR_AGAIN the request is failed. */

@@ -160,13 +160,15 @@ void line_abort(struct events *events, const struct uuid *transaction_id)
     }
 }
 
-void line_link_lost(struct line *line, uint32_t link)
+bool line_link_lost(struct line *line, uint32_t link)
 {
+    const uint64_t count = line->count;
     for (struct waiter *waiter = TAILQ_FIRST(&line->all), *next; waiter != NULL; waiter = next) {
         next = TAILQ_NEXT(waiter, in_all);
         if (waiter->link == link)
             leave(line, waiter);
     }
+    return line->count < count;
 }
 
 void line_clear(struct events *events, bool answers)

@@ -24,10 +24,12 @@ uint64_t transactions_turn(struct events *events, uint64_t now_ns)
     return transactions->retry_ns != 0 ? min_u64(look_ns, transactions->retry_ns) : look_ns;
 }
 
-/* Errands go on: they are right whoever has asked. */
+/* Errands go on: they are right whoever has asked. Queued appends would overtake those that the
+ * line has dropped. */
 void transactions_link_lost(struct events *events, uint32_t link)
 {
-    line_link_lost(&events->transactions.line, link);
+    if (line_link_lost(&events->transactions.line, link))
+        append_drop_waiting(events, link);
     if (events->transactions.netd_link == link)
         events->transactions.netd_link = PAGER_NO_LINK;
 }

@@ -142,8 +142,8 @@ enum err line_go_on(struct events *events, line_server *serve) MUST_CHECK;
 void line_wake(struct line *line, const struct hold *hold);
 /* Fails the prepares of a transaction that is aborted. */
 void line_abort(struct events *events, const struct uuid *transaction_id);
-/* Drops the requests of a link. */
-void line_link_lost(struct line *line, uint32_t link);
+/* Drops the requests of a link. False: it had none. */
+bool line_link_lost(struct line *line, uint32_t link);
 /* As errands_clear. */
 void line_clear(struct events *events, bool answers);
 

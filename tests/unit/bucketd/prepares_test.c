@@ -232,6 +232,25 @@ START_TEST(a_waiter_leaves_with_its_abort_its_epoch_or_its_link)
 }
 END_TEST
 
+START_TEST(what_is_queued_behind_a_waiter_leaves_with_its_link)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    CHECK_TAG(run, ask_append(run, WRITE(1, 2, "a"), of_connection(7)), waits);
+    /* These fill the segment, so the last append waits for the next one. */
+    for (uint32_t event = 10; event < 20; event++)
+        ask_append(run,
+                   (struct share){.key = 2, .event = event, .stream = "b", .payload_len = 10000},
+                   PLAIN);
+    ck_assert_int_eq(told(run, ask_append(run, WRITE(3, 3, "c"), of_connection(7))).tag, 0);
+    bucket_on_link_lost(run->bucket, LINK);
+    CHECK_TAG(run, ask_settle(run, 1, false), settle_reply);
+    ck_assert_uint_eq(readable(run, 1, "a"), 0);
+    ck_assert_uint_eq(readable(run, 3, "c"), 0);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(prepared_parts_and_the_line_have_bounds)
 {
     struct bucket_run *run = run_begin(LARGE);
@@ -363,6 +382,7 @@ int main(void)
     tcase_add_test(tcase, a_waiter_is_checked_when_its_turn_comes);
     tcase_add_test(tcase, a_late_request_waits_no_longer);
     tcase_add_test(tcase, a_waiter_leaves_with_its_abort_its_epoch_or_its_link);
+    tcase_add_test(tcase, what_is_queued_behind_a_waiter_leaves_with_its_link);
     tcase_add_test(tcase, prepared_parts_and_the_line_have_bounds);
     tcase_add_test(tcase, an_overdue_hold_is_reported_each_second_and_then_fails_its_waiters);
     tcase_add_test(tcase, holds_are_listed_oldest_first);

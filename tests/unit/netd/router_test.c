@@ -85,6 +85,29 @@ START_TEST(lost_node_gives_appends_back_in_their_order)
 }
 END_TEST
 
+/* _i: a bit for each append that waits for a hold; the others are unanswered. */
+START_TEST(waiting_appends_come_back_in_their_places)
+{
+    struct test_call calls[4];
+    struct sent *first[3];
+    for (unsigned i = 0; i < 3; i++)
+        world_submit(&calls[i], TAG_append_req, i);
+    world_flush();
+    for (unsigned i = 0; i < 3; i++) {
+        first[i] = world_next_of(TAG_append_req);
+        const struct msg waits = {.tag = TAG_waits,
+                                  .u.waits.req_id = first[i]->msg.u.append_req.req_id};
+        if ((_i >> i & 1) != 0)
+            world_answer(first[i]->node, &waits);
+    }
+    world_submit(&calls[3], TAG_append_req, 3);
+    router_node_state(world.router, first[0]->node, false);
+    world_flush();
+    for (unsigned i = 0; i < 4; i++)
+        ck_assert_uint_eq(world_next_of(TAG_append_req)->msg.u.append_req.partition, i);
+}
+END_TEST
+
 START_TEST(lost_node_gives_its_calls_back)
 {
     struct test_call append, read;
@@ -377,6 +400,7 @@ int main(void)
     tcase_add_test(tcase, hint_leads_to_the_leader_in_order);
     tcase_add_test(tcase, partly_refused_frame_keeps_its_order);
     tcase_add_test(tcase, lost_node_gives_appends_back_in_their_order);
+    tcase_add_loop_test(tcase, waiting_appends_come_back_in_their_places, 1, 8);
     tcase_add_test(tcase, lost_node_gives_its_calls_back);
     tcase_add_test(tcase, silent_process_is_left_while_its_node_lives);
     tcase_add_test(tcase, no_quorum_anywhere_fails_at_once);
