@@ -32,8 +32,8 @@ struct tx {
     uint32_t tries;
     uint32_t prepared; /* prepares that may hold something */
     enum { OUTCOME_OPEN, OUTCOME_COMMITTED, OUTCOME_REPEATED, OUTCOME_UNKNOWN } outcome;
-    struct uuid stored_by; /* the transaction whose answers are collected */
-    bool part_is_stored;   /* by another transaction, as a prepare has found */
+    struct uuid stored_by;         /* the transaction whose answers are collected */
+    bool part_is_stored;           /* by another transaction, as a prepare has found */
     struct msg_fail_reply failure; /* `error` is ERR_OK while there is none */
     struct buf failure_text;
     /* By submitted key. `count` is 0 until it is known; `events` has no pointer until the end. */
@@ -141,10 +141,9 @@ static void on_prepared(struct coordinator_job *job, uint32_t index, const struc
     const struct plan_prepare *prepare = &tx->plan.prepares[index];
     if (reply->tag != TAG_prepare_reply) {
         const uint64_t key = reply->tag == TAG_fail_reply ? reply->u.fail_reply.key : 0;
-        keep_failure(tx,
-                     key < prepare->count ? &tx->plan.keys[prepare->first + key]
-                                          : tx->plan.commit_key,
-                     reply);
+        keep_failure(
+            tx, key < prepare->count ? &tx->plan.keys[prepare->first + key] : tx->plan.commit_key,
+            reply);
         if (!job->maybe && err_class(job_error_of(reply)) == ERR_CLASS_NONE)
             tx->prepared--;
     } else if (reply->u.prepare_reply.stored) {
@@ -294,11 +293,11 @@ static void settle(struct tx *tx)
     begin_round(tx, (struct job_round){
                         .on_answer = on_settled, .on_end = collect, .calls_max = tx->prepared});
     for (uint32_t i = 0; i < tx->prepared; i++)
-        job_call(&tx->job, tx->plan.prepares[i].bucket, i,
-                 &(struct msg){.tag = TAG_settle_req,
-                               .u.settle_req = {.transaction_id = tx->id,
-                                                .commit = true,
-                                                .proposal = proposal}});
+        job_call(
+            &tx->job, tx->plan.prepares[i].bucket, i,
+            &(struct msg){
+                .tag = TAG_settle_req,
+                .u.settle_req = {.transaction_id = tx->id, .commit = true, .proposal = proposal}});
 }
 
 static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply)
@@ -358,7 +357,9 @@ static void on_collected(struct coordinator_job *job, uint32_t index, const stru
         keep_part(tx, key, &reply->u.append_reply))
         return;
     const enum err err = job_error_of(reply);
-    if (tx->outcome == OUTCOME_REPEATED && (found || err == ERR_NOTFOUND || err == ERR_EXISTS))
+    /* What is invalid has never been stored. */
+    const bool differs = found || err == ERR_NOTFOUND || err == ERR_EXISTS || err == ERR_INVALID;
+    if (tx->outcome == OUTCOME_REPEATED && differs)
         fail(tx, ERR_EXISTS, "an event of this transaction is already stored by another one");
     else
         tx->outcome = OUTCOME_UNKNOWN;

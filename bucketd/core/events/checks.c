@@ -18,10 +18,15 @@ bool checks_validate(struct events *events, uint32_t link, const struct msg_appe
 {
     if (query_partition(events, link, req->req_id, req->partition) == NULL)
         return false;
-    const char *problem = checks_unpack(events, req, events->event_bytes_max);
-    if (problem != NULL)
+    /* What is looked up may have been stored under other limits. */
+    const bool looks_up = (req->flags & APPEND_LOOKS_UP) != 0;
+    const char *problem =
+        checks_unpack(events, req, looks_up ? UINT64_MAX : events->event_bytes_max);
+    if (problem != NULL) {
         request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
-    return problem == NULL && checks_size(events, link, req->req_id, events->append.bytes);
+        return false;
+    }
+    return looks_up || checks_size(events, link, req->req_id, events->append.bytes);
 }
 
 const char *checks_unpack(struct events *events, const struct msg_append_req *req,

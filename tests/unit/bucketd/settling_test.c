@@ -107,6 +107,8 @@ START_TEST(a_committed_part_is_stored_whatever_the_limits_are_now)
     CHECK_TAG(run, ask_append(run, WRITE(1, 2, "a"), PLAIN), waits);
     ck_assert(settled(run, ask_settle(run, 1, true)).held);
     ck_assert_uint_eq(run_stats(run).events, 2);
+    CHECK_TAG(run, look_up(run, sized(1, 1, "a", 5000), IN_ALL), append_reply);
+    CHECK_FAILS(run, look_up(run, sized(1, 3, "a", 5000), IN_ALL), ERR_NOTFOUND);
     bucket_run_free(run);
 }
 END_TEST
