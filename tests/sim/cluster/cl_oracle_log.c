@@ -148,7 +148,7 @@ static void forget(struct oracle *oracle, uint32_t node)
 static void begin_disk(struct oracle *oracle, uint32_t node, const struct replica_state *now)
 {
     struct oracle_node *self = &oracle->nodes[node];
-    if (!self->was_damaged && !self->restored)
+    if (!self->was_damaged && !self->restored && !oracle->cluster->swarm.failing_disks)
         inside_fail(oracle, "given up", "node %u has given up a log without damage", node);
     self->was_damaged = true;
     self->restored = oracle->rewound && !is_alone(oracle);

@@ -304,6 +304,9 @@ void oracle_order_step(struct oracle *oracle, uint32_t node)
         return;
     const uint64_t high = wal_high(bucket->wal);
     order->highest = max_u64(order->highest, wal_reached(bucket->wal));
+    for (const struct hold *hold = NULL;
+         (hold = holds_next(&bucket->holds, HOLDS_NEWEST, hold)) != NULL;)
+        order->highest = max_u64(order->highest, hold->prepare.position);
     if (high > max_u64(order->highest, POSITION_OLD_END) + POSITION_BOUND_AHEAD)
         inside_fail(oracle, "bounds", "node %u has the bound %lu; no event is above %lu", node,
                     high, order->highest);

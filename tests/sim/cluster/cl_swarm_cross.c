@@ -69,7 +69,7 @@ void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_optio
     if ((need & NEEDS_LEADERS) != 0)
         faults[CL_KILL] = faults[CL_POWER] = faults[CL_LINK] = faults[CL_CUT] = true;
     if ((need & NEEDS_READ_ERRORS) != 0) {
-        faults[CL_READ_ERROR] = true;
+        faults[CL_READ_ERROR] = swarm->failing_disks = true;
         swarm->disk.read_error = swarm->disk_slow.read_error = 30000;
         swarm->config.cache_bytes = 0;
     }

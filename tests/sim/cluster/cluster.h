@@ -133,6 +133,7 @@ struct cl_swarm {
     uint64_t old_ns_max;       /* until a netd begins to propose */
     uint64_t neighbour_chance; /* of a client's turn, to append to the second bucket */
     bool peaceful; /* nothing breaks, so nothing may stand still */
+    bool failing_disks; /* reads fail so often that a repair may take a log for damaged */
     struct bucket_config config; /* .node and .boot are each node's own */
     struct cl_workload workload; /* what clients do: drawn by cl_workload_draw */
 };
