@@ -230,6 +230,12 @@ void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64
         route_learn_leader(route, leader, term);
 }
 
+bool router_seeks_leader(const struct router *router, uint32_t bucket)
+{
+    const struct route *route = &router->routes[bucket];
+    return route->target_count > 1 && route->leader == 0;
+}
+
 void router_begin_positions(struct router *router)
 {
     router->proposes = true;

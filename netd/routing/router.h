@@ -93,6 +93,8 @@ void router_on_remote(struct router *router, uint32_t node, uint32_t bucket, str
 /* That node is there, but what it was asked of this bucket is lost: its process has ended. */
 void router_remote_lost(struct router *router, uint32_t node, uint32_t bucket);
 void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64_t term);
+/* The bucket has several replicas, and none is known to lead. */
+bool router_seeks_leader(const struct router *router, uint32_t bucket);
 
 /* Appends that are submitted from now on get proposals. */
 void router_begin_positions(struct router *router);

@@ -43,6 +43,8 @@ struct tx {
 };
 
 static void begin_try(struct tx *tx);
+static void on_leader_found(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void begin_prepares(struct coordinator_job *job);
 static void go_on(struct tx *tx);
 static void send_prepare(struct tx *tx);
 static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply);
@@ -92,16 +94,45 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
     return &tx->job;
 }
 
+/* A commit that is sent to a dead replica has an unknown outcome, so its keys stay held until that
+ * bucket is back. Without a known leader there, one is first sought by a strong read. */
 static void begin_try(struct tx *tx)
 {
     const struct coordinator_config *config = &tx->job.coordinator->config;
+    const uint32_t deciding = tx->plan.commit_key->bucket;
     uint8_t random[16];
     config->random(config->ctx, random);
     tx->stored_by = tx->id = uuid_random(random);
-    tx->deadline = router_next_position(config->router) + tx->allowance_ms * POSITIONS_PER_MS;
     tx->tries++;
     tx->prepared = 0;
     tx->failure.error = ERR_OK;
+    if (!router_seeks_leader(config->router, deciding)) {
+        begin_prepares(&tx->job);
+        return;
+    }
+    begin_round(tx, (struct job_round){.on_answer = on_leader_found, .on_end = begin_prepares});
+    job_call(&tx->job, deciding, 0,
+             &(struct msg){.tag = TAG_sequence_req,
+                           .u.sequence_req = {.partition = deciding, .mode = READ_STRONG}});
+}
+
+static void on_leader_found(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+{
+    struct tx *tx = (struct tx *)job;
+    (void)index;
+    if (reply->tag != TAG_number_reply)
+        keep_failure(tx, tx->plan.commit_key, reply);
+}
+
+static void begin_prepares(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    if (tx->failure.error != ERR_OK) {
+        conclude(job);
+        return;
+    }
+    tx->deadline =
+        router_next_position(job->coordinator->config.router) + tx->allowance_ms * POSITIONS_PER_MS;
     go_on(tx);
 }
 

@@ -1,0 +1,403 @@
+/* The coordinator of transactions over several keys. This file stands in for the router: it keeps
+ * the calls, and each test answers them in their order. */
+#include "netd/transactions/coordinator.h"
+#include "tests/unit/run.h"
+
+enum { BUCKETS = 4, CALLS_MAX = 64, KEYS_MAX = 8, DEADLINE_MS = 30000 };
+#define BEGIN_POSITION UINT64_C(1797501025000000000)
+
+static struct world {
+    struct config config;
+    struct log log;
+    struct node_clock clock;
+    struct coordinator *coordinator;
+    uint64_t now_ms;
+    uint8_t draws;
+    bool seeks_leader;
+    struct call *calls[CALLS_MAX];
+    unsigned submitted, taken;
+    struct rec_prepared_key keys[KEYS_MAX];
+    struct buf events[KEYS_MAX];
+    uint32_t key_count;
+    struct {
+        unsigned count;
+        enum err error;
+        uint64_t key, sequences[KEYS_MAX];
+        bool duplicate;
+    } done;
+} world;
+
+/* --- the router --- */
+
+void router_submit(struct router *router, uint32_t bucket, struct call *call)
+{
+    (void)router;
+    ck_assert_uint_lt(world.submitted, CALLS_MAX);
+    call->bucket = bucket;
+    world.calls[world.submitted++] = call;
+}
+
+void router_cancel(struct router *router, struct call *call)
+{
+    (void)router, (void)call;
+}
+
+void router_begin_positions(struct router *router)
+{
+    (void)router;
+}
+
+bool router_seeks_leader(const struct router *router, uint32_t bucket)
+{
+    (void)router, (void)bucket;
+    return world.seeks_leader;
+}
+
+struct node_clock *router_clock(struct router *router)
+{
+    (void)router;
+    return &world.clock;
+}
+
+uint64_t router_next_position(struct router *router)
+{
+    (void)router;
+    return world.clock.position + 1;
+}
+
+uint64_t router_now_ms(const struct router *router)
+{
+    (void)router;
+    return world.now_ms;
+}
+
+/* --- what the tests share --- */
+
+static void draw(void *ctx, uint8_t bytes[static 16])
+{
+    (void)ctx;
+    memset(bytes, ++world.draws, 16);
+}
+
+static void setup(void)
+{
+    world = (struct world){.clock.position = BEGIN_POSITION};
+    config_init(&world.config);
+    world.config.bucket.count = BUCKETS;
+    world.coordinator = coordinator_new(
+        &(struct coordinator_config){.config = &world.config, .log = &world.log, .random = draw});
+}
+
+static void teardown(void)
+{
+    struct coordinator_stats stats;
+    coordinator_get_stats(world.coordinator, &stats);
+    ck_assert_uint_eq(stats.active, 0);
+    ck_assert_uint_eq(world.taken, world.submitted);
+    coordinator_free(world.coordinator);
+    for (uint32_t i = 0; i < world.key_count; i++)
+        buf_release(&world.events[i]);
+    config_release(&world.config);
+}
+
+/* Later keys have higher values. Without an event it is only watched. */
+static void add_key(uint32_t bucket, bool has_event, uint64_t flags)
+{
+    struct uuid key;
+    uint8_t bytes[16] = {(uint8_t)world.key_count};
+    do {
+        memset(bytes + 2, ++bytes[1], sizeof bytes - 2);
+        bytes[10] = (uint8_t)(bytes[1] << 6);
+        key = uuid_random(bytes);
+    } while (uuid_hash(&key) % BUCKETS != bucket);
+    struct buf *events = &world.events[world.key_count];
+    if (has_event)
+        rec_pack_new_event(events,
+                           &(struct rec_new_event){.event_id = key, .stream = span_str("s")});
+    world.keys[world.key_count++] = (struct rec_prepared_key){
+        .partition_key = key, .flags = flags, .count = has_event, .events = buf_span(events)};
+}
+
+static void on_done(void *ctx, const struct transaction_outcome *outcome)
+{
+    (void)ctx;
+    world.done.count++;
+    world.done.duplicate = outcome->duplicate;
+    if (outcome->failure != NULL) {
+        world.done.error = (enum err)outcome->failure->error;
+        world.done.key = outcome->failure->key;
+        return;
+    }
+    for (uint32_t i = 0; i < world.key_count; i++)
+        world.done.sequences[i] = outcome->parts[i].first_sequence;
+}
+
+static struct coordinator_job *submit(void)
+{
+    return coordinator_submit(world.coordinator,
+                              &(struct transaction_request){.keys = world.keys,
+                                                            .key_count = world.key_count,
+                                                            .deadline_ms = DEADLINE_MS,
+                                                            .done = on_done});
+}
+
+/* From bucket 0 to bucket 3, which decides. */
+static struct coordinator_job *submit_transfer(uint64_t flags)
+{
+    add_key(0, true, flags);
+    add_key(3, true, flags);
+    return submit();
+}
+
+static struct call *next_call(enum msg_tag tag, uint32_t bucket)
+{
+    ck_assert_uint_lt(world.taken, world.submitted);
+    struct call *call = world.calls[world.taken++];
+    ck_assert_str_eq(msg_name(call->msg.tag), msg_name(tag));
+    ck_assert_uint_eq(call->bucket, bucket);
+    return call;
+}
+
+/* kind: APPEND_PREPARES, APPEND_LOOKS_UP, or 0 for the commit. */
+static struct call *next_append(uint64_t kind, uint32_t bucket)
+{
+    struct call *call = next_call(TAG_append_req, bucket);
+    ck_assert_uint_eq(call->msg.u.append_req.flags & (APPEND_PREPARES | APPEND_LOOKS_UP), kind);
+    return call;
+}
+
+static void refuse(struct call *call, struct msg_fail_reply reply)
+{
+    call->done(call, &(struct msg){.tag = TAG_fail_reply, .u.fail_reply = reply});
+}
+
+/* Returns the request's transaction id. */
+static struct uuid prepare(uint32_t bucket)
+{
+    struct call *call = next_append(APPEND_PREPARES, bucket);
+    const struct uuid id = call->msg.u.append_req.transaction_id;
+    ck_assert_uint_eq(world.taken, world.submitted); /* one bucket after the other */
+    call->done(call, &(struct msg){.tag = TAG_prepare_reply,
+                                   .u.prepare_reply.position = world.clock.position + 10});
+    return id;
+}
+
+/* by: NULL, or the transaction that has stored it before. */
+static void store(struct call *call, uint64_t sequence, const struct uuid *by)
+{
+    const struct uuid *id = by != NULL ? by : &call->msg.u.append_req.transaction_id;
+    struct buf events = {0};
+    rec_pack_appended_event(&events,
+                            &(struct rec_appended_event){.position = world.clock.position + 10});
+    call->done(call, &(struct msg){.tag = TAG_append_reply,
+                                   .u.append_reply = {.first_sequence = sequence,
+                                                      .count = 1,
+                                                      .duplicate = by != NULL,
+                                                      .events = buf_span(&events),
+                                                      .transaction_id = *id}});
+    buf_release(&events);
+}
+
+/* It answers without parts, as after a recovery. */
+static void settle(uint32_t bucket, struct uuid id, bool commit)
+{
+    struct call *call = next_call(TAG_settle_req, bucket);
+    ck_assert(uuid_equal(&call->msg.u.settle_req.transaction_id, &id));
+    ck_assert_int_eq(call->msg.u.settle_req.commit, commit);
+    ck_assert_uint_gt(call->msg.u.settle_req.proposal, world.clock.position);
+    call->done(call, &(struct msg){.tag = TAG_settle_reply});
+}
+
+static void commit_transfer(struct uuid id)
+{
+    store(next_append(0, 3), 33, NULL);
+    settle(0, id, true);
+    store(next_append(APPEND_LOOKS_UP, 0), 7, &id);
+}
+
+static void ck_done(enum err err)
+{
+    ck_assert_uint_eq(world.done.count, 1);
+    ck_assert_str_eq(err_name(world.done.error), err_name(err));
+}
+
+/* --- the tests --- */
+
+START_TEST(buckets_are_prepared_ascending_and_the_last_key_with_events_commits)
+{
+    add_key(3, false, 0);
+    add_key(2, true, 0);
+    add_key(0, true, 0);
+    add_key(2, false, 0);
+    submit();
+    const struct uuid id = prepare(0);
+    struct span held = world.calls[world.taken]->msg.u.append_req.keys;
+    for (uint32_t i = 1; i <= 3; i += 2) {
+        struct rec_prepared_key key;
+        ck_assert_int_eq(rec_next_prepared_key(&held, &key), ERR_OK);
+        ck_assert(uuid_equal(&key.partition_key, &world.keys[i].partition_key) && key.count == 0);
+    }
+    prepare(2);
+    prepare(3);
+    ck_assert_uint_eq(world.clock.position, BEGIN_POSITION + 30);
+    struct call *commit = next_append(0, 2);
+    ck_assert_uint_eq(commit->msg.u.append_req.events_in_all, 2);
+    store(commit, 22, NULL);
+    settle(0, id, true);
+    settle(2, id, true);
+    settle(3, id, true);
+    ck_assert_uint_eq(world.done.count, 0);
+    store(next_append(APPEND_LOOKS_UP, 0), 7, &id);
+    ck_done(ERR_OK);
+    ck_assert(world.done.sequences[1] == 22 && world.done.sequences[2] == 7);
+}
+END_TEST
+
+START_TEST(a_refusal_names_the_submitted_key_and_aborts_the_earlier_buckets)
+{
+    add_key(3, true, 0);
+    add_key(1, true, 0);
+    add_key(1, true, 0);
+    add_key(0, true, 0);
+    submit();
+    const struct uuid id = prepare(0);
+    refuse(next_append(APPEND_PREPARES, 1),
+           (struct msg_fail_reply){.error = ERR_WRONGVER, .key = 1});
+    ck_done(ERR_WRONGVER);
+    ck_assert_uint_eq(world.done.key, 2);
+    settle(0, id, false);
+}
+END_TEST
+
+START_TEST(a_late_commit_is_tried_again_above_high_until_the_time_is_up)
+{
+    const uint64_t high = BEGIN_POSITION + 5000 * POSITIONS_PER_MS;
+    submit_transfer(0);
+    const uint64_t allowance_ms = world.calls[0]->msg.u.append_req.allowance_ms;
+    const struct uuid first = prepare(0);
+    refuse(next_append(0, 3), (struct msg_fail_reply){.error = ERR_LATE, .high = high});
+    settle(0, first, false);
+    const struct uuid second = prepare(0);
+    ck_assert(!uuid_equal(&first, &second));
+    struct call *commit = next_append(0, 3);
+    ck_assert_uint_eq(commit->msg.u.append_req.deadline,
+                      high + 1 + 2 * allowance_ms * POSITIONS_PER_MS);
+    world.now_ms = DEADLINE_MS;
+    refuse(commit, (struct msg_fail_reply){.error = ERR_LATE});
+    ck_done(ERR_LATE);
+    settle(0, second, false);
+}
+END_TEST
+
+enum { IS_COMMITTED, IS_ABORTED, IS_UNREADABLE, OUTCOMES };
+
+START_TEST(a_refused_commit_with_an_unanswered_copy_asks_for_the_outcome)
+{
+    submit_transfer(0);
+    const struct uuid id = prepare(0);
+    struct call *commit = next_append(0, 3);
+    commit->maybe = true;
+    refuse(commit, (struct msg_fail_reply){.error = ERR_WRONGVER});
+    struct call *ask = next_call(TAG_outcome_req, 3);
+    ck_assert(uuid_equal(&ask->msg.u.outcome_req.commit_event, &world.keys[1].partition_key));
+    if (_i == IS_UNREADABLE) {
+        refuse(ask, (struct msg_fail_reply){.error = ERR_READ});
+        ck_done(ERR_TIMEOUT); /* and its hold stays */
+        return;
+    }
+    ask->done(ask, &(struct msg){.tag = TAG_outcome_reply,
+                                 .u.outcome_reply.committed = _i == IS_COMMITTED});
+    settle(0, id, _i == IS_COMMITTED);
+    if (_i == IS_COMMITTED) {
+        store(next_append(APPEND_LOOKS_UP, 0), 7, &id);
+        store(next_append(APPEND_LOOKS_UP, 3), 33, &id);
+    }
+    ck_done(_i == IS_COMMITTED ? ERR_OK : ERR_WRONGVER);
+}
+END_TEST
+
+enum { ALL_KNOWN, NONE_KNOWN, ONE_KNOWN, OF_TWO_TRANSACTIONS, TOKEN_CASES };
+
+START_TEST(with_tokens_a_refusal_counts_only_if_the_commit_event_is_not_stored)
+{
+    const struct uuid earlier = uuid_random((uint8_t[16]){0xee});
+    const struct uuid other = uuid_random((uint8_t[16]){0xff});
+    const struct msg_fail_reply not_found = {.error = ERR_NOTFOUND};
+    submit_transfer(APPEND_GIVEN_ID);
+    refuse(next_append(APPEND_PREPARES, 0), (struct msg_fail_reply){.error = ERR_CHANGED});
+    if (_i == NONE_KNOWN) {
+        refuse(next_append(APPEND_LOOKS_UP, 3), not_found);
+        ck_done(ERR_CHANGED);
+        return;
+    }
+    store(next_append(APPEND_LOOKS_UP, 3), 33, &earlier);
+    if (_i == ONE_KNOWN)
+        refuse(next_append(APPEND_LOOKS_UP, 0), not_found);
+    else
+        store(next_append(APPEND_LOOKS_UP, 0), 7, _i == ALL_KNOWN ? &earlier : &other);
+    ck_done(_i == ALL_KNOWN ? ERR_OK : ERR_EXISTS);
+    ck_assert_int_eq(world.done.duplicate, _i == ALL_KNOWN);
+    ck_assert(_i != ALL_KNOWN || (world.done.sequences[0] == 7 && world.done.sequences[1] == 33));
+}
+END_TEST
+
+START_TEST(nothing_is_held_until_the_deciding_bucket_has_a_leader)
+{
+    world.seeks_leader = true;
+    submit_transfer(0);
+    struct call *search = next_call(TAG_sequence_req, 3);
+    ck_assert_uint_eq(search->msg.u.sequence_req.mode, READ_STRONG);
+    if (_i == 0) {
+        refuse(search, (struct msg_fail_reply){.error = ERR_NO_QUORUM});
+        ck_done(ERR_NO_QUORUM);
+        return;
+    }
+    search->done(search, &(struct msg){.tag = TAG_number_reply});
+    commit_transfer(prepare(0));
+    ck_done(ERR_OK);
+}
+END_TEST
+
+START_TEST(it_goes_on_after_its_client_has_left)
+{
+    coordinator_forget(submit_transfer(0));
+    commit_transfer(prepare(0));
+    ck_assert_uint_eq(world.done.count, 0);
+}
+END_TEST
+
+START_TEST(an_overdue_hold_is_settled_only_as_the_deciding_bucket_says)
+{
+    const struct uuid id = uuid_random((uint8_t[16]){0xee});
+    add_key(3, true, 0);
+    coordinator_on_overdue(
+        world.coordinator, 1,
+        &(struct msg_overdue){.transaction_id = id, .commit_event = world.keys[0].partition_key});
+    struct call *ask = next_call(TAG_outcome_req, 3);
+    if (_i == IS_UNREADABLE) {
+        refuse(ask, (struct msg_fail_reply){.error = ERR_READ});
+        return;
+    }
+    ask->done(ask, &(struct msg){.tag = TAG_outcome_reply,
+                                 .u.outcome_reply.committed = _i == IS_COMMITTED});
+    settle(1, id, _i == IS_COMMITTED);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("coordinator");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_test(tcase, buckets_are_prepared_ascending_and_the_last_key_with_events_commits);
+    tcase_add_test(tcase, a_refusal_names_the_submitted_key_and_aborts_the_earlier_buckets);
+    tcase_add_test(tcase, a_late_commit_is_tried_again_above_high_until_the_time_is_up);
+    tcase_add_loop_test(tcase, a_refused_commit_with_an_unanswered_copy_asks_for_the_outcome, 0,
+                        OUTCOMES);
+    tcase_add_loop_test(tcase, with_tokens_a_refusal_counts_only_if_the_commit_event_is_not_stored,
+                        0, TOKEN_CASES);
+    tcase_add_loop_test(tcase, nothing_is_held_until_the_deciding_bucket_has_a_leader, 0, 2);
+    tcase_add_test(tcase, it_goes_on_after_its_client_has_left);
+    tcase_add_loop_test(tcase, an_overdue_hold_is_settled_only_as_the_deciding_bucket_says, 0,
+                        OUTCOMES);
+    return run_case(tcase);
+}
