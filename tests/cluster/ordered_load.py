@@ -64,6 +64,7 @@ class Visit:
     """A connection to one netd."""
 
     def __init__(self, node: ClusterNode) -> None:
+        self.node = node
         self.client: Client = node.client(None, timeout=PATIENCE_S)
         try:
             self.netd: bytes = self.ask("HELLO", 3)["peer_id"]
@@ -93,28 +94,22 @@ class Highest:
         return self.positions[bisect.bisect_left(self.times, moment)]
 
 
-class OrderedLoad:
-    """Runs from its creation until `finish`."""
+class Load:
+    """Clients in threads, which go from node to node. They run from their creation until the end of `with`."""
 
     def __init__(self, nodes: Sequence[ClusterNode], seed: int) -> None:
         self.nodes, self.seed = nodes, seed
-        self.appends: list[Append] = []
-        self.shown: list[Seen] = []
-        self.ends: list[Seen] = []
         self.acked = [0] * BUCKETS
         self.failures: list[str] = []
+        self.threads: list[threading.Thread] = []
         self.enough, self.over = threading.Event(), threading.Event()
-        self.writers = [self.spawn(self.write, number) for number in range(WRITERS)]
-        ways = (self.by_xrange, self.by_xread, self.by_escan, self.by_esub)
-        self.lists: dict[str, list[Event]] = {way.__name__: [] for way in ways}
-        self.readers = [self.spawn(self.read, way) for way in ways] + [self.spawn(self.find_ends)]
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.over.set()
-        for thread in self.writers + self.readers:
+        for thread in self.threads:
             thread.join()
 
     def spawn(self, work: Callable[..., None], *arguments: object) -> threading.Thread:
@@ -128,6 +123,7 @@ class OrderedLoad:
 
         thread = threading.Thread(target=run)
         thread.start()
+        self.threads.append(thread)
         return thread
 
     def roam(self, name: str, work: Callable[[Visit], bool | None], steps: int = 20) -> None:
@@ -141,6 +137,32 @@ class OrderedLoad:
                         return
             except (OSError, Closed, RefusedError):
                 continue
+
+    def wait_progress(self, when: str) -> None:
+        """Each bucket acknowledges a transaction."""
+        before = list(self.acked)
+        wait_for(
+            f"an append in every bucket {when}",
+            lambda: self.failures or all(now > then for now, then in zip(self.acked, before, strict=True)),
+            every=PACE_S,
+        )
+        assert not self.failures, self.failures
+
+
+class OrderedLoad(Load):
+    """Runs from its creation until `finish`."""
+
+    def __init__(self, nodes: Sequence[ClusterNode], seed: int) -> None:
+        super().__init__(nodes, seed)
+        self.appends: list[Append] = []
+        self.shown: list[Seen] = []
+        self.ends: list[Seen] = []
+        self.writers = [self.spawn(self.write, number) for number in range(WRITERS)]
+        ways = (self.by_xrange, self.by_xread, self.by_escan, self.by_esub)
+        self.lists: dict[str, list[Event]] = {way.__name__: [] for way in ways}
+        for way in ways:
+            self.spawn(self.read, way)
+        self.spawn(self.find_ends)
 
     def write(self, writer: int) -> None:
         """Transactions of 1 to 3 events, to each bucket in turn."""
@@ -215,16 +237,6 @@ class OrderedLoad:
             if push[0] == b"message":
                 position, name = push[3]
                 yield [(int(position), name)]
-
-    def wait_progress(self, when: str) -> None:
-        """Each bucket acknowledges a transaction."""
-        before = list(self.acked)
-        wait_for(
-            f"an append in every bucket {when}",
-            lambda: self.failures or all(now > then for now, then in zip(self.acked, before, strict=True)),
-            every=PACE_S,
-        )
-        assert not self.failures, self.failures
 
     def finish(self, result: Result) -> str:
         """Ends the load and checks it; returns a summary. All nodes must run."""
@@ -305,7 +317,7 @@ class OrderedLoad:
         )
 
 
-def shake(cluster: Cluster, load: OrderedLoad, faults: int, seed: int) -> str:
+def shake(cluster: Cluster, load: Load, faults: int, seed: int) -> str:
     """So many faults for each kind of process, every other one a kill. Returns what was done, for people."""
     chance, done = random.Random(seed), Counter[str]()
     clocks = itertools.cycle(CLOCKS)

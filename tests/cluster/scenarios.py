@@ -17,6 +17,7 @@ import scenarios_order  # noqa: F401
 import scenarios_power  # noqa: F401
 import scenarios_process  # noqa: F401
 import scenarios_subscribe  # noqa: F401
+import scenarios_transactions  # noqa: F401
 import scenarios_zones  # noqa: F401
 import soak  # noqa: F401
 from scenario import SCENARIOS  # noqa: F401
