@@ -20,9 +20,10 @@ enum data_format {
     DATA_FORMAT_GROWTH,
     /* `$deletions`, events without content, streams that have lost their first events. */
     DATA_FORMAT_DELETION,
-    DATA_FORMAT_ORDER, /* positions in events, bounds in the log (common/position.h) */
-    DATA_FORMAT_ZONES, /* zones in the list of the nodes, and placement by them */
+    DATA_FORMAT_ORDER,        /* positions in events, bounds in the log (common/position.h) */
+    DATA_FORMAT_ZONES,        /* zones in the list of the nodes, and placement by them */
     DATA_FORMAT_TRANSACTIONS, /* prepares in the log, events that are parts of a transaction */
+    DATA_FORMAT_TAGS,         /* events with tags and their index, filters with items, conditions */
     DATA_FORMAT_END
 };
 /* The newest that this program knows. */
@@ -32,12 +33,12 @@ enum data_format {
 static inline const char *data_format_version(unsigned format)
 {
     static const char *const versions[DATA_FORMAT_END] = {
-        [DATA_FORMAT_FIRST] = "0.1.0",  [DATA_FORMAT_LONG_NAMES] = "0.2.0",
-        [DATA_FORMAT_TLS] = "0.2.0",    [DATA_FORMAT_FILTERS] = "0.2.0",
-        [DATA_FORMAT_GROUPS] = "0.2.0", [DATA_FORMAT_FIND] = "0.2.0",
-        [DATA_FORMAT_GROWTH] = "0.2.0", [DATA_FORMAT_DELETION] = "0.2.0",
-        [DATA_FORMAT_ORDER] = "0.3.0",  [DATA_FORMAT_ZONES] = "0.3.0",
-        [DATA_FORMAT_TRANSACTIONS] = "0.3.0",
+        [DATA_FORMAT_FIRST] = "0.1.0",        [DATA_FORMAT_LONG_NAMES] = "0.2.0",
+        [DATA_FORMAT_TLS] = "0.2.0",          [DATA_FORMAT_FILTERS] = "0.2.0",
+        [DATA_FORMAT_GROUPS] = "0.2.0",       [DATA_FORMAT_FIND] = "0.2.0",
+        [DATA_FORMAT_GROWTH] = "0.2.0",       [DATA_FORMAT_DELETION] = "0.2.0",
+        [DATA_FORMAT_ORDER] = "0.3.0",        [DATA_FORMAT_ZONES] = "0.3.0",
+        [DATA_FORMAT_TRANSACTIONS] = "0.3.0", [DATA_FORMAT_TAGS] = "0.3.0",
     };
     return format < DATA_FORMAT_END && versions[format] != 0 ? versions[format] : "a newer one";
 }

@@ -13,6 +13,13 @@
 /* Patterns of one filter (proto/filter.h), and names of events in it: each event is compared with
  * all of them, wherever it comes by. */
 #define FILTER_WORDS_MAX 100u
+/* Tags (event_tags.h). Each one is an entry of an index that lives in memory until its segment is
+ * sealed, and a transaction never spans segments. */
+#define TAG_LEN_MAX          255u
+#define EVENT_TAGS_MAX       1000u
+#define TRANSACTION_TAGS_MAX 100000u
+/* Items, tags and names, each: of one query, or of all conditions of a transaction together. */
+#define QUERY_WORDS_MAX 1000u
 /* A client's token for an append, and the name of its producer (common/uuid.h). */
 #define TOKEN_LEN_MAX 255u
 

@@ -8,6 +8,17 @@
 
 #include "proto/messages.h"
 
+/* What a filter_word is. An event must pass the plain words, have the key if there is one, and
+ * match one of the items if there are any: have one of the item's names, if any, and all of its
+ * tags. */
+enum filter_kind {
+    FILTER_PLAIN,     /* a pattern or a name, as `is_name` says */
+    FILTER_KEY,       /* the 16 bytes of a partition key; at most once */
+    FILTER_ITEM,      /* begins an item; no text */
+    FILTER_ITEM_NAME, /* of the last item */
+    FILTER_ITEM_TAG,  /* of the last item; one tag */
+};
+
 /* A pattern, by the text that all its matches begin with. */
 struct filter_prefix {
     struct span text;

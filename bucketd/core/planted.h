@@ -144,6 +144,19 @@ enum planted {
     PLANT_OPEN_PREPARE_EMPTIED,  /* an open prepare loses its parts */
     PLANT_EMPTIED_AS_ABORT,      /* an emptied commit event counts as an abort */
     PLANT_WAITS_BLOCKS_CLOSE,    /* a call that waits holds back close_req */
+    /* Of tags and conditions. */
+    PLANT_CONDITION_ON_COMMITTED, /* a condition doesn't look at uncommitted entries */
+    PLANT_CONDITION_FIRST, /* conditions are checked before duplicates */
+    PLANT_CONDITION_TOLD_EARLY, /* a refusal leaves before its match is committed */
+    PLANT_POSITION_LATE, /* a page's position comes from a newer watermark */
+    PLANT_AFTER_OFF_BY_ONE, /* the first event behind `after` is missed */
+    PLANT_FAR_HOLDS, /* a spent budget counts as no match */
+    PLANT_FAR_SKIPS, /* after netd's read, `after` moves past its match */
+    PLANT_TERMS_KEPT_AFTER_CUT, /* truncated events stay in the index of tags */
+    PLANT_TERMS_LOST_AS_NONE, /* a lost index of tags counts as no match */
+    PLANT_TERM_BELIEVED, /* a hit of the index isn't compared with the event */
+    PLANT_KEY_IGNORED, /* other keys of the partition match an item without tags */
+    PLANT_DELETED_MATCHES, /* an event whose erasure is pending still matches */
     /* Of disks, and of what a bucket answers. */
     PLANT_SYNC_LIES,        /* a sync does nothing */
     PLANT_CUT_TAKES_SYNCED, /* a power cut takes what is durable, too */
