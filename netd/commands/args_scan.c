@@ -1,6 +1,7 @@
 /* The grammar of what scans can be asked for: how many events, which of them, which fields. */
 #include "common/limits.h"
 #include "netd/commands/args.h"
+#include "proto/filter.h"
 
 static bool once(struct args *args, bool given, const char *what);
 static uint32_t count_words(const struct buf *filter, bool names);
@@ -116,6 +117,6 @@ static uint32_t count_words(const struct buf *filter, bool names)
     struct rec_filter_word word;
     uint32_t count = 0;
     while (rec_next_filter_word(&list, &word) == ERR_OK)
-        count += word.is_name == names;
+        count += word.kind == FILTER_PLAIN && word.is_name == names;
     return count;
 }

@@ -1,0 +1,226 @@
+/* A query becomes a filter (proto/filter.h): its key, its patterns, then its items. */
+#include "netd/commands/args_query.h"
+
+#include "common/event_tags.h"
+#include "netd/commands/args_order.h"
+#include "proto/filter.h"
+
+#define QUERY_COUNT_DEFAULT 100U
+
+enum query_option { GIVEN_POSITION = 1, GIVEN_COUNT = 2, GIVEN_BLOCK = 4, GIVEN_FIELDS = 8 };
+
+static bool parse_key(struct args *args, uint32_t partition_count, struct query_args *query);
+static bool parse_read_options(struct args *args, unsigned *given, struct equery_args *equery);
+static bool parse_after(struct args *args, unsigned *given, uint64_t *after);
+static bool once(struct args *args, unsigned *given, enum query_option option, const char *what);
+static bool parse_query(struct args *args, struct query_size *size, struct buf *filter);
+static bool parse_item(struct args *args, struct query_size *size, struct buf *filter);
+static bool parse_names(struct args *args, struct query_size *size, struct buf *filter);
+static bool parse_tags(struct args *args, struct query_size *size, struct buf *filter);
+static bool add_to(struct args *args, uint32_t *sum, uint64_t count, const char *what);
+
+static bool next_is(struct args args, const char *keyword)
+{
+    return args_take_word(&args, keyword);
+}
+
+static bool next_is_item(const struct args *args)
+{
+    return next_is(*args, "EVENT") || next_is(*args, "TAGS");
+}
+
+static void add_word(struct buf *filter, enum filter_kind kind, struct span text)
+{
+    rec_pack_filter_word(filter, &(struct rec_filter_word){.kind = kind, .text = text});
+}
+
+bool args_equery(struct args *args, uint32_t partition_count, struct equery_args *equery)
+{
+    struct query_size size = {0};
+    unsigned given = 0;
+    equery->count = QUERY_COUNT_DEFAULT;
+    if (!parse_key(args, partition_count, &equery->query) ||
+        !parse_read_options(args, &given, equery) ||
+        !parse_query(args, &size, &equery->query.filter) ||
+        !parse_read_options(args, &given, equery))
+        return false;
+    return args->left == 0 ||
+           args_unexpected(args, "AFTER, BEFORE, COUNT, BLOCK or FIELDS, and one query: [MATCH "
+                                 "pattern ...] [EVENT n name ...] [TAGS a,b] [OR ...]");
+}
+
+bool args_eunless(struct args *args, uint32_t partition_count, struct query_size *size,
+                  struct eunless_args *eunless)
+{
+    unsigned given = 0;
+    if (!parse_key(args, partition_count, &eunless->query) ||
+        !parse_after(args, &given, &eunless->after) ||
+        !parse_query(args, size, &eunless->query.filter) ||
+        !parse_after(args, &given, &eunless->after))
+        return false;
+    return args->left == 0 ||
+           args_unexpected(args, "AFTER, and one query: [MATCH pattern ...] [EVENT n name ...] "
+                                 "[TAGS a,b] [OR ...]");
+}
+
+bool args_tags_filter(struct args *args, struct buf *filter)
+{
+    struct span list = buf_span(filter);
+    struct rec_filter_word word;
+    while (rec_next_filter_word(&list, &word) == ERR_OK)
+        if (word.kind == FILTER_ITEM)
+            return args_fail(args, "tags already specified: write them as TAGS a,b");
+    add_word(filter, FILTER_ITEM, span_str(""));
+    return parse_tags(args, &(struct query_size){0}, filter);
+}
+
+/* A bare name is refused: `cart-1{acme}` would look like a query of one stream. */
+static bool parse_key(struct args *args, uint32_t partition_count, struct query_args *query)
+{
+    static const char what[] = "a partition key: a hash tag in braces, such as {school}, or a UUID";
+    if (args->left == 0 || args->at->type != RESP_STRING)
+        return args_unexpected(args, what);
+    const struct span text = args->at->value;
+    if (text.len > 2 && text.ptr[0] == '{' &&
+        memchr(text.ptr, '}', text.len) == text.ptr + text.len - 1)
+        query->key = uuid_partition_key(span_of(text.ptr + 1, text.len - 2));
+    else if (!uuid_parse(text, &query->key))
+        return args_unexpected(args, what);
+    args->at++;
+    args->left--;
+    query->partition = uuid_hash(&query->key) % partition_count;
+    add_word(&query->filter, FILTER_KEY, span_of(&query->key, sizeof query->key));
+    return true;
+}
+
+static bool parse_read_options(struct args *args, unsigned *given, struct equery_args *equery)
+{
+    bool parsed = true;
+    while (parsed) {
+        if (next_is(*args, "AFTER")) {
+            parsed = parse_after(args, given, &equery->position);
+        } else if (args_take_word(args, "BEFORE")) {
+            equery->reverse = true;
+            equery->position = POSITION_MAX;
+            parsed = once(args, given, GIVEN_POSITION, "position") &&
+                     (args_take_word(args, "+") ||
+                      args_event_position(args, "BEFORE a position or +", &equery->position));
+        } else if (args_take_word(args, "COUNT")) {
+            parsed =
+                once(args, given, GIVEN_COUNT, "count") && args_u64(args, "number", &equery->count);
+        } else if (args_take_word(args, "BLOCK")) {
+            equery->block = true;
+            parsed = once(args, given, GIVEN_BLOCK, "block") &&
+                     args_u64(args, "BLOCK in milliseconds", &equery->block_ms);
+        } else if (args_take_word(args, "FIELDS")) {
+            parsed = once(args, given, GIVEN_FIELDS, "fields") && args_fields(args, &equery->form);
+        } else {
+            break;
+        }
+    }
+    return parsed;
+}
+
+static bool parse_after(struct args *args, unsigned *given, uint64_t *after)
+{
+    while (args_take_word(args, "AFTER"))
+        if (!once(args, given, GIVEN_POSITION, "position") ||
+            !args_event_position(args, "AFTER a position", after))
+            return false;
+    return true;
+}
+
+static bool once(struct args *args, unsigned *given, enum query_option option, const char *what)
+{
+    const bool is_first = (*given & option) == 0;
+    if (!is_first)
+        buf_printf(args->error, "%s already specified", what);
+    *given |= option;
+    return is_first;
+}
+
+static bool parse_query(struct args *args, struct query_size *size, struct buf *filter)
+{
+    while (args_take_word(args, "MATCH"))
+        if (!args_match(args, filter))
+            return false;
+    if (!next_is_item(args))
+        return add_to(args, &size->items, 1, "items");
+    do {
+        if (!parse_item(args, size, filter))
+            return false;
+    } while (args_take_word(args, "OR"));
+    return !next_is(*args, "MATCH") ||
+           args_fail(args, "MATCH applies to all items: put it before the first one");
+}
+
+static bool parse_item(struct args *args, struct query_size *size, struct buf *filter)
+{
+    if (!next_is_item(args))
+        return args_unexpected(args, "EVENT or TAGS after OR");
+    if (!add_to(args, &size->items, 1, "items"))
+        return false;
+    add_word(filter, FILTER_ITEM, span_str(""));
+    bool has_names = false;
+    bool has_tags = false;
+    while (next_is_item(args)) {
+        const bool is_names = next_is(*args, "EVENT");
+        if (is_names ? has_names : has_tags)
+            return args_fail(args, "an item has EVENT and TAGS once each: put OR between items, "
+                                   "and write tags that must all be present as TAGS a,b");
+        args->at++;
+        args->left--;
+        if (!(is_names ? parse_names(args, size, filter) : parse_tags(args, size, filter)))
+            return false;
+        has_names |= is_names;
+        has_tags |= !is_names;
+    }
+    return true;
+}
+
+static bool parse_names(struct args *args, struct query_size *size, struct buf *filter)
+{
+    uint64_t count;
+    if (!args_u64(args, "number of event names", &count))
+        return false;
+    if (count == 0)
+        return args_fail(args, "EVENT 0: expected at least one name; without EVENT, any matches");
+    if (!add_to(args, &size->names, count, "event names"))
+        return false;
+    for (uint64_t i = 0; i < count; i++) {
+        struct span name;
+        if (!args_event_name(args, &name))
+            return false;
+        add_word(filter, FILTER_ITEM_NAME, name);
+    }
+    return true;
+}
+
+static bool parse_tags(struct args *args, struct query_size *size, struct buf *filter)
+{
+    if (args->left == 0 || args->at->type != RESP_STRING || args->at->value.len == 0)
+        return args_unexpected(args, "one or more tags, such as course:1,student:7");
+    struct span tags = args->at->value;
+    uint32_t count;
+    if (!event_tags_check(tags, &count, args->error) || !add_to(args, &size->tags, count, "tags"))
+        return false;
+    struct span tag;
+    while (event_tags_next(&tags, &tag))
+        add_word(filter, FILTER_ITEM_TAG, tag);
+    args->at++;
+    args->left--;
+    return true;
+}
+
+static bool add_to(struct args *args, uint32_t *sum, uint64_t count, const char *what)
+{
+    if (count > QUERY_WORDS_MAX - *sum) {
+        buf_printf(args->error,
+                   "too many %s: expected at most %u in a query, or in all conditions of a "
+                   "transaction",
+                   what, QUERY_WORDS_MAX);
+        return false;
+    }
+    *sum += (uint32_t)count;
+    return true;
+}

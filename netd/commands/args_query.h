@@ -1,0 +1,46 @@
+/* The grammar of EQUERY and EUNLESS (docs/tags.md). Pure, and with the conventions of args.h.
+ *
+ *   key    {text}, or a UUID
+ *   query  [MATCH pattern ...] [item [OR item ...]]
+ *   item   EVENT n name ..., TAGS a,b, or both
+ *
+ * A command's options stand before or behind the query. */
+#pragma once
+
+#include "netd/commands/args.h"
+
+/* What counts against QUERY_WORDS_MAX. A query without items counts as one item. */
+struct query_size {
+    uint32_t items, tags, names;
+};
+
+struct query_args {
+    struct uuid key;
+    uint32_t partition;
+    /* filter_word records, the FILTER_KEY first. The caller releases it, after an error, too. */
+    struct buf filter;
+};
+
+struct equery_args {
+    struct query_args query;
+    bool reverse;
+    uint64_t position; /* AFTER, or (reverse) BEFORE: POSITION_MAX for + */
+    uint64_t count;
+    bool block;
+    uint64_t block_ms;
+    struct event_form form; /* as the caller has set it, until FIELDS is given */
+};
+
+struct eunless_args {
+    struct query_args query;
+    uint64_t after;
+};
+
+/* All arguments behind the command's name. The results are zeroed by the caller. */
+bool args_equery(struct args *args, uint32_t partition_count, struct equery_args *equery);
+/* size: of the transaction's earlier conditions; this one is added. */
+bool args_eunless(struct args *args, uint32_t partition_count, struct query_size *size,
+                  struct eunless_args *eunless);
+
+/* TAGS a,b as a filter beside MATCH and EVENT: the keyword was taken. It adds one item. */
+bool args_tags_filter(struct args *args, struct buf *filter);
