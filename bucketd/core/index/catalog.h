@@ -10,6 +10,7 @@
 
 #include "bucketd/core/index/begun.h"
 #include "bucketd/core/index/segment_files.h"
+#include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/log.h"
 #include "bucketd/core/pager/pager.h"
 
@@ -60,6 +61,7 @@ struct segments_config {
 struct segments {
     struct segments_config config;
     struct format_salt salt; /* of the bucket; segment and where are filled in for each use */
+    struct term_space term_space;
     struct segment *list;
     uint32_t count, cap;
     uint32_t sealing;      /* how many are being written */
@@ -198,6 +200,15 @@ enum err segments_find_names(struct segments *segments, uint32_t i, const struct
 enum err segments_list_names(struct segments *segments, uint32_t i,
                              struct index_names *ret_names) MUST_CHECK;
 
+/* index_find_term and index_seek_term in the i-th part, with terms of segments->term_space. A part
+ * that is known to have no tags isn't opened. After ERR_CORRUPT the caller calls segments_rebuild,
+ * and looks again. Damaged stretches between parts (hole_before) are the caller's to notice. What
+ * lookups cost shows in pager->disk_reads. */
+enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term,
+                            struct term_list *ret_list) MUST_CHECK;
+enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_list *list,
+                            uint32_t from, bool backward, uint32_t *ret_position) MUST_CHECK;
+
 /* --- building.c --- */
 /* This further index of the part is to be made. */
 void building_want(struct segments *segments, struct segment *segment, enum segment_file_kind kind);
@@ -245,6 +256,9 @@ bool summaries_skip_stream(struct segments *segments, uint32_t partition, struct
                            uint32_t *left, bool *waits);
 bool summaries_skip_event(struct segments *segments, const struct uuid *event_id, uint32_t *left,
                           bool *waits);
+/* The summary that covers the i-th part, valid until the next call; NULL: none can be used. It
+ * stands for INDEX_SUMMARY_SEGMENTS parts from *ret_first on, without damaged stretches. */
+struct index_summary *summaries_of_part(struct segments *segments, uint32_t i, uint32_t *ret_first);
 /* Gives up the memory of the summary that wasn't used for the longest time, if that was before
  * `used`. */
 bool summaries_forget(struct segments *segments, uint64_t used);

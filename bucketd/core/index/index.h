@@ -31,6 +31,7 @@ struct index_event {
     uint64_t version;
     struct uuid partition_key;
     struct span stream;
+    struct span name, event_tags; /* the name matters only with tags (terms.h) */
     uint32_t position;
 };
 

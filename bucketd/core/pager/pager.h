@@ -42,6 +42,7 @@ struct pager {
     struct env *env;
     struct paged_file *files;   /* NULL: none was opened yet */
     uint64_t clock;             /* counts uses of files */
+    uint64_t disk_reads;        /* counts reads through `disk`: pages of indexes, above all */
     uint32_t epoch;             /* counts calls of pager_forget */
     struct pager_wait *attempt; /* NULL: reads block */
     uint64_t copied_bytes;      /* by that attempt, for a scan */

@@ -1,0 +1,61 @@
+/* The index of tags. It maps a term, a 64-bit hash, to the ascending positions (offsets in
+ * data.evts) of one segment's events that have it.
+ *
+ * An event with tags has the terms (key, tag) and (tag) for each of its tags, and (name) once. An
+ * event without tags has none. Different texts may have the same term, so a position is only a
+ * candidate: the event decides. Like all of the index, it knows nothing of watermarks.
+ *
+ * catalog.h has the lookups in a bucket's segments and summaries. */
+#pragma once
+
+#include "bucketd/core/index/index.h"
+
+/* How a bucket's terms are computed: the same in all its segments, and on all replicas. */
+struct term_space {
+    uint64_t seed, mask;
+};
+struct term_space term_space_of(const struct format_salt *salt);
+/* For tests: changes a cluster's id into one whose terms have 8 bits, so that collisions are
+ * common. The id carries this because all who read or write the files must agree. */
+void term_space_narrow(struct uuid *cluster_id);
+
+/* partition_key NULL: the tag under any key. */
+uint64_t term_of_tag(const struct term_space *space, const struct uuid *partition_key,
+                     struct span tag);
+uint64_t term_of_name(const struct term_space *space, struct span name);
+
+/* Goes through the terms of an event. A term may come more than once. */
+struct event_terms {
+    const struct term_space *space;
+    const struct index_event *event;
+    struct span rest, tag; /* tag: its term with the key is the next one, unless it is empty */
+    bool named;
+};
+struct event_terms event_terms_begin(const struct term_space *space,
+                                     const struct index_event *event);
+bool event_terms_next(struct event_terms *terms, uint64_t *ret_term);
+
+/* A term's positions in one index, and a cursor in them. It holds no pointer, and survives
+ * attempts, appends (which it doesn't see) and the closing of the files. It is void after a cut,
+ * and when the index changes its form (segments->sealed, segments->moves). */
+struct term_list {
+    uint32_t count; /* at least 1 */
+    uint32_t list;
+    uint32_t at;    /* where the last seek has ended; UINT32_MAX before the first */
+    uint32_t steps; /* positions that seeks have compared; the owner may reset it */
+};
+
+/* How many different terms the segment has; 0: none of its events has tags. */
+uint32_t index_term_count(const struct index *index);
+/* ERR_NOTFOUND: no event of the segment has it. ERR_CORRUPT: tag.tidx is missing or damaged, and
+ * the owner rebuilds the index. ERR_AGAIN if the disk is the pager's. */
+enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list) MUST_CHECK;
+/* The first position at or above `from`; backwards the last one at or below it. It takes doubling
+ * steps from where the last seek has ended, or else from the end at which the direction begins. Any
+ * order of seeks is right; short distances are cheap. ERR_NOTFOUND: there is none. Other errors as
+ * above: the same seek may be repeated after them. */
+enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
+                         uint32_t *ret_position) MUST_CHECK;
+
+/* ERR_NOTFOUND: in none of its segments; ERR_AGAIN. ERR_OK also where the filter is damaged. */
+enum err index_summary_find_term(struct index_summary *summary, uint64_t term) MUST_CHECK;
