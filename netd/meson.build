@@ -5,7 +5,8 @@ certificate_lib = static_library('certificate', 'tls/certificate.c',
 resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
   include_directories: root, link_with: common_lib)
 # With hooks for planted bugs: the simulator compiles these again.
-netd_planted_sources = files('routing/route.c', 'transactions/plan.c', 'transactions/transaction.c')
+netd_planted_sources = files('routing/far.c', 'routing/route.c',
+  'transactions/plan.c', 'transactions/transaction.c')
 # The parts without sockets, loops and clocks: unit tests link these alone.
 netd_core_lib = static_library('netd_core',
   'clients/channels.c', 'cluster/contact.c', 'cluster/ranks.c',
@@ -21,7 +22,7 @@ netd_core_lib = static_library('netd_core',
   'peers/tls.c', 'peers/warnings.c',
   'resp/entry.c', 'resp/events.c',
   'routing/clock.c', 'routing/gather.c', 'routing/replicas.c', 'routing/follow.c', 'routing/line.c', 'routing/router.c',
-  'routing/fresh.c', 'routing/shelves.c', 'routing/scan_cursor.c', 'routing/slots.c',
+  'routing/fresh.c', 'routing/shelves.c', 'routing/scan_cursor.c', 'routing/slots.c', 'routing/submit.c',
   'subscriptions/clues.c', 'subscriptions/hub.c', 'subscriptions/push.c', 'subscriptions/subscription.c',
   'subscriptions/wait.c',
   'transactions/coordinator.c', 'transactions/job.c', 'transactions/operator.c', 'transactions/recovery.c',

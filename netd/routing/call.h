@@ -5,6 +5,7 @@
 #include "proto/messages.h"
 
 struct call_list;
+struct far_append;
 
 /* What a read must see, beyond the `need` in its request (fresh.h). */
 enum consistency {
@@ -22,6 +23,7 @@ struct call {
     /* NULL: a shelf may answer it. Else whether one may do so now: what it shows must not be older
      * than an earlier answer that a bucket still owes to the same client. */
     bool (*is_next)(struct call *call);
+    struct far_append *far; /* the router's, for an append with conditions; else NULL */
     uint64_t deadline_ms; /* loop time; 0: waits as long as it takes */
     uint64_t need;        /* with `is_bound`: the part of its request's that is never given up */
     enum consistency consistency; /* of a read; the owner sets it */

@@ -1,8 +1,10 @@
 /* What the router's files share. router.c (all buckets) uses route.c (the calls of one bucket),
  * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
  * when a frame waits, clock.c proposes positions, and fresh.c says what a read must see. line.c
- * keeps the appends that wait for a held key. */
+ * keeps the appends that wait for a held key, and far.c those whose conditions need a read. */
 #pragma once
+
+#include <sys/queue.h>
 
 #include "common/assert.h"
 #include "common/limits.h"
@@ -104,6 +106,7 @@ struct router {
     bool marked; /* any of them */
     struct router_stats stats;
     struct call_list to_show; /* reads that a shelf may answer, since the last flush */
+    LIST_HEAD(, far_append) far_appends;
     struct buf events;      /* from a shelf, on their way to who asked */
     int planted;            /* enum planted, tests only */
     struct node_clock clock;
@@ -144,6 +147,14 @@ static inline bool call_writes(const struct call *call)
            (call->msg.tag == TAG_group_req && group_op_writes(call->msg.u.group_req.op));
 }
 
+/* The answer to a write of which some copy may be stored. */
+static inline struct msg route_outcome_unknown(void)
+{
+    return (struct msg){
+        .tag = TAG_fail_reply,
+        .u.fail_reply = {.error = ERR_TIMEOUT, .text = span_str("outcome unknown")}};
+}
+
 #define SLOT_NONE UINT32_MAX
 
 /* --- slots.c --- */
@@ -172,6 +183,18 @@ uint8_t target_bit(const struct target *target);
 void line_add(struct target *target, struct call *call);
 /* Between two frames: if they must be sent again, they go to the front of the queue. */
 void line_recall(struct route *route);
+
+/* --- far.c: appends of one key that have conditions --- */
+/* Before it is submitted: far.c takes its answers, until one is for its owner. */
+void far_watch(struct router *router, struct call *call);
+/* The call is its owner's again. */
+void far_forget(struct call *call);
+/* Touches no call: their owners may be gone. */
+void far_release(struct router *router);
+
+/* --- submit.c --- */
+/* As router_submit, without regard to conditions. */
+void route_submit(struct route *route, struct call *call);
 
 /* --- route.c --- */
 /* Waiting calls into outboxes: one frame of appends; all reads that their credit allows. */

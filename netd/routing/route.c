@@ -162,14 +162,14 @@ static void on_waits(struct target *target, uint32_t index)
 }
 
 /* A replica that says "nothing was stored" knows only of this attempt. An earlier one may have been
- * stored: then the outcome is unknown. For a commit with a deadline, its owner finds that out. */
+ * stored: then the outcome is unknown. For a commit with a deadline, its owner finds that out.
+ * ERR_FAR isn't the last word. */
 static void answer(struct call *call, const struct msg *msg)
 {
-    struct msg unknown = {
-        .tag = TAG_fail_reply,
-        .u.fail_reply = {.error = ERR_TIMEOUT, .text = span_str("outcome unknown")}};
+    const struct msg unknown = route_outcome_unknown();
     bool unsure = call_writes(call) && call->maybe && msg->tag == TAG_fail_reply &&
                   err_class((enum err)msg->u.fail_reply.error) == ERR_CLASS_RETRY &&
+                  msg->u.fail_reply.error != ERR_FAR &&
                   !(call_is_append(call) && call->msg.u.append_req.deadline != 0);
     call->done(call, unsure ? &unknown : msg);
 }

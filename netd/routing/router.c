@@ -24,7 +24,6 @@ static void add_target(struct route *route, const struct router_node *node);
 static void target_up(struct target *target);
 static void target_lost(struct target *target);
 static void check_clock(struct router *router);
-static void propose(struct route *route, struct msg_append_req *req);
 static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
 static uint32_t frames_at_work(const struct router *router);
@@ -64,6 +63,7 @@ void router_free(struct router *router)
         free(router->routes[i].slots);
         fresh_release(&router->routes[i]);
     }
+    far_release(router);
     buf_release(&router->events);
     free(router->marks);
     free(router);
@@ -266,29 +266,11 @@ static void check_clock(struct router *router)
 void router_submit(struct router *router, uint32_t bucket, struct call *call)
 {
     ASSERT(bucket < router->route_count);
-    ASSERT(call->list == NULL && !call->in_flight);
-    struct route *route = &router->routes[bucket];
-    call->bucket = bucket;
-    call->sent = call->maybe = call->is_bound = call->at_witness = false;
-    call->tried = 0;
-    route_mark(route);
-    if (call_is_append(call)) {
-        if (router->proposes)
-            propose(route, &call->msg.u.append_req);
-        route->queued_bytes += call->bytes;
-        route->queued_appends++;
-        call->arrival = route->arrivals++;
-        call_list_add(&route->appends, call);
-    } else {
-        fresh_add_read(route, call);
-    }
-}
-
-static void propose(struct route *route, struct msg_append_req *req)
-{
-    struct router *router = route->router;
-    struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
-    req->proposal = node_clock_propose(&router->clock, route->lane, max_u64(req->count, 1), now);
+    /* The coordinator reads for its own calls: it holds no key meanwhile. */
+    if (call_is_append(call) && call->msg.u.append_req.conditions.len > 0 &&
+        call->msg.u.append_req.deadline == 0)
+        far_watch(router, call);
+    route_submit(&router->routes[bucket], call);
 }
 
 uint64_t router_next_position(struct router *router)
@@ -307,6 +289,8 @@ void router_cancel(struct router *router, struct call *call)
 {
     if (call->list != NULL)
         route_remove(&router->routes[call->bucket], call);
+    if (call->far != NULL)
+        far_forget(call);
 }
 
 void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition)

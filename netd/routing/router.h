@@ -18,6 +18,10 @@
  * A call that needs a key which a transaction holds is answered with `waits` first. An append then
  * leaves its frame (line.c), and a read gives back its credit.
  *
+ * Conditions: where the leader answers ERR_FAR, the router reads and sends the append again
+ * (far.h). Later appends may overtake it, so its owner submits none that must follow it until it is
+ * answered. The owner gets ERR_FAR only at the deadline, or for a prepare or a commit.
+ *
  * Positions: an append gets its proposal from the router's clock (clock.h) when it is submitted,
  * and keeps it when it is sent again. The clock learns each bucket's `reached` before the answers
  * that show it are handed on. A close_req waits for the answers to this netd's appends that it
@@ -69,6 +73,7 @@ struct router_stats {
     uint64_t shown; /* reads that needed no bucket */
     uint64_t frames, frame_appends, resent, retried;
     uint64_t queued_appends, queued_bytes;
+    uint64_t condition_reads; /* conditions that were read after ERR_FAR */
 };
 
 /* processors: of this machine. */

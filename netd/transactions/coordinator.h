@@ -41,8 +41,8 @@ struct coordinator_stats {
 /* Views are valid during the callback. */
 struct transaction_outcome {
     /* NULL: all parts are stored. With ERR_TIMEOUT all are or none, and with any other error none.
-     * ERR_CHANGED: a guard or an acknowledgement failed. `key` is an index into the submitted keys,
-     * and `event` counts within that key. */
+     * ERR_CHANGED: a guard, a condition or an acknowledgement failed. `key` is an index into the
+     * submitted keys; `event`, `condition` and `watermark` are of that key. */
     const struct msg_fail_reply *failure;
     /* Without a failure: by the index of the submitted key. `count` is 0 for one without events. */
     const struct msg_append_reply *parts;

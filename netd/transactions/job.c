@@ -66,8 +66,9 @@ bool jobs_have_room(const struct coordinator *coordinator)
 void job_begin_round(struct coordinator_job *job, const struct job_round *round)
 {
     ASSERT(job->pending == 0 && round->calls_max > 0);
-    job->calls = realloc(job->calls, round->calls_max * sizeof *job->calls);
-    ASSERT(job->calls != NULL);
+    struct job_call *calls = realloc(job->calls, round->calls_max * sizeof *calls);
+    ASSERT(calls != NULL);
+    job->calls = calls;
     job->round = *round;
     job->call_count = 0;
     job->maybe = false;
@@ -83,7 +84,8 @@ void job_call(struct coordinator_job *job, uint32_t bucket, uint32_t index, cons
         .index = index};
     if (msg->tag == TAG_append_req) {
         const struct msg_append_req *req = &msg->u.append_req;
-        own->call.bytes = (uint32_t)(req->events.len + req->keys.len + req->acks.len);
+        own->call.bytes =
+            (uint32_t)(req->events.len + req->keys.len + req->acks.len + req->conditions.len);
     }
     job->pending++;
     router_submit(job->coordinator->config.router, bucket, &own->call);

@@ -51,8 +51,29 @@ void plan_init(struct plan *plan, const struct coordinator_config *config,
         shuffle(plan, config);
 }
 
+void plan_revise(struct plan_key *key, struct buf *conditions)
+{
+    buf_release(&key->revised);
+    key->revised = *conditions;
+    key->record.conditions = buf_span(&key->revised);
+    *conditions = (struct buf){0};
+}
+
+void plan_repack(struct plan *plan)
+{
+    for (uint32_t i = 0; i < plan->prepare_count; i++) {
+        struct buf old = plan->prepares[i].keys;
+        plan->prepares[i].keys = (struct buf){0};
+        plan->bytes -= old.len + plan->prepares[i].acks.len;
+        pack_keys(plan, &plan->prepares[i]);
+        buf_release(&old);
+    }
+}
+
 void plan_release(struct plan *plan)
 {
+    for (uint32_t i = 0; i < plan->key_count; i++)
+        buf_release(&plan->keys[i].revised);
     for (uint32_t i = 0; i < plan->prepare_count; i++) {
         buf_release(&plan->prepares[i].keys);
         buf_release(&plan->prepares[i].acks);
@@ -129,7 +150,8 @@ static void pack_keys(struct plan *plan, struct plan_prepare *prepare)
         const struct rec_prepared_key *record = &keys[i].record;
         const struct rec_prepared_key held = {.partition_key = record->partition_key,
                                               .flags = record->flags & APPEND_NAMES_KEY,
-                                              .guards = record->guards};
+                                              .guards = record->guards,
+                                              .conditions = record->conditions};
         rec_pack_prepared_key(&prepare->keys, &keys[i] == plan->commit_key ? &held : record);
     }
     struct span list = buf_span(&prepare->keys);

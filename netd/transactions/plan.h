@@ -1,4 +1,5 @@
-/* What a transaction sends to which bucket, and in which order. It is the same for all tries. */
+/* What a transaction sends to which bucket, and in which order. It is the same for all tries,
+ * except that reads shorten its conditions. */
 #pragma once
 
 #include "netd/transactions/coordinator.h"
@@ -7,6 +8,7 @@ struct plan_key {
     struct rec_prepared_key record; /* whole, also of the commit key */
     uint32_t submitted;             /* its index in the request */
     uint32_t bucket;
+    struct buf revised; /* its conditions, once they were read */
 };
 
 /* All that one bucket holds. */
@@ -32,4 +34,7 @@ struct plan {
 /* Copies what it needs of the request. */
 void plan_init(struct plan *plan, const struct coordinator_config *config,
                const struct transaction_request *request);
+/* Takes `conditions` as those of this key. The prepares have them after plan_repack. */
+void plan_revise(struct plan_key *key, struct buf *conditions);
+void plan_repack(struct plan *plan);
 void plan_release(struct plan *plan);

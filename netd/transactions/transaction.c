@@ -4,11 +4,13 @@
  *                     '-> ask for the outcome, if an earlier copy of the commit is unanswered
  *
  * A try that can't commit any more is aborted. If it was only late, another one follows. If it may
- * repeat a stored transaction, that one's answers are collected. */
+ * repeat a stored transaction, that one's answers are collected. If a condition needs a read
+ * (ERR_FAR), that is done between two tries, while nothing is held. */
 #include <stdlib.h>
 
 #include "bucketd/core/planted.h"
 #include "common/assert.h"
+#include "netd/routing/far.h"
 #include "netd/transactions/job.h"
 #include "netd/transactions/plan.h"
 
@@ -40,6 +42,8 @@ struct tx {
     struct msg_append_reply *parts;
     size_t *answers_at;
     struct buf answers;
+    struct far_reader reader;
+    uint32_t reading; /* the key of the plan that it reads for */
 };
 
 static void begin_try(struct tx *tx);
@@ -54,6 +58,8 @@ static void after_commit(struct coordinator_job *job);
 static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply);
 static void conclude(struct coordinator_job *job);
 static void abort_try(struct tx *tx);
+static void read_conditions(struct tx *tx, uint32_t first);
+static void on_conditions_read(struct far_reader *reader, const struct msg *failure);
 static void settle(struct tx *tx);
 static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply);
 static void on_token(struct coordinator_job *job, uint32_t index, const struct msg *reply);
@@ -67,6 +73,7 @@ static bool keep_part(struct tx *tx, const struct plan_key *key,
                       const struct msg_append_reply *reply);
 static void keep_failure(struct tx *tx, const struct plan_key *key, const struct msg *reply);
 static void fail(struct tx *tx, enum err err, const char *text);
+static uint32_t partition_of(const struct tx *tx, const struct plan_key *key);
 static void learn(const struct tx *tx, uint64_t position);
 static void release(struct coordinator_job *job);
 
@@ -282,6 +289,10 @@ static void conclude(struct coordinator_job *job)
         collect(job);
         return;
     }
+    if (tx->failure.error == ERR_FAR) {
+        read_conditions(tx, 0);
+        return;
+    }
     if (tx->failure.error == ERR_TIMEOUT)
         fail(tx, ERR_LATE, "");
     else if (err_class((enum err)tx->failure.error) == ERR_CLASS_UNKNOWN)
@@ -306,6 +317,41 @@ static void abort_try(struct tx *tx)
     for (uint32_t i = 0; i < tx->prepared; i++)
         recovery_abort(tx->job.coordinator, &tx->id, tx->plan.prepares[i].bucket);
     tx->prepared = 0;
+}
+
+/* --- conditions that need a read --- */
+
+/* Those of all keys from this one on, so that one further try is enough. */
+static void read_conditions(struct tx *tx, uint32_t first)
+{
+    const struct plan_key *key = &tx->plan.keys[first], *end = &tx->plan.keys[tx->plan.key_count];
+    while (key < end && key->record.conditions.len == 0)
+        key++;
+    if (key == end) {
+        plan_repack(&tx->plan);
+        tx->tries--; /* it wasn't late */
+        begin_try(tx);
+        return;
+    }
+    tx->reading = (uint32_t)(key - tx->plan.keys);
+    far_read(&tx->reader, tx->job.coordinator->config.router,
+             &(struct far_request){.conditions = key->record.conditions,
+                                   .partition = partition_of(tx, key),
+                                   .deadline_ms = tx->request.deadline_ms,
+                                   .done = on_conditions_read});
+}
+
+static void on_conditions_read(struct far_reader *reader, const struct msg *failure)
+{
+    struct tx *tx = (struct tx *)((char *)reader - offsetof(struct tx, reader));
+    struct plan_key *key = &tx->plan.keys[tx->reading];
+    if (failure != NULL) {
+        keep_failure(tx, key, failure);
+        finish(&tx->job);
+        return;
+    }
+    plan_revise(key, &reader->revised);
+    read_conditions(tx, reader->has_match ? tx->plan.key_count : tx->reading + 1);
 }
 
 /* --- settle --- */
@@ -447,9 +493,8 @@ static void begin_round(struct tx *tx, struct job_round round)
 static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
 {
     const struct rec_prepared_key *record = &key->record;
-    const uint32_t partition_count = tx->job.coordinator->config.config->partition.count;
     struct msg_append_req req = {.flags = record->flags,
-                                 .partition = uuid_hash(&record->partition_key) % partition_count,
+                                 .partition = partition_of(tx, key),
                                  .partition_key = record->partition_key,
                                  .transaction_id = tx->id,
                                  .count = record->count,
@@ -460,6 +505,7 @@ static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up)
         req.flags |= APPEND_LOOKS_UP | APPEND_GIVEN_ID;
     } else {
         req.guards = record->guards;
+        req.conditions = record->conditions;
         req.connection = tx->request.connection;
         req.deadline = tx->deadline;
     }
@@ -491,6 +537,8 @@ static void keep_failure(struct tx *tx, const struct plan_key *key, const struct
         return;
     tx->failure.event = reply->u.fail_reply.event;
     tx->failure.length = reply->u.fail_reply.length;
+    tx->failure.watermark = reply->u.fail_reply.watermark;
+    tx->failure.condition = reply->u.fail_reply.condition;
     tx->failure.key = key->submitted;
     buf_append_span(&tx->failure_text, reply->u.fail_reply.text);
     learn(tx, reply->u.fail_reply.high);
@@ -503,6 +551,12 @@ static void fail(struct tx *tx, enum err err, const char *text)
     buf_append_span(&tx->failure_text, span_str(text));
 }
 
+static uint32_t partition_of(const struct tx *tx, const struct plan_key *key)
+{
+    return uuid_hash(&key->record.partition_key) %
+           tx->job.coordinator->config.config->partition.count;
+}
+
 /* Later proposals lie above it. */
 static void learn(const struct tx *tx, uint64_t position)
 {
@@ -513,6 +567,7 @@ static void release(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
     job->coordinator->stats.active--;
+    far_reader_release(&tx->reader);
     plan_release(&tx->plan);
     buf_release(&tx->failure_text);
     buf_release(&tx->answers);

@@ -39,6 +39,7 @@ unit_tests = [
   ['router_local', 'netd/router_local_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router_read', ['netd/router_read_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['router_order', ['netd/router_order_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
+  ['router_far', ['netd/router_far_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['coordinator', 'netd/coordinator_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['clock', 'netd/clock_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['router_nodes', ['netd/router_nodes_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],

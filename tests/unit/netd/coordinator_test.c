@@ -1,5 +1,6 @@
 /* The coordinator of transactions over several keys. This file stands in for the router: it keeps
  * the calls, and each test answers them in their order. */
+#include "netd/routing/far.h"
 #include "netd/transactions/coordinator.h"
 #include "tests/unit/run.h"
 
@@ -16,6 +17,8 @@ static struct world {
     bool seeks_leader;
     struct call *calls[CALLS_MAX];
     unsigned submitted, taken;
+    struct far_reader *reader; /* NULL: no conditions are being read */
+    struct far_request reading;
     struct rec_prepared_key keys[KEYS_MAX];
     struct buf events[KEYS_MAX];
     uint32_t key_count;
@@ -69,6 +72,18 @@ uint64_t router_now_ms(const struct router *router)
 {
     (void)router;
     return world.now_ms;
+}
+
+void far_read(struct far_reader *reader, struct router *router, const struct far_request *request)
+{
+    (void)router;
+    world.reader = reader;
+    world.reading = *request;
+}
+
+void far_reader_release(struct far_reader *reader)
+{
+    buf_release(&reader->revised);
 }
 
 /* --- what the tests share --- */
@@ -384,6 +399,47 @@ START_TEST(an_overdue_hold_is_settled_only_as_the_deciding_bucket_says)
 }
 END_TEST
 
+static void end_read(const char *conditions, const char *revised)
+{
+    struct far_reader *reader = world.reader;
+    ck_assert(reader != NULL && span_equal(world.reading.conditions, span_str(conditions)));
+    ck_assert_uint_eq(world.taken, world.submitted);
+    world.reader = NULL;
+    buf_append_span(&reader->revised, span_str(revised));
+    world.reading.done(reader, NULL);
+}
+
+START_TEST(far_conditions_are_read_while_nothing_is_held)
+{
+    add_key(0, true, 0);
+    add_key(3, true, 0);
+    world.keys[0].conditions = span_str("first");
+    world.keys[1].conditions = span_str("last");
+    submit();
+    const struct uuid id = prepare(0);
+    refuse(next_append(0, 3), (struct msg_fail_reply){.error = ERR_FAR});
+    settle(0, id, false);
+    end_read("first", "first, read");
+    if (_i == 1) {
+        world.reading.done(world.reader,
+                           &(struct msg){.tag = TAG_fail_reply, .u.fail_reply.error = ERR_READ});
+        ck_done(ERR_READ);
+        return;
+    }
+    end_read("last", "last, read");
+    struct span held = world.calls[world.taken]->msg.u.append_req.keys;
+    struct rec_prepared_key key;
+    ck_assert_int_eq(rec_next_prepared_key(&held, &key), ERR_OK);
+    ck_assert(span_equal(key.conditions, span_str("first, read")));
+    ck_assert(span_equal(key.events, world.keys[0].events));
+    const struct uuid again = prepare(0);
+    ck_assert(
+        span_equal(world.calls[world.taken]->msg.u.append_req.conditions, span_str("last, read")));
+    commit_transfer(again);
+    ck_done(ERR_OK);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("coordinator");
@@ -399,5 +455,6 @@ int main(void)
     tcase_add_test(tcase, it_goes_on_after_its_client_has_left);
     tcase_add_loop_test(tcase, an_overdue_hold_is_settled_only_as_the_deciding_bucket_says, 0,
                         OUTCOMES);
+    tcase_add_loop_test(tcase, far_conditions_are_read_while_nothing_is_held, 0, 2);
     return run_case(tcase);
 }

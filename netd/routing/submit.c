@@ -1,0 +1,30 @@
+/* A call joins the queues of its bucket. */
+#include "netd/routing/internal.h"
+
+static void propose(struct route *route, struct msg_append_req *req);
+
+void route_submit(struct route *route, struct call *call)
+{
+    ASSERT(call->list == NULL && !call->in_flight);
+    call->bucket = route->bucket;
+    call->sent = call->maybe = call->is_bound = call->at_witness = false;
+    call->tried = 0;
+    route_mark(route);
+    if (call_is_append(call)) {
+        if (route->router->proposes)
+            propose(route, &call->msg.u.append_req);
+        route->queued_bytes += call->bytes;
+        route->queued_appends++;
+        call->arrival = route->arrivals++;
+        call_list_add(&route->appends, call);
+    } else {
+        fresh_add_read(route, call);
+    }
+}
+
+static void propose(struct route *route, struct msg_append_req *req)
+{
+    struct router *router = route->router;
+    struct clock_reading now = router->callbacks.read_clocks(router->callbacks.ctx);
+    req->proposal = node_clock_propose(&router->clock, route->lane, max_u64(req->count, 1), now);
+}

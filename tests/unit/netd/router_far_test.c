@@ -1,0 +1,198 @@
+/* What the router does with an append whose conditions its leader finds too far. */
+#include "tests/unit/netd/router_world.h"
+#include "tests/unit/run.h"
+
+#define AFTER     (POSITION_FLOOR + 100)
+#define WATERMARK 40U
+
+static struct buf conditions;
+
+static void setup(void)
+{
+    world_setup();
+    for (unsigned i = 0; i < 3; i++)
+        node_clock_hear(router_clock(world.router), world.replicas[i], WORLD_WALL_NS, 0);
+    router_begin_positions(world.router);
+}
+
+static void teardown(void)
+{
+    world_teardown();
+    buf_release(&conditions);
+}
+
+static const struct sent *next_of(enum msg_tag tag)
+{
+    world_flush();
+    return world_next_of(tag);
+}
+
+static const struct sent *send_with_conditions(struct test_call *append, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        rec_pack_condition(
+            &conditions, &(struct rec_condition){.after = AFTER + i, .filter = span_str("query")});
+    world_submit(append, TAG_append_req, 5);
+    router_cancel(world.router, &append->call);
+    append->call.msg.u.append_req.conditions = buf_span(&conditions);
+    router_submit(world.router, 0, &append->call);
+    return next_of(TAG_append_req);
+}
+
+static void refuse_as_far(const struct sent *to)
+{
+    world_answer(to->node, &(struct msg){.tag = TAG_fail_reply,
+                                         .u.fail_reply = {.req_id = to->msg.u.append_req.req_id,
+                                                          .error = ERR_FAR,
+                                                          .watermark = WATERMARK}});
+}
+
+static const struct sent *next_read(void)
+{
+    return next_of(TAG_scan_partition_req);
+}
+
+/* It must go on behind this position. */
+static void answer_read(const struct sent *sent, uint64_t after, struct msg_events_reply reply)
+{
+    const struct msg_scan_partition_req *req = &sent->msg.u.scan_partition_req;
+    ck_assert(req->partition == 5 && req->by_position == 1 && req->count == 1 && !req->reverse);
+    ck_assert_uint_eq(req->need, WATERMARK);
+    ck_assert_uint_eq(req->from, after + 1);
+    ck_assert(span_equal(req->filter, span_str("query")));
+    reply.req_id = req->req_id;
+    world_answer(sent->node, &(struct msg){.tag = TAG_events_reply, .u.events_reply = reply});
+}
+
+static void ck_condition(struct span *list, struct rec_condition expected)
+{
+    struct rec_condition condition;
+    ck_assert_int_eq(rec_next_condition(list, &condition), ERR_OK);
+    ck_assert_uint_eq(condition.after, expected.after);
+    ck_assert_int_eq(condition.unbounded, expected.unbounded);
+    ck_assert_uint_eq(condition.match, expected.match);
+}
+
+START_TEST(it_is_sent_again_behind_what_was_read_and_others_go_on_meanwhile)
+{
+    struct test_call append, other;
+    const struct sent *first = send_with_conditions(&append, 2);
+    refuse_as_far(first);
+    answer_read(next_read(), AFTER,
+                (struct msg_events_reply){.more = true, .position = AFTER + 10});
+    answer_read(next_read(), AFTER + 10, (struct msg_events_reply){.position = AFTER + 20});
+    const struct sent *last_read = next_read();
+    world_submit(&other, TAG_append_req, 5);
+    const struct sent *between = next_of(TAG_append_req);
+    world_stored(between, 0);
+    ck_stored(&other);
+    answer_read(last_read, AFTER + 1, (struct msg_events_reply){0});
+    const struct sent *again = next_of(TAG_append_req);
+    const struct msg_append_req *req = &again->msg.u.append_req;
+    ck_assert(req->epoch == first->msg.u.append_req.epoch && req->number == 2 && req->flags == 0);
+    ck_assert_uint_gt(req->proposal, between->msg.u.append_req.proposal);
+    struct span list = req->conditions;
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 20, .unbounded = true});
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 1, .unbounded = true});
+    ck_assert_uint_eq(append.done, 0);
+    world_stored(again, 1);
+    ck_stored(&append);
+    ck_assert_ptr_eq(append.call.msg.u.append_req.conditions.ptr, conditions.ptr);
+}
+END_TEST
+
+START_TEST(a_match_is_left_to_the_leader_who_may_find_it_erased)
+{
+    struct test_call append;
+    struct buf match = {0};
+    rec_pack_stored_event(&match, &(struct rec_stored_event){.sequence = 7, .position = AFTER + 9});
+    refuse_as_far(send_with_conditions(&append, 2));
+    answer_read(
+        next_read(), AFTER,
+        (struct msg_events_reply){.count = 1, .events = buf_span(&match), .position = AFTER + 9});
+    const struct sent *again = next_of(TAG_append_req);
+    struct span list = again->msg.u.append_req.conditions;
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 8, .match = 8});
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 1});
+    refuse_as_far(again);
+    answer_read(next_read(), AFTER + 8, (struct msg_events_reply){.position = AFTER + 20});
+    answer_read(next_read(), AFTER + 1, (struct msg_events_reply){.position = AFTER + 20});
+    again = next_of(TAG_append_req);
+    list = again->msg.u.append_req.conditions;
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 20, .unbounded = true});
+    world_refuse(again, ERR_CHANGED, 0, 0);
+    ck_failed(&append, ERR_CHANGED);
+    buf_release(&match);
+}
+END_TEST
+
+/* An earlier copy is unanswered. */
+static const struct sent *send_twice(struct test_call *append)
+{
+    const struct sent *lost = send_with_conditions(append, 1);
+    world_refuse(lost, ERR_UNKNOWN, world_other(lost->node) + 1, 2);
+    return next_of(TAG_append_req);
+}
+
+START_TEST(a_retry_stays_one)
+{
+    struct test_call append;
+    refuse_as_far(send_twice(&append));
+    answer_read(next_read(), AFTER, (struct msg_events_reply){0});
+    const struct sent *again = next_of(TAG_append_req);
+    ck_assert_uint_eq(again->msg.u.append_req.flags, APPEND_RETRY);
+    world_refuse(again, ERR_HELD, 0, 0);
+    ck_failed(&append, ERR_TIMEOUT);
+}
+END_TEST
+
+START_TEST(at_the_deadline_it_gives_advice_unless_a_copy_may_be_stored)
+{
+    struct test_call append;
+    refuse_as_far(_i ? send_twice(&append) : send_with_conditions(&append, 1));
+    world_pass(29999);
+    ck_assert_uint_eq(append.done, 0);
+    world_pass(1);
+    ck_failed(&append, _i ? ERR_TIMEOUT : ERR_FAR);
+    ck_assert_ptr_nonnull(strstr(append.text, _i ? "outcome unknown" : "needed a read"));
+}
+END_TEST
+
+START_TEST(what_no_replica_can_read_is_no_proof)
+{
+    struct test_call append;
+    refuse_as_far(send_with_conditions(&append, 1));
+    for (unsigned i = 0; i < 3; i++)
+        world_refuse(next_read(), ERR_READ, 0, 0);
+    ck_failed(&append, ERR_READ);
+}
+END_TEST
+
+START_TEST(its_read_ends_with_it_or_with_the_router)
+{
+    struct test_call append;
+    refuse_as_far(send_with_conditions(&append, 1));
+    if (_i == 0)
+        return;
+    const struct sent *read = next_read();
+    router_cancel(world.router, &append.call);
+    world_answer(read->node,
+                 &(struct msg){.tag = TAG_events_reply,
+                               .u.events_reply.req_id = read->msg.u.scan_partition_req.req_id});
+    world_pass(30000);
+    ck_assert(world_next() == NULL && append.done == 0);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("router_far");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_test(tcase, it_is_sent_again_behind_what_was_read_and_others_go_on_meanwhile);
+    tcase_add_test(tcase, a_match_is_left_to_the_leader_who_may_find_it_erased);
+    tcase_add_test(tcase, a_retry_stays_one);
+    tcase_add_loop_test(tcase, at_the_deadline_it_gives_advice_unless_a_copy_may_be_stored, 0, 2);
+    tcase_add_test(tcase, what_no_replica_can_read_is_no_proof);
+    tcase_add_loop_test(tcase, its_read_ends_with_it_or_with_the_router, 0, 2);
+    return run_case(tcase);
+}
