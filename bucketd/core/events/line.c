@@ -6,7 +6,11 @@
  * those directly behind it.
  *
  * A holder's own requests pass, since the others wait for them. So does a request that has missed
- * its deadline: its transaction may hold keys elsewhere until it is refused. */
+ * its deadline: its transaction may hold keys elsewhere until it is refused.
+ *
+ * A holder's commit never waits. Its prepare had none of its events, so another transaction may
+ * hold a stream's name that it needs, and wait for one of its keys. It fails instead of
+ * deadlocking. */
 #include "bucketd/core/events/events.h"
 
 #include <stdlib.h>
@@ -39,6 +43,7 @@ struct obstacles {
     const struct hold *own;
     const struct hold *hold; /* a stuck one, if there is any */
     bool is_new, is_behind;
+    bool commits_own;
 };
 
 struct gathering {
@@ -74,7 +79,7 @@ static bool is_stuck(const struct events *events, const struct hold *hold)
 static bool must_wait(const struct obstacles *obstacles)
 {
     if (obstacles->hold != NULL)
-        return !is_stuck(obstacles->events, obstacles->hold);
+        return !obstacles->commits_own && !is_stuck(obstacles->events, obstacles->hold);
     return obstacles->is_behind;
 }
 
@@ -196,6 +201,7 @@ static struct obstacles find_obstacles(struct events *events, const struct msg_a
     if (req->deadline != 0 && (req->flags & APPEND_LOOKS_UP) == 0 &&
         !PLANTED(events->config, PLANT_OWN_HOLD))
         found.own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
+    found.commits_own = found.own != NULL && (req->flags & APPEND_PREPARES) == 0;
     if (waiter != NULL)
         found.is_behind = waiter->behind > 0;
     else if (line->count > 0 && writer_hash(events, req, &writer))

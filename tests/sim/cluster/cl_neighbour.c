@@ -168,6 +168,9 @@ static void on_request(struct neighbour_link *link, const struct msg *msg)
                              &(struct msg_close_reply){.req_id = msg->u.close_req.req_id,
                                                        .last = reached(neighbour),
                                                        .empty = event_count(neighbour) == 0});
+    } else if (msg->tag == TAG_sequence_req) { /* a coordinator seeks the leader */
+        msg_pack_number_reply(neighbour_outbox(link),
+                              &(struct msg_number_reply){.req_id = msg->u.sequence_req.req_id});
     } else if (msg->tag == TAG_follow_req) {
         link->follows = true;
         msg_pack_follow_reply(neighbour_outbox(link),
@@ -217,10 +220,11 @@ static void append(struct neighbour_link *link, const struct msg_append_req *req
     memcpy(&causes, req->events.ptr, sizeof causes);
     const uint64_t sequence = neighbour_store(neighbour, req->proposal, causes);
     rec_pack_appended_event(&bytes, &(struct rec_appended_event){.position = neighbour->high});
-    msg_pack_append_reply(neighbour_outbox(link), &(struct msg_append_reply){.req_id = req->req_id,
-                                                                   .first_sequence = sequence,
-                                                                   .count = 1,
-                                                                   .events = buf_span(&bytes)});
+    msg_pack_append_reply(neighbour_outbox(link),
+                          &(struct msg_append_reply){.req_id = req->req_id,
+                                                     .first_sequence = sequence,
+                                                     .count = 1,
+                                                     .events = buf_span(&bytes)});
     buf_release(&bytes);
 }
 

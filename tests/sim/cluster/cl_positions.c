@@ -30,7 +30,7 @@ static uint64_t wall_ns(const struct cluster *cluster, uint32_t node)
 static void set_clocks(struct cluster *cluster, struct prng *prng)
 {
     const uint64_t errors_ns[] = {
-        0, 0, 0, 20 * MS, -(3 * SECOND), YEAR_NS, -YEAR_NS, -NODE_EPOCH_MS * MS};
+        0, 0, 0, 20 * MS, -CL_CLOCK_BEHIND_NS, YEAR_NS, -YEAR_NS, -NODE_EPOCH_MS * MS};
     const uint64_t error_ns = errors_ns[prng_below(prng, sizeof errors_ns / sizeof *errors_ns)];
     const bool all = prng_chance(prng, 500000);
     for (uint32_t node = 0; node < cluster->swarm.nodes; node++) {

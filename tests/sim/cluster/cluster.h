@@ -34,6 +34,8 @@
 /* Numbers of processes, microseconds of a clock that a lost disk may have been ahead of. */
 #define CL_BOOT_FIRST  (UINT64_C(1) << 40)
 #define CL_BOOT_BEHIND (UINT64_C(1) << 34)
+/* The error of a wall clock that is behind, and plausible all the same. */
+#define CL_CLOCK_BEHIND_NS (3 * SECOND)
 
 /* Every fault belongs to a class; a seed draws which classes it has, and shrinking switches them
  * off one by one (--without name,name). Each class draws from a generator of its own, so that what

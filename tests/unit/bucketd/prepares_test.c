@@ -126,6 +126,18 @@ START_TEST(a_part_keeps_its_stream_and_its_event_id_from_other_keys)
 }
 END_TEST
 
+/* The other transaction may wait for this one in another bucket. */
+START_TEST(a_holders_commit_fails_instead_of_waiting_for_a_stream_name)
+{
+    struct bucket_run *run = run_begin(SMALL);
+    hold(run, 1, SHARES({.key = 1}));
+    hold(run, 2, SHARES(WRITE(2, 2, "a")));
+    CHECK_FAILS(run, ask_commit(run, 1, WRITE(1, 1001, "a")), ERR_HELD);
+    ck_assert_uint_eq(run_stats(run).hold_waits, 0);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(a_deletion_waits_but_not_that_of_another_key)
 {
     struct bucket_run *run = run_begin(SMALL);
@@ -347,6 +359,9 @@ START_TEST(whatever_is_prepared_can_be_committed)
 {
     struct bucket_run *run = run_begin(LARGE);
     unsigned prepared = 0, refused = 0;
+    /* Otherwise the first flipped key would own a stream, and all later prepares be refused. */
+    CHECK_TAG(run, ask_append(run, WRITE(1, 60001, "a"), PLAIN), append_reply);
+    CHECK_TAG(run, ask_append(run, WRITE(3, 60002, "c"), PLAIN), append_reply);
     for (uint32_t bit = 0, bits = 1; bit < bits; bit++) {
         struct buf keys = {0};
         pack_keys(&keys,
@@ -363,7 +378,8 @@ START_TEST(whatever_is_prepared_can_be_committed)
         ck_assert_uint_eq(prepared + refused, bit + 1);
         buf_release(&keys);
     }
-    ck_assert(prepared > 100 && refused > 100);
+    ck_assert_uint_gt(prepared, 100);
+    ck_assert_uint_gt(refused, 100);
     bucket_run_free(run);
 }
 END_TEST
@@ -376,6 +392,7 @@ int main(void)
     tcase_add_test(tcase, a_prepare_that_could_not_be_stored_is_refused);
     tcase_add_test(tcase, appends_wait_for_written_and_watched_keys_only);
     tcase_add_test(tcase, a_part_keeps_its_stream_and_its_event_id_from_other_keys);
+    tcase_add_test(tcase, a_holders_commit_fails_instead_of_waiting_for_a_stream_name);
     tcase_add_test(tcase, a_deletion_waits_but_not_that_of_another_key);
     tcase_add_test(tcase, nobody_overtakes_a_waiter_of_the_same_key_or_connection);
     tcase_add_test(tcase, the_requests_of_a_holder_pass_the_line);
