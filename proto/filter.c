@@ -1,20 +1,39 @@
 /* Filters are read once from the list that travels; events are compared with views into it. A
  * stream's name is matched against all patterns at once, by a binary search among their prefixes.
- */
+ * Likewise, each tag of an event is searched for once among the tags of all items. */
 #include "proto/filter.h"
 
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/event_tags.h"
 #include "common/glob.h"
 #include "common/limits.h"
+#include "common/stream_name.h"
 #include "proto/deletion.h"
 
+/* For filter_cost: a SHA-1, and the search for the tags in one byte of their text. */
+#define COST_OF_KEY      300u
+#define COST_OF_TAG_BYTE 8u
+
+/* One bit for each entry of a filter's item_tags. */
+struct tag_set {
+    uint64_t words[(QUERY_WORDS_MAX + 63) / 64];
+};
+
 static enum err count_words(struct span list, struct filter *counts);
+static bool count_word(const struct rec_filter_word *word, struct filter *counts);
+static void lay_out(struct filter *filter, const struct filter *counts, struct span list);
+static void add_word(struct filter *filter, const struct rec_filter_word *word);
 static struct filter_prefix prefix_of(struct span pattern);
 static void sort_prefixes(struct filter *filter);
+static void sort_tags(struct filter *filter);
 static bool hides_deletion(const struct filter *filter, struct span stream, struct span name);
+static bool is_among(const struct span *names, uint32_t count, struct span name);
 static bool matches(const struct filter *filter, struct span stream);
+static bool matches_an_item(const struct filter *filter, const struct filter_event *event);
+static void mark_tag(const struct filter *filter, struct span tag, struct tag_set *present);
+static bool has_key(const struct filter *filter, const struct filter_event *event);
 
 static bool begins_with(struct span text, struct span prefix)
 {
@@ -28,7 +47,10 @@ static bool is_star(struct span pattern)
 
 static size_t size_of(const struct filter *counts, struct span list)
 {
-    return sizeof *counts + counts->name_count * sizeof(struct span) +
+    const size_t texts = counts->name_count + counts->item_name_count + counts->item_tag_count;
+    return sizeof *counts + texts * sizeof(struct span) +
+           counts->item_tag_count * sizeof(struct span *) +
+           counts->item_count * sizeof(struct filter_item) +
            counts->pattern_count * sizeof(struct filter_prefix) + list.len;
 }
 
@@ -43,24 +65,13 @@ enum err filter_new(struct span list, struct filter **ret_filter)
         return ERR_OK;
     struct filter *filter = malloc(size_of(&counts, list));
     ASSERT(filter != NULL);
-    *filter = counts;
-    filter->prefixes = (struct filter_prefix *)(filter->names + counts.name_count);
-    uint8_t *bytes = (uint8_t *)(filter->prefixes + counts.pattern_count);
-    memcpy(bytes, list.ptr, list.len);
-    filter->packed = span_of(bytes, list.len);
-    struct filter_prefix *prefix = filter->prefixes;
-    struct span *name = filter->names;
+    lay_out(filter, &counts, list);
     struct span rest = filter->packed;
     struct rec_filter_word word;
-    while (rec_next_filter_word(&rest, &word) == ERR_OK) {
-        if (word.is_name) {
-            *name++ = word.text;
-            continue;
-        }
-        *prefix = prefix_of(word.text);
-        filter->pattern_bytes += is_star(prefix++->rest) ? 0 : (uint32_t)word.text.len;
-    }
+    while (rec_next_filter_word(&rest, &word) == ERR_OK)
+        add_word(filter, &word);
     sort_prefixes(filter);
+    sort_tags(filter);
     *ret_filter = filter;
     return ERR_OK;
 }
@@ -68,16 +79,82 @@ enum err filter_new(struct span list, struct filter **ret_filter)
 static enum err count_words(struct span list, struct filter *counts)
 {
     struct rec_filter_word word;
+    bool is_item_empty = false;
     enum err err;
     while ((err = rec_next_filter_word(&list, &word)) == ERR_OK) {
-        if (word.text.len > (word.is_name ? EVENT_NAME_LEN_MAX : STREAM_PATTERN_LEN_MAX))
+        const bool fills_item = word.kind == FILTER_ITEM_NAME || word.kind == FILTER_ITEM_TAG;
+        if ((is_item_empty && !fills_item) || !count_word(&word, counts))
             return ERR_INVALID;
-        counts->name_count += word.is_name;
-        counts->pattern_count += !word.is_name;
-        if (counts->name_count > FILTER_WORDS_MAX || counts->pattern_count > FILTER_WORDS_MAX)
-            return ERR_INVALID;
+        is_item_empty = word.kind == FILTER_ITEM;
     }
-    return err == ERR_NOTFOUND ? ERR_OK : ERR_CORRUPT;
+    if (err != ERR_NOTFOUND)
+        return ERR_CORRUPT;
+    return is_item_empty ? ERR_INVALID : ERR_OK;
+}
+
+/* False: it is invalid, or one too many. */
+static bool count_word(const struct rec_filter_word *word, struct filter *counts)
+{
+    const size_t len = word->text.len;
+    switch (word->kind) {
+    case FILTER_PLAIN:
+        return word->is_name
+                   ? len <= EVENT_NAME_LEN_MAX && ++counts->name_count <= FILTER_WORDS_MAX
+                   : len <= STREAM_PATTERN_LEN_MAX && ++counts->pattern_count <= FILTER_WORDS_MAX;
+    case FILTER_KEY:
+        if (counts->has_key)
+            return false;
+        counts->has_key = true;
+        return len == sizeof counts->key;
+    case FILTER_ITEM:
+        return len == 0 && ++counts->item_count <= QUERY_WORDS_MAX;
+    case FILTER_ITEM_NAME:
+        return counts->item_count > 0 && len <= EVENT_NAME_LEN_MAX &&
+               ++counts->item_name_count <= QUERY_WORDS_MAX;
+    case FILTER_ITEM_TAG:
+        return counts->item_count > 0 && len > 0 && len <= TAG_LEN_MAX &&
+               ++counts->item_tag_count <= QUERY_WORDS_MAX;
+    default:
+        return false;
+    }
+}
+
+/* A filter without words, whose arrays have room for these counts. */
+static void lay_out(struct filter *filter, const struct filter *counts, struct span list)
+{
+    *filter = (struct filter){0};
+    filter->item_names = filter->names + counts->name_count;
+    filter->item_tags = filter->item_names + counts->item_name_count;
+    filter->sorted_tags = (const struct span **)(filter->item_tags + counts->item_tag_count);
+    filter->items = (struct filter_item *)(filter->sorted_tags + counts->item_tag_count);
+    filter->prefixes = (struct filter_prefix *)(filter->items + counts->item_count);
+    uint8_t *bytes = (uint8_t *)(filter->prefixes + counts->pattern_count);
+    memcpy(bytes, list.ptr, list.len);
+    filter->packed = span_of(bytes, list.len);
+}
+
+static void add_word(struct filter *filter, const struct rec_filter_word *word)
+{
+    if (word->kind == FILTER_KEY) {
+        filter->has_key = true;
+        memcpy(filter->key.bytes, word->text.ptr, sizeof filter->key);
+    } else if (word->kind == FILTER_ITEM) {
+        filter->items[filter->item_count++] =
+            (struct filter_item){.names = filter->item_names + filter->item_name_count,
+                                 .tags = filter->item_tags + filter->item_tag_count};
+    } else if (word->kind == FILTER_ITEM_NAME) {
+        filter->item_names[filter->item_name_count++] = word->text;
+        filter->items[filter->item_count - 1].name_count++;
+    } else if (word->kind == FILTER_ITEM_TAG) {
+        filter->item_tags[filter->item_tag_count++] = word->text;
+        filter->items[filter->item_count - 1].tag_count++;
+    } else if (word->is_name) {
+        filter->names[filter->name_count++] = word->text;
+    } else {
+        const struct filter_prefix prefix = prefix_of(word->text);
+        filter->prefixes[filter->pattern_count++] = prefix;
+        filter->pattern_bytes += is_star(prefix.rest) ? 0 : (uint32_t)word->text.len;
+    }
 }
 
 static struct filter_prefix prefix_of(struct span pattern)
@@ -108,6 +185,18 @@ static void sort_prefixes(struct filter *filter)
     }
 }
 
+static int compare_tags(const void *a, const void *b)
+{
+    return span_compare(**(const struct span *const *)a, **(const struct span *const *)b);
+}
+
+static void sort_tags(struct filter *filter)
+{
+    for (uint32_t i = 0; i < filter->item_tag_count; i++)
+        filter->sorted_tags[i] = &filter->item_tags[i];
+    qsort((void *)filter->sorted_tags, filter->item_tag_count, sizeof(struct span *), compare_tags);
+}
+
 void filter_free(struct filter *filter)
 {
     free(filter);
@@ -118,18 +207,18 @@ size_t filter_bytes(const struct filter *filter)
     return filter != NULL ? size_of(filter, filter->packed) : 0;
 }
 
-bool filter_passes(const struct filter *filter, struct span stream, struct span name)
+bool filter_passes(const struct filter *filter, const struct filter_event *event)
 {
-    return filter_fits(filter, stream, name) && !hides_deletion(filter, stream, name);
+    return filter_fits(filter, event) && !hides_deletion(filter, event->stream, event->name);
 }
 
-bool filter_fits(const struct filter *filter, struct span stream, struct span name)
+/* The key comes last, because it may take a SHA-1. */
+bool filter_fits(const struct filter *filter, const struct filter_event *event)
 {
-    const struct span *names = filter_names(filter);
-    bool named = filter->name_count == 0;
-    for (uint32_t i = 0; i < filter->name_count && !named; i++)
-        named = span_equal(names[i], name);
-    return named && (filter->pattern_count == 0 || matches(filter, stream));
+    return is_among(filter->names, filter->name_count, event->name) &&
+           (filter->pattern_count == 0 || matches(filter, event->stream)) &&
+           (filter->item_count == 0 || matches_an_item(filter, event)) &&
+           (!filter->has_key || has_key(filter, event));
 }
 
 /* A user's key patterns serve as filters, so a pattern must open no more here than it does there.
@@ -138,15 +227,25 @@ static bool hides_deletion(const struct filter *filter, struct span stream, stru
 {
     if (!span_equal(stream, span_str(DELETIONS_STREAM)))
         return false;
+    const bool has_names = filter->name_count + filter->item_name_count > 0;
     for (uint32_t i = 0; i < filter->pattern_count; i++) {
         const struct filter_prefix *prefix = &filter->prefixes[i];
         const struct span pattern = span_of(prefix->text.ptr, prefix->text.len + prefix->rest.len);
-        if (is_star(pattern) ? filter->name_count == 0 : glob_match_key(pattern, stream))
+        if (is_star(pattern) ? !has_names : glob_match_key(pattern, stream))
             return false;
     }
     return span_equal(name, span_str(DELETION_NAME_ERASED)) ||
            span_equal(name, span_str(DELETION_NAME_DELETED)) ||
            span_equal(name, span_str(DELETION_NAME_TRIMMED));
+}
+
+/* No names stand for all. */
+static bool is_among(const struct span *names, uint32_t count, struct span name)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (span_equal(names[i], name))
+            return true;
+    return count == 0;
 }
 
 /* Each prefix of the name sorts before it, and the last text that does so begins with them all. */
@@ -171,7 +270,102 @@ static bool matches(const struct filter *filter, struct span stream)
     return false;
 }
 
-uint64_t filter_cost(const struct filter *filter, struct span stream)
+static bool tag_set_has(const struct tag_set *set, size_t i)
 {
-    return filter->name_count + filter->pattern_count + filter->pattern_bytes * stream.len / 8;
+    return (set->words[i / 64] >> i % 64 & 1) != 0;
+}
+
+static bool matches_an_item(const struct filter *filter, const struct filter_event *event)
+{
+    struct tag_set present = {0};
+    struct span rest = event->tags, tag;
+    while (filter->item_tag_count > 0 && event_tags_next(&rest, &tag))
+        mark_tag(filter, tag, &present);
+    for (uint32_t i = 0; i < filter->item_count; i++) {
+        const struct filter_item *item = &filter->items[i];
+        const size_t first = (size_t)(item->tags - filter->item_tags);
+        uint32_t had = 0;
+        while (had < item->tag_count && tag_set_has(&present, first + had))
+            had++;
+        if (had == item->tag_count && is_among(item->names, item->name_count, event->name))
+            return true;
+    }
+    return false;
+}
+
+/* Marks it in all items that have it. No entry is marked twice, however often the event has it. */
+static void mark_tag(const struct filter *filter, struct span tag, struct tag_set *present)
+{
+    const struct span *const *sorted = filter->sorted_tags;
+    uint32_t low = 0, high = filter->item_tag_count;
+    while (low < high) {
+        const uint32_t middle = low + (high - low) / 2;
+        if (span_compare(*sorted[middle], tag) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    for (; low < filter->item_tag_count && span_equal(*sorted[low], tag); low++) {
+        const size_t i = (size_t)(sorted[low] - filter->item_tags);
+        if (tag_set_has(present, i))
+            return;
+        present->words[i / 64] |= 1ULL << i % 64;
+    }
+}
+
+static bool has_key(const struct filter *filter, const struct filter_event *event)
+{
+    const struct uuid key = stream_name_key(&event->partition_key, event->stream);
+    return uuid_equal(&key, &filter->key);
+}
+
+uint64_t filter_cost(const struct filter *filter, const struct filter_event *event)
+{
+    const uint64_t plain =
+        filter->name_count + filter->pattern_count + filter->pattern_bytes * event->stream.len / 8;
+    if (!filter_is_query(filter))
+        return plain;
+    return plain + filter->item_count + filter->item_name_count + filter->item_tag_count +
+           (filter->item_tag_count > 0 ? event->tags.len * COST_OF_TAG_BYTE : 0) +
+           (filter->has_key && uuid_is_nil(&event->partition_key) ? COST_OF_KEY : 0);
+}
+
+bool filter_list_is_query(struct span list)
+{
+    struct rec_filter_word word;
+    while (rec_next_filter_word(&list, &word) == ERR_OK)
+        if (word.kind != FILTER_PLAIN)
+            return true;
+    return false;
+}
+
+uint64_t filter_parts(const struct filter *filter)
+{
+    if (filter == NULL)
+        return 0;
+    return PART_STREAM | (filter->has_key ? PART_PARTITION_KEY : 0) |
+           (filter->item_tag_count > 0 ? PART_TAGS : 0);
+}
+
+void filter_pack_key(struct buf *list, const struct uuid *key)
+{
+    rec_pack_filter_word(list, &(struct rec_filter_word){.kind = FILTER_KEY,
+                                                         .text = span_of(key->bytes, sizeof *key)});
+}
+
+void filter_pack_item(struct buf *list)
+{
+    rec_pack_filter_word(list, &(struct rec_filter_word){.kind = FILTER_ITEM});
+}
+
+void filter_pack_item_name(struct buf *list, struct span name)
+{
+    rec_pack_filter_word(list, &(struct rec_filter_word){.kind = FILTER_ITEM_NAME, .text = name});
+}
+
+void filter_pack_item_tags(struct buf *list, struct span tags)
+{
+    struct rec_filter_word word = {.kind = FILTER_ITEM_TAG};
+    while (event_tags_next(&tags, &word.text))
+        rec_pack_filter_word(list, &word);
 }

@@ -17,6 +17,7 @@ enum event_part {
     PART_STREAM = 4,
     PART_METADATA = 8,
     PART_PAYLOAD = 16,
+    PART_TAGS = 32,
 };
 
 struct rec_stored_event {
@@ -25,6 +26,7 @@ struct rec_stored_event {
     uint64_t position; /* 0: none is stored; see stored_event_position */
     uint32_t transaction_events; /* in all parts of its transaction; 0: unknown */
     struct span stream, name, metadata, payload;
+    struct span tags; /* common/event_tags.h */
 };
 
 /* In a head's flags: 8 bytes with the position stand behind the payload. Only logs of

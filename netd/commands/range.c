@@ -142,7 +142,7 @@ static bool refuse_unfiltered(struct request *request, struct span events)
     struct rec_stored_event event;
     bool filtered = true;
     while (filtered && rec_next_stored_event(&events, &event) == ERR_OK)
-        filtered = filter_fits(request->filter, event.stream, event.name);
+        filtered = filter_fits(request->filter, FILTER_EVENT(&event));
     if (filtered)
         return false;
     lookups_cancel(request);

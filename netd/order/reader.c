@@ -54,7 +54,7 @@ void reader_seek(struct order_reader *reader, struct order_range range)
 
 static bool passes(const struct filter *filter, const struct rec_stored_event *event)
 {
-    return filter == NULL || filter_passes(filter, event->stream, event->name);
+    return filter == NULL || filter_passes(filter, FILTER_EVENT(event));
 }
 
 enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,

@@ -539,7 +539,7 @@ static bool wants(const struct source *source, const struct rec_stored_event *ev
 static bool take(struct source *source, struct live_event *event)
 {
     const struct filter *filter = source->subscription->filter;
-    bool passes = filter == NULL || filter_passes(filter, event->record.stream, event->record.name);
+    bool passes = filter == NULL || filter_passes(filter, FILTER_EVENT(&event->record));
     if (passes && !push_event(source->subscription, event))
         return false;
     source->moved = !passes;

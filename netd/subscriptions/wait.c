@@ -131,7 +131,7 @@ static bool wants(const struct source *source, const struct rec_stored_event *ev
 {
     struct span stream = span_of(source->stream, source->stream_len);
     return (stream.len == 0 || is_of_stream(event, stream, &source->key)) &&
-           (source->filter == NULL || filter_passes(source->filter, event->stream, event->name));
+           (source->filter == NULL || filter_passes(source->filter, FILTER_EVENT(event)));
 }
 
 static void on_retry(struct follower *follower)

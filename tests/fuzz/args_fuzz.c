@@ -112,7 +112,8 @@ static void check_filter(const struct buf *list)
     enum err err = filter_new(buf_span(list), &filter);
     ASSERT(err == ERR_OK && (filter != NULL) == (list->len > 0));
     if (filter != NULL)
-        filter_passes(filter, span_str("cart-1"), span_str("Paid"));
+        filter_passes(filter, &(struct filter_event){.stream = span_str("cart-1"),
+                                                     .name = span_str("Paid")});
     filter_free(filter);
 }
 

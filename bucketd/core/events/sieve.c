@@ -129,8 +129,8 @@ static bool passes(const struct sieve *sieve, const struct event_view *event, ui
     for (unsigned i = 0; i < 2; i++) {
         if (filters[i] == NULL)
             continue;
-        *cost += filter_cost(filters[i], event->stream);
-        if (!filter_passes(filters[i], event->stream, event->name))
+        *cost += filter_cost(filters[i], FILTER_EVENT(event));
+        if (!filter_passes(filters[i], FILTER_EVENT(event)))
             return false;
     }
     return true;

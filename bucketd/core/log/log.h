@@ -162,6 +162,7 @@ struct event_view {
     uint64_t sequence, version, timestamp_ms;
     uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
+    struct span tags;             /* never compressed, so event_read has them */
     uint64_t first_before, first; /* as in struct wal_event */
     struct span deletes;
     uint32_t events_in_all; /* as in struct wal_event */

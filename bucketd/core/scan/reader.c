@@ -161,8 +161,8 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
         wanted = false;
     } else if (filter != NULL) {
         add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
-                             filter_cost(filter, event->stream));
-        wanted = filter_passes(filter, event->stream, event->name);
+                             filter_cost(filter, FILTER_EVENT(event)));
+        wanted = filter_passes(filter, FILTER_EVENT(event));
     }
     reader->skipped += !wanted;
     return wanted;

@@ -92,5 +92,8 @@ static bool passes(const struct model *model, const struct filter *filter,
                    const struct tx_event *event, struct span name)
 {
     const struct model_stream *stream = &model->streams[event->stream];
-    return filter == NULL || filter_passes(filter, span_of(stream->name, stream->name_len), name);
+    return filter == NULL ||
+           filter_passes(filter,
+                         &(struct filter_event){.stream = span_of(stream->name, stream->name_len),
+                                                .name = name});
 }

@@ -207,15 +207,21 @@ static bool is_wanted(const struct oracle *oracle, const struct order_gap *gap,
     if (event->tx == NO_TX)
         return !gap->is_promise &&
                (gap->filter == NULL ||
-                filter_passes(gap->filter, span_str(NEIGHBOUR_STREAM), span_str(NEIGHBOUR_NAME)));
+                filter_passes(gap->filter,
+                              &(struct filter_event){.stream = span_str(NEIGHBOUR_STREAM),
+                                                     .name = span_str(NEIGHBOUR_NAME)}));
     if (gap->filter == NULL)
         return true;
     const struct tx *tx = oracle->model.txs[event->tx];
     const struct tx_event *sent = &tx->events[event->event];
     const struct model_stream *stream = &oracle->model.streams[sent->stream];
     const struct span name = span_of(stream->name, stream->name_len);
-    return filter_passes(gap->filter, name, tx_bytes(tx, sent->name_at, sent->name_len)) &&
-           (!has_deletions(oracle) || filter_passes(gap->filter, name, span_str(ERASED_NAME)));
+    return filter_passes(gap->filter, &(struct filter_event){.stream = name,
+                                                             .name = tx_bytes(tx, sent->name_at,
+                                                                              sent->name_len)}) &&
+           (!has_deletions(oracle) ||
+            filter_passes(gap->filter,
+                          &(struct filter_event){.stream = name, .name = span_str(ERASED_NAME)}));
 }
 
 /* --- what buckets are asked --- */

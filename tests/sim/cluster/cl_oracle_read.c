@@ -38,7 +38,7 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
         oracle_see_event(oracle, op->node, &event, max_u64(op->node_low, reply->watermark));
         uint64_t position = stream ? event.version : event.sequence;
         bool follows = op->reverse ? position < at : position > at;
-        if (op->filter != NULL && !filter_passes(op->filter, event.stream, event.name))
+        if (op->filter != NULL && !filter_passes(op->filter, FILTER_EVENT(&event)))
             oracle_fail(oracle, "filters",
                         "node %u: a scan of p%u answers event %lu, which wasn't asked for",
                         op->node, op->partition, position);

@@ -137,8 +137,7 @@ static void take(struct cl_reader *reader, const struct rec_stored_event *event)
     const uint64_t low = reverse ? config->range.to : reader->next;
     const uint64_t high = reverse ? reader->next : config->range.to;
     if (position < low || position > high ||
-        (config->filters[0] != NULL &&
-         !filter_passes(config->filters[0], event->stream, event->name)))
+        (config->filters[0] != NULL && !filter_passes(config->filters[0], FILTER_EVENT(event))))
         trace_fail(&client->cluster->trace,
                    "[one order] client %u gets the event at %lu; it wants some from %lu to %lu",
                    client->index, position, low, high);

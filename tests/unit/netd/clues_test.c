@@ -70,7 +70,8 @@ START_TEST(what_passes_is_allowed)
         for (uint64_t n = 0; n < count * FILTERS; n++) {
             const struct indexed *one = &all[n % FILTERS];
             const uint64_t k = n / FILTERS;
-            if (!filter_passes(one->filter, span_str(streams[k]), span_str(names[k])))
+            if (!filter_passes(one->filter, &(struct filter_event){.stream = span_str(streams[k]),
+                                                                   .name = span_str(names[k])}))
                 continue;
             passed++;
             if (!clues_allow(&clues, &one->set, k))

@@ -243,7 +243,8 @@ static void answer_scan(struct world *world, const struct call *call, struct let
         }
         reply.next = position + 1;
         if (filter != NULL &&
-            !filter_passes(filter, world_stream(event->stream), world_name(event->name)))
+            !filter_passes(filter, &(struct filter_event){.stream = world_stream(event->stream),
+                                                          .name = world_name(event->name)}))
             continue;
         pack(&letter->list, world, partition, sequence);
         reply.count++;

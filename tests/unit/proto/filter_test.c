@@ -27,7 +27,8 @@ static struct filter *make(struct buf *list)
 
 static bool lets(const struct filter *filter, const char *stream, const char *name)
 {
-    return filter_passes(filter, span_str(stream), span_str(name));
+    return filter_passes(
+        filter, &(struct filter_event){.stream = span_str(stream), .name = span_str(name)});
 }
 
 START_TEST(any_pattern_and_any_name)
@@ -142,7 +143,8 @@ START_TEST(the_cost_grows_with_patterns_and_names)
         add(&list, false, "*aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaab");
     struct filter *large = make(&list);
     struct span stream = span_str("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa");
-    ck_assert_uint_gt(filter_cost(large, stream), 100 * filter_cost(small, stream));
+    ck_assert_uint_gt(filter_cost(large, &(struct filter_event){.stream = stream}),
+                      100 * filter_cost(small, &(struct filter_event){.stream = stream}));
     filter_free(small);
     filter_free(large);
 }
@@ -169,7 +171,8 @@ START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
             add(&list, true, name);
         struct filter *filter = make(&list);
         ck_assert_msg(lets(filter, "$deletions", name) == rows[i].passes, "row %zu", i);
-        ck_assert(filter_fits(filter, span_str("$deletions"), span_str(name)));
+        ck_assert(filter_fits(filter, &(struct filter_event){.stream = span_str("$deletions"),
+                                                             .name = span_str(name)}));
         ck_assert(rows[i].pattern != NULL || lets(filter, "document-1", name));
         filter_free(filter);
     }

@@ -28,7 +28,9 @@ static bool shows(const char *text, const char *stream, const char *name)
     struct filter *filter;
     key_pack_filter(&key, &packed);
     ck_assert_int_eq(filter_new(buf_span(&packed), &filter), ERR_OK);
-    bool passes = filter == NULL || filter_passes(filter, span_str(stream), span_str(name));
+    bool passes =
+        filter == NULL || filter_passes(filter, &(struct filter_event){.stream = span_str(stream),
+                                                                       .name = span_str(name)});
     filter_free(filter);
     buf_release(&packed);
     return passes;
