@@ -5,6 +5,7 @@ supervisor_core_lib = static_library('supervisor_core',
   include_directories: root, link_with: [proto_lib, common_lib])
 supervisor_files_lib = static_library('supervisor_files',
   'node/datadir.c', 'node/meta.c', 'node/password.c',
+  'files/verify_index.c',
   'files/verify_positions.c',
   'files/aside.c', 'files/escaped.c', 'operator/cluster_status.c', 'operator/encoding.c',
   'operator/event_line.c', 'operator/json_text.c', 'operator/progress.c', 'operator/reply_text.c',

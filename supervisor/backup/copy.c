@@ -129,10 +129,10 @@ void copy_file_name(uint32_t bucket, uint64_t segment, const char *file,
 
 const char *copy_derived_file(unsigned i)
 {
-    _Static_assert(COPY_DERIVED_FILES == INDEX_FILES + 2, "the indexes, groups and holds");
-    if (i < INDEX_FILES)
-        return index_file_names[i];
-    return segment_files[i == INDEX_FILES ? SEGMENT_FILE_GROUPS : SEGMENT_FILE_HOLDS].name;
+    _Static_assert(COPY_DERIVED_FILES == INDEX_FILES + 3, "the indexes, and the others");
+    const char *const others[] = {INDEX_TERMS_FILE, segment_files[SEGMENT_FILE_GROUPS].name,
+                                  segment_files[SEGMENT_FILE_HOLDS].name};
+    return i < INDEX_FILES ? index_file_names[i] : others[i - INDEX_FILES];
 }
 
 bool copy_is_corrupt(struct span sums, uint32_t bucket, uint64_t segment)

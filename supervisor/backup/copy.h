@@ -14,7 +14,7 @@
 /* An empty file in the directory of each segment of a backup that is corrupt or missing. */
 #define COPY_CORRUPT_FILE "corrupt"
 /* Beside it, as far as the node had them: what a start can't make anew of such a segment. */
-#define COPY_DERIVED_FILES 5u
+#define COPY_DERIVED_FILES 6u
 
 struct copy {
     const char *from, *to; /* the node's directory, the backup's */

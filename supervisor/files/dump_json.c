@@ -583,7 +583,8 @@ static void add_index_field(json_t *line, const char *word, size_t len)
     char *end;
     (void)snprintf(key, sizeof key, "%.*s", (int)(equals - word), word);
     json_int_t number = (json_int_t)strtoull(equals + 1, &end, DECIMAL);
-    bool is_hex = strcmp(key, "tag") == 0 || strcmp(key, "stretches") == 0;
+    bool is_hex =
+        strcmp(key, "tag") == 0 || strcmp(key, "hash") == 0 || strcmp(key, "stretches") == 0;
     if (end == word + len && !is_hex)
         json_object_set_new(line, key, json_integer(number));
     else if (strncmp(end, "..", 2) == 0)

@@ -16,6 +16,7 @@
 #include "supervisor/files/escaped.h"
 #include "supervisor/files/running.h"
 #include "supervisor/files/verify_bucket.h"
+#include "supervisor/files/verify_index.h"
 #include "supervisor/files/verify_positions.h"
 #include "supervisor/files/verify_streams.h"
 #include "supervisor/files/whole_end.h"
@@ -71,7 +72,6 @@ static void check_held(struct walk *walk, uint64_t idx);
 static void check_entry(struct walk *walk, const struct wal_entry *entry);
 static void check_event(struct walk *walk, const struct event_view *event, uint32_t position);
 static void check_stream(struct walk *walk, const struct event_view *event, uint64_t offset);
-static void check_index(struct walk *walk, const struct event_view *event, uint32_t position);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
 static void problem(struct walk *walk, uint64_t offset, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
@@ -396,11 +396,12 @@ static void check_event(struct walk *walk, const struct event_view *event, uint3
     if (wrong != NULL)
         problem(walk, offset, "the event has %s", wrong);
     check_stream(walk, event, offset);
-    if (walk->index != NULL && !walk->index_bad)
-        check_index(walk, event, position);
-    if (walk->summary != NULL &&
-        (index_summary_find_event(walk->summary, &event->event_id) != ERR_OK ||
-         index_summary_find_stream(walk->summary, event->partition, event->stream) != ERR_OK))
+    const char *missing = walk->index != NULL && !walk->index_bad
+                              ? verify_index_misses(walk->index, &walk->salt, event, position)
+                              : NULL;
+    if (missing != NULL)
+        index_problem(walk, "the event at %" PRIu64 " is not found by its %s", offset, missing);
+    if (walk->summary != NULL && !verify_summary_knows(walk->summary, &walk->salt, event))
         index_problem(walk, "the summary doesn't know the event at %" PRIu64, offset);
 }
 
@@ -517,35 +518,6 @@ static void ignore_line(void *ctx, const char *text)
 {
     (void)ctx;
     (void)text;
-}
-
-/* By its id, its stream and its partition: the event must be found where it lies. */
-static void check_index(struct walk *walk, const struct event_view *event, uint32_t position)
-{
-    uint32_t found = 0;
-    enum err err = index_find_event(walk->index, &event->event_id, 0, &found);
-    for (uint32_t skip = 1; err == ERR_OK && found != position; skip++)
-        err = index_find_event(walk->index, &event->event_id, skip, &found);
-    const char *missing = err != ERR_OK ? "event id" : NULL;
-
-    struct index_stream stream;
-    err = index_find_stream(walk->index, event->partition, event->stream, &stream);
-    if (err == ERR_OK && event->version - stream.first_version < stream.count)
-        err = index_stream_position(walk->index, &stream,
-                                    (uint32_t)(event->version - stream.first_version), &found);
-    if (err != ERR_OK || found != position)
-        missing = "stream";
-
-    struct index_partition partition;
-    err = index_find_partition(walk->index, event->partition, &partition);
-    if (err == ERR_OK && event->sequence - partition.first_seq < partition.count)
-        err = index_partition_position(walk->index, &partition,
-                                       (uint32_t)(event->sequence - partition.first_seq), &found);
-    if (err != ERR_OK || found != position)
-        missing = "partition";
-    if (missing != NULL)
-        index_problem(walk, "the event at %" PRIu64 " is not found by its %s",
-                      (uint64_t)position * 8, missing);
 }
 
 /* --- problems --- */

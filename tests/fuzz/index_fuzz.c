@@ -1,7 +1,8 @@
 /* Index files with any bytes: opening, lookups, check and dump never read beyond a file, and end.
  *
- * The first byte chooses: raw bytes for the dump, or edits of three whole files, each {kind, offset
+ * The first byte chooses: raw bytes for the dump, or edits of four whole files, each {kind, offset
  * u24, value}, signed again or not. Signing lets damage through that CRCs would stop. */
+#include "bucketd/core/index/terms.h"
 #include "tests/unit/bucketd/index_support.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
@@ -11,6 +12,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 #define STREAMS 20u
 
 static const struct format_salt salt = {.cluster_id = {{9}}, .bucket = 1, .segment = 2};
+static const enum index_kind kinds[] = {INDEX_EVENTS, INDEX_PARTITIONS, INDEX_STREAMS, INDEX_TERMS};
+#define KINDS (sizeof kinds / sizeof *kinds)
 
 static struct index_event event_number(uint32_t i, uint64_t *name)
 {
@@ -25,6 +28,7 @@ static struct index_event event_number(uint32_t i, uint64_t *name)
     event.sequence = i / STREAMS * per_round + i % STREAMS / 3;
     *name = i % STREAMS * 0x0101010101u;
     event.stream = span_of(name, 1 + i % STREAMS % 8);
+    event.event_tags = span_str(i == 9 ? "once" : (const char *[]){"", "a", "a,b", "c,c"}[i % 4]);
     return event;
 }
 
@@ -49,6 +53,32 @@ static void walk_partition(struct index *index, const struct index_partition *pa
         uint32_t position;
         if (index_partition_position(index, partition, i, &position) != ERR_OK)
             return;
+    }
+}
+
+/* Each seek moves on, whatever the list has. */
+static void walk_term(struct index *index, struct term_list *list)
+{
+    uint32_t at;
+    for (int64_t from = 0;
+         from <= UINT32_MAX && index_seek_term(index, list, (uint32_t)from, false, &at) == ERR_OK;
+         from = at + 1LL)
+        ASSERT(at >= from);
+    for (int64_t from = UINT32_MAX;
+         from >= 0 && index_seek_term(index, list, (uint32_t)from, true, &at) == ERR_OK;
+         from = at - 1LL)
+        ASSERT(at <= from);
+}
+
+static void walk_terms(struct index *index)
+{
+    uint64_t term;
+    struct term_list list;
+    for (uint32_t i = 0;
+         i < index_term_count(index) && index_term_at(index, i, &term, &list) == ERR_OK; i++) {
+        walk_term(index, &list);
+        if (index_find_term(index, term, &list) == ERR_OK)
+            walk_term(index, &list);
     }
 }
 
@@ -97,8 +127,7 @@ static void write_files(struct mem_disk *disk)
 static void edit_files(struct mem_disk *disk, const uint8_t *bytes, size_t len, bool sign)
 {
     for (; len >= 5; bytes += 5, len -= 5) {
-        struct buf *file =
-            index_file_bytes_in(disk, DIR, (enum index_kind)(bytes[0] % INDEX_FILES));
+        struct buf *file = index_file_bytes_in(disk, DIR, kinds[bytes[0] % KINDS]);
         size_t offset = load_u16(bytes + 1) | (size_t)bytes[3] << 16;
         if (bytes[0] & 0x80)
             offset %= sizeof(struct index_header);
@@ -106,8 +135,8 @@ static void edit_files(struct mem_disk *disk, const uint8_t *bytes, size_t len, 
             offset = INDEX_PAGE + offset % INDEX_PAGE;
         file->ptr[offset % file->len] = bytes[4];
     }
-    for (enum index_kind kind = INDEX_EVENTS; sign && kind < INDEX_FILES; kind++)
-        sign_index_file(index_file_bytes_in(disk, DIR, kind), kind);
+    for (size_t i = 0; sign && i < KINDS; i++)
+        sign_index_file(index_file_bytes_in(disk, DIR, kinds[i]), kinds[i]);
 }
 
 /* In memory of exactly its size, so that the address sanitizer sees every byte read beyond. */
@@ -136,12 +165,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct index *index;
     if (index_open(&disk->disk, DIR, &salt, &index) == ERR_OK) {
         look_up_all(index);
+        walk_terms(index);
         enum err err = index_check_all(index);
         (void)err;
         index_free(index);
     }
-    for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
-        dump_copy(index_file_bytes_in(disk, DIR, kind));
+    for (size_t i = 0; i < KINDS; i++)
+        dump_copy(index_file_bytes_in(disk, DIR, kinds[i]));
     mem_disk_free(disk);
     return 0;
 }

@@ -67,6 +67,8 @@ void derived_on_tx(struct derived *derived, const struct derived_tx *tx)
                                                .version = tx->events[i].version,
                                                .partition_key = *tx->partition_key,
                                                .stream = tx->events[i].stream,
+                                               .name = tx->events[i].name,
+                                               .event_tags = tx->events[i].tags,
                                                .position = tx->positions[i]});
     }
     *derived->stored += tx->count;
@@ -112,4 +114,6 @@ static void pop_events(struct derived *derived, uint64_t from_idx)
             index_pop(index);
         *derived->stored -= entry->count;
     }
+    if (!PLANTED(wal_settings(derived->wal), PLANT_TERMS_KEPT_AFTER_CUT))
+        index_end_cut(index);
 }

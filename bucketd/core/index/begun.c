@@ -108,19 +108,6 @@ enum err begun_read(struct disk *disk, const struct format_salt *salt, struct be
     return err;
 }
 
-enum err begun_count(struct disk *disk, const struct format_salt *salt, uint32_t *ret_count)
-{
-    struct index_file file;
-    char path[INDEX_PATH_LEN_MAX];
-    enum err err =
-        index_file_peek(&file, INDEX_STREAMS, disk, streams_path(salt->segment, path), salt);
-    if (err != ERR_OK)
-        return err;
-    *ret_count = file.header.begun;
-    index_file_release(&file);
-    return ERR_OK;
-}
-
 static const char *streams_path(uint64_t segment, char path[static INDEX_PATH_LEN_MAX])
 {
     char dir[32];

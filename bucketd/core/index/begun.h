@@ -45,6 +45,3 @@ struct begun_stream begun_stream(uint32_t hash, const struct uuid *partition_key
  * itself. Errors as of index_open. */
 enum err begun_read(struct disk *disk, const struct format_salt *salt,
                     struct begun_list *list) MUST_CHECK;
-/* How many there are. */
-enum err begun_count(struct disk *disk, const struct format_salt *salt,
-                     uint32_t *ret_count) MUST_CHECK;

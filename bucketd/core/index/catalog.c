@@ -26,8 +26,7 @@ static struct index *new_index(const struct segments *segments);
 static struct segment *add_segment(struct segments *segments, uint64_t number, struct index *index);
 static bool take_dead(struct buf *recovered, uint64_t from_idx, struct recovered_entry *ret_dead);
 static enum err build_index(struct segments *segments, uint32_t i, bool despite_io);
-static bool files_exist(struct segments *segments, uint64_t number);
-static void count_begun(struct segments *segments, struct segment *segment);
+static bool find_files(struct segments *segments, struct segment *segment);
 static void start_seal(struct segments *segments, struct segment *segment);
 static void seal_work(struct job *job, struct disk *disk);
 static void seal_done(struct job *job);
@@ -44,6 +43,7 @@ void segments_init(struct segments *segments, const struct segments_config *conf
         .config = *config,
         .salt = {.cluster_id = settings->cluster_id, .bucket = settings->bucket},
     };
+    segments->term_space = term_space_of(&segments->salt);
 }
 
 void segments_release(struct segments *segments)
@@ -88,6 +88,8 @@ void segments_on_cut(struct segments *segments, uint64_t from_idx)
         for (uint32_t i = 0; i < dead.events; i++)
             index_pop(segments->list[dead.part].index);
     }
+    for (uint32_t i = 0; i < segments->count; i++)
+        index_end_cut(segments->list[i].index);
     segments->recovered_idx = from_idx - 1;
 }
 
@@ -123,10 +125,8 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
     for (uint32_t i = 0; i < older; i++)
         segments->list[i] = (struct segment){.number = i};
     for (uint32_t i = 0; i < older; i++) {
-        if (files_exist(segments, segments->list[i].number)) {
-            count_begun(segments, &segments->list[i]);
+        if (find_files(segments, &segments->list[i]))
             continue;
-        }
         log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%lu",
                  segments->list[i].number, older - i);
         uint32_t count = segments->count;
@@ -304,6 +304,8 @@ void index_add_entry(struct index *index, const struct wal_entry *entry)
                                                .version = event.version,
                                                .partition_key = event.partition_key,
                                                .stream = event.stream,
+                                               .name = event.name,
+                                               .event_tags = event.tags,
                                                .position = position});
         struct deletion deletion = {.stream = event.stream, .first = event.first};
         if (event.first > 0)
@@ -427,32 +429,39 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
         for (uint32_t i = 0; i < dead.events; i++)
             index_pop(rebuild->parts[dead.part]);
     }
+    for (uint32_t part = 0; part < rebuild->count; part++)
+        index_end_cut(rebuild->parts[part]);
     rebuild->last_idx = from_idx - 1;
 }
 
-/* Its data and its index. */
-static bool files_exist(struct segments *segments, uint64_t number)
+static bool file_exists(struct disk *disk, uint64_t number, const char *name)
 {
     char dir[32], path[64];
-    wal_segment_dir(number, dir);
-    for (unsigned i = 0; i <= INDEX_FILES; i++) {
-        struct file *file;
-        snprintf(path, sizeof path, "%s/%s", dir,
-                 i < INDEX_FILES ? index_file_names[i] : "data.evts");
-        if (segments->config.env->disk->ops->open(segments->config.env->disk, path, OPEN_READ,
-                                                  &file) != ERR_OK)
-            return false;
-        segments->config.env->disk->ops->close(segments->config.env->disk, file);
-    }
+    struct file *file;
+    snprintf(path, sizeof path, "%s/%s", wal_segment_dir(number, dir), name);
+    if (disk->ops->open(disk, path, OPEN_READ, &file) != ERR_OK)
+        return false;
+    disk->ops->close(disk, file);
     return true;
 }
 
-/* If its index is damaged, that is noticed when it is used: it counts nothing before. */
-static void count_begun(struct segments *segments, struct segment *segment)
+/* Whether its data and its index are there. If the index is damaged, that is noticed when it is
+ * used: it counts no streams before. */
+static bool find_files(struct segments *segments, struct segment *segment)
 {
-    struct format_salt salt = segment_salt(segments, segment->number);
-    if (begun_count(segments->config.env->disk, &salt, &segment->begun) != ERR_OK)
-        segment->begun = 0;
+    struct disk *disk = segments->config.env->disk;
+    const struct format_salt salt = segment_salt(segments, segment->number);
+    struct index_counts counts;
+    for (unsigned i = 0; i <= INDEX_FILES; i++) {
+        if (!file_exists(disk, salt.segment, i < INDEX_FILES ? index_file_names[i] : "data.evts"))
+            return false;
+    }
+    if (index_peek(disk, &salt, &counts) != ERR_OK)
+        return true;
+    segment->begun = counts.begun;
+    segment->untagged = counts.terms == 0;
+    return segment->untagged || file_exists(disk, salt.segment, INDEX_TERMS_FILE) ||
+           PLANTED(wal_settings(segments->config.wal), PLANT_TERMS_LOST_AS_NONE);
 }
 
 static void start_seal(struct segments *segments, struct segment *segment)
@@ -538,6 +547,7 @@ static void use_files(struct segments *segments, struct segment *segment, struct
 {
     segment->index = index;
     segment->begun = index_begun(index);
+    segment->untagged = index_term_count(index) == 0;
     index_count_in(index, &segments->index_bytes);
 }
 

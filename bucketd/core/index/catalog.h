@@ -24,6 +24,7 @@ struct segment {
     bool kept;           /* in memory for good: a part, which has no files */
     bool damaged;        /* a part: the segment's data isn't whole */
     bool hole_before;    /* entries between the part before and this one are damaged */
+    bool untagged;       /* its index is in files, and known to have no terms */
     uint32_t begun;      /* streams that begin in it, where its index is in files */
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
     uint64_t begins_at;  /* its checkpoint's `reached` + 1; 0: that wasn't read yet */

@@ -25,6 +25,8 @@ static enum err check_streams(struct index_file *file, uint64_t *per_partition,
                               struct tally *ret_tally);
 static enum err check_partitions(struct index_file *file, uint64_t *per_partition,
                                  struct tally *ret_tally);
+static enum err check_terms(struct index_file *file);
+static enum err check_terms_lead_to_events(struct index_files *files);
 static enum err check_fanout(struct index_file *file);
 static enum err check_list(struct index_file *file, uint32_t list, uint32_t count, uint64_t *listed,
                            struct tally *tally);
@@ -35,6 +37,7 @@ static enum err print_events(const struct printer *printer, struct index_file *f
 static enum err print_streams(const struct printer *printer, struct index_file *file);
 static enum err print_partitions(const struct printer *printer, struct index_file *file);
 static enum err print_names(const struct printer *printer, struct index_file *file);
+static enum err print_terms(const struct printer *printer, struct index_file *file);
 
 enum err index_files_check(struct index_files *files)
 {
@@ -57,7 +60,14 @@ enum err index_files_check(struct index_files *files)
     bool agree = events.events == streams.events && events.events == partitions.events &&
                  events.fingerprint == streams.fingerprint &&
                  events.fingerprint == partitions.fingerprint;
-    return agree ? ERR_OK : ERR_CORRUPT;
+    if (!agree)
+        return ERR_CORRUPT;
+    if (files->file[INDEX_EVENTS].header.terms == 0)
+        return ERR_OK;
+    err = index_files_try_terms(files);
+    if (err == ERR_OK)
+        err = check_terms(&files->terms);
+    return err == ERR_OK ? check_terms_lead_to_events(files) : err;
 }
 
 enum err index_dump(struct span bytes, void (*line)(void *ctx, const char *text), void *ctx)
@@ -91,6 +101,9 @@ enum err index_dump(struct span bytes, void (*line)(void *ctx, const char *text)
         err = err == ERR_OK ? print_partitions(&printer, &file) : err;
     } else if (err == ERR_OK && kind == INDEX_NAMES) {
         err = print_names(&printer, &file);
+    } else if (err == ERR_OK && kind == INDEX_TERMS) {
+        err = check_terms(&file);
+        err = err == ERR_OK ? print_terms(&printer, &file) : err;
     }
     index_file_release(&file);
     return err;
@@ -258,6 +271,66 @@ static enum err check_partitions(struct index_file *file, uint64_t *per_partitio
     return ERR_OK;
 }
 
+/* Its list ascends, and a lookup finds it. */
+static bool is_whole_term(struct index_file *file, const struct tidx_entry *entry)
+{
+    struct tidx_entry found;
+    uint32_t before = 0, position;
+    for (uint32_t i = 0; i < entry->count; i++, before = position) {
+        if (index_file_position(file, entry->list, entry->count, i, &position) != ERR_OK ||
+            (i > 0 && position <= before))
+            return false;
+    }
+    return index_file_find_term(file, entry->term, &found) == ERR_OK;
+}
+
+static enum err check_terms(struct index_file *file)
+{
+    struct tally tally = {0};
+    uint64_t listed = 0, before = 0;
+    if (check_pages(file) != ERR_OK || check_fanout(file) != ERR_OK)
+        return ERR_CORRUPT;
+    for (uint32_t i = 0; i < file->header.keys; i++) {
+        struct tidx_entry entry;
+        if (index_file_term(file, i, &entry) != ERR_OK || (i > 0 && entry.term <= before) ||
+            check_list(file, entry.list, entry.count, &listed, &tally) != ERR_OK ||
+            !is_whole_term(file, &entry))
+            return ERR_CORRUPT;
+        before = entry.term;
+    }
+    return listed == file->header.listed ? ERR_OK : ERR_CORRUPT;
+}
+
+static int compare_positions(const void *a, const void *b)
+{
+    const uint32_t *left = a, *right = b;
+    return (*left > *right) - (*left < *right);
+}
+
+/* Both files were checked. */
+static enum err check_terms_lead_to_events(struct index_files *files)
+{
+    const uint32_t count = files->file[INDEX_EVENTS].header.keys;
+    uint32_t *positions = malloc((count + 1ull) * sizeof *positions);
+    ASSERT(positions != NULL);
+    for (uint32_t i = 0; i < count; i++)
+        positions[i] = event_entry(&files->file[INDEX_EVENTS], i).position;
+    index_sort_positions(positions, count);
+    enum err err = ERR_OK;
+    for (uint32_t slot = 0; err == ERR_OK && slot < files->terms.header.keys; slot++) {
+        struct tidx_entry entry;
+        err = index_file_term(&files->terms, slot, &entry);
+        for (uint32_t i = 0, position; err == ERR_OK && i < entry.count; i++) {
+            err = index_file_position(&files->terms, entry.list, entry.count, i, &position);
+            if (err == ERR_OK &&
+                bsearch(&position, positions, count, sizeof position, compare_positions) == NULL)
+                err = ERR_CORRUPT;
+        }
+    }
+    free(positions);
+    return err;
+}
+
 /* --- text
  * ----------------------------------------------------------------------------------------- */
 
@@ -287,6 +360,7 @@ static void print_header(const struct printer *printer, const struct index_file 
         [INDEX_STREAMS] = index_file_names[INDEX_STREAMS],
         [INDEX_SUMMARY] = "summary",
         [INDEX_NAMES] = INDEX_NAMES_FILE,
+        [INDEX_TERMS] = INDEX_TERMS_FILE,
     };
     format_uuid(&header->cluster_id, cluster);
     print(printer, "%s version=%u cluster=%s bucket=%lu segment=%010lu", whats[file->kind],
@@ -297,6 +371,8 @@ static void print_header(const struct printer *printer, const struct index_file 
           header->events, header->keys, header->begun, header->listed, header->name_bytes,
           header->file_bytes, file->layout.pages, file->layout.bloom_lines,
           file->layout.fanout_bits);
+    if (header->terms > 0)
+        print(printer, "terms=%u", header->terms);
 }
 
 static enum err print_events(const struct printer *printer, struct index_file *file)
@@ -400,4 +476,17 @@ static enum err print_names(const struct printer *printer, struct index_file *fi
         before = name;
     }
     return events == header->events ? ERR_OK : ERR_CORRUPT;
+}
+
+static enum err print_terms(const struct printer *printer, struct index_file *file)
+{
+    for (uint32_t i = 0; i < file->header.keys; i++) {
+        struct tidx_entry entry;
+        if (index_file_term(file, i, &entry) != ERR_OK)
+            return ERR_CORRUPT;
+        print(printer, "term hash=%016lx events=%u", entry.term, entry.count);
+        if (print_list(printer, file, "candidate", 0, entry.list, entry.count) != ERR_OK)
+            return ERR_CORRUPT;
+    }
+    return ERR_OK;
 }

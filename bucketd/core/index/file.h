@@ -26,10 +26,15 @@ struct index_file {
 
 struct index_files {
     struct index_file file[INDEX_FILES]; /* by enum index_kind */
-    struct index_file names;             /* opened when it is first wanted */
-    bool names_open;
+    struct index_file names, terms;      /* opened when they are first wanted */
+    bool names_open, terms_open;
     uint64_t *held_by_all; /* see index_count_in */
 };
+
+/* Of a segment that has terms. ERR_CORRUPT, also where the file is missing; ERR_AGAIN. */
+enum err index_files_open_terms(struct index_files *files) MUST_CHECK;
+/* The same, but a missing file is ERR_NOTFOUND. */
+enum err index_files_try_terms(struct index_files *files) MUST_CHECK;
 
 /* Reads and checks header, size and table of page CRCs. On error nothing is held. */
 enum err index_file_open(struct index_file *file, enum index_kind kind, struct disk *disk,
@@ -68,6 +73,11 @@ enum err index_file_stream(struct index_file *file, uint32_t slot,
                            struct sidx_entry *ret_entry) MUST_CHECK;
 enum err index_file_partition(struct index_file *file, uint32_t slot,
                               struct pidx_entry *ret_entry) MUST_CHECK;
+enum err index_file_term(struct index_file *file, uint32_t slot,
+                         struct tidx_entry *ret_entry) MUST_CHECK;
+/* ERR_NOTFOUND, ERR_CORRUPT. */
+enum err index_file_find_term(struct index_file *file, uint64_t term,
+                              struct tidx_entry *ret_entry) MUST_CHECK;
 /* The name of an entry; ptr NULL: damaged. */
 struct span index_file_name(struct index_file *file, const struct sidx_entry *entry);
 /* Where its stream begins; `name` is that one. */

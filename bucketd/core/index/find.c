@@ -248,6 +248,33 @@ static enum err next_part(struct segments *segments, enum err err, uint32_t *lef
     return ERR_OK;
 }
 
+static enum err term_outcome(const struct segments *segments, enum err err)
+{
+    if (err == ERR_CORRUPT && PLANTED(wal_settings(segments->config.wal), PLANT_TERMS_LOST_AS_NONE))
+        return ERR_NOTFOUND;
+    return err;
+}
+
+enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term,
+                            struct term_list *ret_list)
+{
+    if (segments->list[i].untagged)
+        return ERR_NOTFOUND;
+    struct index *index;
+    const enum err err = segments_index(segments, i, &index);
+    return term_outcome(segments, err == ERR_OK ? index_find_term(index, term, ret_list) : err);
+}
+
+enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_list *list,
+                            uint32_t from, bool backward, uint32_t *ret_position)
+{
+    struct index *index;
+    enum err err = segments_index(segments, i, &index);
+    if (err == ERR_OK)
+        err = index_seek_term(index, list, from, backward, ret_position);
+    return term_outcome(segments, err);
+}
+
 enum err segments_find_names(struct segments *segments, uint32_t i, const struct span *names,
                              uint32_t count, struct stretches *ret_stretches)
 {

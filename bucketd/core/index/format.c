@@ -9,32 +9,16 @@
 
 #define KEYS_PER_BUCKET 8u
 
+static bool counts_are_possible(const struct index_header *header, enum index_kind kind);
 static uint64_t put_section(uint64_t *at, uint64_t bytes);
 static uint32_t salted(const struct format_salt *salt, enum index_kind kind, uint64_t number);
 
 bool index_layout(const struct index_header *header, enum index_kind kind,
                   struct index_layout *ret_layout)
 {
+    if (!counts_are_possible(header, kind))
+        return false;
     bool streams = kind == INDEX_STREAMS;
-    /* A list is kept apart only where it has two positions or more. */
-    if (header->listed > header->events && kind != INDEX_SUMMARY)
-        return false;
-    if (header->keys > header->events && !(streams && header->version == INDEX_VERSION_TRIMMED))
-        return false;
-    if (kind == INDEX_EVENTS && (header->keys != header->events || header->listed != 0))
-        return false;
-    if (header->begun > (streams ? header->keys : 0))
-        return false;
-    const uint32_t name_bytes_max[INDEX_KINDS] = {
-        [INDEX_STREAMS] = STREAM_ID_LEN_MAX + INDEX_NAME_UNIT + sizeof(uint64_t),
-        [INDEX_NAMES] = EVENT_NAME_LEN_MAX,
-    };
-    if (header->name_bytes > (uint64_t)header->keys * name_bytes_max[kind])
-        return false;
-    if (kind == INDEX_NAMES &&
-        (header->keys > NAMES_MAX || header->listed != 0 || header->stretch_bytes == 0))
-        return false;
-
     struct index_layout layout = {0};
     uint64_t at = INDEX_PAGE;
     bool hashed = kind != INDEX_PARTITIONS && kind != INDEX_NAMES;
@@ -45,6 +29,8 @@ bool index_layout(const struct index_header *header, enum index_kind kind,
     if (kind == INDEX_SUMMARY) {
         layout.streams_bloom_lines = bloom_lines(header->listed);
         layout.streams_bloom = put_section(&at, layout.streams_bloom_lines * BLOOM_LINE_BYTES);
+        layout.terms_bloom_lines = header->terms > 0 ? bloom_lines(header->terms) : 0;
+        layout.terms_bloom = put_section(&at, layout.terms_bloom_lines * BLOOM_LINE_BYTES);
     } else if (hashed) {
         while ((uint64_t)KEYS_PER_BUCKET << layout.fanout_bits < header->keys)
             layout.fanout_bits++;
@@ -57,6 +43,7 @@ bool index_layout(const struct index_header *header, enum index_kind kind,
         [INDEX_STREAMS] = sizeof(struct sidx_entry),
         [INDEX_SUMMARY] = 0,
         [INDEX_NAMES] = sizeof(struct nidx_entry),
+        [INDEX_TERMS] = sizeof(struct tidx_entry),
     };
     layout.entries = put_section(&at, header->keys * entry_bytes[kind]);
     if (kind != INDEX_SUMMARY)
@@ -98,6 +85,7 @@ uint64_t index_magic(enum index_kind kind)
         [INDEX_STREAMS] = SIDX_MAGIC,
         [INDEX_SUMMARY] = SUM_MAGIC,
         [INDEX_NAMES] = NIDX_MAGIC,
+        [INDEX_TERMS] = TIDX_MAGIC,
     };
     return magics[kind];
 }
@@ -117,6 +105,30 @@ uint64_t index_hash_stream(uint64_t seed, uint32_t partition, struct span stream
 {
     return XXH3_64bits_withSeed(stream.ptr, stream.len,
                                 seed + 0x9e3779b97f4a7c15u * (partition + 1ull));
+}
+
+static bool counts_are_possible(const struct index_header *header, enum index_kind kind)
+{
+    bool streams = kind == INDEX_STREAMS;
+    if (kind == INDEX_TERMS)
+        return header->keys == header->terms && header->begun == 0 && header->name_bytes == 0;
+    /* A list is kept apart only where it has two positions or more. */
+    if (header->listed > header->events && kind != INDEX_SUMMARY)
+        return false;
+    if (header->keys > header->events && !(streams && header->version == INDEX_VERSION_TRIMMED))
+        return false;
+    if (kind == INDEX_EVENTS && (header->keys != header->events || header->listed != 0))
+        return false;
+    if (header->begun > (streams ? header->keys : 0))
+        return false;
+    const uint32_t name_bytes_max[INDEX_KINDS] = {
+        [INDEX_STREAMS] = STREAM_ID_LEN_MAX + INDEX_NAME_UNIT + sizeof(uint64_t),
+        [INDEX_NAMES] = EVENT_NAME_LEN_MAX,
+    };
+    if (header->name_bytes > (uint64_t)header->keys * name_bytes_max[kind])
+        return false;
+    return kind != INDEX_NAMES ||
+           (header->keys <= NAMES_MAX && header->listed == 0 && header->stretch_bytes > 0);
 }
 
 static uint64_t put_section(uint64_t *at, uint64_t bytes)

@@ -1,4 +1,4 @@
-/* The three index files of a sealed segment, the names of its events, and the summary of 32
+/* The index files of a sealed segment, the names of its events, and the summary of 32
  * segments: little-endian, fixed layouts, sections in units of 64 bytes.
  *
  *   index.eidx                   stream.sidx                      partition.pidx
@@ -16,13 +16,18 @@
  *                                | page CRCs: u32[]     |
  *                                +----------------------+
  *
+ *   tag.tidx has header, bloom filter, fan-out, tidx_entry[] in the order of their terms, lists,
+ * and page CRCs. A term is its own hash. Only a segment with terms has the file, and the headers of
+ * the other three count them, so a lost file is never taken for a segment without tags.
+ *
  *   name.nidx has header, nidx_entry[] in the order of their names, the names, and page CRCs. It is
  * made behind the others, and is for one index.eidx. Without any names of a segment that has events
  * it says that they have too many (NAMES_MAX), so that nobody knows which.
  *
  *   A summary, segments/summaries/<first>-<disk id>.sum, has header, the bloom filter of all event
- * ids, that of all streams, and page CRCs. It is made from the sorted hashes of the segments' own
- * files, of which the top 32 bits can be told; so its filters are of those (index_summary_hash).
+ * ids, that of all streams, that of all terms if there are any, and page CRCs. It is made from the
+ * sorted hashes of the segments' own files. Of ids and streams these tell the top 32 bits; so their
+ * filters are of those (index_summary_hash).
  *
  * Where the sections lie follows from the counts in the header alone (index_layout).
  *
@@ -48,13 +53,21 @@
 #define INDEX_PAGE            4096u
 #define INDEX_SECTION         64u
 
-enum index_kind { INDEX_EVENTS, INDEX_PARTITIONS, INDEX_STREAMS, INDEX_SUMMARY, INDEX_NAMES };
-#define INDEX_KINDS 5u
+enum index_kind {
+    INDEX_EVENTS,
+    INDEX_PARTITIONS,
+    INDEX_STREAMS,
+    INDEX_SUMMARY,
+    INDEX_NAMES,
+    INDEX_TERMS,
+};
+#define INDEX_KINDS 6u
 #define EIDX_MAGIC  0x5844494542445253ull /* "SRDBEIDX" */
 #define PIDX_MAGIC  0x5844495042445253ull /* "SRDBPIDX" */
 #define SIDX_MAGIC  0x5844495342445253ull /* "SRDBSIDX" */
 #define SUM_MAGIC   0x4d4d555342445253ull /* "SRDBSUMM" */
 #define NIDX_MAGIC  0x5844494e42445253ull /* "SRDBNIDX" */
+#define TIDX_MAGIC  0x5844495442445253ull /* "SRDBTIDX" */
 
 struct index_header {
     uint64_t magic;
@@ -66,16 +79,18 @@ struct index_header {
     uint64_t hash_seed;
     uint64_t file_bytes;
     uint32_t events;     /* in the segment; the same in all its files */
-    uint32_t keys;       /* entries of this file: events, streams, partitions or names */
+    uint32_t keys;       /* entries of this file: events, streams, partitions, names or terms */
     uint32_t listed;     /* positions in the lists; in a summary: streams */
     uint32_t pages_crc;  /* of the table of page CRCs */
     uint64_t name_bytes; /* stream.sidx and name.nidx only */
     uint32_t begun;      /* stream.sidx only: streams that begin in this segment */
-    uint32_t made_for;   /* name.nidx only: pages_crc of the index.eidx that it belongs to */
+    uint32_t made_for;   /* name.nidx and tag.tidx: pages_crc of their index.eidx */
     /* name.nidx only: bytes of data.evts in one of NAMES_STRETCHES parts. */
     uint64_t stretch_bytes;
+    uint32_t terms; /* in the segment; in a summary: the sum of its segments'. 0 in name.nidx */
+    uint32_t reserved;
 };
-_Static_assert(sizeof(struct index_header) == 104, "fixed layout");
+_Static_assert(sizeof(struct index_header) == 112, "fixed layout");
 
 struct eidx_entry {
     uint32_t tag;
@@ -121,6 +136,13 @@ struct pidx_entry {
 };
 _Static_assert(sizeof(struct pidx_entry) == 24, "fixed layout");
 
+struct tidx_entry {
+    uint64_t term; /* ascending */
+    uint32_t count;
+    uint32_t list; /* as above */
+};
+_Static_assert(sizeof(struct tidx_entry) == 16, "fixed layout");
+
 /* Parts of equal length in which the events of a name are looked for. */
 #define NAMES_STRETCHES 64u
 /* Names in one segment, at most. Programs that put ids into names have more. */
@@ -140,6 +162,7 @@ _Static_assert(sizeof(struct nidx_entry) == 40, "fixed layout");
 struct index_layout {
     uint64_t bloom, bloom_lines;
     uint64_t streams_bloom, streams_bloom_lines; /* summary only */
+    uint64_t terms_bloom, terms_bloom_lines;     /* summary only; no lines without terms */
     uint64_t fanout;                             /* (1 << fanout_bits) + 1 numbers */
     uint32_t fanout_bits;
     uint64_t tags; /* stream.sidx only */
@@ -152,8 +175,8 @@ struct index_layout {
     uint64_t file_bytes;
 };
 
-/* By kind, keys, listed, name_bytes and begun of the header. False where no file can have such
- * counts. */
+/* By kind, keys, listed, name_bytes, begun and terms of the header. False where no file can have
+ * such counts. */
 bool index_layout(const struct index_header *header, enum index_kind kind,
                   struct index_layout *ret_layout);
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "bucketd/core/index/file.h"
+#include "bucketd/core/index/term_table.h"
 #include "common/assert.h"
 
 static enum err outcome(struct index *index, enum index_kind kind, enum err err)
@@ -16,6 +17,8 @@ struct index *index_new(uint64_t hash_seed, const struct format_salt *salt)
     struct index *index = calloc(1, sizeof *index);
     ASSERT(index != NULL);
     index->memory = index_memory_new(hash_seed, index_file_seed(salt));
+    index->terms = term_table_new(hash_seed);
+    index->term_space = term_space_of(salt);
     return index;
 }
 
@@ -23,8 +26,10 @@ void index_free(struct index *index)
 {
     if (index == NULL)
         return;
-    if (index->memory != NULL)
+    if (index->memory != NULL) {
         index_memory_free(index->memory);
+        term_table_free(index->terms);
+    }
     if (index->files != NULL)
         index_files_free(index->files);
     free(index);
@@ -34,6 +39,11 @@ void index_add(struct index *index, const struct index_event *event)
 {
     ASSERT(index->memory != NULL);
     index_memory_add(index->memory, event);
+    if (event->event_tags.len == 0)
+        return;
+    struct event_terms terms = event_terms_begin(&index->term_space, event);
+    for (uint64_t term; event_terms_next(&terms, &term);)
+        term_table_add(index->terms, term, event->position);
 }
 
 void index_trim(struct index *index, uint32_t partition, const struct deletion *deletion)
@@ -46,6 +56,16 @@ void index_pop(struct index *index)
 {
     ASSERT(index->memory != NULL);
     index_memory_pop(index->memory);
+}
+
+void index_end_cut(struct index *index)
+{
+    ASSERT(index->memory != NULL);
+    const uint32_t events = index_memory_events(index->memory);
+    uint32_t last = 0;
+    if (events > 0)
+        index_memory_event(index->memory, events - 1, &last);
+    term_table_cut(index->terms, events > 0 ? last + 1 : 0);
 }
 
 uint32_t index_event_count(const struct index *index)
@@ -68,8 +88,9 @@ void index_list_begun(const struct index *index, uint64_t below, struct begun_li
 
 size_t index_memory(const struct index *index)
 {
-    return sizeof *index + (index->memory != NULL ? index_memory_bytes(index->memory)
-                                                  : index_files_memory(index->files));
+    if (index->files != NULL)
+        return sizeof *index + index_files_memory(index->files);
+    return sizeof *index + index_memory_bytes(index->memory) + term_table_bytes(index->terms);
 }
 
 bool index_in_files(const struct index *index)

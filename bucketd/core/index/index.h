@@ -1,5 +1,6 @@
 /* One segment's index, in either of two forms with one interface: in memory (the open segment, and
- * a sealed one until its files are written) or in three immutable files (eidx, sidx, pidx).
+ * a sealed one until its files are written) or in three immutable files (eidx, sidx, pidx). A
+ * segment with tags has a fourth one (terms.h).
  *
  * A position is the offset of an event in data.evts. The index knows
  * nothing of watermarks: the caller filters by sequence.
@@ -60,6 +61,8 @@ void index_add(struct index *index, const struct index_event *event);
 void index_trim(struct index *index, uint32_t partition, const struct deletion *deletion);
 /* Takes the newest event back, with what it has trimmed (used when a tail is cut). */
 void index_pop(struct index *index);
+/* After the last index_pop of a cut: takes back the terms of all those events, in one walk. */
+void index_end_cut(struct index *index);
 uint32_t index_event_count(const struct index *index);
 /* Adds the streams that begin here (begun.h), with their first event below this offset in
  * data.evts.
@@ -72,8 +75,9 @@ size_t index_memory(const struct index *index);
 #define INDEX_FILES 3
 extern const char
     *const index_file_names[INDEX_FILES]; /* "index.eidx", "partition.pidx", "stream.sidx" */
+#define INDEX_TERMS_FILE "tag.tidx" /* only where the segment has terms */
 
-/* Writes the three files of an in-memory index into `dir` ("segments/0000000003"), each as
+/* Writes the files of an in-memory index into `dir` ("segments/0000000003"), each as
  * <name>.new, synced, renamed; then the directory is synced. Runs in a job: the index must not
  * change meanwhile (lookups may go on). `salt` names the segment (where is ignored). */
 enum err index_write(const struct index *index, struct disk *disk, const char *dir,
@@ -82,13 +86,19 @@ enum err index_write(const struct index *index, struct disk *disk, const char *d
  * is wrong, or the salt is another's; ERR_IO. */
 enum err index_open(struct disk *disk, const char *dir, const struct format_salt *salt,
                     struct index **ret_index) MUST_CHECK;
+/* What a start needs of a segment's index: it reads the head of one file. Errors as above. */
+struct index_counts {
+    uint32_t begun, terms; /* as index_begun and index_term_count */
+};
+enum err index_peek(struct disk *disk, const struct format_salt *salt,
+                    struct index_counts *ret_counts) MUST_CHECK;
 bool index_in_files(const struct index *index);
 /* How many streams begin in the segment; both forms. */
 uint32_t index_begun(const struct index *index);
 /* Adds the memory that an index in files holds, now and from now on, to a sum. */
 void index_count_in(struct index *index, uint64_t *held_by_all);
-/* Walks every page: ERR_CORRUPT where one is damaged or the tables contradict each other. For
- * `verify`. */
+/* Walks every page: ERR_CORRUPT where one is damaged or the tables contradict each other;
+ * ERR_NOTFOUND: tag.tidx is missing. For `verify`. */
 enum err index_check_all(struct index *index) MUST_CHECK;
 
 /* Frees memory; the files stay. */
@@ -192,10 +202,10 @@ void index_renew_names(struct index *index);
 
 /* --- summaries --- */
 
-/* What event ids and streams a whole run of segments holds: one look spares that many, so that what
- * isn't there (a new stream, an unknown id) or is old stays cheap to find however many segments
- * there are. Made from the index files of INDEX_SUMMARY_SEGMENTS segments, the first a multiple of
- * that. */
+/* What event ids, streams and terms a whole run of segments holds: one look spares that many, so
+ * that what isn't there (a new stream, an unknown id) or is old stays cheap to find however many
+ * segments there are. Made from the index files of INDEX_SUMMARY_SEGMENTS segments, the first a
+ * multiple of that. */
 #define INDEX_SUMMARY_SEGMENTS 32u
 
 struct index_summary;

@@ -1,14 +1,17 @@
 /* The two forms behind index.h. Only this folder includes it. */
 #pragma once
 
-#include "bucketd/core/index/index.h"
+#include "bucketd/core/index/terms.h"
 
 struct index_memory;
 struct index_files;
+struct term_table;
 
-/* Exactly one of them is set. */
+/* Either the first three are set, or the last one. */
 struct index {
     struct index_memory *memory;
+    struct term_table *terms;
+    struct term_space term_space;
     struct index_files *files;
 };
 

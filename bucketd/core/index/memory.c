@@ -98,7 +98,6 @@ static void partition_push(struct index_memory *memory, struct partition_record 
                            uint32_t position);
 static struct span stream_name(const struct stream_record *stream);
 static uint32_t stream_units(size_t name_len);
-static uint32_t list_room(uint32_t count);
 static const uint32_t *stream_positions(const struct stream_record *stream);
 
 static struct event_record *event_at(const struct index_memory *memory, uint32_t i)
@@ -490,20 +489,6 @@ static const uint32_t *stream_positions(const struct stream_record *stream)
     return stream->count <= INLINE_POSITIONS ? stream->positions.few : stream->positions.many;
 }
 
-static bool is_power_of_two(uint32_t n)
-{
-    return (n & (n - 1)) == 0;
-}
-
-/* The room of a stream's list follows from its count. */
-static uint32_t list_room(uint32_t count)
-{
-    uint32_t room = LIST_ROOM_MIN;
-    while (room < count)
-        room *= 2;
-    return room;
-}
-
 static void stream_push(struct index_memory *memory, struct stream_record *stream,
                         uint32_t position)
 {
@@ -516,7 +501,7 @@ static void stream_push(struct index_memory *memory, struct stream_record *strea
         uint32_t *list = list_new(&memory->lists, LIST_ROOM_MIN);
         memcpy(list, stream->positions.few, sizeof stream->positions.few);
         stream->positions.many = list;
-    } else if (count >= LIST_ROOM_MIN && is_power_of_two(count)) {
+    } else if (list_is_full(count)) {
         stream->positions.many =
             list_resize(&memory->lists, stream->positions.many, count, 2 * count);
     }
@@ -530,7 +515,7 @@ static void stream_pop(struct index_memory *memory, struct stream_record *stream
         uint32_t *list = stream->positions.many;
         memcpy(stream->positions.few, list, sizeof stream->positions.few);
         list_free(&memory->lists, list, LIST_ROOM_MIN);
-    } else if (count >= LIST_ROOM_MIN && is_power_of_two(count)) {
+    } else if (list_is_full(count)) {
         stream->positions.many =
             list_resize(&memory->lists, stream->positions.many, 2 * count, count);
     }

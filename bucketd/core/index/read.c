@@ -6,6 +6,7 @@
 
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/file.h"
+#include "bucketd/core/log/log.h"
 #include "common/assert.h"
 
 /* Once a quarter of a large file is in memory, the rest is likely to follow. Then a page comes from
@@ -13,6 +14,7 @@
 #define POPULAR_SHARE 4ull
 #define AROUND_BYTES  (64ull << 10)
 
+static bool counts_agree(const struct index_files *files, const struct index_file *file);
 static enum err take_header(struct index_file *file, const uint8_t *page, uint64_t size,
                             const struct format_salt *salt);
 static enum err check_crcs(const struct index_file *file);
@@ -38,12 +40,9 @@ enum err index_open(struct disk *disk, const char *dir, const struct format_salt
     }
     if (err == ERR_OK && waits)
         err = ERR_AGAIN;
-    if (err == ERR_OK) {
-        uint32_t events = files->file[INDEX_EVENTS].header.events;
-        if (events != files->file[INDEX_STREAMS].header.events ||
-            events != files->file[INDEX_PARTITIONS].header.events)
-            err = ERR_CORRUPT;
-    }
+    if (err == ERR_OK && (!counts_agree(files, &files->file[INDEX_STREAMS]) ||
+                          !counts_agree(files, &files->file[INDEX_PARTITIONS])))
+        err = ERR_CORRUPT;
     if (err != ERR_OK) {
         index_files_free(files);
         return err;
@@ -55,12 +54,64 @@ enum err index_open(struct disk *disk, const char *dir, const struct format_salt
     return ERR_OK;
 }
 
+enum err index_peek(struct disk *disk, const struct format_salt *salt,
+                    struct index_counts *ret_counts)
+{
+    struct index_file file;
+    char dir[32], path[INDEX_PATH_LEN_MAX];
+    snprintf(path, sizeof path, "%s/%s", wal_segment_dir(salt->segment, dir),
+             index_file_names[INDEX_STREAMS]);
+    const enum err err = index_file_peek(&file, INDEX_STREAMS, disk, path, salt);
+    if (err != ERR_OK)
+        return err;
+    *ret_counts = (struct index_counts){file.header.begun, file.header.terms};
+    index_file_release(&file);
+    return ERR_OK;
+}
+
+enum err index_files_open_terms(struct index_files *files)
+{
+    const enum err err = index_files_try_terms(files);
+    return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
+}
+
+/* It lies beside index.eidx. */
+enum err index_files_try_terms(struct index_files *files)
+{
+    if (files->terms_open)
+        return ERR_OK;
+    const struct index_file *events = &files->file[INDEX_EVENTS];
+    struct index_file *file = &files->terms;
+    char path[INDEX_PATH_LEN_MAX];
+    snprintf(path, sizeof path, "%.*s/" INDEX_TERMS_FILE,
+             (int)(strrchr(events->path, '/') - events->path), events->path);
+    const enum err err = index_file_open(file, INDEX_TERMS, events->disk, path, &events->salt);
+    if (err != ERR_OK)
+        return err;
+    if (!counts_agree(files, file) || file->header.made_for != events->header.pages_crc) {
+        index_file_release(file);
+        return ERR_CORRUPT;
+    }
+    if (files->held_by_all != NULL)
+        index_file_count_in(file, files->held_by_all);
+    files->terms_open = true;
+    return ERR_OK;
+}
+
+static bool counts_agree(const struct index_files *files, const struct index_file *file)
+{
+    const struct index_header *own = &files->file[INDEX_EVENTS].header;
+    return file->header.events == own->events && file->header.terms == own->terms;
+}
+
 void index_files_free(struct index_files *files)
 {
     for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
         index_file_release(&files->file[kind]);
     if (files->names_open)
         index_file_release(&files->names);
+    if (files->terms_open)
+        index_file_release(&files->terms);
     free(files);
 }
 
@@ -74,7 +125,7 @@ size_t index_files_memory(const struct index_files *files)
     size_t bytes = 0;
     for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++)
         bytes += files->file[kind].held;
-    return bytes + files->names.held;
+    return bytes + files->names.held + files->terms.held;
 }
 
 /* --- lookups
@@ -149,6 +200,29 @@ enum err index_files_find_stream(struct index_files *files, uint32_t partition, 
         *ret_stream = (struct index_stream){entry.partition_key, entry.first_version, entry.count,
                                             i, index_file_first(&entry, name)};
         return ERR_OK;
+    }
+    return ERR_NOTFOUND;
+}
+
+enum err index_file_find_term(struct index_file *file, uint64_t term, struct tidx_entry *ret_entry)
+{
+    uint32_t from, to;
+    const enum err err = find_bucket(file, term, &from, &to);
+    if (err != ERR_OK)
+        return err;
+    while (from < to) {
+        const uint32_t middle = from + (to - from) / 2;
+        struct tidx_entry entry;
+        if (index_file_term(file, middle, &entry) != ERR_OK)
+            return ERR_CORRUPT;
+        if (entry.term == term) {
+            *ret_entry = entry;
+            return ERR_OK;
+        }
+        if (entry.term < term)
+            from = middle + 1;
+        else
+            to = middle;
     }
     return ERR_NOTFOUND;
 }
@@ -458,6 +532,21 @@ enum err index_file_partition(struct index_file *file, uint32_t slot, struct pid
         return ERR_CORRUPT;
     memcpy(&entry, at, sizeof entry);
     if (!list_fits(file, entry.first_seq, entry.list, entry.count))
+        return ERR_CORRUPT;
+    *ret_entry = entry;
+    return ERR_OK;
+}
+
+enum err index_file_term(struct index_file *file, uint32_t slot, struct tidx_entry *ret_entry)
+{
+    ASSERT(slot < file->header.keys);
+    struct tidx_entry entry;
+    const uint8_t *at =
+        index_file_at(file, file->layout.entries + slot * sizeof entry, sizeof entry);
+    if (at == NULL)
+        return ERR_CORRUPT;
+    memcpy(&entry, at, sizeof entry);
+    if (!list_fits(file, 0, entry.list, entry.count))
         return ERR_CORRUPT;
     *ret_entry = entry;
     return ERR_OK;

@@ -89,6 +89,20 @@ bool summaries_skip_event(struct segments *segments, const struct uuid *event_id
     return summary != NULL && skip(index_summary_find_event(summary->index, event_id), left, waits);
 }
 
+struct index_summary *summaries_of_part(struct segments *segments, uint32_t i, uint32_t *ret_first)
+{
+    const uint64_t number = segments->list[i].number;
+    const uint32_t before = (uint32_t)(number % INDEX_SUMMARY_SEGMENTS);
+    if (before > i || segments->count - (i - before) < INDEX_SUMMARY_SEGMENTS ||
+        segments->list[i - before].number != number - before)
+        return NULL;
+    struct summary *summary = summary_at(segments, i - before + INDEX_SUMMARY_SEGMENTS);
+    if (summary == NULL)
+        return NULL;
+    *ret_first = i - before;
+    return summary->index;
+}
+
 static bool skip(enum err found, uint32_t *left, bool *waits)
 {
     if (found == ERR_OK)

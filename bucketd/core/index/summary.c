@@ -1,10 +1,11 @@
-/* Summaries of many segments' index files: two bloom filters in a file of the same make. */
+/* Summaries of many segments' index files: bloom filters in a file of the same make. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/file.h"
 #include "bucketd/core/index/image.h"
+#include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/log.h"
 #include "common/assert.h"
 
@@ -19,6 +20,7 @@ static enum err open_segment(struct disk *disk, const struct format_salt *salt, 
                              struct index **ret_index);
 static enum err add_keys(struct index_file *file, bool tags_apart, uint8_t *bloom,
                          uint64_t bloom_lines);
+static enum err add_terms(struct index_files *files, uint8_t *bloom, uint64_t lines);
 static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lines, uint64_t hash);
 
 enum err index_summary_write(struct disk *disk, const struct format_salt *salt, uint64_t disk_id)
@@ -38,6 +40,9 @@ enum err index_summary_write(struct disk *disk, const struct format_salt *salt, 
         if (err == ERR_OK)
             err = add_keys(&files[INDEX_STREAMS], true, image.bytes + image.layout.streams_bloom,
                            image.layout.streams_bloom_lines);
+        if (err == ERR_OK && index_term_count(index) > 0)
+            err = add_terms(index->files, image.bytes + image.layout.terms_bloom,
+                            image.layout.terms_bloom_lines);
         index_free(index);
     }
     if (err == ERR_OK) {
@@ -94,7 +99,7 @@ enum err index_summary_find_event(struct index_summary *summary, const struct uu
 {
     const struct index_file *file = &summary->file;
     return find(summary, file->layout.bloom, file->layout.bloom_lines,
-                index_hash_event(file->header.hash_seed, event_id));
+                index_summary_hash(index_hash_event(file->header.hash_seed, event_id)));
 }
 
 enum err index_summary_find_stream(struct index_summary *summary, uint32_t partition,
@@ -102,7 +107,15 @@ enum err index_summary_find_stream(struct index_summary *summary, uint32_t parti
 {
     const struct index_file *file = &summary->file;
     return find(summary, file->layout.streams_bloom, file->layout.streams_bloom_lines,
-                index_hash_stream(file->header.hash_seed, partition, stream));
+                index_summary_hash(index_hash_stream(file->header.hash_seed, partition, stream)));
+}
+
+enum err index_summary_find_term(struct index_summary *summary, uint64_t term)
+{
+    const struct index_layout *layout = &summary->file.layout;
+    if (layout->terms_bloom_lines == 0)
+        return ERR_NOTFOUND;
+    return find(summary, layout->terms_bloom, layout->terms_bloom_lines, term);
 }
 
 bool index_summary_damaged(const struct index_summary *summary)
@@ -114,7 +127,7 @@ bool index_summary_damaged(const struct index_summary *summary)
 static enum err count_keys(struct disk *disk, const struct format_salt *salt,
                            struct index_header *header)
 {
-    uint64_t events = 0, streams = 0;
+    uint64_t events = 0, streams = 0, terms = 0;
     for (uint32_t i = 0; i < INDEX_SUMMARY_SEGMENTS; i++) {
         struct index *index;
         enum err err = open_segment(disk, salt, i, &index);
@@ -125,14 +138,16 @@ static enum err count_keys(struct disk *disk, const struct format_salt *salt,
                      files[INDEX_STREAMS].header.hash_seed == header->hash_seed;
         events += files[INDEX_EVENTS].header.keys;
         streams += files[INDEX_STREAMS].header.keys;
+        terms += index_term_count(index);
         index_free(index);
         if (!seeds)
             return ERR_CORRUPT;
     }
-    if (events > UINT32_MAX)
+    if (events > UINT32_MAX || terms > UINT32_MAX)
         return ERR_MAXSIZE;
     header->events = header->keys = (uint32_t)events;
     header->listed = (uint32_t)streams;
+    header->terms = (uint32_t)terms;
     return ERR_OK;
 }
 
@@ -172,6 +187,24 @@ static enum err add_keys(struct index_file *file, bool tags_apart, uint8_t *bloo
     return ERR_OK;
 }
 
+static enum err add_terms(struct index_files *files, uint8_t *bloom, uint64_t lines)
+{
+    /* No lines: the segment was replaced after the terms were counted. */
+    const enum err err = lines > 0 ? index_files_open_terms(files) : ERR_CORRUPT;
+    if (err != ERR_OK)
+        return err;
+    struct index_file *file = &files->terms;
+    struct tidx_entry entry;
+    const uint8_t *at = index_file_at(file, file->layout.entries, file->header.keys * sizeof entry);
+    if (at == NULL)
+        return ERR_CORRUPT;
+    for (uint32_t i = 0; i < file->header.keys; i++, at += sizeof entry) {
+        memcpy(&entry, at, sizeof entry);
+        bloom_set(bloom + bloom_line(lines, entry.term) * BLOOM_LINE_BYTES, entry.term);
+    }
+    return ERR_OK;
+}
+
 void index_summary_path(uint64_t first, uint64_t disk_id, char path[static INDEX_SUMMARY_PATH])
 {
     snprintf(path, INDEX_SUMMARY_PATH, INDEX_SUMMARY_DIR "/%010llu-%016llx.sum",
@@ -180,7 +213,6 @@ void index_summary_path(uint64_t first, uint64_t disk_id, char path[static INDEX
 
 static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lines, uint64_t hash)
 {
-    hash = index_summary_hash(hash);
     const uint8_t *line = index_file_at(
         &summary->file, bloom + bloom_line(lines, hash) * BLOOM_LINE_BYTES, BLOOM_LINE_BYTES);
     if (line != NULL)

@@ -185,6 +185,20 @@ static inline void lists_release(struct lists *lists)
     chunked_release(&lists->units);
 }
 
+/* For lists whose room follows from their count. */
+static inline uint32_t list_room(uint32_t count)
+{
+    uint32_t room = LIST_ROOM_MIN;
+    while (room < count)
+        room *= 2;
+    return room;
+}
+
+static inline bool list_is_full(uint32_t count)
+{
+    return count >= LIST_ROOM_MIN && (count & (count - 1)) == 0;
+}
+
 static inline uint32_t list_class(uint32_t room)
 {
     return (uint32_t)__builtin_ctz(room / LIST_ROOM_MIN);

@@ -27,13 +27,17 @@ uint64_t term_of_name(const struct term_space *space, struct span name);
 /* Goes through the terms of an event. A term may come more than once. */
 struct event_terms {
     const struct term_space *space;
-    const struct index_event *event;
-    struct span rest, tag; /* tag: its term with the key is the next one, unless it is empty */
+    struct uuid partition_key;
+    struct span name, rest;
+    struct span tag; /* its term with the key is the next one, unless it is empty */
     bool named;
 };
 struct event_terms event_terms_begin(const struct term_space *space,
                                      const struct index_event *event);
 bool event_terms_next(struct event_terms *terms, uint64_t *ret_term);
+
+/* For the newest event of an index in memory, where only its terms are known, and not its tags. */
+void index_add_term(struct index *index, uint64_t term, uint32_t position);
 
 /* A term's positions in one index, and a cursor in them. It holds no pointer, and survives
  * attempts, appends (which it doesn't see) and the closing of the files. It is void after a cut,
@@ -50,12 +54,17 @@ uint32_t index_term_count(const struct index *index);
 /* ERR_NOTFOUND: no event of the segment has it. ERR_CORRUPT: tag.tidx is missing or damaged, and
  * the owner rebuilds the index. ERR_AGAIN if the disk is the pager's. */
 enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list) MUST_CHECK;
+/* For walks over an index in files: number < index_term_count. Errors as above. */
+enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
+                       struct term_list *ret_list) MUST_CHECK;
 /* The first position at or above `from`; backwards the last one at or below it. It takes doubling
  * steps from where the last seek has ended, or else from the end at which the direction begins. Any
  * order of seeks is right; short distances are cheap. ERR_NOTFOUND: there is none. Other errors as
  * above: the same seek may be repeated after them. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
                          uint32_t *ret_position) MUST_CHECK;
+/* Whether the term has this position; false on errors, too. For `verify`. */
+bool index_term_has(struct index *index, uint64_t term, uint32_t position);
 
 /* ERR_NOTFOUND: in none of its segments; ERR_AGAIN. ERR_OK also where the filter is damaged. */
 enum err index_summary_find_term(struct index_summary *summary, uint64_t term) MUST_CHECK;

@@ -1,10 +1,11 @@
-/* Writes the three index files of an in-memory index: each is built whole in memory, then written,
+/* Writes the index files of an in-memory index: each is built whole in memory, then written,
  * synced and renamed. */
 #include <stdlib.h>
 
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/image.h"
 #include "bucketd/core/index/internal.h"
+#include "bucketd/core/index/term_table.h"
 #include "bucketd/core/log/segment.h"
 #include "common/assert.h"
 
@@ -24,42 +25,65 @@ struct key_cursor {
 };
 typedef bool next_key_fn(struct key_cursor *at, uint64_t *ret_hash, uint32_t *ret_value);
 
+static void make_image(struct index_image *image, enum index_kind kind, const struct index *index,
+                       const struct format_salt *salt);
+static void count_streams(const struct index_memory *memory, struct index_header *header);
+static void count_partitions(const struct index_memory *memory, struct index_header *header);
+static void count_terms(const struct term_table *terms, struct index_header *header);
 static void build_events(struct index_image *image, const struct index_memory *memory);
 static void build_streams(struct index_image *image, const struct index_memory *memory);
 static void build_partitions(struct index_image *image, const struct index_memory *memory);
-static void count_streams(const struct index_memory *memory, struct index_header *header);
-static void count_partitions(const struct index_memory *memory, struct index_header *header);
+static void build_terms(struct index_image *image, const struct term_table *terms);
 
+/* tag.tidx comes behind the file that it is made for, and before the last one: so index_open finds
+ * all files or none, also after a crash. */
 enum err index_write(const struct index *index, struct disk *disk, const char *dir,
                      const struct format_salt *salt)
 {
     ASSERT(index->memory != NULL);
-    const struct index_memory *memory = index->memory;
-    const uint64_t seed = index_file_seed(salt);
-
-    for (enum index_kind kind = INDEX_EVENTS; kind < INDEX_FILES; kind++) {
-        struct index_image image = {
-            .header = {.hash_seed = seed, .events = index_memory_events(memory)}};
-        if (kind == INDEX_EVENTS)
-            image.header.keys = image.header.events;
-        else if (kind == INDEX_STREAMS)
-            count_streams(memory, &image.header);
-        else
-            count_partitions(memory, &image.header);
-        index_image_begin(&image, kind, salt);
-        if (kind == INDEX_EVENTS)
-            build_events(&image, memory);
-        else if (kind == INDEX_STREAMS)
-            build_streams(&image, memory);
-        else
-            build_partitions(&image, memory);
-        index_image_finish(&image, kind, salt);
-        enum err err = index_image_write(&image, disk, dir, index_file_names[kind]);
+    const enum index_kind kinds[] = {INDEX_EVENTS, INDEX_TERMS, INDEX_PARTITIONS, INDEX_STREAMS};
+    const struct index_header common = {.hash_seed = index_file_seed(salt),
+                                        .events = index_memory_events(index->memory),
+                                        .terms = term_table_count(index->terms)};
+    uint32_t crc_before = 0;
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        const bool of_terms = kinds[i] == INDEX_TERMS;
+        if (of_terms && common.terms == 0)
+            continue;
+        struct index_image image = {.header = common};
+        image.header.made_for = of_terms ? crc_before : 0;
+        make_image(&image, kinds[i], index, salt);
+        crc_before = image.header.pages_crc;
+        enum err err = index_image_write(&image, disk, dir,
+                                         of_terms ? INDEX_TERMS_FILE : index_file_names[kinds[i]]);
         free(image.bytes);
         if (err != ERR_OK)
             return err;
     }
     return disk->ops->sync_dir(disk, dir);
+}
+
+static void make_image(struct index_image *image, enum index_kind kind, const struct index *index,
+                       const struct format_salt *salt)
+{
+    if (kind == INDEX_EVENTS)
+        image->header.keys = image->header.events;
+    else if (kind == INDEX_STREAMS)
+        count_streams(index->memory, &image->header);
+    else if (kind == INDEX_PARTITIONS)
+        count_partitions(index->memory, &image->header);
+    else
+        count_terms(index->terms, &image->header);
+    index_image_begin(image, kind, salt);
+    if (kind == INDEX_EVENTS)
+        build_events(image, index->memory);
+    else if (kind == INDEX_STREAMS)
+        build_streams(image, index->memory);
+    else if (kind == INDEX_PARTITIONS)
+        build_partitions(image, index->memory);
+    else
+        build_terms(image, index->terms);
+    index_image_finish(image, kind, salt);
 }
 
 static void count_streams(const struct index_memory *memory, struct index_header *header)
@@ -81,6 +105,15 @@ static void count_partitions(const struct index_memory *memory, struct index_hea
     header->keys = index_memory_partitions(memory);
     for (uint32_t i = 0; i < header->keys; i++) {
         uint32_t count = index_memory_partition(memory, i).count;
+        header->listed += count > 1 ? count : 0;
+    }
+}
+
+static void count_terms(const struct term_table *terms, struct index_header *header)
+{
+    header->keys = header->terms;
+    for (uint32_t i = 0; i < header->keys; i++) {
+        uint32_t count = term_table_at(terms, i).count;
         header->listed += count > 1 ? count : 0;
     }
 }
@@ -239,6 +272,42 @@ static void build_partitions(struct index_image *image, const struct index_memor
         };
     }
     free(order);
+}
+
+static int compare_terms(const void *a, const void *b)
+{
+    const struct tidx_entry *left = a, *right = b;
+    return (left->term > right->term) - (left->term < right->term);
+}
+
+/* The entries are sorted in place, with the term's number for a list: first into their buckets,
+ * which are filled from their ends, then each bucket. */
+static void build_terms(struct index_image *image, const struct term_table *terms)
+{
+    const struct index_layout *layout = &image->layout;
+    const uint32_t keys = image->header.keys, buckets = 1u << layout->fanout_bits;
+    uint32_t *fanout = (uint32_t *)(image->bytes + layout->fanout);
+    struct tidx_entry *entries = (struct tidx_entry *)(image->bytes + layout->entries);
+    uint8_t *bloom = image->bytes + layout->bloom;
+    for (uint32_t i = 0; i < keys; i++) {
+        const uint64_t term = term_table_at(terms, i).term;
+        bloom_set(bloom + bloom_line(layout->bloom_lines, term) * BLOOM_LINE_BYTES, term);
+        fanout[index_bucket(layout, term)]++;
+    }
+    for (uint32_t b = 0; b < buckets; b++)
+        fanout[b + 1] += fanout[b];
+    for (uint32_t i = 0; i < keys; i++) {
+        const struct term_view view = term_table_at(terms, i);
+        entries[--fanout[index_bucket(layout, view.term)]] =
+            (struct tidx_entry){view.term, view.count, i};
+    }
+    for (uint32_t b = 0; b < buckets; b++)
+        qsort(entries + fanout[b], fanout[b + 1] - fanout[b], sizeof *entries, compare_terms);
+    uint32_t listed = 0;
+    for (uint32_t i = 0; i < keys; i++) {
+        const struct term_view view = term_table_at(terms, entries[i].list);
+        entries[i].list = put_list(image, &listed, view.positions, view.count);
+    }
 }
 
 /* --- the file

@@ -216,7 +216,7 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
     view->more = 0;
     view->events_in_all = 0;
     view->first_before = view->first = view->position = 0;
-    ret->acks = view->deletes = (struct span){0};
+    ret->acks = view->deletes = view->tags = (struct span){0};
     uint64_t more = 0, distance = 0;
     if ((flags & EVENT_MORE) && take_lone_position(at, &distance)) {
         more = MORE_POSITION;

@@ -116,6 +116,7 @@ struct wal_event {
     uint64_t version, timestamp_ms;
     uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
+    struct span tags; /* common/event_tags.h */
     struct span acks; /* a transaction's first event: what it acknowledges in consumer groups */
     /* Where its stream begins, before it and with it; both 0 unless it was ever trimmed. */
     uint64_t first_before, first;

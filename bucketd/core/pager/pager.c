@@ -404,6 +404,7 @@ static enum err paged_pread(struct disk *disk, struct file *file, uint64_t offse
                                          .from = offset,
                                          .to = offset + len};
     struct page_view view;
+    pager->disk_reads++;
     const enum err err = pager_read(pager, &request, &pager->scratch, &view);
     if (err != ERR_OK)
         return err;

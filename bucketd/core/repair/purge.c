@@ -136,7 +136,7 @@ static enum err finish(struct purge *purge)
     struct stream_cursor cursor = {0};
     enum err err = ERR_NOTFOUND;
     if (purge->index != NULL) {
-        err = unreadable_index(&purge->unreadable, purge->index, (struct span){0},
+        err = unreadable_index(&purge->unreadable, purge->task.plan, purge->index, (struct span){0},
                                (struct moved){purge->limit, UINT64_MAX, purge->new_at},
                                rewrite->index);
         while (err == ERR_OK && (err = index_next_stream(purge->index, &cursor)) == ERR_OK) {
@@ -278,6 +278,8 @@ static enum err take_record(struct purge *purge, struct span record, uint64_t of
                                             .version = view->version,
                                             .partition_key = view->partition_key,
                                             .stream = view->stream,
+                                            .name = view->name,
+                                            .event_tags = goes ? (struct span){0} : view->tags,
                                             .position = (uint32_t)position});
     } else {
         struct wal_record other;
@@ -330,7 +332,7 @@ static enum err take_damage(struct purge *purge, struct span bytes, uint64_t off
     unreadable_erase(&purge->unreadable, purge->task.plan, place, copy);
     purge->changed |= memcmp(copy, bytes.ptr, bytes.len) != 0;
     if (purge->pass == PURGE_WRITES)
-        return unreadable_index(&purge->unreadable, purge->index, bytes, place,
+        return unreadable_index(&purge->unreadable, purge->task.plan, purge->index, bytes, place,
                                 purge->task.rewrite->index);
     return ERR_OK;
 }

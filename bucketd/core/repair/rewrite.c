@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/prepare.h"
 #include "common/partition_map.h"
 
@@ -195,7 +196,7 @@ enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index)
     if (err == ERR_OK && rewrite->has_index_files) {
         disk->ops->close(disk, rewrite->file);
         rewrite->file = NULL;
-        err = staged_exchange(disk, rewrite->salt.segment);
+        err = staged_exchange(disk, rewrite->salt.segment, index_term_count(rewrite->index) > 0);
     } else if (err == ERR_OK) {
         err = staged_remove_index(disk, dir);
         if (err == ERR_OK)

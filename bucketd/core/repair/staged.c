@@ -7,7 +7,9 @@
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/segment.h"
 
-#define FILES      (1U + INDEX_FILES)
+/* The index of tags comes second. Not every segment has one, so it can't be the last. */
+#define FILES      (2U + INDEX_FILES)
+#define FILE_TERMS 1U
 #define PATH_BYTES 80U
 #define STAGED     ".purged"
 
@@ -19,18 +21,22 @@ static bool exists(struct disk *disk, const char *path);
 static const char *path_of(const char *dir, unsigned file, const char *ending,
                            char path[static PATH_BYTES])
 {
-    snprintf(path, PATH_BYTES, "%s/%s%s", dir, file == 0 ? "data.evts" : index_file_names[file - 1],
-             ending);
+    const char *const first[] = {"data.evts", [FILE_TERMS] = INDEX_TERMS_FILE};
+    snprintf(path, PATH_BYTES, "%s/%s%s", dir,
+             file <= FILE_TERMS ? first[file] : index_file_names[file - FILE_TERMS - 1], ending);
     return path;
 }
 
-enum err staged_exchange(struct disk *disk, uint64_t segment)
+enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms)
 {
     char dir[32], from[PATH_BYTES], to[PATH_BYTES];
     enum err err = ERR_OK;
     wal_segment_dir(segment, dir);
-    for (unsigned file = 0; file < FILES && err == ERR_OK; file++)
+    for (unsigned file = 0; file < FILES && err == ERR_OK; file++) {
+        if (file == FILE_TERMS && !has_terms)
+            continue;
         err = move(disk, path_of(REWRITE_DIR, file, "", from), path_of(dir, file, STAGED, to), dir);
+    }
     if (err == ERR_OK)
         err = disk->ops->sync_dir(disk, REWRITE_DIR);
     return err == ERR_OK ? complete(disk, dir) : err;
@@ -69,9 +75,10 @@ enum err staged_remove_index(struct disk *disk, const char *dir)
 {
     char path[64];
     enum err err = ERR_OK;
-    for (unsigned i = 0; i < INDEX_FILES + 2 && err == ERR_OK; i++) {
-        /* Names of events may be erased, too. */
-        const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new"};
+    /* Names and tags of events may be erased, too. */
+    const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new", INDEX_TERMS_FILE,
+                                  INDEX_TERMS_FILE ".new"};
+    for (unsigned i = 0; i < INDEX_FILES + sizeof others / sizeof *others && err == ERR_OK; i++) {
         snprintf(path, sizeof path, "%s/%s", dir,
                  i < INDEX_FILES ? index_file_names[i] : others[i - INDEX_FILES]);
         err = disk->ops->unlink(disk, path);
@@ -90,7 +97,7 @@ static enum err complete(struct disk *disk, const char *dir)
         err = staged_remove_index(disk, dir);
     for (unsigned file = 0; file < FILES && err == ERR_OK; file++) {
         err = move(disk, path_of(dir, file, STAGED, from), path_of(dir, file, "", to), dir);
-        err = err == ERR_NOTFOUND ? ERR_OK : err; /* it was moved before the crash */
+        err = err == ERR_NOTFOUND ? ERR_OK : err; /* moved before the crash, or it has no tags */
     }
     return err;
 }

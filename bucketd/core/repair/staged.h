@@ -11,7 +11,7 @@
 #define REWRITE_DIR "repair"
 
 /* The new data and index files are in REWRITE_DIR, complete and synced. */
-enum err staged_exchange(struct disk *disk, uint64_t segment) MUST_CHECK;
+enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms) MUST_CHECK;
 /* At a start, for the segments below `end`: completes or drops what a crash has interrupted. */
 enum err staged_recover(struct disk *disk, uint64_t end) MUST_CHECK;
 /* Before the segment is replaced in another way. */

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/event.h"
 #include "common/partition_map.h"
 
@@ -21,12 +22,20 @@ struct lost_event {
     uint64_t sequence, version;
     struct uuid partition_key;
     size_t name_at, name_len;
+    size_t terms_at, term_count;
+};
+
+struct lost_term {
+    uint32_t position;
+    uint64_t term;
 };
 
 static enum err add_partition(struct unreadable *unreadable, struct index *index,
                               uint32_t partition, uint64_t *count);
 static enum err name_stream(struct unreadable *unreadable, struct index *index,
                             const struct stream_cursor *cursor, size_t *named);
+static enum err find_terms(struct unreadable *unreadable, struct index *index);
+static enum err add_term(struct unreadable *unreadable, struct index *index, uint32_t number);
 static size_t first_from(const struct unreadable *unreadable, uint64_t position);
 static bool find_id(struct index *old, struct span bytes, uint32_t position, struct uuid *ret_id);
 
@@ -57,6 +66,14 @@ static int by_position(const void *a, const void *b)
     return (left->position > right->position) - (left->position < right->position);
 }
 
+static int by_position_and_term(const void *a, const void *b)
+{
+    const struct lost_term *left = a, *right = b;
+    if (left->position != right->position)
+        return left->position > right->position ? 1 : -1;
+    return (left->term > right->term) - (left->term < right->term);
+}
+
 static int against_stretch(const void *key, const void *item)
 {
     const uint32_t position = *(const uint32_t *)key;
@@ -68,6 +85,7 @@ void unreadable_release(struct unreadable *unreadable)
 {
     buf_release(&unreadable->stretches);
     buf_release(&unreadable->events);
+    buf_release(&unreadable->terms);
     buf_release(&unreadable->names);
 }
 
@@ -93,7 +111,9 @@ enum err unreadable_name(struct unreadable *unreadable, struct index *index,
         err = name_stream(unreadable, index, &cursor, &named);
     if (err != ERR_NOTFOUND)
         return err;
-    return named == event_count(unreadable) && whole + named == count ? ERR_OK : ERR_CORRUPT;
+    if (named != event_count(unreadable) || whole + named != count)
+        return ERR_CORRUPT;
+    return named > 0 ? find_terms(unreadable, index) : ERR_OK;
 }
 
 void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
@@ -108,8 +128,9 @@ void unreadable_erase(const struct unreadable *unreadable, const struct erasures
     }
 }
 
-enum err unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
-                          struct moved place, struct index *index)
+enum err unreadable_index(const struct unreadable *unreadable, const struct erasures *plan,
+                          struct index *old, struct span bytes, struct moved place,
+                          struct index *index)
 {
     const size_t end = first_from(unreadable, place.to);
     for (size_t i = first_from(unreadable, place.from); i < end; i++) {
@@ -117,6 +138,7 @@ enum err unreadable_index(const struct unreadable *unreadable, struct index *old
         const uint64_t at = event->position - place.from;
         const struct span own =
             at < bytes.len ? span_of(bytes.ptr + at, bytes.len - at) : (struct span){0};
+        const uint32_t position = (uint32_t)(place.new_from + at);
         struct uuid id;
         if (!find_id(old, own, event->position, &id))
             return ERR_CORRUPT;
@@ -126,7 +148,12 @@ enum err unreadable_index(const struct unreadable *unreadable, struct index *old
                                                .version = event->version,
                                                .partition_key = event->partition_key,
                                                .stream = name_of(unreadable, event),
-                                               .position = (uint32_t)(place.new_from + at)});
+                                               .position = position});
+        if (erasures_have(plan, event->partition, name_of(unreadable, event), event->version))
+            continue;
+        for (size_t t = event->terms_at; t < event->terms_at + event->term_count; t++)
+            index_add_term(index, BUF_ITEMS(struct lost_term, &unreadable->terms)[t].term,
+                           position);
     }
     return ERR_OK;
 }
@@ -170,6 +197,43 @@ static enum err name_stream(struct unreadable *unreadable, struct index *index,
         ++*named;
     }
     return ERR_OK;
+}
+
+static enum err find_terms(struct unreadable *unreadable, struct index *index)
+{
+    for (uint32_t number = 0; number < index_term_count(index); number++) {
+        const enum err err = add_term(unreadable, index, number);
+        if (err != ERR_OK)
+            return err;
+    }
+    const size_t count = BUF_COUNT(struct lost_term, &unreadable->terms);
+    if (count > 1)
+        qsort(unreadable->terms.ptr, count, sizeof(struct lost_term), by_position_and_term);
+    for (size_t i = 1; i < event_count(unreadable); i++) {
+        const struct lost_event *before = event_at(unreadable, i - 1);
+        event_at(unreadable, i)->terms_at = before->terms_at + before->term_count;
+    }
+    return ERR_OK;
+}
+
+/* Intersects its list with the events. */
+static enum err add_term(struct unreadable *unreadable, struct index *index, uint32_t number)
+{
+    struct lost_term found;
+    struct term_list list;
+    enum err err = index_term_at(index, number, &found.term, &list);
+    for (size_t i = 0; err == ERR_OK && i < event_count(unreadable);) {
+        struct lost_event *event = event_at(unreadable, i);
+        err = index_seek_term(index, &list, event->position, false, &found.position);
+        if (err == ERR_OK && found.position == event->position) {
+            BUF_PUSH(struct lost_term, &unreadable->terms, found);
+            event->term_count++;
+            i++;
+        } else if (err == ERR_OK) {
+            i = first_from(unreadable, found.position);
+        }
+    }
+    return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
 /* The first event that begins there or later. */

@@ -6,7 +6,7 @@
 
 /* Zeroed is empty. */
 struct unreadable {
-    struct buf stretches, events; /* both ascending */
+    struct buf stretches, events, terms; /* all ascending by position */
     struct buf names;
 };
 
@@ -26,7 +26,9 @@ enum err unreadable_name(struct unreadable *unreadable, struct index *index,
 /* In the bytes of a stretch, overwrites the events that are planned. Their ids stay. */
 void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
                       struct moved place, uint8_t *bytes);
-/* Adds the events of a stretch to the new index, so that reading them fails as it did. ERR_CORRUPT:
- * an id is lost. Without it, a retry of that append would be stored again. */
-enum err unreadable_index(const struct unreadable *unreadable, struct index *old, struct span bytes,
-                          struct moved place, struct index *index) MUST_CHECK;
+/* Adds the events of a stretch to the new index, so that reading them fails as it did. They keep
+ * their terms unless they are planned. ERR_CORRUPT: an id is lost. Without it, a retry of that
+ * append would be stored again. */
+enum err unreadable_index(const struct unreadable *unreadable, const struct erasures *plan,
+                          struct index *old, struct span bytes, struct moved place,
+                          struct index *index) MUST_CHECK;

@@ -1,6 +1,6 @@
 /* Summaries of 32 segments: no key of theirs is ever denied, few others are let through, damage is
  * noticed and never denies a key. */
-#include "bucketd/core/index/index.h"
+#include "bucketd/core/index/terms.h"
 
 #include <check.h>
 #include <stdio.h>
@@ -29,8 +29,9 @@ static struct span stream_name(uint32_t number, char text[static 32])
     return span_of(text, (size_t)snprintf(text, 32, "stream-%u", number));
 }
 
-/* Segment s holds the events s * EVENTS_PER_SEGMENT ...; event n is of stream n % STREAMS. */
-static void write_segment(struct mem_disk *mem, uint32_t s)
+/* Segment s holds the events s * EVENTS_PER_SEGMENT ...; event n is of stream n % STREAMS, whose
+ * name is also its tag. */
+static void write_segment(struct mem_disk *mem, uint32_t s, bool tagged)
 {
     char dir[32], text[32];
     struct format_salt own = salt;
@@ -38,11 +39,13 @@ static void write_segment(struct mem_disk *mem, uint32_t s)
     struct index *index = index_new(s + 1, &salt);
     for (uint32_t i = 0; i < EVENTS_PER_SEGMENT; i++) {
         uint32_t number = s * EVENTS_PER_SEGMENT + i;
+        const struct span stream = stream_name(number % STREAMS, text);
         index_add(index, &(struct index_event){.event_id = event_id(number),
                                                .partition = 3,
                                                .sequence = number,
                                                .version = number / STREAMS,
-                                               .stream = stream_name(number % STREAMS, text),
+                                               .stream = stream,
+                                               .event_tags = tagged ? stream : (struct span){0},
                                                .position = i + 1});
     }
     snprintf(dir, sizeof dir, "segments/%010u", FIRST_SEGMENT + s);
@@ -56,8 +59,15 @@ static struct mem_disk *write_all(void)
     struct mem_disk *mem = mem_disk_new();
     ck_assert_int_eq(mem->disk.ops->mkdir(&mem->disk, "segments"), ERR_OK);
     for (uint32_t s = 0; s < INDEX_SUMMARY_SEGMENTS; s++)
-        write_segment(mem, s);
+        write_segment(mem, s, s % 2 == 1);
     return mem;
+}
+
+static uint64_t term_of_stream(uint32_t number)
+{
+    char text[32];
+    const struct term_space space = term_space_of(&salt);
+    return term_of_tag(&space, NULL, stream_name(number, text));
 }
 
 static void check_all_present(struct index_summary *summary)
@@ -68,6 +78,8 @@ static void check_all_present(struct index_summary *summary)
         ck_assert_int_eq(index_summary_find_event(summary, &id), ERR_OK);
         ck_assert_int_eq(index_summary_find_stream(summary, 3, stream_name(i % STREAMS, text)),
                          ERR_OK);
+        if (i / EVENTS_PER_SEGMENT % 2 == 1)
+            ck_assert_int_eq(index_summary_find_term(summary, term_of_stream(i % STREAMS)), ERR_OK);
     }
 }
 
@@ -78,13 +90,15 @@ START_TEST(knows_every_key_and_few_others)
     ck_assert_int_eq(index_summary_write(&mem->disk, &salt, DISK_ID), ERR_OK);
     ck_assert_int_eq(index_summary_open(&mem->disk, &salt, DISK_ID, &summary), ERR_OK);
     check_all_present(summary);
-    uint32_t events = 0, streams = 0;
+    uint32_t events = 0, streams = 0, terms = 0;
     for (uint32_t i = 0; i < 10000; i++) {
         char text[32];
         struct uuid id = event_id(1000000 + i);
         events += index_summary_find_event(summary, &id) == ERR_OK;
         streams += index_summary_find_stream(summary, 3, stream_name(STREAMS + i, text)) == ERR_OK;
+        terms += index_summary_find_term(summary, term_of_stream(STREAMS + i)) == ERR_OK;
     }
+    ck_assert_uint_lt(terms, 500);
     ck_assert_uint_lt(events, 500);
     ck_assert_uint_lt(streams, 500);
     ck_assert(!index_summary_damaged(summary));
@@ -123,6 +137,8 @@ START_TEST(needs_all_its_segments)
     struct mem_disk *mem = write_all();
     struct index_summary *summary;
     ck_assert_int_eq(index_summary_open(&mem->disk, &salt, DISK_ID, &summary), ERR_NOTFOUND);
+    ck_assert_int_eq(mem->disk.ops->unlink(&mem->disk, "segments/0000000095/tag.tidx"), ERR_OK);
+    ck_assert_int_eq(index_summary_write(&mem->disk, &salt, DISK_ID), ERR_CORRUPT);
     ck_assert_int_eq(mem->disk.ops->unlink(&mem->disk, "segments/0000000095/stream.sidx"), ERR_OK);
     ck_assert_int_eq(index_summary_write(&mem->disk, &salt, DISK_ID), ERR_NOTFOUND);
     struct format_salt other = salt;

@@ -13,7 +13,8 @@ static inline struct buf *index_file_bytes_in(struct mem_disk *mem, const char *
                                               enum index_kind kind)
 {
     char path[128];
-    snprintf(path, sizeof path, "%s/%s", dir, index_file_names[kind]);
+    snprintf(path, sizeof path, "%s/%s", dir,
+             kind == INDEX_TERMS ? INDEX_TERMS_FILE : index_file_names[kind]);
     struct buf *bytes = mem_disk_bytes(mem, path);
     ASSERT(bytes != NULL);
     return bytes;

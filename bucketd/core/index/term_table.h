@@ -1,0 +1,29 @@
+/* The in-memory form of the index of tags (terms.h). Only this folder includes it. */
+#pragma once
+
+#include "common/bytes.h"
+
+struct term_table;
+
+/* hash_seed: a secret of the process. Anybody can compute terms, so cells go by a second hash. */
+struct term_table *term_table_new(uint64_t hash_seed);
+void term_table_free(struct term_table *table);
+/* 0 until it gets a term. */
+size_t term_table_bytes(const struct term_table *table);
+
+/* Positions must not descend. A term has each of them once. */
+void term_table_add(struct term_table *table, uint64_t term, uint32_t position);
+/* Drops the positions from this one on, in one walk over all terms. */
+void term_table_cut(struct term_table *table, uint32_t from);
+
+/* Terms are numbered in the order of their first positions. */
+uint32_t term_table_count(const struct term_table *table);
+bool term_table_find(const struct term_table *table, uint64_t term, uint32_t *ret_number);
+
+/* Valid until the table changes. */
+struct term_view {
+    uint64_t term;
+    const uint32_t *positions;
+    uint32_t count;
+};
+struct term_view term_table_at(const struct term_table *table, uint32_t number);

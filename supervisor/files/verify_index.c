@@ -1,0 +1,57 @@
+/* Looks an event up in every way that the index offers (verify_index.h). */
+#include "supervisor/files/verify_index.h"
+
+#include "bucketd/core/index/terms.h"
+
+static struct event_terms terms_of(const struct term_space *space, const struct event_view *event)
+{
+    return event_terms_begin(space, &(struct index_event){.partition_key = event->partition_key,
+                                                          .stream = event->stream,
+                                                          .name = event->name,
+                                                          .event_tags = event->tags});
+}
+
+const char *verify_index_misses(struct index *index, const struct format_salt *salt,
+                                const struct event_view *event, uint32_t position)
+{
+    uint32_t found = 0;
+    enum err err = index_find_event(index, &event->event_id, 0, &found);
+    for (uint32_t skip = 1; err == ERR_OK && found != position; skip++)
+        err = index_find_event(index, &event->event_id, skip, &found);
+    const char *missing = err != ERR_OK ? "event id" : NULL;
+
+    struct index_stream stream;
+    err = index_find_stream(index, event->partition, event->stream, &stream);
+    if (err == ERR_OK && event->version - stream.first_version < stream.count)
+        err = index_stream_position(index, &stream,
+                                    (uint32_t)(event->version - stream.first_version), &found);
+    if (err != ERR_OK || found != position)
+        missing = "stream";
+
+    struct index_partition partition;
+    err = index_find_partition(index, event->partition, &partition);
+    if (err == ERR_OK && event->sequence - partition.first_seq < partition.count)
+        err = index_partition_position(index, &partition,
+                                       (uint32_t)(event->sequence - partition.first_seq), &found);
+    if (err != ERR_OK || found != position)
+        missing = "partition";
+
+    const struct term_space space = term_space_of(salt);
+    struct event_terms terms = terms_of(&space, event);
+    for (uint64_t term; missing == NULL && event_terms_next(&terms, &term);)
+        missing = index_term_has(index, term, position) ? NULL : "tags";
+    return missing;
+}
+
+bool verify_summary_knows(struct index_summary *summary, const struct format_salt *salt,
+                          const struct event_view *event)
+{
+    const struct term_space space = term_space_of(salt);
+    struct event_terms terms = terms_of(&space, event);
+    for (uint64_t term; event_terms_next(&terms, &term);) {
+        if (index_summary_find_term(summary, term) != ERR_OK)
+            return false;
+    }
+    return index_summary_find_event(summary, &event->event_id) == ERR_OK &&
+           index_summary_find_stream(summary, event->partition, event->stream) == ERR_OK;
+}
