@@ -8,6 +8,7 @@
  * It travels as a list of filter_word records; an empty list wants all events, and is no filter. */
 #pragma once
 
+#include "common/data_format.h"
 #include "proto/messages.h"
 
 /* What a filter_word is. An event must pass the plain words, have the key if there is one, and
@@ -87,6 +88,11 @@ static inline bool filter_is_query(const struct filter *filter)
 }
 /* The same for a list as it travels. */
 bool filter_list_is_query(struct span list);
+/* The data format that a node must know to apply it. */
+static inline enum data_format filter_list_format(struct span list)
+{
+    return filter_list_is_query(list) ? DATA_FORMAT_TAGS : DATA_FORMAT_FILTERS;
+}
 /* The parts of an event that filter_passes looks at (enum event_part): who calls it must not omit
  * them. NULL: 0. */
 uint64_t filter_parts(const struct filter *filter);

@@ -3,12 +3,13 @@
 
 #include "common/stream_name.h"
 #include "proto/deletion.h"
-#include "proto/messages.h"
+#include "proto/filter.h"
 
 #define PARTITION_PREFIX "$partition-"
 #define DELETIONS_PREFIX DELETIONS_STREAM "-"
 #define CATEGORY_PREFIX  "$ce-"
 #define TYPE_PREFIX      "$et-"
+#define TAG_PREFIX       "$tag-"
 
 static bool take_prefix(struct span text, const char *prefix, struct span *ret_rest);
 static bool parse_partition(struct span digits, uint32_t partition_count, uint32_t *ret_partition);
@@ -32,7 +33,8 @@ struct key key_parse(struct span text, uint32_t partition_count)
         }
     } else if (span_equal(text, span_str("$all")) ||
                take_prefix(text, CATEGORY_PREFIX, &key.name) ||
-               take_prefix(text, TYPE_PREFIX, &key.name)) {
+               take_prefix(text, TYPE_PREFIX, &key.name) ||
+               take_prefix(text, TAG_PREFIX, &key.name)) {
         key.kind = KEY_OF_GROUPS;
     }
     return key;
@@ -86,10 +88,22 @@ bool key_is_category(const struct key *key)
     return key->kind == KEY_OF_GROUPS && take_prefix(key->text, CATEGORY_PREFIX, &name);
 }
 
+bool key_is_tag(const struct key *key)
+{
+    struct span name;
+    return key->kind == KEY_OF_GROUPS && take_prefix(key->text, TAG_PREFIX, &name);
+}
+
 void key_pack_filter(const struct key *key, struct buf *out)
 {
     if (key->kind != KEY_OF_GROUPS || key->name.len == 0)
         return;
+    if (key_is_tag(key)) {
+        filter_pack_item(out);
+        rec_pack_filter_word(out,
+                             &(struct rec_filter_word){.kind = FILTER_ITEM_TAG, .text = key->name});
+        return;
+    }
     if (!key_is_category(key)) {
         rec_pack_filter_word(out, &(struct rec_filter_word){.is_name = true, .text = key->name});
         return;

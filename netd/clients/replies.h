@@ -34,7 +34,7 @@ struct lookup {
     bool more;                 /* there are further ones in the range */
     struct buf body;           /* the events, written as the command answers them */
     uint64_t seen;             /* the watermark of the last answer */
-    uint64_t position;         /* of the event that was found */
+    uint64_t position;         /* of the event that was found, or the last one covered */
     uint64_t first;            /* of a stream, by the last answer: versions below are trimmed */
     uint64_t remaining, found; /* still wanted; answered so far */
     size_t key_at;             /* in request->bytes: the key as the client wrote it */

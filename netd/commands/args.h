@@ -136,13 +136,16 @@ bool args_append(struct args *args, struct append_args *ret_event);
 bool args_token(struct args *args, const char *what, size_t len_min, struct span *ret_token);
 /* The next event of an EMAPPEND, up to where another one starts. */
 bool args_multi_event(struct args *args, struct append_args *ret_event);
-/* COUNT, BLOCK, FIELDS; with by_stream PARTITION_KEY, else MATCH and EVENT. */
+/* COUNT, BLOCK, FIELDS; with by_stream PARTITION_KEY, else MATCH, EVENT and TAGS. */
 bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan);
 /* FIELDS n field ...: the keyword was taken. */
 bool args_fields(struct args *args, struct event_form *form);
-/* MATCH pattern, EVENT n name ...: the keyword was taken. They add filter_word records. */
+/* MATCH pattern, EVENT n name ..., TAGS a,b: the keyword was taken. They add to a filter. */
 bool args_match(struct args *args, struct buf *filter);
 bool args_event_names(struct args *args, struct buf *filter);
+bool args_tags_filter(struct args *args, struct buf *filter);
+/* a,b: adds these tags to the filter's last item. */
+bool args_item_tags(struct args *args, struct buf *filter, uint32_t *ret_count);
 /* ESUB's and EPSUB's arguments. The result is released with subscribe_args_release, after an error
  * too. */
 bool args_esub(struct args *args, struct subscribe_args *ret_subscribe);

@@ -1,10 +1,12 @@
 /* Keys, names, ids and options of the commands for consumer groups. */
 #include "netd/commands/args_groups.h"
 
+#include "common/event_tags.h"
 #include "common/limits.h"
 
 #define AUTOCLAIM_COUNT_DEFAULT 100
 
+static bool is_one_tag(struct args *args, struct span tag);
 static bool take_name(struct args *args, const char *what, struct span *ret_name);
 static struct group_place place_from(const struct key *key, struct entry_id id);
 static bool group_start_options(struct args *args, struct msg_group_req *req);
@@ -16,6 +18,8 @@ bool args_group_key(struct args *args, uint32_t partition_count, struct key *ret
     unsigned most = key_is_category(ret_key) ? CATEGORY_LEN_MAX : EVENT_NAME_LEN_MAX;
     if (ret_key->kind == KEY_NONE || (ret_key->kind == KEY_STREAM && ret_key->name.ptr[0] == '$'))
         return args_no_virtual_key(args, partition_count);
+    if (key_is_tag(ret_key))
+        return is_one_tag(args, ret_key->name);
     if (ret_key->kind != KEY_OF_GROUPS || ret_key->name.len <= most)
         return true;
     buf_printf(args->error, "expected at most %u bytes after %.4s, but got %zu", most,
@@ -38,6 +42,14 @@ bool args_consumer(struct args *args, struct span *ret_name)
 bool args_holder(struct args *args, struct span *ret_name)
 {
     return take_name(args, "consumer", ret_name);
+}
+
+static bool is_one_tag(struct args *args, struct span tag)
+{
+    uint32_t count;
+    if (memchr(tag.ptr, ',', tag.len) != NULL)
+        return args_fail(args, "$tag- takes one tag: for several, read $all with TAGS a,b");
+    return event_tags_check(tag, &count, args->error);
 }
 
 static bool take_name(struct args *args, const char *what, struct span *ret_name)

@@ -5,7 +5,7 @@
 #include "netd/commands/args.h"
 #include "netd/order/history.h"
 
-/* The next argument is $all, $ce-NAME or $et-NAME. Never an error. */
+/* The next argument is $all, $ce-NAME, $et-NAME or $tag-TAG. Never an error. */
 bool args_is_ordered_key(const struct args *args);
 /* Takes such a key. */
 bool args_ordered_key(struct args *args, struct key *ret_key);

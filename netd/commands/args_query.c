@@ -1,7 +1,6 @@
 /* A query becomes a filter (proto/filter.h): its key, its patterns, then its items. */
 #include "netd/commands/args_query.h"
 
-#include "common/event_tags.h"
 #include "netd/commands/args_order.h"
 #include "proto/filter.h"
 
@@ -27,11 +26,6 @@ static bool next_is(struct args args, const char *keyword)
 static bool next_is_item(const struct args *args)
 {
     return next_is(*args, "EVENT") || next_is(*args, "TAGS");
-}
-
-static void add_word(struct buf *filter, enum filter_kind kind, struct span text)
-{
-    rec_pack_filter_word(filter, &(struct rec_filter_word){.kind = kind, .text = text});
 }
 
 bool args_equery(struct args *args, uint32_t partition_count, struct equery_args *equery)
@@ -63,17 +57,6 @@ bool args_eunless(struct args *args, uint32_t partition_count, struct query_size
                                  "[TAGS a,b] [OR ...]");
 }
 
-bool args_tags_filter(struct args *args, struct buf *filter)
-{
-    struct span list = buf_span(filter);
-    struct rec_filter_word word;
-    while (rec_next_filter_word(&list, &word) == ERR_OK)
-        if (word.kind == FILTER_ITEM)
-            return args_fail(args, "tags already specified: write them as TAGS a,b");
-    add_word(filter, FILTER_ITEM, span_str(""));
-    return parse_tags(args, &(struct query_size){0}, filter);
-}
-
 /* A bare name is refused: `cart-1{acme}` would look like a query of one stream. */
 static bool parse_key(struct args *args, uint32_t partition_count, struct query_args *query)
 {
@@ -89,7 +72,7 @@ static bool parse_key(struct args *args, uint32_t partition_count, struct query_
     args->at++;
     args->left--;
     query->partition = uuid_hash(&query->key) % partition_count;
-    add_word(&query->filter, FILTER_KEY, span_of(&query->key, sizeof query->key));
+    filter_pack_key(&query->filter, &query->key);
     return true;
 }
 
@@ -160,7 +143,7 @@ static bool parse_item(struct args *args, struct query_size *size, struct buf *f
         return args_unexpected(args, "EVENT or TAGS after OR");
     if (!add_to(args, &size->items, 1, "items"))
         return false;
-    add_word(filter, FILTER_ITEM, span_str(""));
+    filter_pack_item(filter);
     bool has_names = false;
     bool has_tags = false;
     while (next_is_item(args)) {
@@ -191,25 +174,15 @@ static bool parse_names(struct args *args, struct query_size *size, struct buf *
         struct span name;
         if (!args_event_name(args, &name))
             return false;
-        add_word(filter, FILTER_ITEM_NAME, name);
+        filter_pack_item_name(filter, name);
     }
     return true;
 }
 
 static bool parse_tags(struct args *args, struct query_size *size, struct buf *filter)
 {
-    if (args->left == 0 || args->at->type != RESP_STRING || args->at->value.len == 0)
-        return args_unexpected(args, "one or more tags, such as course:1,student:7");
-    struct span tags = args->at->value;
     uint32_t count;
-    if (!event_tags_check(tags, &count, args->error) || !add_to(args, &size->tags, count, "tags"))
-        return false;
-    struct span tag;
-    while (event_tags_next(&tags, &tag))
-        add_word(filter, FILTER_ITEM_TAG, tag);
-    args->at++;
-    args->left--;
-    return true;
+    return args_item_tags(args, filter, &count) && add_to(args, &size->tags, count, "tags");
 }
 
 static bool add_to(struct args *args, uint32_t *sum, uint64_t count, const char *what)

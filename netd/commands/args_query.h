@@ -41,6 +41,3 @@ bool args_equery(struct args *args, uint32_t partition_count, struct equery_args
 /* size: of the transaction's earlier conditions; this one is added. */
 bool args_eunless(struct args *args, uint32_t partition_count, struct query_size *size,
                   struct eunless_args *eunless);
-
-/* TAGS a,b as a filter beside MATCH and EVENT: the keyword was taken. It adds one item. */
-bool args_tags_filter(struct args *args, struct buf *filter);

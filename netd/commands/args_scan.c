@@ -1,4 +1,5 @@
 /* The grammar of what scans can be asked for: how many events, which of them, which fields. */
+#include "common/event_tags.h"
 #include "common/limits.h"
 #include "netd/commands/args.h"
 #include "proto/filter.h"
@@ -34,10 +35,13 @@ bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan
         } else if (!by_stream && args_take_word(args, "EVENT")) {
             if (!args_event_names(args, &scan->filter))
                 return false;
+        } else if (!by_stream && args_take_word(args, "TAGS")) {
+            if (!args_tags_filter(args, &scan->filter))
+                return false;
         } else {
             return args_unexpected(
                 args, by_stream ? "PARTITION_KEY, COUNT, BLOCK, FIELDS or end of input"
-                                : "COUNT, BLOCK, FIELDS, MATCH, EVENT or end of input");
+                                : "COUNT, BLOCK, FIELDS, MATCH, EVENT, TAGS or end of input");
         }
     }
     return true;
@@ -101,6 +105,27 @@ bool args_event_names(struct args *args, struct buf *filter)
             return false;
         rec_pack_filter_word(filter, &(struct rec_filter_word){.is_name = true, .text = name});
     }
+    return true;
+}
+
+bool args_tags_filter(struct args *args, struct buf *filter)
+{
+    uint32_t count;
+    if (!once(args, filter_list_is_query(buf_span(filter)), "tags"))
+        return false;
+    filter_pack_item(filter);
+    return args_item_tags(args, filter, &count);
+}
+
+bool args_item_tags(struct args *args, struct buf *filter, uint32_t *ret_count)
+{
+    if (args->left == 0 || args->at->type != RESP_STRING || args->at->value.len == 0)
+        return args_unexpected(args, "one or more tags, such as course:1,student:7");
+    if (!event_tags_check(args->at->value, ret_count, args->error))
+        return false;
+    filter_pack_item_tags(filter, args->at->value);
+    args->at++;
+    args->left--;
     return true;
 }
 

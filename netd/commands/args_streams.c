@@ -73,7 +73,7 @@ bool args_no_virtual_key(struct args *args, uint32_t partition_count)
 {
     buf_printf(args->error,
                "no such virtual stream: expected $all, $partition-N (up to %u), "
-               "$ce-CATEGORY or $et-EVENT; $deletions-N has no groups",
+               "$ce-CATEGORY, $et-EVENT or $tag-TAG; $deletions-N has no groups",
                partition_count - 1);
     return false;
 }

@@ -8,7 +8,8 @@
 
 /* The options, which both commands share. */
 struct tail_args {
-    const struct key *ordered;  /* NULL unless it is $all, $ce- or $et- */
+    const struct key *ordered;  /* NULL unless it is $all, $ce-, $et- or $tag- */
+    bool takes_tags;            /* not behind streams, where TAGS is a stream's name */
     bool from_given, window_given;
     uint64_t window;
     struct start_args start; /* of all that no MAP entry names */
@@ -84,7 +85,7 @@ bool args_epsub(struct args *args, uint32_t partition_count, struct subscribe_ar
     int32_t *edges = calloc(partition_count + 1, sizeof *edges);
     struct start_args *starts = calloc(partition_count, sizeof *starts);
     ASSERT(edges != NULL && starts != NULL);
-    struct tail_args tail = {.filter = &ret_subscribe->filter};
+    struct tail_args tail = {.takes_tags = true, .filter = &ret_subscribe->filter};
     bool ok = parse_selector(args, partition_count, edges) &&
               parse_tail(args, &tail, "partition id=sequence");
     for (uint32_t p = 0; ok && p < partition_count; p++)
@@ -128,7 +129,11 @@ void subscribe_args_release(struct subscribe_args *subscribe)
 static bool parse_ordered(struct args *args, struct subscribe_args *subscribe)
 {
     struct tail_args tail = {
-        .ordered = &subscribe->key, .form.kind = FORM_ORDER_MAP, .filter = &subscribe->filter};
+        .ordered = &subscribe->key,
+        .takes_tags = true,
+        .form.kind = FORM_ORDER_MAP,
+        .filter = &subscribe->filter,
+    };
     if (!args_ordered_key(args, &subscribe->key) || !parse_tail(args, &tail, NULL))
         return false;
     subscribe->start = tail.start;
@@ -141,8 +146,8 @@ static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint
 {
     struct stream_source_args source = {0};
     if (args_is_ordered_key(args))
-        return args_fail(args, "$all, $ce- and $et- stand alone: subscribe to $all, with a MATCH "
-                               "for each stream or category");
+        return args_fail(args, "$all, $ce-, $et- and $tag- stand alone: subscribe to $all, with a "
+                               "MATCH for each stream or category");
     if (!args_lack_partition(args, "EPSUB") || !args_stream(args, &source.key, &source.stream))
         return false;
     if (subscribe->count == *cap) {
@@ -253,9 +258,14 @@ static bool parse_tail(struct args *args, struct tail_args *tail, const char *ma
         } else if (args_take_word(args, "EVENT")) {
             if (!args_event_names(args, tail->filter))
                 return false;
+        } else if (tail->takes_tags && args_take_word(args, "TAGS")) {
+            if (!args_tags_filter(args, tail->filter))
+                return false;
         } else {
-            return args_unexpected(args,
-                                   "FROM, WINDOW, FIELDS, EVENT, each once, MATCH or end of input");
+            return args_unexpected(
+                args, tail->takes_tags
+                          ? "FROM, WINDOW, FIELDS, EVENT, TAGS, each once, MATCH or end of input"
+                          : "FROM, WINDOW, FIELDS, EVENT, each once, MATCH or end of input");
         }
     }
     return true;
@@ -310,9 +320,11 @@ static bool parse_map(struct args *args, struct tail_args *tail, const char *map
     }
     if (tail->map_count == 0)
         return args_unexpected(args, map_what);
-    if (args->left > 0 && !(args->at->type == RESP_STRING && is_option(args->at->value)))
-        return args_unexpected(args, map_what);
-    return true;
+    if (args->left == 0)
+        return true;
+    const struct span word = args->at->type == RESP_STRING ? args->at->value : span_str("");
+    return is_option(word) || (tail->takes_tags && text_is(word, "TAGS")) ||
+           args_unexpected(args, map_what);
 }
 
 /* name=position, split at the last '=': a stream id may hold one, a number can't. */

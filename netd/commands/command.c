@@ -146,7 +146,7 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
     if ((command->flags & COMMAND_NO_MULTI) != 0 || is_ordered) {
         buf_printf(args.error,
                    "Command not allowed inside a transaction: send %s%s before MULTI or after EXEC",
-                   command->name, is_ordered ? " of $all, $ce- or $et-" : "");
+                   command->name, is_ordered ? " of $all, $ce-, $et- or $tag-" : "");
         request_error(request, "ERR", buf_span(args.error));
         return HANDLED_DONE;
     }

@@ -62,7 +62,7 @@ static enum handled start_pending(struct group_work *work, struct args *args)
     int64_t idle_ms = 0, count;
     if (!group_take_names(work, args))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     if (args->left == 0) {
         group_summarise(work);
@@ -113,7 +113,7 @@ static enum handled start_claim(struct group_work *work, struct args *args)
     if (!group_take_names(work, args) || !args_claimer(args, "XCLAIM", &work->req) ||
         !args_claim(args, &work->key, &work->places, &work->req.flags))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     work->claimed = write_claim;
     claim(work);
@@ -127,7 +127,7 @@ static enum handled start_autoclaim(struct group_work *work, struct args *args)
         !args_place_from(args, &work->key, &from) ||
         !args_autoclaim(args, &work->wanted, &work->req.flags))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     work->claimed = write_autoclaim;
     /* The cursor is the next pending event, however long that has been idle. */

@@ -47,7 +47,7 @@ static enum handled start_groups(struct group_work *work, struct args *args)
     struct key key;
     if (!args_group_key(args, work->request->services->config->partition.count, &key))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     group_set_key(work, &key);
     work->req.op = GROUP_INFO;
@@ -91,7 +91,7 @@ static enum handled start_consumers(struct group_work *work, struct args *args)
 {
     if (!group_take_names(work, args))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     work->req.op = GROUP_INFO;
     group_ask(work, on_consumers);

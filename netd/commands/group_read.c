@@ -106,8 +106,11 @@ static enum handled start(struct group_work *work, struct args *args)
     if (!args_group_name(&xread.names, &work->req.group) ||
         !args_consumer(&xread.names, &work->req.consumer) || !take_sources(work, args))
         return HANDLED_FAILED;
-    if (!formats_are_known(&services->formats, DATA_FORMAT_GROUPS, args->error)) {
-        group_set_key(work, &reading->sources[0].key);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct key *key = &reading->sources[i].key;
+        if (formats_are_known(&services->formats, group_format(key), args->error))
+            continue;
+        group_set_key(work, key);
         group_refuse(work, GROUP_NO_GROUP);
         return HANDLED_DONE;
     }

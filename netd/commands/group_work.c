@@ -93,13 +93,14 @@ void group_set_key(struct group_work *work, const struct key *key)
     work->req.key = buf_span(&work->key_text);
 }
 
-bool group_nodes_know(struct request *request)
+enum data_format group_format(const struct key *key)
 {
-    struct services *services = request->services;
-    if (formats_are_known(&services->formats, DATA_FORMAT_GROUPS, &services->error))
-        return true;
-    request_error(request, "TRYAGAIN", buf_span(&services->error));
-    return false;
+    return key_is_tag(key) ? DATA_FORMAT_TAGS : DATA_FORMAT_GROUPS;
+}
+
+bool group_nodes_know(const struct group_work *work)
+{
+    return lookup_nodes_know(work->request, group_format(&work->key));
 }
 
 bool group_may_exist(const struct services *services)

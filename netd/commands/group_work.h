@@ -8,6 +8,7 @@
  *   group_info.c    XINFO GROUPS and CONSUMERS, INFO groups, XPENDING's summary */
 #pragma once
 
+#include "common/data_format.h"
 #include "netd/commands/args_groups.h"
 #include "netd/commands/lookup.h"
 
@@ -50,8 +51,10 @@ void group_free(struct group_work *work);
 /* Takes a key and a group's name. */
 bool group_take_names(struct group_work *work, struct args *args);
 void group_set_key(struct group_work *work, const struct key *key);
-/* False, and -TRYAGAIN is written: some node runs a version without groups. */
-bool group_nodes_know(struct request *request);
+/* False, and -TRYAGAIN is written: some node runs a version without groups of this key. */
+bool group_nodes_know(const struct group_work *work);
+/* The data format that a group of this key needs. */
+enum data_format group_format(const struct key *key);
 
 /* The data directory's format allows groups: then all nodes know them. */
 bool group_may_exist(const struct services *services);

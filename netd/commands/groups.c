@@ -46,9 +46,10 @@ static enum handled start_group(struct group_work *work, struct args *args)
         (op == GROUP_ADD_CONSUMER && !args_consumer(args, &req->consumer)) ||
         (op == GROUP_DROP_CONSUMER && !args_holder(args, &req->consumer)))
         return HANDLED_FAILED;
-    enum handled handled = op == GROUP_CREATE ? append_check_format(request, DATA_FORMAT_GROUPS)
-                           : group_nodes_know(request) ? HANDLED_LATER
-                                                       : HANDLED_DONE;
+    enum handled handled = op == GROUP_CREATE
+                               ? append_check_format(request, group_format(&work->key))
+                           : group_nodes_know(work) ? HANDLED_LATER
+                                                    : HANDLED_DONE;
     if (handled == HANDLED_LATER)
         group_ask(work, op == GROUP_CREATE ? on_created : on_changed);
     return handled;
@@ -112,7 +113,7 @@ static enum handled start_ack(struct group_work *work, struct args *args)
     work->req.op = GROUP_ACK;
     if (!group_take_names(work, args) || !args_places(args, &work->key, &work->places))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     group_ask_places(work, on_acknowledged);
     return HANDLED_LATER;
@@ -133,7 +134,7 @@ static enum handled start_nack(struct group_work *work, struct args *args)
     if (!group_take_names(work, args) || !args_nack(args, &work->req.number) ||
         !args_places(args, &work->key, &work->places))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work->request))
+    if (!group_nodes_know(work))
         return HANDLED_DONE;
     group_ask_places(work, on_given_back);
     return HANDLED_LATER;

@@ -4,12 +4,16 @@
 #include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/block.h"
+#include "netd/commands/lookup.h"
 #include "netd/commands/ordered_read.h"
+#include "proto/filter.h"
 
 static enum handled start(struct request *request, const struct ordered_args *asked);
 
-enum handled ordered_admit(struct request *request)
+enum handled ordered_admit(struct request *request, const struct key *key)
 {
+    if (key_is_tag(key) && !lookup_nodes_know(request, DATA_FORMAT_TAGS))
+        return HANDLED_DONE;
     return append_check_format(request, DATA_FORMAT_ORDER);
 }
 
@@ -17,7 +21,8 @@ enum handled ordered_admit(struct request *request)
 enum handled ordered_admit_form(struct request *request, const struct event_form *form)
 {
     const bool in_exec = request->replies->bytes_max != 0;
-    return reply_shows_position(form) && !in_exec ? ordered_admit(request) : HANDLED_LATER;
+    return reply_shows_position(form) && !in_exec ? append_check_format(request, DATA_FORMAT_ORDER)
+                                                  : HANDLED_LATER;
 }
 
 bool ordered_is_asked(const struct command *command, struct args args)
@@ -90,7 +95,9 @@ enum handled ordered_escan(struct request *request, struct args *args)
 
 static enum handled start(struct request *request, const struct ordered_args *asked)
 {
-    const enum handled handled = ordered_admit(request);
+    if (filter_list_is_query(asked->filter) && !lookup_nodes_know(request, DATA_FORMAT_TAGS))
+        return HANDLED_DONE;
+    const enum handled handled = ordered_admit(request, &asked->key);
     if (handled == HANDLED_LATER)
         ordered_read_start(request, asked);
     return handled;

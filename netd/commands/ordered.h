@@ -1,12 +1,13 @@
-/* Commands that read in the order of all events: the keys $all, $ce-NAME and $et-NAME. */
+/* Commands that read in the order of all events: the keys $all, $ce-NAME, $et-NAME and $tag-TAG. */
 #pragma once
 
 #include "netd/commands/args_order.h"
 #include "netd/commands/command.h"
 
-/* Switches positions on. HANDLED_LATER: they are. */
-enum handled ordered_admit(struct request *request);
-/* The same if events written in this form show their positions. */
+/* Switches positions on for a read of this key, which all nodes must understand. HANDLED_LATER:
+ * they are on. */
+enum handled ordered_admit(struct request *request, const struct key *key);
+/* Switches them on if events written in this form show their positions. */
 enum handled ordered_admit_form(struct request *request, const struct event_form *form);
 /* The command reads such a key, which a transaction can't. args: behind its name. */
 bool ordered_is_asked(const struct command *command, struct args args);

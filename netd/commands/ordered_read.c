@@ -15,7 +15,8 @@
 /* XREAD and ESCAN answer after this time with what they have. */
 #define GATHER_MS_MAX 1000U
 #define OMIT_ALL                                                                                   \
-    (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD)
+    (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD |       \
+     PART_TAGS)
 
 struct ordered_read {
     struct request *request;
@@ -247,7 +248,7 @@ static void write_scan_head(const struct ordered_read *read, struct buf *out, bo
 {
     const int proto = read->request->proto;
     const struct order_range *left = &read->reader.config.range;
-    reply_scan_next(out, proto, has_more);
+    reply_scan_place(out, proto, has_more, "next");
     if (left->reverse && !has_more)
         resp_null(out, proto);
     else

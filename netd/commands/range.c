@@ -1,6 +1,7 @@
 /* Chunk by chunk, each cut at the first one's watermark. */
 #include "netd/commands/range.h"
 
+#include "common/assert.h"
 #include "netd/commands/block.h"
 #include "proto/filter.h"
 
@@ -44,6 +45,15 @@ static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first);
 static uint64_t pass_to(struct span *events, uint64_t count, uint64_t version);
 static void move_by(struct lookup *lookup, uint64_t count);
 
+bool range_set_filter(struct request *request, struct span list)
+{
+    if (!lookup_nodes_know(request, filter_list_format(list)))
+        return false;
+    enum err err = filter_new(list, &request->filter);
+    ASSERT(err == ERR_OK); /* the parser knows the same limits */
+    return true;
+}
+
 void range_read(struct request *request, range_begin *begin, range_head *head)
 {
     request->range.begin = begin;
@@ -65,8 +75,10 @@ static void start(struct request *request)
         scan->watermark = UINT64_MAX;
         scan->bytes = min_u64(SCAN_CHUNK_BYTES, bytes_max(request));
         scan->omit = reply_omits(&lookup->form);
-        if (request->filter != NULL)
-            scan->omit &= ~(uint64_t)PART_STREAM; /* refuse_unfiltered looks at it */
+        if (request->filter != NULL) {
+            scan->filter = request->filter->packed;
+            scan->omit &= ~filter_parts(request->filter); /* refuse_unfiltered looks at them */
+        }
         lookup->found = 0;
         lookup->more = false;
         lookup->body.len = 0;
@@ -136,19 +148,22 @@ static void on_chunk(struct call *call, const struct msg *reply)
     }
 }
 
-/* A node of an older version may have joined the cluster since the command began. */
+/* A node of an older version may have joined the cluster since the command began. It would take a
+ * query for patterns, and find too few events. */
 static bool refuse_unfiltered(struct request *request, struct span events)
 {
+    struct services *services = request->services;
     struct rec_stored_event event;
-    bool filtered = true;
+    bool filtered = !filter_is_query(request->filter) ||
+                    formats_who_knows(&services->formats, DATA_FORMAT_TAGS) != KNOWN_NOT_BY_ALL;
     while (filtered && rec_next_stored_event(&events, &event) == ERR_OK)
         filtered = filter_fits(request->filter, FILTER_EVENT(&event));
     if (filtered)
         return false;
     lookups_cancel(request);
     request_fail(request, "TRYAGAIN",
-                 span_str("a node of an older version replied, which doesn't support MATCH and "
-                          "EVENT: upgrade all nodes"));
+                 span_str("a node of an older version replied, which doesn't support this "
+                          "filter: upgrade all nodes"));
     return true;
 }
 
@@ -246,6 +261,9 @@ static void go_on(struct lookup *lookup, const struct msg_events_reply *chunk, u
      * again. */
     if (chunk->count == count && (count > 0 || !scan->reverse || chunk->first == 0))
         scan->from = chunk->next;
+    if (chunk->count == count && chunk->position != 0)
+        lookup->position = scan->reverse ? min_u64(lookup->position, chunk->position)
+                                         : max_u64(lookup->position, chunk->position);
     scan->watermark = chunk->watermark;
     scan->count = max_u64(lookup->remaining, 1);
 }

@@ -10,6 +10,10 @@ typedef void range_begin(struct request *request, struct buf *out, uint32_t foun
 typedef void range_head(struct request *request, struct buf *out, const struct lookup *lookup,
                         uint64_t count);
 
+/* Sets request->filter from a list that the parser has made. False: some node doesn't support it,
+ * and the error is written. */
+bool range_set_filter(struct request *request, struct span list);
+
 /* Reads the request's lookups, which are ranges, each `remaining` events at most, and answers them.
  * With `begin`, ranges without events are left out; without it there is one range.
  *
@@ -17,5 +21,6 @@ typedef void range_head(struct request *request, struct buf *out, const struct l
  * long. Else it ends at network.reply_bytes.
  *
  * With request->filter the range is one of a partition. Then the answer may end after a second
- * without all that it could have; its lookup's range begins where the next one is to go on. */
+ * without all that it could have; its lookup's range begins where the next one is to go on. In a
+ * range by positions, lookup->position follows what the answer covers. */
 void range_read(struct request *request, range_begin *begin, range_head *head);

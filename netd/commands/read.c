@@ -1,17 +1,13 @@
 /* EGET, ESCAN, EPSCAN, ESVER, EPSEQ. */
-#include "common/assert.h"
-#include "common/data_format.h"
 #include "common/limits.h"
 #include "netd/commands/block.h"
 #include "netd/commands/ordered.h"
 #include "netd/commands/range.h"
 #include "netd/resp/events.h"
 #include "netd/subscriptions/wait.h"
-#include "proto/filter.h"
 
 static void on_event(struct call *call, const struct msg *reply);
 static bool may_see(const struct request *request, const struct msg_events_reply *reply);
-static bool set_filter(struct request *request, struct span list);
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key);
 static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
                        uint64_t count);
@@ -86,24 +82,11 @@ enum handled cmd_epscan(struct request *request, struct args *args)
     enum handled handled = HANDLED_FAILED;
     if (args_partition(args, request->services->config->partition.count, &key.partition) &&
         args_range(args, "sequence", &options.range) && args_scan_options(args, false, &options))
-        handled = options.filter.len == 0 || set_filter(request, buf_span(&options.filter))
+        handled = options.filter.len == 0 || range_set_filter(request, buf_span(&options.filter))
                       ? scan(request, &options, &key)
                       : HANDLED_DONE;
     buf_release(&options.filter);
     return handled;
-}
-
-/* False: there is a node that would answer all events. */
-static bool set_filter(struct request *request, struct span list)
-{
-    struct services *services = request->services;
-    if (!formats_are_known(&services->formats, DATA_FORMAT_FILTERS, &services->error)) {
-        request_error(request, "TRYAGAIN", buf_span(&services->error));
-        return false;
-    }
-    enum err err = filter_new(list, &request->filter);
-    ASSERT(err == ERR_OK); /* the parser knows the same limits */
-    return true;
 }
 
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key)
@@ -116,8 +99,6 @@ static enum handled scan(struct request *request, struct scan_args *scan, const 
     }
     struct lookup *lookup = lookups_new(request, 1);
     lookup_events(lookup, key, range->from, range->to, range->reverse, scan->count);
-    if (request->filter != NULL)
-        lookup->scan.filter = request->filter->packed;
     if (!range->reverse && range->from > range->to) {
         lookup->more = false;
         write_head(request, request_out(request), lookup, 0);
@@ -138,7 +119,7 @@ static void write_head(struct request *request, struct buf *out, const struct lo
         reply_scan_head(out, request->proto, lookup->more, count);
         return;
     }
-    reply_scan_next(out, request->proto, lookup->more);
+    reply_scan_place(out, request->proto, lookup->more, "next");
     write_position(request, out, lookup);
     reply_scan_events(out, request->proto, count);
 }

@@ -4,7 +4,9 @@
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
 #include "netd/commands/args_order.h"
+#include "netd/commands/args_query.h"
 #include "netd/commands/command.h"
+#include "proto/filter.h"
 
 /* The keys of one command, as they are found. */
 struct keys {
@@ -18,7 +20,7 @@ struct keys {
 /* False: the arguments are wrong. */
 typedef bool keys_finder(struct args *args, struct keys *keys);
 static keys_finder keys_emappend, keys_xread, keys_partition, keys_epscan, keys_esub, keys_epsub,
-    keys_xreadgroup;
+    keys_xreadgroup, keys_query;
 
 static keys_finder *const finders[] = {
 #define COMMAND(name, handler, arity, class, flags, key, group, summary, syntax, categories,       \
@@ -80,6 +82,11 @@ bool rights_refuse(struct request *request, const struct resp_arg *arguments, ui
     }
     if (permission == NO_COMMAND)
         buf_printf(&text, "this user has no permissions to run the '%.*s' command",
+                   (int)denied->len, (const char *)denied->ptr);
+    else if (finders[command - commands] == keys_query)
+        buf_printf(&text,
+                   "this user has no permissions to read all that the query may match: it needs "
+                   "the key %.*s, or MATCH patterns that are among the user's own",
                    (int)denied->len, (const char *)denied->ptr);
     else
         buf_printf(&text, "this user has no permissions to access one of the keys used as "
@@ -169,8 +176,9 @@ static void ask_filter(struct keys *keys, const struct buf *filter)
     struct rec_filter_word word;
     uint32_t patterns = 0, permitted = 0;
     while (rec_next_filter_word(&list, &word) == ERR_OK) {
-        patterns += !word.is_name;
-        permitted += !word.is_name && user_may_pattern(keys->user, word.text, keys->right);
+        const bool is_pattern = word.kind == FILTER_PLAIN && !word.is_name;
+        patterns += is_pattern;
+        permitted += is_pattern && user_may_pattern(keys->user, word.text, keys->right);
     }
     keys->denied = patterns == 0 || permitted < patterns;
 }
@@ -234,6 +242,20 @@ static bool keys_epscan(struct args *args, struct keys *keys)
     if (parsed)
         ask_filter(keys, &scan.filter);
     buf_release(&scan.filter);
+    return parsed;
+}
+
+/* EQUERY, and EUNLESS, whose arguments are a subset. A query is refused, never narrowed to what the
+ * user may read: a decision would miss events. */
+static bool keys_query(struct args *args, struct keys *keys)
+{
+    struct equery_args equery = {0};
+    const bool parsed = args_equery(args, keys->partition_count, &equery);
+    if (parsed)
+        ask_partition(keys, equery.query.partition);
+    if (keys->denied)
+        ask_filter(keys, &equery.query.filter);
+    buf_release(&equery.query.filter);
     return parsed;
 }
 

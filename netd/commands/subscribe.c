@@ -1,6 +1,7 @@
 /* ESUB, EPSUB, EACK, EUNSUB. */
-#include "common/data_format.h"
+#include "netd/commands/lookup.h"
 #include "netd/commands/ordered.h"
+#include "proto/filter.h"
 
 /* Of one connection: each subscription costs some hundred bytes, and as much again for each stream
  * or partition that it follows. */
@@ -112,11 +113,9 @@ static enum handled subscribe(struct client *client, struct request *request, st
         !node_has_room(services->hubs, parsed, args->error))
         return HANDLED_TOO_BIG;
     if (parsed->filter.len > 0 &&
-        !formats_are_known(&services->formats, DATA_FORMAT_FILTERS, &services->error)) {
-        request_error(request, "TRYAGAIN", buf_span(&services->error));
+        !lookup_nodes_know(request, filter_list_format(buf_span(&parsed->filter))))
         return HANDLED_DONE;
-    }
-    enum handled handled = parsed->count == 0 ? ordered_admit(request)
+    enum handled handled = parsed->count == 0 ? ordered_admit(request, &parsed->key)
                                               : ordered_admit_form(request, &parsed->form);
     if (handled != HANDLED_LATER)
         return handled;

@@ -8,9 +8,11 @@ struct order_filters order_filters_new(const struct key *key, struct span words)
     struct order_filters filters = {0};
     struct buf of_key = {0};
     key_pack_filter(key, &of_key);
-    enum err err = filter_new(buf_span(&of_key), &filters.list[0]);
+    /* Buckets apply the first one, so it is the one that their index of tags serves. */
+    const bool words_first = of_key.len == 0 || (filter_list_is_query(words) && !key_is_tag(key));
+    enum err err = filter_new(buf_span(&of_key), &filters.list[words_first]);
     ASSERT(err == ERR_OK);
-    err = filter_new(words, &filters.list[of_key.len > 0]);
+    err = filter_new(words, &filters.list[!words_first]);
     ASSERT(err == ERR_OK);
     buf_release(&of_key);
     return filters;

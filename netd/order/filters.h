@@ -1,5 +1,5 @@
-/* Which events a read of $all, $ce-NAME or $et-NAME wants: those of its key that also pass the
- * client's MATCH and EVENT. Pure. */
+/* Which events a read of $all, $ce-, $et- or $tag- wants: those of its key that also pass the
+ * client's MATCH, EVENT and TAGS. Pure. */
 #pragma once
 
 #include "proto/filter.h"

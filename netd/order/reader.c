@@ -148,8 +148,7 @@ static void open_history(struct order_reader *reader)
     reader->history = history_new(
         &order->base, order->promises, range,
         config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},
-        config->filters[1] != NULL ? config->omit & ~(uint64_t)PART_STREAM : config->omit,
-        config->consistency, &reader->waiter);
+        config->omit & ~filter_parts(config->filters[1]), config->consistency, &reader->waiter);
 }
 
 static void close_history(struct order_reader *reader)

@@ -209,12 +209,12 @@ void reply_multi_append_event(struct buf *out, int proto, const struct uuid *eve
     out->len += (size_t)(p - start);
 }
 
-void reply_scan_next(struct buf *out, int proto, bool has_more)
+void reply_scan_place(struct buf *out, int proto, bool has_more, const char *name)
 {
     resp_map(out, proto, 3);
     resp_text(out, proto, span_str("has_more"));
     resp_boolean(out, proto, has_more);
-    resp_text(out, proto, span_str("next"));
+    resp_text(out, proto, span_str(name));
 }
 
 void reply_scan_events(struct buf *out, int proto, uint64_t count)

@@ -61,8 +61,8 @@ void reply_multi_append_event(struct buf *out, int proto, const struct uuid *eve
 
 /* Head of a scan's reply; `count` events follow. */
 void reply_scan_head(struct buf *out, int proto, bool has_more, uint64_t count);
-/* The same with `next`, whose value stands between these two. */
-void reply_scan_next(struct buf *out, int proto, bool has_more);
+/* The same with the place to go on from, under this name. Its value stands between these two. */
+void reply_scan_place(struct buf *out, int proto, bool has_more, const char *name);
 void reply_scan_events(struct buf *out, int proto, uint64_t count);
 /* XREAD's reply for so many keys with events, and what stands before the array of each. */
 void reply_xread_keys(struct buf *out, int proto, uint32_t count);

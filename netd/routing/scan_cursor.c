@@ -26,6 +26,7 @@ void scan_cursor_request(const struct scan_cursor *cursor, struct msg *ret_reque
         ret_request->u.scan_partition_req = (struct msg_scan_partition_req){
             RANGE_OF(cursor),
             .partition = cursor->partition,
+            .by_position = cursor->by_position,
             .watermark = cursor->watermark,
             .need = cursor->need,
         };

@@ -14,6 +14,7 @@ enum scan_kind {
 struct scan_cursor {
     enum scan_kind kind;
     bool reverse;
+    bool by_position; /* of a partition: not by sequences */
     uint32_t partition;
     struct uuid partition_key; /* of a stream */
     struct span stream;

@@ -5,17 +5,19 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/event_tags.h"
 
 #define SETS_MIN 8U
 /* FNV-1a, which gets a byte longer in one step. */
 #define HASH_OF_PART 0xcbf29ce484222325U
 #define HASH_OF_NAME 0x84222325cbf29ce4U
+#define HASH_OF_TAG  0x9ce484222325cbf2U
 #define HASH_PRIME   0x100000001b3U
 
 struct clue {
     struct hash_entry entry;
     struct clue_set *set;
-    uint32_t len; /* 0: it is an event type */
+    uint32_t len; /* 0: it is an event type or a tag */
 };
 
 static struct span longest_literal(const struct filter_prefix *pattern);
@@ -40,17 +42,24 @@ void clues_add(struct clues *clues, struct clue_set *set, const struct filter *f
     *set = (struct clue_set){.batch = clues->batch, .found = UINT64_MAX};
     if (filter == NULL)
         return;
+    bool by_tags = filter->item_count > 0;
+    for (uint32_t i = 0; by_tags && i < filter->item_count; i++)
+        by_tags = filter->items[i].tag_count > 0;
     bool by_patterns = filter->pattern_count > 0;
     for (uint32_t i = 0; by_patterns && i < filter->pattern_count; i++)
         by_patterns = longest_literal(&filter->prefixes[i]).len > 0;
-    const uint32_t count = by_patterns ? filter->pattern_count : filter->name_count;
+    const uint32_t count = by_tags       ? filter->item_count
+                           : by_patterns ? filter->pattern_count
+                                         : filter->name_count;
     if (count == 0)
         return;
     set->list = calloc(count, sizeof *set->list);
     ASSERT(set->list != NULL);
     clues->sets++;
     for (uint32_t i = 0; i < count; i++) {
-        if (by_patterns) {
+        if (by_tags) {
+            add(clues, set, hash_of(HASH_OF_TAG, filter->items[i].tags[0]), 0);
+        } else if (by_patterns) {
             const struct span part = longest_literal(&filter->prefixes[i]);
             add(clues, set, hash_of(HASH_OF_PART, part), (uint32_t)part.len);
         } else {
@@ -72,7 +81,10 @@ void clues_remove(struct clues *clues, struct clue_set *set)
 
 size_t clues_bytes(const struct filter *filter)
 {
-    const size_t count = filter != NULL ? max_u64(filter->pattern_count, filter->name_count) : 0;
+    if (filter == NULL)
+        return 0;
+    const size_t count =
+        max_u64(filter->item_count, max_u64(filter->pattern_count, filter->name_count));
     return count * (sizeof(struct clue) + 2 * sizeof(struct hash_entry *));
 }
 
@@ -82,12 +94,18 @@ void clues_begin(struct clues *clues)
     clues->is_used = clues->sets >= SETS_MIN;
 }
 
-void clues_look(struct clues *clues, uint64_t i, struct span stream, struct span name)
+void clues_look(struct clues *clues, uint64_t i, const struct filter_event *event)
 {
     if (!clues->is_used)
         return;
-    if (clues->of_len[0] > 0)
-        mark(clues, hash_of(HASH_OF_NAME, name), i);
+    if (clues->of_len[0] > 0) {
+        struct span rest = event->tags;
+        struct span tag;
+        mark(clues, hash_of(HASH_OF_NAME, event->name), i);
+        while (event_tags_next(&rest, &tag))
+            mark(clues, hash_of(HASH_OF_TAG, tag), i);
+    }
+    const struct span stream = event->stream;
     size_t longest = CLUE_LEN_MAX;
     while (longest > 0 && clues->of_len[longest] == 0)
         longest--;

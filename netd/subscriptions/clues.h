@@ -1,8 +1,8 @@
 /* An index over the filters of all subscriptions, so that a live event is compared only with those
  * that may want it. Pure.
  *
- * A clue is a text without which no event passes: the longest literal part of a pattern, or, where
- * some pattern has none or there is no pattern, an event type. */
+ * A clue is a text without which no event passes: a tag of each item if they all have one; else the
+ * longest literal part of each pattern if they all have one; else each event type. */
 #pragma once
 
 #include "common/hash_index.h"
@@ -36,7 +36,7 @@ size_t clues_bytes(const struct filter *filter);
 
 /* A batch of events begins. Each of them is then looked at, with its index. */
 void clues_begin(struct clues *clues);
-void clues_look(struct clues *clues, uint64_t i, struct span stream, struct span name);
+void clues_look(struct clues *clues, uint64_t i, const struct filter_event *event);
 
 /* False: the i-th event of the batch doesn't pass this filter. */
 static inline bool clues_allow(const struct clues *clues, const struct clue_set *set, uint64_t i)

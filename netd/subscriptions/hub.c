@@ -52,7 +52,7 @@ void hubs_on_tail(struct hubs *hubs, const struct msg_tail *tail)
     hub->next = hubs->events[count - 1].record.sequence + 1;
     clues_begin(&hubs->clues);
     for (uint64_t i = 0; i < count; i++)
-        clues_look(&hubs->clues, i, hubs->events[i].record.stream, hubs->events[i].record.name);
+        clues_look(&hubs->clues, i, FILTER_EVENT(&hubs->events[i].record));
     for (struct follower *follower = hub->first, *next; follower != NULL; follower = next) {
         next = follower->next;
         follower->on_live(follower, hubs->events, count);

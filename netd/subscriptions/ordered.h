@@ -1,4 +1,5 @@
-/* The source of a subscription to $all, $ce- or $et-: a reader in the order of all events. Pure. */
+/* The source of a subscription to $all or a key like it: a reader in the order of all events. Pure.
+ */
 #pragma once
 
 #include "netd/subscriptions/subscription.h"

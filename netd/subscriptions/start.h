@@ -34,7 +34,7 @@ struct subscribe_args {
     uint32_t count;
     struct stream_source_args *streams;       /* ESUB */
     struct partition_source_args *partitions; /* EPSUB, ascending, each once */
-    /* Without either, and `count` 0: ESUB of $all, $ce- or $et-. */
+    /* Without either, and `count` 0: ESUB of $all, $ce-, $et- or $tag-. */
     struct key key;
     struct start_args start;
 };

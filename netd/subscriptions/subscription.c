@@ -461,7 +461,7 @@ static void read_chunk(struct source *source, uint64_t count)
         .need = seen(source->hub),
     };
     if (s->filter != NULL) {
-        scan.omit &= ~(uint64_t)PART_STREAM; /* it is looked at here, too */
+        scan.omit &= ~filter_parts(s->filter); /* they are looked at here, too */
         scan.filter = s->filter->packed;
     }
     source->call =

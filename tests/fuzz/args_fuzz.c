@@ -5,7 +5,7 @@
  * length, else a keyword or a non-string by number. */
 #include "common/assert.h"
 #include "common/limits.h"
-#include "netd/commands/args.h"
+#include "netd/commands/args_query.h"
 #include "netd/resp/entry.h"
 #include "proto/filter.h"
 
@@ -50,6 +50,13 @@ static const char *const words[] = {
     "550e8400-e29b-41d4-a716-446655440000",
     "MATCH",
     "EVENT",
+    "TAGS",
+    "OR",
+    "AFTER",
+    "BEFORE",
+    "{school}",
+    "course:1,student:7",
+    "$tag-course:1",
 };
 #define WORDS (sizeof words / sizeof *words)
 
@@ -127,8 +134,24 @@ static bool parse_scan(struct args *args, bool by_stream)
     ASSERT(!ok || partition < PARTITION_COUNT);
     ok = ok && args_range(args, by_stream ? "version" : "sequence", &scan.range) &&
          args_scan_options(args, by_stream, &scan);
-    check_filter(&scan.filter);
+    if (ok)
+        check_filter(&scan.filter);
     buf_release(&scan.filter);
+    return ok;
+}
+
+static bool parse_query(struct args *args, bool is_condition)
+{
+    struct equery_args equery = {0};
+    struct eunless_args eunless = {0};
+    struct query_args *query = is_condition ? &eunless.query : &equery.query;
+    bool ok = is_condition ? args_eunless(args, PARTITION_COUNT, &(struct query_size){0}, &eunless)
+                           : args_equery(args, PARTITION_COUNT, &equery);
+    ASSERT(query->partition < PARTITION_COUNT);
+    ASSERT(equery.position <= POSITION_MAX && eunless.after <= POSITION_MAX);
+    if (ok)
+        check_filter(&query->filter);
+    buf_release(&query->filter);
     return ok;
 }
 
@@ -142,7 +165,8 @@ static bool parse_subscription(struct args *args, bool by_stream)
         ASSERT(subscribe.partitions[i].partition < PARTITION_COUNT);
         ASSERT(i == 0 || subscribe.partitions[i - 1].partition < subscribe.partitions[i].partition);
     }
-    check_filter(&subscribe.filter);
+    if (ok)
+        check_filter(&subscribe.filter);
     subscribe_args_release(&subscribe);
     return ok;
 }
@@ -180,25 +204,30 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct resp_arg list[ARGS_MAX];
     struct buf error = {0};
     struct args args = {.at = list, .left = make_args(bytes + 1, len - 1, list), .error = &error};
+    const unsigned grammar = bytes[0] < 240 ? bytes[0] % 9U : 9 + bytes[0] % 2U;
     bool ok = false;
-    switch (bytes[0] % 9) {
+    switch (grammar) {
     case 0:
     case 1:
-        ok = parse_events(&args, bytes[0] % 9 == 1);
+        ok = parse_events(&args, grammar == 1);
         break;
     case 2:
     case 3:
-        ok = parse_scan(&args, bytes[0] % 9 == 2);
+        ok = parse_scan(&args, grammar == 2);
         break;
     case 6:
         ok = parse_xadd(&args);
         break;
     case 7:
     case 8:
-        ok = parse_xrange(&args, bytes[0] % 9 == 8);
+        ok = parse_xrange(&args, grammar == 8);
+        break;
+    case 9:
+    case 10:
+        ok = parse_query(&args, grammar == 10);
         break;
     default:
-        ok = parse_subscription(&args, bytes[0] % 9 == 4);
+        ok = parse_subscription(&args, grammar == 4);
     }
     ASSERT(ok ? args.left == 0 && error.len == 0 : error.len > 0);
     buf_release(&error);

@@ -316,7 +316,8 @@ START_TEST(epsub_selectors)
     epsub_is("",
              "unexpected end of input: expected *, partition id or comma-separated partition ids");
     epsub_is("1 FROM MAP s=1", "unexpected string 's=1': expected partition id=sequence");
-    epsub_is("1 x", "unexpected string 'x': expected " TAIL);
+    epsub_is("1 x", "unexpected string 'x': expected FROM, WINDOW, FIELDS, EVENT, TAGS, each once, "
+                    "MATCH or end of input");
     struct line l;
     struct subscribe_args parsed;
     ck_assert(args_epsub(line(&l, "* WINDOW 18446744073709551615"), 32, &parsed));

@@ -21,6 +21,24 @@ static void add_word(struct buf *list, bool is_name, const char *text)
                          &(struct rec_filter_word){.is_name = is_name, .text = span_str(text)});
 }
 
+/* An item of a name, of tags, or of both. */
+static void add_item(struct buf *list, struct prng *prng)
+{
+    static const char *const tags[] = {"", "a", "b", "b,a", "c"};
+    const char *text = tags[prng_below(prng, 5)];
+    filter_pack_item(list);
+    filter_pack_item_tags(list, span_str(text));
+    if (text[0] == '\0' || prng_below(prng, 2) == 0)
+        filter_pack_item_name(list, span_str("a"));
+}
+
+static void look(struct clues *clues, uint64_t i, const char *stream, const char *tags)
+{
+    clues_look(clues, i,
+               &(struct filter_event){
+                   .stream = span_str(stream), .name = span_str("Paid"), .tags = span_str(tags)});
+}
+
 static void enter(struct clues *clues, struct indexed *indexed, struct buf *list)
 {
     ck_assert_int_eq(filter_new(buf_span(list), &indexed->filter), ERR_OK);
@@ -58,20 +76,27 @@ START_TEST(what_passes_is_allowed)
             add_word(&list, false, invent(&prng, "aaabbb***?[]\\", 5, text));
         if (list.len == 0 || prng_below(&prng, 2) == 0)
             add_word(&list, true, invent(&prng, "ab", 2, text));
+        for (uint64_t left = i % 3; left > 0; left--)
+            add_item(&list, &prng);
         enter(&clues, &all[i], &list);
     }
+    static const char *const tags[] = {"", "a", "c,b", "a,b"};
+    struct filter_event events[EVENTS];
     uint32_t passed = 0;
     for (uint32_t batch = 0; batch < 20; batch++) {
         const uint64_t count = prng_range(&prng, 1, EVENTS);
         clues_begin(&clues);
-        for (uint64_t k = 0; k < count; k++)
-            clues_look(&clues, k, span_str(invent(&prng, "aaabbb*[\\", 5, streams[k])),
-                       span_str(invent(&prng, "ab", 2, names[k])));
+        for (uint64_t k = 0; k < count; k++) {
+            events[k] = (struct filter_event){
+                .stream = span_str(invent(&prng, "aaabbb*[\\", 5, streams[k])),
+                .name = span_str(invent(&prng, "ab", 2, names[k])),
+                .tags = span_str(tags[prng_below(&prng, 4)])};
+            clues_look(&clues, k, &events[k]);
+        }
         for (uint64_t n = 0; n < count * FILTERS; n++) {
             const struct indexed *one = &all[n % FILTERS];
             const uint64_t k = n / FILTERS;
-            if (!filter_passes(one->filter, &(struct filter_event){.stream = span_str(streams[k]),
-                                                                   .name = span_str(names[k])}))
+            if (!filter_passes(one->filter, &events[k]))
                 continue;
             passed++;
             if (!clues_allow(&clues, &one->set, k))
@@ -99,8 +124,8 @@ START_TEST(only_the_filter_that_is_meant_is_tried)
         enter(&clues, &all[i], &list);
     }
     clues_begin(&clues);
-    clues_look(&clues, 0, span_str("cart-00742-x"), span_str("Paid"));
-    clues_look(&clues, 1, span_str("order-1"), span_str("Paid"));
+    look(&clues, 0, "cart-00742-x", "");
+    look(&clues, 1, "order-1", "");
     for (uint32_t i = 0; i < FILTERS; i++)
         ck_assert(clues_allow(&clues, &all[i].set, 0) == (i == 7) &&
                   !clues_allow(&clues, &all[i].set, 1));
@@ -110,10 +135,31 @@ START_TEST(only_the_filter_that_is_meant_is_tried)
 }
 END_TEST
 
+START_TEST(only_the_filter_of_a_tag_is_tried)
+{
+    struct clues clues = {0};
+    struct indexed all[FILTERS];
+    for (uint32_t i = 0; i < FILTERS; i++) {
+        struct buf list = {0};
+        char tag[32];
+        snprintf(tag, sizeof tag, "course:%u", i);
+        filter_pack_item(&list);
+        filter_pack_item_tags(&list, span_str(tag));
+        enter(&clues, &all[i], &list);
+    }
+    clues_begin(&clues);
+    look(&clues, 0, "course:8", "student:1,course:7");
+    for (uint32_t i = 0; i < FILTERS; i++)
+        ck_assert(clues_allow(&clues, &all[i].set, 0) == (i == 7));
+    leave_all(&clues, all);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("clues");
     tcase_add_loop_test(tcase, what_passes_is_allowed, 0, 20);
     tcase_add_loop_test(tcase, only_the_filter_that_is_meant_is_tried, 0, 4);
+    tcase_add_test(tcase, only_the_filter_of_a_tag_is_tried);
     return run_case(tcase);
 }

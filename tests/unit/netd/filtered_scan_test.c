@@ -141,7 +141,7 @@ START_TEST(what_was_not_filtered_is_not_shown)
     scan();
     take_question();
     answer("secret", 6);
-    expect("-TRYAGAIN a node of an older version replied, which doesn't support MATCH and EVENT");
+    expect("-TRYAGAIN a node of an older version replied, which doesn't support this filter");
 }
 END_TEST
 

@@ -1,0 +1,59 @@
+/* EQUERY: a filtered range of one partition, by positions (docs/tags.md). */
+#include "netd/commands/args_query.h"
+#include "netd/commands/block.h"
+#include "netd/commands/ordered.h"
+#include "netd/commands/range.h"
+
+static enum handled start(struct request *request, const struct equery_args *equery);
+static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
+                       uint64_t count);
+
+enum handled cmd_equery(struct request *request, struct args *args)
+{
+    struct equery_args equery = {.form = request->lookup.form};
+    equery.form.kind = FORM_ORDER_MAP;
+    enum handled handled = HANDLED_FAILED;
+    if (args_equery(args, request->services->config->partition.count, &equery))
+        handled = start(request, &equery);
+    buf_release(&equery.query.filter);
+    return handled;
+}
+
+static enum handled start(struct request *request, const struct equery_args *equery)
+{
+    if (!range_set_filter(request, buf_span(&equery->query.filter)))
+        return HANDLED_DONE;
+    /* The page shows a position, whichever fields its events have. */
+    const enum handled handled =
+        ordered_admit_form(request, &(struct event_form){.kind = FORM_ORDER_MAP});
+    if (handled != HANDLED_LATER) {
+        lookups_end(request);
+        return handled;
+    }
+    const struct key key = {.kind = KEY_PARTITION, .partition = equery->query.partition};
+    struct lookup *lookup = lookups_new(request, 1);
+    if (equery->reverse) /* no event has the position 0 */
+        lookup_events(lookup, &key, max_u64(equery->position, 1) - 1, 0, true, equery->count);
+    else
+        lookup_events(lookup, &key, min_u64(equery->position + 1, POSITION_MAX), POSITION_MAX,
+                      false, equery->count);
+    lookup->scan.by_position = true;
+    lookup->position = equery->position;
+    lookup->form = equery->form;
+    request->blocks = equery->block && !equery->reverse;
+    request->expires_ms = block_until(request->services, equery->block_ms);
+    range_read(request, NULL, write_head);
+    return HANDLED_LATER;
+}
+
+/* Backwards there is no place to go on from at the end. */
+static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
+                       uint64_t count)
+{
+    reply_scan_place(out, request->proto, lookup->more, "position");
+    if (lookup->scan.reverse && !lookup->more)
+        resp_null(out, request->proto);
+    else
+        reply_position(out, lookup->position);
+    reply_scan_events(out, request->proto, count);
+}
