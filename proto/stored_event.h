@@ -7,6 +7,7 @@
 
 #include "common/buf.h"
 #include "common/err.h"
+#include "common/event_tags.h"
 #include "common/position.h"
 #include "common/uuid.h"
 
@@ -36,6 +37,10 @@ struct rec_stored_event {
  * position. Without a position they can't, for the same reason: so many events are then unknown. */
 #define STORED_COUNT_SHIFT 1u
 #define STORED_COUNT_LONG  127u
+/* The other 24 bits are the length of its tags, which end the record. Only logs of DATA_FORMAT_TAGS
+ * have any. */
+#define STORED_TAGS_SHIFT 8u
+_Static_assert(EVENT_TAGS_BYTES_MAX <= UINT32_MAX >> STORED_TAGS_SHIFT, "the length fits");
 
 struct stored_event_head {
     struct uuid event_id, partition_key, transaction_id;
@@ -57,7 +62,8 @@ static inline uint32_t stored_event_flags(const struct rec_stored_event *event)
     uint32_t count = event->transaction_events;
     if (count >= STORED_COUNT_LONG)
         count = event->position != 0 ? STORED_COUNT_LONG : 0;
-    return count << STORED_COUNT_SHIFT | (event->position != 0 ? STORED_POSITION : 0);
+    return (uint32_t)event->tags.len << STORED_TAGS_SHIFT | count << STORED_COUNT_SHIFT |
+           (event->position != 0 ? STORED_POSITION : 0);
 }
 
 /* Of the record that begins with this head. */
@@ -65,7 +71,8 @@ static inline size_t stored_event_len(const struct stored_event_head *head)
 {
     return sizeof *head + head->stream_len + head->name_len + head->metadata_len +
            (size_t)head->payload_len + (head->flags & STORED_POSITION) * sizeof(uint64_t) +
-           (stored_event_short_count(head) == STORED_COUNT_LONG ? sizeof(uint32_t) : 0);
+           (stored_event_short_count(head) == STORED_COUNT_LONG ? sizeof(uint32_t) : 0) +
+           (head->flags >> STORED_TAGS_SHIFT);
 }
 
 /* Its place in the order of all events. */
@@ -104,6 +111,8 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
         memcpy(to, &event->position, sizeof event->position);
     if (stored_event_short_count(&head) == STORED_COUNT_LONG)
         memcpy(to + sizeof event->position, &event->transaction_events, sizeof(uint32_t));
+    if (event->tags.len > 0)
+        memcpy(out->ptr + out->len - event->tags.len, event->tags.ptr, event->tags.len);
 }
 
 /* Takes the next one off *list. ERR_NOTFOUND: it is empty; ERR_TRUNCATED. */
@@ -122,6 +131,8 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         return ERR_TRUNCATED;
     const uint8_t *metadata = name + head.name_len, *payload = metadata + head.metadata_len;
     const uint32_t count = stored_event_short_count(&head);
+    const size_t tags_len = head.flags >> STORED_TAGS_SHIFT;
+    const uint8_t *tags = list->ptr + len - tags_len;
     *ret_event = (struct rec_stored_event){
         .event_id = head.event_id,
         .partition_key = head.partition_key,
@@ -132,11 +143,12 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         .timestamp_ms = head.timestamp_ms,
         .position = head.flags & STORED_POSITION ? load_u64(payload + head.payload_len) : 0,
         .transaction_events =
-            count < STORED_COUNT_LONG ? count : load_u32(list->ptr + len - sizeof(uint32_t)),
+            count < STORED_COUNT_LONG ? count : load_u32(tags - sizeof(uint32_t)),
         .stream = span_of(stream, head.stream_len),
         .name = span_of(name, head.name_len),
         .metadata = span_of(metadata, head.metadata_len),
         .payload = span_of(payload, head.payload_len),
+        .tags = span_of(tags, tags_len),
     };
     *list = span_of(list->ptr + len, list->len - len);
     return ERR_OK;

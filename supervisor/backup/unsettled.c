@@ -291,19 +291,19 @@ static void renumber_event(struct buf *out, struct event_read *event, uint64_t s
     }
     const bool is_packed = (event->flags & EVENT_LZ4) != 0;
     const uint8_t *data = event->data.ptr;
-    const struct wal_event anew = {
-        .event_id = view->event_id,
-        .version = view->version,
-        .timestamp_ms = view->timestamp_ms,
-        .position = view->position,
-        .stream = view->stream,
-        .name = view->name,
-        .metadata = span_of(data, event->metadata_len),
-        .payload = span_of(is_packed ? data : data + event->metadata_len,
-                           event->raw_len - event->metadata_len),
-        .acks = event->acks,
-        .first_before = view->first_before,
-        .first = view->first,
-        .events_in_all = view->events_in_all};
+    const struct wal_event anew = {.event_id = view->event_id,
+                                   .version = view->version,
+                                   .timestamp_ms = view->timestamp_ms,
+                                   .position = view->position,
+                                   .stream = view->stream,
+                                   .name = view->name,
+                                   .metadata = span_of(data, event->metadata_len),
+                                   .payload = span_of(is_packed ? data : data + event->metadata_len,
+                                                      event->raw_len - event->metadata_len),
+                                   .tags = view->tags,
+                                   .acks = event->acks,
+                                   .first_before = view->first_before,
+                                   .first = view->first,
+                                   .events_in_all = view->events_in_all};
     out->len += event_write(to, &place, &anew, is_packed ? &event->data : NULL);
 }

@@ -48,7 +48,7 @@ void deletions_on_entry(struct deletions *deletions, const struct wal_entry *ent
     struct event_read event;
     for (uint32_t left = entry->head->count; left > 0; left--) {
         if (event_has_more(rest) && event_read(rest, &event)) {
-            deletions->possible |= (event.view.more & ~MORE_ACKS) != 0;
+            deletions->possible |= (event.view.more & ~(MORE_ACKS | MORE_TAGS)) != 0;
             if (event.view.deletes.len > 0 || event.view.first > event.view.first_before)
                 push(deletions, entry->head->idx, &event.view);
         }

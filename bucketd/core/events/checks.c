@@ -5,10 +5,12 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/event_tags.h"
 
 static const char *request_problem(const struct events *events, const struct msg_append_req *req);
 static const char *event_problem(const struct msg_append_req *req,
                                  const struct rec_new_event *event, uint64_t event_bytes_max);
+static const char *tags_problem(struct span tags, uint32_t *tags_in_all);
 static bool repeats_an_id(struct append_scratch *scratch, uint32_t count);
 static int compare_ids(const void *a, const void *b);
 static void reserve_scratch(struct append_scratch *scratch, uint32_t count);
@@ -37,6 +39,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
     const char *problem = request_problem(events, req);
     if (problem != NULL)
         return problem;
+    uint32_t tags_in_all = 0;
     scratch->bytes = scratch->deleted = 0;
     reserve_scratch(scratch, (uint32_t)req->count);
     for (uint32_t i = 0; i < req->count; i++) {
@@ -44,10 +47,12 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
         if (rec_next_new_event(&list, event) != ERR_OK)
             return "fewer events than the transaction says";
         problem = event_problem(req, event, event_bytes_max);
+        if (problem == NULL && event->tags.len > 0)
+            problem = tags_problem(event->tags, &tags_in_all);
         if (problem != NULL)
             return problem;
-        scratch->bytes +=
-            event->stream.len + event->name.len + event->metadata.len + event->payload.len;
+        scratch->bytes += event->stream.len + event->name.len + event->metadata.len +
+                          event->payload.len + event->tags.len;
         scratch->events[i] = (struct wal_event){
             .event_id = event->event_id,
             .timestamp_ms = event->timestamp_ms,
@@ -55,6 +60,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
             .name = event->name,
             .metadata = event->metadata,
             .payload = event->payload,
+            .tags = event->tags,
             .events_in_all = req->events_in_all,
         };
     }
@@ -143,8 +149,10 @@ static const char *event_problem(const struct msg_append_req *req,
         return "stream id must be between 1 and 255 characters in length";
     if (event->name.len > EVENT_NAME_LEN_MAX)
         return "event name must be at most 255 bytes";
-    if (event->metadata.len + event->payload.len > event_bytes_max)
-        return "metadata and payload are larger than append.max_event_bytes";
+    if (event->metadata.len + event->payload.len + event->tags.len > event_bytes_max)
+        return event->tags.len > 0
+                   ? "tags, metadata and payload are larger than append.max_event_bytes"
+                   : "metadata and payload are larger than append.max_event_bytes";
     if (event->timestamp_ms > UINT64_MAX / NS_PER_MS)
         return "invalid timestamp format: expected milliseconds, got nanoseconds";
     if (event->expect > EXPECT_VERSION)
@@ -152,6 +160,17 @@ static const char *event_problem(const struct msg_append_req *req,
     if (uuid_hash(&event->event_id) != uuid_hash(&req->partition_key))
         return "the event id must embed the partition hash";
     return NULL;
+}
+
+/* Adds the event's tags to those of its transaction. */
+static const char *tags_problem(struct span tags, uint32_t *tags_in_all)
+{
+    _Static_assert(TRANSACTION_TAGS_MAX == 100000, "the text names it");
+    uint32_t count;
+    if (!event_tags_check(tags, &count, NULL))
+        return "an event's tags are not valid";
+    *tags_in_all += count;
+    return *tags_in_all > TRANSACTION_TAGS_MAX ? "a transaction has at most 100000 tags" : NULL;
 }
 
 static bool repeats_an_id(struct append_scratch *scratch, uint32_t count)

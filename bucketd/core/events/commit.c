@@ -324,6 +324,7 @@ struct rec_stored_event commit_record(const struct event_view *event, uint64_t o
         .name = event->name,
         .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
         .payload = (omit & PART_PAYLOAD) != 0 ? nothing : event->payload,
+        .tags = (omit & PART_TAGS) != 0 ? nothing : event->tags,
     };
 }
 

@@ -80,5 +80,5 @@ static bool same_content(const struct rec_new_event *asked, const struct event_v
         return span_equal(asked->stream, stored->stream);
     return span_equal(asked->stream, stored->stream) && span_equal(asked->name, stored->name) &&
            span_equal(asked->metadata, stored->metadata) &&
-           span_equal(asked->payload, stored->payload);
+           span_equal(asked->payload, stored->payload) && span_equal(asked->tags, stored->tags);
 }

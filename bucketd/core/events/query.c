@@ -453,7 +453,7 @@ static void add_record(struct query *query, const struct event_view *event)
 {
     commit_pack_event(&query->records, event, query->omit);
     query->found_bytes += sizeof(struct stored_event_head) + event->stream.len + event->name.len +
-                          event->metadata.len + event->payload.len;
+                          event->metadata.len + event->payload.len + event->tags.len;
     query->found++;
 }
 

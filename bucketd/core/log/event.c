@@ -5,6 +5,7 @@
 
 #include "bucketd/core/log/deletion.h"
 #include "common/assert.h"
+#include "common/event_tags.h"
 #include "common/varint.h"
 
 uint64_t event_id_time(const struct uuid *event_id)
@@ -37,11 +38,12 @@ static uint64_t position_at(uint64_t timestamp_ms, uint64_t distance)
 static unsigned more_of(const struct event_place *place, const struct wal_event *event)
 {
     if (((uintptr_t)place->chain | event->first | event->acks.len | event->deletes.len |
-         event->events_in_all) == 0)
+         event->tags.len | event->events_in_all) == 0)
         return 0;
     return (place->chain != NULL ? MORE_EMPTIED : 0) | (event->first > 0 ? MORE_FIRST : 0) |
            (event->acks.len > 0 ? MORE_ACKS : 0) | (event->deletes.len > 0 ? MORE_DELETES : 0) |
-           (event->position != 0 ? MORE_POSITION : 0) | (event->events_in_all > 0 ? MORE_PART : 0);
+           (event->position != 0 ? MORE_POSITION : 0) | (event->tags.len > 0 ? MORE_TAGS : 0) |
+           (event->events_in_all > 0 ? MORE_PART : 0);
 }
 
 /* How many bytes put_more writes. */
@@ -56,6 +58,8 @@ static size_t more_len(unsigned more, const struct wal_event *event)
         len += varint_len(event->deletes.len) + event->deletes.len;
     if (more & MORE_POSITION)
         len += varint_len(distance_of(event));
+    if (more & MORE_TAGS)
+        len += varint_len(event->tags.len) + event->tags.len;
     if (more & MORE_PART)
         len += varint_len(event->events_in_all);
     return len;
@@ -75,6 +79,8 @@ static uint8_t *put_more(uint8_t *to, unsigned more, const struct event_place *p
         to = put(varint_put(to, event->deletes.len), event->deletes);
     if (more & MORE_POSITION)
         to = varint_put(to, distance_of(event));
+    if (more & MORE_TAGS)
+        to = put(varint_put(to, event->tags.len), event->tags);
     if (more & MORE_PART)
         to = varint_put(to, event->events_in_all);
     return to;
@@ -163,8 +169,8 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
     return event_write(to, &place, &head, NULL);
 }
 
-/* What these flags say, but for MORE_POSITION and MORE_PART. Returns what is behind that; it is
- * `bad` where no event says this. */
+/* What the flags below MORE_POSITION say. Returns what is behind that; it is `bad` where no event
+ * says this. */
 __attribute__((noinline)) static struct varint_reader
 take_more(struct varint_reader at, uint64_t more, struct event_read *ret)
 {
@@ -224,6 +230,11 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
         more = varint_take(at);
         *at = take_more(*at, more, ret);
         distance = more & MORE_POSITION ? varint_take(at) : 0;
+        if (more & MORE_TAGS) {
+            view->tags = varint_take_text(at);
+            at->bad |= view->tags.len == 0 || view->tags.len > EVENT_TAGS_BYTES_MAX ||
+                       (more & MORE_EMPTIED) != 0;
+        }
         if (more & MORE_PART) {
             uint64_t events = varint_take(at);
             view->events_in_all = (uint32_t)events;

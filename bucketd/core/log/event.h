@@ -25,17 +25,18 @@ enum event_flag {
 
 /* An event with any other one is of a later version. */
 enum more_flag {
-    /* The chain behind it, u64: it was deleted, and has no name, metadata and payload any more. */
+    /* The chain behind it, u64: it was deleted, and has lost name, tags, metadata and payload. */
     MORE_EMPTIED = 1,
     MORE_FIRST = 2,   /* its stream's first version before it | by how much that rises with it */
     MORE_ACKS = 4,    /* length | changes of consumer groups; in a transaction's first event only */
     MORE_DELETES = 8, /* length | deletions (deletion.h); in events of `$deletions` only */
     /* Its position less its time in nanoseconds, modulo 2^64 and zigzag-encoded. */
     MORE_POSITION = 16,
+    MORE_TAGS = 32, /* length | its tags (common/event_tags.h) */
     /* How many events all parts of its transaction over several keys have. Only with
      * EVENT_SEVERAL. */
     MORE_PART = 64,
-    MORE_FLAGS = 95,
+    MORE_FLAGS = 127,
 };
 
 /* More than its fields ever take. */
@@ -95,7 +96,7 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
 /* What readers get of such an event. */
 static inline void event_show_emptied(struct event_view *event)
 {
-    event->more |= MORE_EMPTIED;
+    event->more = (uint8_t)((event->more & ~MORE_TAGS) | MORE_EMPTIED);
     event->name = span_str(ERASED_NAME);
-    event->metadata.len = event->payload.len = 0;
+    event->tags.len = event->metadata.len = event->payload.len = 0;
 }
