@@ -32,6 +32,7 @@ bucket_core_sources = [
   'core/log/write.c',
   'core/pager/files.c', 'core/pager/pager.c',
   'core/scan/cache.c', 'core/scan/fetch.c', 'core/scan/pace.c', 'core/scan/reader.c', 'core/scan/source.c',
+  'core/scan/candidates.c', 'core/scan/match.c', 'core/scan/positions.c',
   'core/scan/old.c', 'core/scan/ordered.c', 'core/scan/seek.c', 'core/scan/share.c',
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',

@@ -65,6 +65,7 @@ struct query {
     uint64_t shown;              /* on the shelf: place of the last event; 0: none */
     query_receiver *receiver;    /* NULL: none, or it has had its answer */
     void *receiver_ctx;
+    struct position_reached reached; /* of a scan by position */
     struct reader reader;
 };
 

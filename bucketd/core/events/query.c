@@ -32,6 +32,7 @@ static void answer_sequence(struct events *events, uint32_t link,
 static void fail_damaged(struct events *events, const struct query *query, enum err err);
 static enum err run_get(struct events *events, struct query *query);
 static enum err run_scan(struct events *events, struct query *query);
+static enum err run_by_position(struct events *events, struct query *query);
 static void put_on_shelf(struct events *events, struct query *query,
                          const struct event_view *event);
 static void show_on_shelf(struct events *events, struct query *query,
@@ -116,6 +117,9 @@ static bool set_request(struct events *events, struct query *query, const struct
         query->bytes = req->bytes;
         *ret_count = req->count;
         set_range(query, req->from, req->to, req->reverse, req->watermark);
+        if (req->by_position != 0)
+            positions_set_range(&query->reader.positions, &query->reader.source, req->from,
+                                req->to);
         return set_partition(events, query, req->partition) &&
                set_filter(events, query, req->filter);
     }
@@ -174,8 +178,13 @@ static void query_step(void *ctx)
     struct query *query = ctx;
     struct events *events = query->events;
     reader_enter(&events->scans, &query->reader);
-    const enum err err =
-        query->kind == QUERY_GET ? run_get(events, query) : run_scan(events, query);
+    enum err err;
+    if (query->kind == QUERY_GET)
+        err = run_get(events, query);
+    else if (query->reader.positions.is_used)
+        err = run_by_position(events, query);
+    else
+        err = run_scan(events, query);
     reader_leave(&events->scans, &query->reader, err);
     if (err == ERR_AGAIN)
         return;
@@ -244,6 +253,7 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
     query->found = query->found_bytes = query->shown = 0;
     query->omit = 0;
     query->bytes = UINT64_MAX;
+    query->reader.positions.is_used = false;
     query->reader.source.kind = SOURCE_PARTITION;
     query->reader.source.first = FIRST_UNKNOWN;
     query->prev = NULL;
@@ -398,6 +408,31 @@ static enum err run_scan(struct events *events, struct query *query)
     return err == ERR_CORRUPT && (query->found > 0 || has_moved) ? ERR_FULL : err;
 }
 
+/* After a wait for the last event's position the scan runs again, and ends where it stands. */
+static enum err run_by_position(struct events *events, struct query *query)
+{
+    struct scans *scans = &events->scans;
+    struct reader *reader = &query->reader;
+    struct source *source = &reader->source;
+    enum err err = ERR_OK;
+    if (!reader->positions.has_begun) {
+        err = positions_begin(scans, &reader->positions, source, &reader->fetcher);
+        reader->began_at = source->at;
+        reader->fetcher.source = source;
+    }
+    if (err == ERR_OK)
+        err = run_scan(events, query);
+    if (err != ERR_NOTFOUND && err != ERR_FULL)
+        return err;
+    if (PLANTED(events->config, PLANT_POSITION_LATE) && err == ERR_NOTFOUND && !source->reverse)
+        source->at = source->watermark = wal_next_seq(events->wal, source->partition);
+    query->reached.more = err == ERR_FULL;
+    err = positions_end(scans, &reader->positions, source, &reader->fetcher, &query->reached);
+    if (err != ERR_OK)
+        return err;
+    return query->reached.more ? ERR_FULL : ERR_NOTFOUND;
+}
+
 /* The end of a stream that is read goes there event by event. Of a stream that is read backwards
  * the newest event is enough: often it is the only one wanted. The shelf can't tell where a trimmed
  * stream begins, and what was read before a deletion may be erased now. */
@@ -460,7 +495,8 @@ static void add_record(struct query *query, const struct event_view *event)
 static void answer_events(struct events *events, struct query *query, bool more)
 {
     const struct source *source = &query->reader.source;
-    uint64_t next = source->at;
+    const bool by_position = query->reader.positions.is_used;
+    uint64_t next = by_position ? query->reached.next : source->at;
     if (PLANTED(events->config, PLANT_FILTER_SKIPS) && query->filter != NULL && !source->reverse)
         next += more;
     struct msg_events_reply reply = {.req_id = query->req_id,
@@ -470,6 +506,7 @@ static void answer_events(struct events *events, struct query *query, bool more)
                                      .watermark = source->watermark,
                                      .stale = query->stale,
                                      .first = first_of(source),
+                                     .position = by_position ? query->reached.position : 0,
                                      .events = buf_span(&query->records)};
     query_receiver *receiver = query->receiver;
     query->receiver = NULL;

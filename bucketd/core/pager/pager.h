@@ -86,9 +86,27 @@ static inline void pager_progress(struct pager *pager)
  * More than in any attempt since the last pager_progress is progress, too. */
 static inline void pager_found(struct pager *pager, uint32_t count)
 {
-    if (count > pager->attempt->found) {
+    if (pager->attempt != NULL && count > pager->attempt->found) {
         pager->attempt->found = count;
         pager->attempt->rounds = 0;
+    }
+}
+/* How long the attempt has gone without progress. Work that the next attempt repeats as a whole
+ * restores this, so that the progress of its parts doesn't count. */
+struct pager_standing {
+    uint32_t rounds, found;
+};
+static inline struct pager_standing pager_standing(const struct pager *pager)
+{
+    const struct pager_wait *wait = pager->attempt;
+    return wait != NULL ? (struct pager_standing){wait->rounds, wait->found}
+                        : (struct pager_standing){0};
+}
+static inline void pager_set_standing(struct pager *pager, struct pager_standing standing)
+{
+    if (pager->attempt != NULL) {
+        pager->attempt->rounds = standing.rounds;
+        pager->attempt->found = standing.found;
     }
 }
 /* Further misses of this attempt wouldn't be read: it is time to stop looking for them. */

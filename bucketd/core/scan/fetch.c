@@ -294,6 +294,7 @@ static enum err read_window(struct scans *scans, struct fetcher *fetcher,
     fetcher->segment = place.segment;
     fetcher->sequential = request.sequential;
     window->bytes.len = 0;
+    scans->data_reads++;
     const enum err err = pager_read(scans->pager, &request, &fetcher->bytes, window);
     if (err != ERR_OK || !request.sequential || window->offset % CACHE_BLOCK_BYTES != 0)
         return err;

@@ -24,7 +24,7 @@ struct fetcher {
      * the source; without one, those that follow in the log. */
     const struct source *source;
     uint64_t count;
-    bool no_runs; /* what is read ahead would be lost before it is used */
+    bool no_runs; /* what is read ahead wouldn't be used */
 
     uint64_t segment;        /* of the window */
     struct page_view window; /* what the last read has brought */

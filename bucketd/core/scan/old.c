@@ -25,6 +25,8 @@ struct old_partition {
 static enum err find_ends(struct scans *scans, struct old_events *old, struct source *source);
 static void begin(struct scans *scans, struct old_events *old, const struct source *source);
 static void go_on_at(struct old_events *old, uint64_t sequence);
+static void follow_skip(struct scans *scans, struct old_events *old, struct source *source,
+                        uint64_t from);
 static void load_source(struct old_events *old, bool reverse);
 static void save_source(struct old_events *old);
 
@@ -174,11 +176,28 @@ enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct s
     const uint64_t from = old->source.at;
     const enum err err = source_skip_to_names(scans, &old->source, names, name_count);
     save_source(old);
-    if (err != ERR_OK)
-        return err;
+    if (err == ERR_OK)
+        follow_skip(scans, old, source, from);
+    return err;
+}
+
+enum err old_skip(struct scans *scans, struct old_events *old, struct source *source,
+                  const struct log_place *place)
+{
+    const uint64_t from = old->source.at;
+    const enum err err = share_skip(scans, &old->source, place);
+    if (err == ERR_OK)
+        follow_skip(scans, old, source, from);
+    return err;
+}
+
+/* The first partition's source has skipped from this sequence on. */
+static void follow_skip(struct scans *scans, struct old_events *old, struct source *source,
+                        uint64_t from)
+{
     source->passed += source->reverse ? from - old->source.at : old->source.at - from;
-    go_on_at(old, old->source.at);
+    go_on_at(old, old->source.wrapped ? UINT64_MAX : old->source.at);
+    old->source.wrapped = false;
     source_next(source);
     scans_note_progress(scans);
-    return ERR_OK;
 }

@@ -25,3 +25,6 @@ enum err old_check(struct old_events *old, const struct source *source,
 /* As source_skip_to_names, within the partition of the event at hand. */
 enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct source *source,
                            const struct span *names, uint32_t name_count) MUST_CHECK;
+/* As share_skip, likewise. */
+enum err old_skip(struct scans *scans, struct old_events *old, struct source *source,
+                  const struct log_place *place) MUST_CHECK;

@@ -29,6 +29,7 @@ static enum err begin_merge(struct scans *scans, uint32_t part, uint64_t offset,
 static enum err step_share(struct share *share, bool reverse, uint32_t *ret_offset);
 static enum err skip_stored(struct scans *scans, struct source *source, const struct span *names,
                             uint32_t name_count);
+static enum err jump(struct scans *scans, struct source *source, struct log_place place);
 static enum err move_to(struct source *source, struct landmark landmark);
 static void remember(struct scans *scans, const struct source *source, struct landmark landmark);
 
@@ -124,8 +125,7 @@ static enum err find_start(struct scans *scans, struct source *source)
     if (err != ERR_OK)
         return err;
     remember(scans, source, source->reverse ? bracket->above : bracket->below);
-    const bool from_below = source->reverse ? seek_is_right_below(bracket, position)
-                                            : !seek_is_right_above(bracket, position);
+    const bool from_below = seek_starts_below(bracket, position, source->reverse);
     const struct landmark *start = from_below ? &bracket->below : &bracket->above;
     uint64_t offset = (uint64_t)start->offset + from_below;
     source->cursor.i = start->part;
@@ -266,6 +266,57 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
         source_next(source);
     cursor->at = cursor->count = 0;
     return err == ERR_CORRUPT ? err : ERR_OK;
+}
+
+enum err ordered_skip(struct scans *scans, struct source *source, const struct log_place *place)
+{
+    struct source_cursor *cursor = &source->cursor;
+    if (scans->ordered->is_old)
+        return old_skip(scans, &scans->ordered->old, source, place);
+    if (place == NULL) {
+        source->wrapped = true;
+        return ERR_OK;
+    }
+    for (unsigned i = cursor->at; place->part == cursor->i && i < cursor->count; i++) {
+        if (source->reverse ? cursor->positions[i] <= place->offset
+                            : cursor->positions[i] >= place->offset) {
+            source->passed += i - cursor->at;
+            cursor->at = i;
+            return ERR_NOTFOUND;
+        }
+    }
+    return jump(scans, source, *place);
+}
+
+/* The first event from the place on is read, to know how far the source has come. */
+static enum err jump(struct scans *scans, struct source *source, struct log_place place)
+{
+    struct source_cursor *cursor = &source->cursor;
+    const struct merge *merge = &scans->ordered->merge;
+    const struct log_place from = source_log_place(source);
+    struct landmark first;
+    cursor->valid = false;
+    cursor->i = place.part;
+    enum err err =
+        begin_merge(scans, place.part, (uint64_t)place.offset + source->reverse, source->reverse);
+    while (err == ERR_OK && merge_count(merge) == 0)
+        err = cross_seam(scans, source);
+    if (err == ERR_OK)
+        err = seek_probe(scans, cursor->i,
+                         (uint32_t)merge_key(merge_first(merge)->key, source->reverse), &first);
+    if (err == ERR_CORRUPT) { /* event by event, then: the range may end before the damage */
+        cursor->i = from.part;
+        return ERR_NOTFOUND;
+    }
+    source->wrapped = err == ERR_NOTFOUND;
+    if (err != ERR_OK)
+        return source->wrapped ? ERR_OK : err;
+    const uint32_t bytes =
+        from.offset > first.offset ? from.offset - first.offset : first.offset - from.offset;
+    source->passed += bytes / max_u64(scans->event_bytes, EVENT_BYTES_MIN);
+    cursor->at = cursor->count = 0;
+    cursor->valid = true;
+    return move_to(source, first) == ERR_CORRUPT ? ERR_CORRUPT : ERR_OK;
 }
 
 void ordered_leave(struct scans *scans, const struct source *source)

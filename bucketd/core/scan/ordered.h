@@ -23,6 +23,9 @@ enum err ordered_arrive(struct scans *scans, struct source *source,
 /* As source_skip_to_names. *ret_ways: so many partitions skip one by one. */
 enum err ordered_skip_to_names(struct scans *scans, struct source *source, const struct span *names,
                                uint32_t name_count, uint32_t *ret_ways) MUST_CHECK;
+/* As share_skip. ERR_NOTFOUND: it stands at an event that must be read now. */
+enum err ordered_skip(struct scans *scans, struct source *source,
+                      const struct log_place *place) MUST_CHECK;
 /* The step ends. */
 void ordered_leave(struct scans *scans, const struct source *source);
 

@@ -4,30 +4,73 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/scan/ordered.h"
 #include "bucketd/core/scan/pace.h"
+#include "bucketd/core/scan/share.h"
 #include "common/partition_map.h"
 
+/* A query's events are read alone, until so many have followed each other without a wide jump. */
+#define STREAK_MIN      4U
+#define WIDE_JUMP_BYTES 4096U
+
+static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max);
+static void begin_query(struct scans *scans, struct reader *reader, uint64_t read_cost);
+static void restart(struct scans *scans, struct reader *reader);
 static enum err advance(struct scans *scans, struct reader *reader);
 static enum err seek(struct scans *scans, struct reader *reader);
 static enum err skip_to_names(struct scans *scans, struct reader *reader);
+static enum err skip_to_candidate(struct scans *scans, struct reader *reader);
 static enum err read_at_hand(struct scans *scans, struct reader *reader,
                              struct event_view *ret_event);
+static enum err judge_by_query(struct scans *scans, struct reader *reader,
+                               const struct event_view *event, bool *ret_is_wanted);
+static enum err find_deletion(struct scans *scans, struct reader *reader,
+                              const struct event_view *event, bool *ret_is_deleted);
 static bool is_wanted(struct reader *reader, const struct event_view *event);
+static uint64_t take_cost_of_reads(const struct scans *scans, struct reader *reader);
 static void add_cost(struct reader *reader, uint64_t cost);
 
 void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, uint64_t bytes,
                   bool gentle)
 {
+    begin_chunk(reader, count, min_u64(bytes, UINT64_MAX / FILTER_COST_MAX) * FILTER_COST_MAX);
+    if (reader->filter == NULL)
+        return;
+    reader->sees_uncommitted = false;
+    begin_query(scans, reader, FILTER_COST_READ);
+    pace_begin(scans, reader, gentle);
+}
+
+void reader_begin_search(struct scans *scans, struct reader *reader, uint64_t cost_max,
+                         uint64_t read_cost)
+{
+    begin_chunk(reader, 1, cost_max);
+    reader->sees_uncommitted = true;
+    reader->rests_at = UINT64_MAX;
+    begin_query(scans, reader, read_cost);
+    restart(scans, reader);
+}
+
+static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max)
+{
     reader->source.wrapped = reader->met_uncommitted = false;
     reader->count = count;
     reader->began_at = reader->source.at;
     reader->yielded = reader->skipped = reader->cost = 0;
-    reader->cost_max = min_u64(bytes, UINT64_MAX / FILTER_COST_MAX) * FILTER_COST_MAX;
-    if (reader->filter != NULL)
-        pace_begin(scans, reader, gentle);
+    reader->cost_max = cost_max;
+}
+
+static void begin_query(struct scans *scans, struct reader *reader, uint64_t read_cost)
+{
+    reader->skips = reader->filter->item_count > 0 && reader->source.kind != SOURCE_STREAM;
+    reader->read_cost = read_cost;
+    reader->streak = 0;
+    if (reader->skips)
+        candidates_begin(scans, &reader->candidates, reader->filter, reader->source.reverse,
+                         read_cost);
 }
 
 void reader_release_memory(struct reader *reader)
 {
+    candidates_release(&reader->candidates);
     fetcher_release(&reader->fetcher);
     pager_wait_release(&reader->wait);
 }
@@ -35,11 +78,18 @@ void reader_release_memory(struct reader *reader)
 void reader_enter(struct scans *scans, struct reader *reader)
 {
     pager_enter(scans->pager, &reader->wait);
+    restart(scans, reader);
+    scans->lookups = 0;
+}
+
+static void restart(struct scans *scans, struct reader *reader)
+{
     source_restart(&reader->source);
+    candidates_restart(&reader->candidates);
     fetcher_restart(&reader->fetcher);
     reader->fetcher.source = &reader->source;
     reader->fetcher.no_runs = false;
-    scans->lookups = 0;
+    reader->reads = scans_reads(scans);
 }
 
 void reader_leave(struct scans *scans, struct reader *reader, enum err err)
@@ -56,6 +106,8 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
         enum err err = advance(scans, reader);
         if (err == ERR_OK)
             err = read_at_hand(scans, reader, ret_event);
+        if (err == ERR_OK && reader->positions.is_used)
+            err = positions_arrive(&reader->positions, source, ret_event);
         if (err == ERR_CHANGED)
             continue;
         if (err != ERR_OK)
@@ -68,9 +120,18 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
         }
         if (committed && reader->count == 0)
             return ERR_FULL;
+        bool wanted = false;
+        if (committed && filter_is_query(reader->filter))
+            err = judge_by_query(scans, reader, ret_event, &wanted);
+        else
+            wanted = committed && is_wanted(reader, ret_event);
+        if (err == ERR_CHANGED)
+            continue;
+        if (err != ERR_OK)
+            return err;
         source_next(source);
         pager_progress(scans->pager);
-        if (committed && is_wanted(reader, ret_event)) {
+        if (wanted) {
             reader->count -= reader->count > 0;
             reader->yielded++;
             return ERR_OK;
@@ -101,7 +162,7 @@ static enum err advance(struct scans *scans, struct reader *reader)
             return ERR_OK;
         if (pace_rests(scans, reader))
             return ERR_AGAIN;
-        err = skip_to_names(scans, reader);
+        err = reader->skips ? skip_to_candidate(scans, reader) : skip_to_names(scans, reader);
         if (err != ERR_OK)
             return err == ERR_NOTFOUND ? ERR_OK : err;
     }
@@ -132,6 +193,41 @@ static enum err skip_to_names(struct scans *scans, struct reader *reader)
     return err;
 }
 
+/* ERR_NOTFOUND: the event at hand must be read. A chunk ends only after it has moved. */
+static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
+{
+    struct source *source = &reader->source;
+    const struct log_place from = source_log_place(source);
+    const uint64_t left = reader->cost_max - min_u64(reader->cost, reader->cost_max);
+    struct candidate_search search = {.place = from,
+                                      .stays_in_part = source->end_unknown,
+                                      .cost_max = max_u64(left, FILTER_COST_PASS)};
+    enum err err = candidates_find(scans, &reader->candidates, &search);
+    reader->cost += search.cost + take_cost_of_reads(scans, reader);
+    const struct log_place *to = search.is_exhausted ? NULL : &search.place;
+    const uint32_t distance =
+        source->reverse ? from.offset - search.place.offset : search.place.offset - from.offset;
+    if (to == NULL || to->part != from.part || distance > WIDE_JUMP_BYTES)
+        reader->streak = 0;
+    if (err == ERR_OK && to != NULL && to->part == from.part && distance == 0)
+        err = ERR_NOTFOUND;
+    else if (err == ERR_OK)
+        err = source->kind == SOURCE_ORDER ? ordered_skip(scans, source, to)
+                                           : share_skip(scans, source, to);
+    if (err == ERR_OK) {
+        const uint32_t ways = source->kind == SOURCE_ORDER ? share_slot_count(scans) : 1;
+        scans_note_progress(scans);
+        add_cost(reader, (uint64_t)ways * FILTER_COST_JUMP + take_cost_of_reads(scans, reader));
+    } else if (err == ERR_CHANGED) {
+        source_restart(source);
+    } else if (err == ERR_NOTFOUND) {
+        reader->fetcher.no_runs = reader->streak < STREAK_MIN;
+        reader->fetcher.count = reader->fetcher.no_runs ? 1 : reader->fetcher.count;
+        reader->streak += reader->streak < STREAK_MIN;
+    }
+    return err;
+}
+
 /* ERR_CORRUPT also where the index has led to another event; the errors of ordered_arrive. */
 static enum err read_at_hand(struct scans *scans, struct reader *reader,
                              struct event_view *ret_event)
@@ -152,6 +248,70 @@ static enum err read_at_hand(struct scans *scans, struct reader *reader,
     return is_it && ret_event->partition == source->partition ? ERR_OK : ERR_CORRUPT;
 }
 
+/* Errors as of find_deletion. */
+static enum err judge_by_query(struct scans *scans, struct reader *reader,
+                               const struct event_view *event, bool *ret_is_wanted)
+{
+    const struct wal_config *config = wal_settings(scans->wal);
+    const struct filter *filter = reader->filter;
+    const bool is_erased = (event->more & MORE_EMPTIED) != 0;
+    struct filter_event judged = *FILTER_EVENT(event);
+    if (PLANTED(config, PLANT_KEY_IGNORED) && filter->has_key)
+        judged.partition_key = filter->key;
+    bool passes = filter_passes(filter, &judged);
+    bool is_deleted = is_erased && (filter->has_key || reader->skips_erased);
+    if (PLANTED(config, is_erased ? PLANT_DELETED_MATCHES : PLANT_TERM_BELIEVED) &&
+        filter->item_tag_count > 0 && filter->item_name_count == 0) {
+        passes = true;
+        is_deleted = false;
+    }
+    if (passes && !is_deleted && filter->has_key && scans->deletions->possible) {
+        const enum err err = find_deletion(scans, reader, event, &is_deleted);
+        if (err != ERR_OK)
+            return err;
+    }
+    add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
+                         filter_cost(filter, &judged) + take_cost_of_reads(scans, reader));
+    *ret_is_wanted = passes && !is_deleted;
+    reader->skipped += !*ret_is_wanted;
+    return ERR_OK;
+}
+
+/* Whether an event that still has its content is trimmed, or about to be deleted. ERR_CHANGED: an
+ * index was rebuilt, and the source must seek again. */
+static enum err find_deletion(struct scans *scans, struct reader *reader,
+                              const struct event_view *event, bool *ret_is_deleted)
+{
+    const struct deletions *deletions = scans->deletions;
+    struct segments *segments = scans->segments;
+    const uint64_t moves = segments->moves;
+    struct index_stream stream;
+    bool holed = false;
+    uint32_t part;
+    const enum err err = segments_find_stream(segments, event->partition, event->stream,
+                                              segments->count, &part, &stream, &holed);
+    if (err != ERR_AGAIN && segments->moves != moves) {
+        source_restart(&reader->source);
+        return ERR_CHANGED;
+    }
+    if (err != ERR_OK)
+        return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
+    /* Its deletion may lie in the damage. Another replica knows. */
+    if ((holed || deletions->incomplete) && scans->has_replicas)
+        return ERR_CORRUPT;
+    /* The merge of all partitions points into an index that may be closed by now. */
+    reader->source.cursor.valid &= reader->source.kind != SOURCE_ORDER;
+    if (reader->sees_uncommitted)
+        *ret_is_deleted =
+            event->version < stream.first ||
+            deletions_will_take(deletions, event->partition, event->stream, event->version);
+    else
+        *ret_is_deleted = event->version <
+                          deletions_first(deletions, event->partition, event->stream, stream.first);
+    *ret_is_deleted &= !PLANTED(wal_settings(scans->wal), PLANT_DELETED_MATCHES);
+    return ERR_OK;
+}
+
 static bool is_wanted(struct reader *reader, const struct event_view *event)
 {
     const struct filter *filter = reader->filter;
@@ -166,6 +326,13 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
     }
     reader->skipped += !wanted;
     return wanted;
+}
+
+static uint64_t take_cost_of_reads(const struct scans *scans, struct reader *reader)
+{
+    const uint64_t reads = scans_reads(scans) - reader->reads;
+    reader->reads += reads;
+    return reads * reader->read_cost;
 }
 
 static void add_cost(struct reader *reader, uint64_t cost)

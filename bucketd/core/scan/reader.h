@@ -5,8 +5,8 @@
  * followed by a call of `resume`. Nothing but the source's position is kept across that wait. */
 #pragma once
 
-#include "bucketd/core/scan/fetch.h"
-#include "proto/filter.h"
+#include "bucketd/core/scan/candidates.h"
+#include "bucketd/core/scan/positions.h"
 
 /* With a filter a chunk may find few events, or none. So it also ends when looking at events has
  * taken so much for each byte that it may hold: about a quarter of a millisecond in all, because
@@ -14,10 +14,15 @@
 #define FILTER_COST_MAX   2u
 #define FILTER_COST_EVENT 200u   /* of each event, beside its bytes */
 #define FILTER_COST_PASS  20000u /* of each time that many are skipped together */
+/* For queries: of each jump to a candidate, and of each read of a file. */
+#define FILTER_COST_JUMP 500u
+#define FILTER_COST_READ 2000u
 
 struct reader {
     struct source source;
-    const struct filter *filter; /* NULL: all events are wanted */
+    struct position_range positions;
+    /* NULL: all events are wanted. If it has a key, no deleted event is. */
+    const struct filter *filter;
     bool skips_erased;
     uint64_t count; /* of the events that it may still yield; its owner may lower that */
 
@@ -25,6 +30,14 @@ struct reader {
     uint64_t began_at;         /* the source's first number */
     bool met_uncommitted;      /* it has ended at an event behind the watermark */
     uint64_t cost, cost_max;   /* of filtering; beyond the maximum it yields no more */
+
+    /* With a query for its filter. */
+    struct candidates candidates;
+    bool skips;            /* by them */
+    bool sees_uncommitted; /* deletions, too */
+    uint64_t reads;        /* scans_reads when they were last added to the cost */
+    uint64_t read_cost;
+    uint32_t streak; /* events that were read since the last wide jump */
 
     /* pace.c */
     uint64_t rests_at; /* the cost at which it rests if it has found nothing; UINT64_MAX: never */
@@ -36,10 +49,14 @@ struct reader {
     struct pager_wait wait; /* its `resume`, `ctx` and `link` are the owner's to set */
 };
 
-/* Begins a chunk of up to `count` events and about `bytes` bytes. The source and the filter are set
- * before. gentle: appends arrive at the asker's node, perhaps for other buckets. */
+/* Begins a chunk of up to `count` events and about `bytes` bytes. The source, its positions and the
+ * filter are set before. gentle: appends arrive at the asker's node, perhaps for other buckets. */
 void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, uint64_t bytes,
                   bool gentle);
+/* Begins a search for one event, which sees the end of the log and never rests. It takes no step
+ * of its own: reader_next follows at once. read_cost: of each read of a file. */
+void reader_begin_search(struct scans *scans, struct reader *reader, uint64_t cost_max,
+                         uint64_t read_cost);
 void reader_release_memory(struct reader *reader);
 
 void reader_enter(struct scans *scans, struct reader *reader);

@@ -1,11 +1,14 @@
 /* Reading a bucket's events in some order.
  *
- *   source.c   yields where the events of a partition or a stream are, by the indexes
- *   ordered.c  the same for all events by their positions, with old.c, seek.c and share.c
- *   fetch.c    finds the bytes of one event: in the log's tail, the block cache, or a file
- *   reader.c   turns a source into events: it filters them, and waits for the disk
- *   pace.c     readers that find nothing rest while appends arrive
- *   cache.c    the block cache
+ *   source.c      yields where the events of a partition or a stream are, by the indexes
+ *   ordered.c     the same for all events by their positions, with old.c, seek.c and share.c
+ *   positions.c   a range of a partition that is given in positions
+ *   candidates.c  where events may match a query, by the index of tags
+ *   fetch.c       finds the bytes of one event: in the log's tail, the block cache, or a file
+ *   reader.c      turns a source into events: it filters them, and waits for the disk
+ *   match.c       the search behind a condition, which runs at once
+ *   pace.c        readers that find nothing rest while appends arrive
+ *   cache.c       the block cache
  *
  * This header has what all readers of a bucket share. */
 #pragma once
@@ -51,7 +54,14 @@ struct scans {
     struct landmarks landmarks;
     struct ordered *ordered; /* NULL: nobody has read by positions yet */
     uint32_t lookups;        /* in the step at hand, since its last progress */
+    uint64_t data_reads;     /* counts reads of data files */
 };
+
+/* Counts reads of any file. */
+static inline uint64_t scans_reads(const struct scans *scans)
+{
+    return scans->data_reads + scans->pager->disk_reads;
+}
 
 /* The step has got something done that the next one needn't repeat. */
 static inline void scans_note_progress(struct scans *scans)
@@ -69,4 +79,9 @@ static inline void scans_count_lookup(struct scans *scans)
 struct event_address {
     uint64_t segment;
     uint32_t position;
+};
+
+/* The same by a part of the segments' list: void when the segments have moved again. */
+struct log_place {
+    uint32_t part, offset;
 };

@@ -20,6 +20,12 @@ static inline bool seek_is_right_above(const struct bracket *bracket, uint64_t p
 {
     return bracket->above.position == position;
 }
+/* From which side a scan begins. Where the position falls into damage, it runs into that. */
+static inline bool seek_starts_below(const struct bracket *bracket, uint64_t position, bool reverse)
+{
+    return reverse ? seek_is_right_below(bracket, position)
+                   : !seek_is_right_above(bracket, position);
+}
 
 /* Reads one event for its landmark. */
 enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,

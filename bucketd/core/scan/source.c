@@ -357,6 +357,30 @@ enum err source_skip_to_names(struct scans *scans, struct source *source, const 
     return ERR_OK;
 }
 
+enum err source_skip_within(struct scans *scans, struct source *source, uint32_t offset)
+{
+    struct index *index;
+    uint32_t i = 0;
+    enum err err = segments_index(scans->segments, source->cursor.i, &index);
+    if (err == ERR_OK)
+        err = find_behind(index, source, (uint64_t)offset + source->reverse, &i);
+    if (err == ERR_OK)
+        source_skip_to(source, first_of(source) + i);
+    return err;
+}
+
+void source_skip_to(struct source *source, uint64_t sequence)
+{
+    if (source->reverse) {
+        sequence = max_u64(sequence, source->end);
+        source->wrapped = sequence == 0;
+        source->at = sequence - (sequence > 0);
+    } else {
+        source->at = min_u64(min_u64(sequence, source->watermark) - 1, source->end) + 1;
+    }
+    source->cursor.at = source->cursor.count = 0;
+}
+
 /* Of a stream only what is committed may be skipped: other events may take the versions of the
  * rest. (Sequences say themselves whether they are below the watermark.) */
 static bool is_committed(struct index *index, const struct source *source)

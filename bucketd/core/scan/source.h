@@ -118,6 +118,11 @@ static inline struct event_address source_place(const struct scans *scans,
                                   cursor->positions[cursor->at]};
 }
 
+static inline struct log_place source_log_place(const struct source *source)
+{
+    return (struct log_place){source->cursor.i, source->cursor.positions[source->cursor.at]};
+}
+
 static inline void source_next(struct source *source)
 {
     source->cursor.at++;
@@ -134,6 +139,12 @@ enum err source_find_names(struct scans *scans, struct source *source, const str
  * ERR_NOTFOUND: the event at hand may have such a name. */
 enum err source_skip_to_names(struct scans *scans, struct source *source, const struct span *names,
                               uint32_t name_count) MUST_CHECK;
+/* Of a partition: skips the events before a place, which lies beyond the one at hand in its part.
+ * Backwards, those behind it. ERR_AGAIN; any other error: it hasn't moved. */
+enum err source_skip_within(struct scans *scans, struct source *source, uint32_t offset) MUST_CHECK;
+/* The same up to a sequence; backwards it goes on with the one before that. Never beyond the range
+ * or the watermark. */
+void source_skip_to(struct source *source, uint64_t sequence);
 
 /* The position of the last event, of up to `count` from the one at hand on, that is worth reading
  * with it: they lie at most `gap` bytes apart on average, and `bytes` in all. */

@@ -1,0 +1,331 @@
+/* Unions of intersections over the index of tags (candidates.h). */
+#include "bucketd/core/scan/candidates.h"
+
+#include "bucketd/core/scan/share.h"
+
+/* In the unit of filter_cost: of looking a term up, and of each offset that a seek compares. */
+#define COST_LOOKUP 100U
+#define COST_STEP   10U
+
+struct term {
+    uint64_t hash;
+    struct term_list list; /* in the part at hand; count 0: it has none */
+};
+
+/* Its terms are those of its tags, and then those of its names. Without tags it has none. */
+struct item {
+    const struct span *names;
+    uint32_t first_term, tag_count, name_count;
+    /* Of the part at hand: */
+    bool is_opened;
+    uint32_t head; /* no event before it matches; the part's end: none does */
+    struct stretches stretches;
+};
+
+/* One call of candidates_find. */
+struct walk {
+    struct scans *scans;
+    struct candidates *candidates;
+    struct candidate_search *search;
+    bool reverse;
+    uint64_t reads; /* scans_reads when it began */
+};
+
+static void add_item(struct scans *scans, struct candidates *candidates,
+                     const struct filter_item *wanted);
+static void resume(struct walk *walk);
+static enum err walk_parts(struct walk *walk);
+static enum err enter_next_part(struct walk *walk);
+static enum err ask_summary(struct walk *walk, struct index_summary *summary);
+static enum err search_part(struct walk *walk);
+static enum err move_item(struct walk *walk, struct item *item, uint32_t from);
+static enum err open_item(struct walk *walk, struct item *item);
+static enum err intersect(struct walk *walk, struct item *item);
+static enum err seek_union(struct walk *walk, struct term *terms, uint32_t count, uint32_t *offset);
+
+static struct item *items_of(const struct candidates *candidates)
+{
+    return BUF_ITEMS(struct item, &candidates->items);
+}
+
+static struct term *terms_of(const struct candidates *candidates, const struct item *item)
+{
+    return BUF_ITEMS(struct term, &candidates->terms) + item->first_term;
+}
+
+/* No event begins at either end of a part. */
+static uint32_t part_end(bool reverse)
+{
+    return reverse ? 0 : UINT32_MAX;
+}
+
+static bool comes_before(bool reverse, uint32_t a, uint32_t b)
+{
+    return reverse ? a > b : a < b;
+}
+
+static bool lies_before(bool reverse, struct log_place a, struct log_place b)
+{
+    return a.part != b.part ? comes_before(reverse, a.part, b.part)
+                            : comes_before(reverse, a.offset, b.offset);
+}
+
+static bool is_spent(const struct walk *walk)
+{
+    const uint64_t reads = scans_reads(walk->scans) - walk->reads;
+    return walk->search->cost + reads * walk->candidates->read_cost >= walk->search->cost_max;
+}
+
+static bool is_out_of_bounds(const struct walk *walk, struct log_place place)
+{
+    const struct candidates *candidates = walk->candidates;
+    return candidates->has_bound && !lies_before(walk->reverse, place, candidates->bound);
+}
+
+void candidates_begin(struct scans *scans, struct candidates *candidates,
+                      const struct filter *filter, bool reverse, uint64_t read_cost)
+{
+    candidates->filter = filter;
+    candidates->reverse = reverse;
+    candidates->read_cost = read_cost;
+    candidates->items.len = candidates->terms.len = 0;
+    candidates->moves = scans->segments->moves;
+    candidates->has_gap = candidates->has_bound = candidates->has_lists = false;
+    for (uint32_t i = 0; i < filter->item_count; i++)
+        add_item(scans, candidates, &filter->items[i]);
+}
+
+/* An event must have one of the filter's own names, too. So they serve an item that has none. */
+static void add_item(struct scans *scans, struct candidates *candidates,
+                     const struct filter_item *wanted)
+{
+    const struct term_space *space = &scans->segments->term_space;
+    const struct filter *filter = candidates->filter;
+    const bool has_names = wanted->name_count > 0;
+    const struct item item = {.names = has_names ? wanted->names : filter_names(filter),
+                              .name_count = has_names ? wanted->name_count : filter->name_count,
+                              .tag_count = wanted->tag_count,
+                              .first_term = (uint32_t)BUF_COUNT(struct term, &candidates->terms)};
+    BUF_PUSH(struct item, &candidates->items, item);
+    for (uint32_t i = 0; item.tag_count > 0 && i < item.tag_count + item.name_count; i++) {
+        const struct term term = {
+            .hash = i < item.tag_count
+                        ? term_of_tag(space, filter->has_key ? &filter->key : NULL, wanted->tags[i])
+                        : term_of_name(space, item.names[i - item.tag_count])};
+        BUF_PUSH(struct term, &candidates->terms, term);
+    }
+}
+
+void candidates_release(struct candidates *candidates)
+{
+    buf_release(&candidates->items);
+    buf_release(&candidates->terms);
+}
+
+enum err candidates_find(struct scans *scans, struct candidates *candidates,
+                         struct candidate_search *search)
+{
+    struct walk walk = {scans, candidates, search, candidates->reverse, scans_reads(scans)};
+    search->stays_in_part |= scans->segments->holed;
+    resume(&walk);
+    const enum err err = walk_parts(&walk);
+    if (err != ERR_OK)
+        return share_rebuilds(scans, candidates->gap_to.part, err) ? ERR_CHANGED : err;
+    search->place = candidates->gap_to;
+    return ERR_OK;
+}
+
+/* A search that begins within the known gap goes on at its end. */
+static void resume(struct walk *walk)
+{
+    struct candidates *candidates = walk->candidates;
+    const struct log_place from = walk->search->place;
+    if (candidates->moves != walk->scans->segments->moves)
+        candidates->has_gap = candidates->has_bound = false;
+    candidates->moves = walk->scans->segments->moves;
+    const bool goes_on =
+        candidates->has_gap && !lies_before(walk->reverse, from, candidates->gap_from);
+    if (goes_on && !lies_before(walk->reverse, candidates->gap_to, from) &&
+        (!walk->search->stays_in_part || candidates->gap_to.part == from.part))
+        return;
+    candidates->has_lists &= goes_on && candidates->gap_to.part == from.part;
+    candidates->has_gap = true;
+    candidates->gap_from = candidates->gap_to = from;
+}
+
+/* Widens the gap as far as it can. */
+static enum err walk_parts(struct walk *walk)
+{
+    const struct log_place *to = &walk->candidates->gap_to;
+    const uint32_t last_part = walk->reverse ? 0 : walk->scans->segments->count - 1;
+    for (;;) {
+        enum err err = to->offset != part_end(walk->reverse) ? search_part(walk) : ERR_OK;
+        if (err != ERR_OK)
+            return err;
+        const bool leaves = to->offset == part_end(walk->reverse) && !walk->search->stays_in_part;
+        walk->search->is_exhausted =
+            !walk->search->stays_in_part &&
+            (is_out_of_bounds(walk, *to) || (leaves && to->part == last_part));
+        if (!leaves || walk->search->is_exhausted || is_spent(walk))
+            return ERR_OK;
+        err = enter_next_part(walk);
+        if (err != ERR_OK)
+            return err;
+        scans_note_progress(walk->scans);
+    }
+}
+
+/* Moves to its beginning, or to the end of its run if the summary rules that out. */
+static enum err enter_next_part(struct walk *walk)
+{
+    struct candidates *candidates = walk->candidates;
+    const uint32_t next = candidates->gap_to.part + (walk->reverse ? UINT32_MAX : 1);
+    uint32_t first = 0;
+    struct index_summary *summary = summaries_of_part(walk->scans->segments, next, &first);
+    const uint32_t last = first + INDEX_SUMMARY_SEGMENTS - 1;
+    const bool is_asked = summary != NULL && (next == (walk->reverse ? last : first) ||
+                                              candidates->gap_to.part == candidates->gap_from.part);
+    const enum err err = is_asked ? ask_summary(walk, summary) : ERR_OK;
+    if (err == ERR_AGAIN)
+        return err;
+    candidates->has_lists = false;
+    candidates->gap_to = err == ERR_NOTFOUND ? (struct log_place){walk->reverse ? first : last,
+                                                                  part_end(walk->reverse)}
+                                             : (struct log_place){next, part_end(!walk->reverse)};
+    return ERR_OK;
+}
+
+/* ERR_NOTFOUND: each item has a tag that the run lacks. ERR_AGAIN. */
+static enum err ask_summary(struct walk *walk, struct index_summary *summary)
+{
+    const struct candidates *candidates = walk->candidates;
+    for (uint32_t i = 0; i < candidates->filter->item_count; i++) {
+        const struct item *item = &items_of(candidates)[i];
+        enum err err = ERR_OK;
+        for (uint32_t k = 0; err == ERR_OK && k < item->tag_count && !is_spent(walk); k++) {
+            walk->search->cost += COST_LOOKUP;
+            err = index_summary_find_term(summary, terms_of(candidates, item)[k].hash);
+        }
+        if (err != ERR_NOTFOUND)
+            return err;
+        scans_count_lookup(walk->scans);
+    }
+    return ERR_NOTFOUND;
+}
+
+/* Moves the gap's end to the first of the items' heads. The pages that several items miss come in
+ * one round trip. */
+static enum err search_part(struct walk *walk)
+{
+    struct candidates *candidates = walk->candidates;
+    const uint32_t count = candidates->filter->item_count, from = candidates->gap_to.offset;
+    uint32_t first = part_end(walk->reverse);
+    bool waits = false;
+    for (uint32_t i = 0; !candidates->has_lists && i < count; i++)
+        items_of(candidates)[i].is_opened = false;
+    candidates->has_lists = true;
+    walk->search->cost += count;
+    for (uint32_t i = 0; i < count && first != from; i++) {
+        struct item *item = &items_of(candidates)[i];
+        const enum err err = move_item(walk, item, from);
+        waits |= err == ERR_AGAIN;
+        if (err != ERR_OK && !waits)
+            return err;
+        if (waits && pager_is_full(walk->scans->pager))
+            break;
+        if (!waits)
+            scans_count_lookup(walk->scans);
+        first = comes_before(walk->reverse, item->head, first) ? item->head : first;
+    }
+    if (waits)
+        return ERR_AGAIN;
+    candidates->gap_to.offset = first;
+    return ERR_OK;
+}
+
+/* Its head is at or behind `from` afterwards, whatever the result. */
+static enum err move_item(struct walk *walk, struct item *item, uint32_t from)
+{
+    if (item->is_opened && comes_before(walk->reverse, from, item->head))
+        return ERR_OK;
+    item->head = from;
+    if (is_spent(walk))
+        return ERR_OK;
+    enum err err = item->is_opened ? ERR_OK : open_item(walk, item);
+    item->is_opened = err == ERR_OK || err == ERR_NOTFOUND;
+    if (err == ERR_OK && item->tag_count > 0) {
+        err = intersect(walk, item);
+    } else if (err == ERR_OK && !stretches_have(&item->stretches, from)) {
+        const uint64_t limit = stretches_next(&item->stretches, from, walk->reverse);
+        item->head = (uint32_t)min_u64(limit - (walk->reverse && limit > 0), UINT32_MAX);
+    }
+    if (err == ERR_NOTFOUND)
+        item->head = part_end(walk->reverse);
+    return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
+/* ERR_NOTFOUND: the part lacks one of its tags. */
+static enum err open_item(struct walk *walk, struct item *item)
+{
+    struct segments *segments = walk->scans->segments;
+    const uint32_t part = walk->candidates->gap_to.part;
+    if (item->tag_count == 0) {
+        walk->search->cost += (uint64_t)item->name_count * COST_LOOKUP;
+        return segments_find_names(segments, part, item->names, item->name_count, &item->stretches);
+    }
+    for (uint32_t i = 0; i < item->tag_count + item->name_count; i++) {
+        struct term *term = &terms_of(walk->candidates, item)[i];
+        walk->search->cost += COST_LOOKUP;
+        term->list.count = 0;
+        const enum err err = segments_find_term(segments, part, term->hash, &term->list);
+        if (err != ERR_OK && (err != ERR_NOTFOUND || i < item->tag_count))
+            return err;
+    }
+    return ERR_OK;
+}
+
+/* Each list in turn seeks the head, until all agree on it. ERR_NOTFOUND: one has ended. */
+static enum err intersect(struct walk *walk, struct item *item)
+{
+    struct term *terms = terms_of(walk->candidates, item);
+    const uint32_t lists = item->tag_count + (item->name_count > 0);
+    const uint32_t part = walk->candidates->gap_to.part;
+    for (uint32_t i = 0, agreed = 0; agreed < lists; i = (i + 1) % lists) {
+        const uint32_t sought = item->head;
+        const enum err err =
+            seek_union(walk, &terms[i], i < item->tag_count ? 1 : item->name_count, &item->head);
+        if (err != ERR_OK)
+            return err;
+        agreed = item->head == sought ? agreed + 1 : 1;
+        if (is_spent(walk) || is_out_of_bounds(walk, (struct log_place){part, item->head}))
+            break;
+    }
+    return ERR_OK;
+}
+
+/* Moves *offset to the first one from there on that any of the terms has. */
+static enum err seek_union(struct walk *walk, struct term *terms, uint32_t count, uint32_t *offset)
+{
+    uint32_t first = part_end(walk->reverse);
+    for (struct term *term = terms; term < terms + count && first != *offset; term++) {
+        uint32_t found = 0;
+        walk->search->cost++;
+        if (term->list.count == 0)
+            continue;
+        term->list.steps = 1;
+        const enum err err =
+            segments_seek_term(walk->scans->segments, walk->candidates->gap_to.part, &term->list,
+                               *offset, walk->reverse, &found);
+        walk->search->cost += (uint64_t)term->list.steps * COST_STEP;
+        if (err == ERR_NOTFOUND)
+            term->list.count = 0;
+        else if (err != ERR_OK)
+            return err;
+        else if (comes_before(walk->reverse, found, first))
+            first = found;
+    }
+    if (first == part_end(walk->reverse))
+        return ERR_NOTFOUND;
+    *offset = first;
+    return ERR_OK;
+}

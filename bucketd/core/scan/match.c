@@ -1,0 +1,147 @@
+/* The search behind a condition (match.h): a reader that goes backwards, and never rests. */
+#include "bucketd/core/scan/match.h"
+
+/* Each probe for `after` lies so many times as far from the end as the one before. */
+#define PROBE_FACTOR 4U
+
+struct match {
+    struct scans *scans;
+    struct reader *reader;
+    const struct match_request *request;
+    uint64_t end; /* the partition's next sequence */
+    uint64_t cost_max, read_cost;
+    uint64_t cost;
+    /* The events from this sequence on may be above `after`. The one before lies at the place. */
+    uint64_t first;
+    struct log_place floor;
+};
+
+static enum err find(struct match *match, uint64_t *ret_sequence);
+static enum err judge_hint(struct match *match, uint64_t *ret_sequence);
+static enum err find_floor(struct match *match);
+static enum err is_above(struct match *match, uint64_t sequence, bool *ret_is_above);
+static void begin(struct match *match, uint64_t from, uint64_t to, uint64_t cost_max);
+static enum err take_next(struct match *match, uint64_t *ret_sequence);
+
+enum err match_find(struct scans *scans, struct reader *reader, const struct match_request *request,
+                    struct match_budget *budget, uint64_t *ret_sequence)
+{
+    const uint64_t reads = scans_reads(scans);
+    const bool is_bounded = budget->reads != UINT64_MAX;
+    struct match match = {.scans = scans,
+                          .reader = reader,
+                          .request = request,
+                          .end = wal_next_seq(scans->wal, request->partition),
+                          .cost_max = budget->cost,
+                          .read_cost = is_bounded ? budget->cost / max_u64(budget->reads, 1) : 0};
+    /* The next attempt repeats the whole search, so nothing in it is progress. */
+    const struct pager_standing standing = pager_standing(scans->pager);
+    const enum err err = find(&match, ret_sequence);
+    pager_set_standing(scans->pager, standing);
+    reader->filter = NULL;
+    reader->fetcher.no_runs = false;
+    budget->cost -= min_u64(budget->cost, match.cost);
+    if (is_bounded)
+        budget->reads -= min_u64(budget->reads, scans_reads(scans) - reads);
+    return err;
+}
+
+static enum err find(struct match *match, uint64_t *ret_sequence)
+{
+    const struct match_request *request = match->request;
+    const uint64_t reached = max_u64(wal_reached(match->scans->wal), POSITION_OLD_END);
+    const uint64_t moves = match->scans->segments->moves;
+    if (request->end_unknown)
+        return ERR_CORRUPT;
+    if (match->end == 0 || request->after >= reached)
+        return ERR_NOTFOUND;
+    enum err err = judge_hint(match, ret_sequence);
+    if (err != ERR_NOTFOUND)
+        return err;
+    match->cost = FILTER_COST_EVENT;
+    err = request->after >= POSITION_OLD_FIRST ? find_floor(match) : ERR_OK;
+    if (err != ERR_OK || match->first == match->end)
+        return err == ERR_OK ? ERR_NOTFOUND : err;
+    if (match->cost >= match->cost_max)
+        return ERR_FAR;
+    begin(match, match->end - 1, match->first, match->cost_max - match->cost);
+    if (match->first > 0 && match->scans->segments->moves == moves)
+        candidates_set_bound(&match->reader->candidates, match->floor);
+    err = take_next(match, ret_sequence);
+    match->cost += match->reader->cost;
+    bool follows_one = true;
+    if (PLANTED(wal_settings(match->scans->wal), PLANT_AFTER_OFF_BY_ONE) && err == ERR_OK &&
+        *ret_sequence > 0)
+        err = is_above(match, *ret_sequence - 1, &follows_one);
+    return follows_one ? err : ERR_NOTFOUND;
+}
+
+/* Whatever it costs: the asker has nothing else to offer. */
+static enum err judge_hint(struct match *match, uint64_t *ret_sequence)
+{
+    const uint64_t hint = match->request->hint;
+    if (hint == 0 || hint > match->end)
+        return ERR_NOTFOUND;
+    begin(match, hint - 1, hint - 1, UINT64_MAX);
+    match->reader->skips = false;
+    return take_next(match, ret_sequence);
+}
+
+/* Looks for an event at or below `after` by growing steps from the end, so a recent one costs the
+ * same in a log of any size. That may take half of the budget. Without a floor, the search ends at
+ * the first candidate that is so low. */
+static enum err find_floor(struct match *match)
+{
+    for (uint64_t distance = 1; distance <= match->end; distance *= PROBE_FACTOR) {
+        const uint64_t reads = scans_reads(match->scans);
+        bool above = false;
+        const enum err err = is_above(match, match->end - distance, &above);
+        match->cost += FILTER_COST_EVENT + (scans_reads(match->scans) - reads) * match->read_cost;
+        if (err == ERR_AGAIN)
+            return err;
+        if (err == ERR_OK && !above) {
+            match->first = match->end - distance + 1;
+            match->floor = source_log_place(&match->reader->source);
+            break;
+        }
+        if (match->cost >= match->cost_max / 2)
+            break;
+    }
+    return ERR_OK;
+}
+
+static enum err is_above(struct match *match, uint64_t sequence, bool *ret_is_above)
+{
+    struct event_view event;
+    match->reader->source = source_of_sequence(match->request->partition, sequence);
+    match->reader->fetcher.no_runs = true;
+    const enum err err = reader_read(match->scans, match->reader, &event);
+    if (err == ERR_OK)
+        *ret_is_above =
+            position_of(event.position, event.partition, event.sequence) > match->request->after;
+    return err;
+}
+
+static void begin(struct match *match, uint64_t from, uint64_t to, uint64_t cost_max)
+{
+    struct reader *reader = match->reader;
+    reader->source = (struct source){.kind = SOURCE_PARTITION,
+                                     .partition = match->request->partition,
+                                     .reverse = true,
+                                     .at = from,
+                                     .end = to,
+                                     .watermark = match->end};
+    reader->positions = (struct position_range){
+        .is_used = true, .has_begun = true, .from = UINT64_MAX, .to = match->request->after + 1};
+    reader->filter = match->request->filter;
+    reader_begin_search(match->scans, reader, cost_max, match->read_cost);
+}
+
+static enum err take_next(struct match *match, uint64_t *ret_sequence)
+{
+    struct event_view event;
+    const enum err err = reader_next(match->scans, match->reader, &event);
+    if (err == ERR_OK)
+        *ret_sequence = event.sequence;
+    return err == ERR_FULL ? ERR_FAR : err;
+}
