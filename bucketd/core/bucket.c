@@ -180,7 +180,10 @@ static void init_events(struct bucket *bucket)
         .event_bytes_max = config->event_bytes_max,
         .transaction_bytes_max = config->transaction_bytes_max,
         .uncommitted_bytes_max = config->uncommitted_bytes_max,
+        .condition_budget = MATCH_BUDGET_USUAL,
     };
+    if (config->condition_cost != 0)
+        events->condition_budget.cost = config->condition_cost;
     events->partitions.list = calloc(events->partitions.count, sizeof *events->partitions.list);
     ASSERT(events->partitions.list != NULL);
     TAILQ_INIT(&events->scans.pace.resting);

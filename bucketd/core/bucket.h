@@ -28,6 +28,8 @@ struct bucket_config {
     uint64_t index_cache_bytes; /* what was read of index files */
     /* A segment is full, too, when its index takes so much memory; 0: INDEX_OPEN_DEFAULT. */
     uint64_t index_open_bytes;
+    /* What the conditions of a request may take, in the unit of filter_cost; 0: the usual. */
+    uint64_t condition_cost;
     /* Consumer groups: the keys groups.* of the configuration. */
     uint64_t lease_ns, deliveries_max, pending_max;
     bool may_have_groups; /* the data's format allows that the log has some */

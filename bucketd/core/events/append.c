@@ -48,6 +48,7 @@ void append_release(struct events *events)
     buf_release(&scratch->deletes);
     buf_release(&scratch->versions);
     buf_release(&scratch->description);
+    buf_release(&scratch->keys);
     reader_release_memory(&scratch->reader);
     *scratch = (struct append_scratch){0};
 }
@@ -55,8 +56,8 @@ void append_release(struct events *events)
 void append_on_request(struct events *events, uint32_t link, const struct msg *msg)
 {
     const struct msg_append_req *req = &msg->u.append_req;
-    const size_t len =
-        req->events.len + req->guards.len + req->acks.len + req->deletes.len + req->keys.len;
+    const size_t len = req->events.len + req->guards.len + req->conditions.len + req->acks.len +
+                       req->deletes.len + req->keys.len;
     if (!may_wait(events, link, req->req_id, len) || !is_taken(events, link, req))
         return;
     /* Requests take effect in the order in which they were sent: later ones wait, too. */
@@ -230,6 +231,8 @@ static bool may_be_stored(struct events *events, uint32_t link, const struct msg
     if (!checks_validate(events, link, req))
         return false;
     if (PLANTED(events->config, PLANT_GUARDS_FIRST) && !versions_check_guards(events, link, req))
+        return false;
+    if (PLANTED(events->config, PLANT_CONDITION_FIRST) && !conditions_check(events, link, req))
         return false;
     if (PLANTED(events->config, PLANT_ACKS_FIRST) && req->acks.len > 0 &&
         !acks_check(events, link, req))

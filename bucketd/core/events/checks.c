@@ -86,6 +86,8 @@ bool checks_conditions(struct events *events, uint32_t link, const struct msg_ap
 {
     if (req->guards.len > 0 && !versions_check_guards(events, link, req))
         return false;
+    if (req->conditions.len > 0 && !conditions_check(events, link, req))
+        return false;
     if (req->count == 0)
         return true;
     if (req->acks.len > 0 && !acks_check(events, link, req))
@@ -121,6 +123,7 @@ bool checks_next_key(const struct events *events, struct span *keys, struct msg_
     part->count = key.count;
     part->events = key.events;
     part->guards = key.guards;
+    part->conditions = key.conditions;
     part->deletes = key.deletes;
     return true;
 }

@@ -6,6 +6,7 @@
  *   duplicates.c  those that are stored already
  *   transactions.h  those over several partition keys
  *   versions.c  what they demand of streams: watched ones unchanged, expected versions
+ *   conditions.c  what they demand of their key: no match of a query since some position
  *   stamps.c    their positions, and promises that no event comes below one
  *   acks.c      what they acknowledge in consumer groups
  *   deletes.c   XDEL, DEL and XTRIM
@@ -35,6 +36,7 @@
 #include "bucketd/core/groups/ledger.h"
 #include "bucketd/core/groups/rules.h"
 #include "bucketd/core/index/catalog.h"
+#include "bucketd/core/scan/match.h"
 #include "bucketd/core/scan/reader.h"
 #include "common/limits.h"
 #include "common/retention.h"
@@ -97,7 +99,8 @@ struct append_scratch {
     uint64_t deleted;      /* for append_reply */
     uint64_t bytes;        /* of its events, as append.max_transaction_bytes counts them */
     uint64_t key;          /* of a prepare: the one that is being checked */
-    struct buf deletes, versions, description;
+    struct match_budget budget; /* what its conditions may still take */
+    struct buf deletes, versions, description, keys;
 };
 
 /* The leader's. */
@@ -186,6 +189,7 @@ struct events {
     uint64_t event_bytes_max; /* metadata + payload of one event */
     uint64_t transaction_bytes_max;
     uint64_t uncommitted_bytes_max;
+    struct match_budget condition_budget; /* of one request */
     struct lsn damage;  /* where raft_is_damaged */
     struct buf waiting; /* requests that don't fit now: {link u32, len u32, packed message} */
     size_t waiting_at;  /* consumed part of it */
@@ -263,6 +267,7 @@ static inline void append_enter(struct events *events)
 {
     events->append.waits = false;
     events->append.key = 0;
+    events->append.budget = events->condition_budget;
     pager_enter(events->scans.pager, &events->append.reader.wait);
 }
 static inline bool append_leave(struct events *events)
@@ -381,6 +386,13 @@ bool versions_check_ask(struct events *events, uint32_t link, const struct msg_a
                         const struct rec_deletion_ask *ask, uint64_t next);
 /* Where a stream with this next version is to begin, at least. */
 uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next);
+
+/* --- conditions.c --- */
+/* False: the request is failed, or waits for the disk. */
+bool conditions_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* A prepare's keys as the log keeps them, perhaps in `scratch`. The hold protects what the
+ * conditions have found, and no erasure would reach the tags that they name. */
+struct span conditions_strip(struct span keys, struct buf *scratch);
 
 /* --- deletes.c --- */
 /* What is wrong with what a request asks to delete; NULL: nothing. events: its own. */

@@ -49,12 +49,12 @@ enum err prepare_store(struct events *events, uint32_t link, const struct msg_ap
     struct prepare prepare = {.transaction_id = req->transaction_id,
                               .commit_event = req->commit_event,
                               .deadline = req->deadline,
-                              .keys = req->keys,
+                              .keys = conditions_strip(req->keys, &events->append.keys),
                               .acks = req->acks,
                               .allowance_ms = (uint32_t)req->allowance_ms,
                               .events_in_all = (uint32_t)req->events_in_all};
     if (events->holds->count > 0 &&
-        events->holds->bytes + req->keys.len + req->acks.len > HELD_BYTES_MAX) {
+        events->holds->bytes + prepare.keys.len + req->acks.len > HELD_BYTES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_HELD,
                      "bucket %u: too many transactions are prepared and not yet settled",
                      events->config->bucket);
@@ -80,8 +80,8 @@ enum err prepare_store(struct events *events, uint32_t link, const struct msg_ap
 static const char *request_problem(const struct msg_append_req *req)
 {
     if ((req->flags & (APPEND_DELETES | APPEND_LOOKS_UP)) != 0 || req->count != 0 ||
-        req->events.len + req->guards.len + req->deletes.len > 0)
-        return "a prepare has its events and guards in its keys";
+        req->events.len + req->guards.len + req->conditions.len + req->deletes.len > 0)
+        return "a prepare has its events, guards and conditions in its keys";
     if (req->keys.len + req->acks.len == 0)
         return "a prepare holds at least one key or pending event";
     if (req->proposal == 0 || req->proposal > STAMPS_ASKED_MAX || req->deadline < POSITION_FLOOR ||

@@ -1,0 +1,138 @@
+/* Conditions: a transaction is stored only if no event that passes a filter has come after some
+ * position (docs/replication.md 5.12). All other appends wait while one is checked, so the search
+ * has a budget. Where that is spent, netd reads and asks again. */
+#include "bucketd/core/events/events.h"
+
+#include <inttypes.h>
+
+static bool are_valid(struct events *events, uint32_t link, const struct msg_append_req *req);
+static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, uint64_t after);
+static enum err find_match(struct events *events, const struct msg_append_req *req,
+                           const struct rec_condition *condition);
+static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
+                   uint64_t index, enum err verdict);
+
+bool conditions_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    if (!are_valid(events, link, req) || !query_knows_erasures(events, link, req->req_id))
+        return false;
+    struct span list = req->conditions;
+    struct rec_condition condition;
+    for (uint64_t i = 0; rec_next_condition(&list, &condition) == ERR_OK; i++) {
+        const enum err err = find_match(events, req, &condition);
+        if (err == ERR_NOTFOUND || (err == ERR_FAR && PLANTED(events->config, PLANT_FAR_HOLDS)))
+            continue;
+        if (err == ERR_OK || err == ERR_FAR)
+            refuse(events, link, req, i, err == ERR_OK ? ERR_CHANGED : ERR_FAR);
+        else if (err == ERR_INVALID)
+            request_fail(events->env, link, req->req_id, ERR_INVALID,
+                         "a condition's filter is malformed, or has another partition key");
+        else if (!append_must_wait(events, err))
+            request_fail(events->env, link, req->req_id, ERR_READ,
+                         "partition %" PRIu64 ": can't check a condition: stored data is missing "
+                         "or corrupt; see sierradb verify",
+                         req->partition);
+        return false;
+    }
+    return true;
+}
+
+struct span conditions_strip(struct span keys, struct buf *scratch)
+{
+    struct span list = keys;
+    struct rec_prepared_key key;
+    bool has_conditions = false;
+    while (!has_conditions && rec_next_prepared_key(&list, &key) == ERR_OK)
+        has_conditions = key.conditions.len > 0;
+    if (!has_conditions)
+        return keys;
+    scratch->len = 0;
+    while (rec_next_prepared_key(&keys, &key) == ERR_OK) {
+        key.conditions = span_of(NULL, 0);
+        rec_pack_prepared_key(scratch, &key);
+    }
+    return buf_span(scratch);
+}
+
+/* Before any search, so that one condition's match doesn't hide a mistake in another. */
+static bool are_valid(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    const uint64_t highest = max_u64(stamps_high(events), POSITION_FLOOR);
+    struct span list = req->conditions;
+    for (uint32_t count = 0; list.len > 0; count++) {
+        struct rec_condition condition;
+        if (count == QUERY_WORDS_MAX || rec_next_condition(&list, &condition) != ERR_OK) {
+            request_fail(events->env, link, req->req_id, ERR_INVALID,
+                         "the list of conditions is malformed");
+            return false;
+        }
+        if (condition.after > highest) {
+            refuse_after(events, link, req->req_id, condition.after);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A later leader may have stored that position, so this refusal needs the proof, too. */
+static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, uint64_t after)
+{
+    struct buf text = {0};
+    buf_printf(&text,
+               "AFTER %" PRIu64 " is above all positions of this key's bucket, and would disable "
+               "the condition: expected the position that EQUERY returned for this key",
+               after);
+    checks_refuse(
+        events, link,
+        &(struct msg_fail_reply){.req_id = req_id, .error = ERR_INVALID, .text = buf_span(&text)},
+        true);
+    buf_release(&text);
+}
+
+/* Ends as match_find does, or with ERR_INVALID. */
+static enum err find_match(struct events *events, const struct msg_append_req *req,
+                           const struct rec_condition *condition)
+{
+    const struct partition *partition = commit_partition(&events->partitions, req->partition);
+    struct filter *filter = NULL;
+    if (filter_new(condition->filter, &filter) != ERR_OK || filter == NULL || !filter->has_key ||
+        !uuid_equal(&filter->key, &req->partition_key)) {
+        filter_free(filter);
+        return ERR_INVALID;
+    }
+    const struct match_request request = {.partition = (uint32_t)req->partition,
+                                          .end_unknown = partition->end_unknown,
+                                          .filter = filter,
+                                          .after = condition->after,
+                                          .hint = condition->match};
+    struct match_budget unbounded = MATCH_BUDGET_UNBOUNDED;
+    uint64_t sequence = 0;
+    const enum err err =
+        match_find(&events->scans, &events->append.reader, &request,
+                   condition->unbounded ? &unbounded : &events->append.budget, &sequence);
+    filter_free(filter);
+    const bool is_ignored =
+        PLANTED(events->config, PLANT_CONDITION_ON_COMMITTED) && sequence >= partition->watermark;
+    return err == ERR_OK && is_ignored ? ERR_NOTFOUND : err;
+}
+
+/* The answer leaves when the log is committed up to here, so a read can reach its watermark. That
+ * read also sees the deletions that the search has seen. ERR_FAR decides nothing, and needs no
+ * proof of leadership. */
+static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
+                   uint64_t index, enum err verdict)
+{
+    struct msg_fail_reply reply = {.req_id = req->req_id,
+                                   .error = verdict,
+                                   .text = span_str(err_text(verdict)),
+                                   .watermark = wal_next_seq(events->wal, (uint32_t)req->partition),
+                                   .condition = index};
+    events->counts.conflicts += verdict == ERR_CHANGED;
+    if (verdict == ERR_FAR || !PLANTED(events->config, PLANT_CONDITION_TOLD_EARLY)) {
+        checks_refuse(events, link, &reply, verdict == ERR_CHANGED);
+        return;
+    }
+    struct buf *out = events->env->ops->outbox(events->env, link);
+    if (out != NULL)
+        msg_pack_fail_reply(out, &reply);
+}

@@ -1,0 +1,166 @@
+/* How a leader decides conditions. What a filter matches is the matter of the scans' tests. */
+#include "proto/filter.h"
+#include "tests/unit/bucketd/prepare_run.h"
+#include "tests/unit/run.h"
+
+#define SEGMENT_BYTES (1U << 20)
+
+static struct bucket_run *run;
+static struct buf conditions, keys;
+
+static void setup(void)
+{
+    run = run_begin(SEGMENT_BYTES);
+}
+
+static void teardown(void)
+{
+    bucket_run_free(run);
+    buf_release(&conditions);
+    buf_release(&keys);
+}
+
+/* Adds one on this key's events in this stream. */
+static void add_condition(uint32_t key, const char *stream, struct rec_condition condition)
+{
+    const struct uuid id = key_of(key);
+    struct buf filter = {0};
+    filter_pack_key(&filter, &id);
+    rec_pack_filter_word(&filter, &(struct rec_filter_word){.text = span_str(stream)});
+    condition.filter = buf_span(&filter);
+    rec_pack_condition(&conditions, &condition);
+    buf_release(&filter);
+}
+
+static struct msg_append_req unless(uint32_t key, const char *stream,
+                                    struct rec_condition condition)
+{
+    conditions.len = 0;
+    add_condition(key, stream, condition);
+    return (struct msg_append_req){.conditions = buf_span(&conditions)};
+}
+#define UNLESS(key, stream, ...) unless(key, stream, (struct rec_condition){__VA_ARGS__})
+
+/* Key 1 is only held, and key 2 has only this condition. */
+static uint64_t prepare_unless(uint32_t transaction, const char *stream)
+{
+    keys.len = 0;
+    pack_keys(&keys, SHARES({.key = 1}));
+    rec_pack_prepared_key(
+        &keys, &(struct rec_prepared_key){.partition_key = key_of(2),
+                                          .conditions = UNLESS(2, stream, .after = 0).conditions});
+    return ask_prepare(run, transaction, NULL, (struct msg_append_req){.keys = buf_span(&keys)});
+}
+
+START_TEST(only_a_match_above_after_refuses)
+{
+    const uint64_t position = appended(run, ask_append(run, WRITE(1, 1, "a"), PLAIN)).position;
+    CHECK_FAILS(run, ask_append(run, WRITE(1, 2, "a"), UNLESS(1, "a", .after = position - 1)),
+                ERR_CHANGED);
+    CHECK_TAG(run, ask_append(run, WRITE(1, 2, "a"), UNLESS(1, "a", .after = position)),
+              append_reply);
+    CHECK_TAG(run, ask_append(run, WRITE(2, 3, "b"), UNLESS(2, "a", .after = 0)), append_reply);
+}
+END_TEST
+
+START_TEST(an_uncommitted_match_counts_and_is_told_when_it_is_committed)
+{
+    ask_append(run, WRITE(1, 1, "a"), PLAIN);
+    add_condition(1, "b", (struct rec_condition){0});
+    add_condition(1, "a", (struct rec_condition){0});
+    const uint64_t second = ask_append(
+        run, WRITE(1, 2, "a"), (struct msg_append_req){.conditions = buf_span(&conditions)});
+    ck_assert_int_eq(told(run, second).tag, 0);
+    CHECK_FAILS(run, second, ERR_CHANGED);
+    ck_assert_uint_eq(told(run, second).u.fail_reply.watermark, 1);
+    ck_assert_uint_eq(told(run, second).u.fail_reply.condition, 1);
+}
+END_TEST
+
+START_TEST(a_repeat_gets_its_first_answer)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        const uint64_t req_id = ask_append(run, WRITE(1, 1, "a"), UNLESS(1, "a", .after = 0));
+        CHECK_TAG(run, req_id, append_reply);
+        ck_assert_int_eq(told(run, req_id).u.append_reply.duplicate, i == 1);
+    }
+}
+END_TEST
+
+START_TEST(mistakes_are_refused)
+{
+    const uint64_t position = appended(run, ask_append(run, WRITE(1, 1, "a"), PLAIN)).position;
+    const struct share share = WRITE(1, 2, "a");
+    CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .after = position + 1)), ERR_INVALID);
+    CHECK_FAILS(run, ask_append(run, share, UNLESS(2, "a", .after = 0)), ERR_INVALID);
+    CHECK_FAILS(run, ask_append(run, share, (struct msg_append_req){.conditions = span_str("x")}),
+                ERR_INVALID);
+    CHECK_FAILS(run, ask_prepare(run, 1, SHARES(share), UNLESS(1, "a", .after = 0)), ERR_INVALID);
+    conditions.len = 0;
+    rec_pack_condition(&conditions, &(struct rec_condition){0});
+    CHECK_FAILS(
+        run, ask_append(run, share, (struct msg_append_req){.conditions = buf_span(&conditions)}),
+        ERR_INVALID);
+    ck_assert_uint_eq(run_stats(run).events, 1);
+}
+END_TEST
+
+START_TEST(a_spent_budget_decides_nothing_but_a_named_match_does)
+{
+    run->config.condition_cost = 1;
+    run_restart(run);
+    for (uint32_t i = 1; i <= 10; i++)
+        CHECK_TAG(run, ask_append(run, WRITE(1, i, i == 1 ? "a" : "b"), PLAIN), append_reply);
+    const struct share share = WRITE(1, 11, "b");
+    const uint64_t far = ask_append(run, share, UNLESS(1, "a", .after = 0));
+    CHECK_FAILS(run, far, ERR_FAR);
+    ck_assert_uint_eq(told(run, far).u.fail_reply.watermark, 10);
+    CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .match = 1)), ERR_CHANGED);
+    CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .unbounded = true)), ERR_CHANGED);
+    ask_deletion(run, 1, "a", 12);
+    CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .match = 1)), ERR_FAR);
+    CHECK_TAG(run, ask_append(run, share, UNLESS(1, "a", .unbounded = true)), append_reply);
+}
+END_TEST
+
+START_TEST(a_condition_waits_for_the_outcome_of_a_prepared_part)
+{
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    const uint64_t waiter = ask_append(run, WRITE(1, 2, "b"), UNLESS(1, "a", .after = 0));
+    CHECK_TAG(run, waiter, waits);
+    ask_settle(run, 1, _i == 1);
+    if (_i == 1)
+        CHECK_FAILS(run, waiter, ERR_CHANGED);
+    else
+        CHECK_TAG(run, waiter, append_reply);
+}
+END_TEST
+
+START_TEST(a_prepared_condition_holds_its_key_across_a_restart)
+{
+    CHECK_TAG(run, prepare_unless(1, "a"), prepare_reply);
+    run_restart(run);
+    const uint64_t match = ask_append(run, WRITE(2, 1, "a"), PLAIN);
+    CHECK_TAG(run, match, waits);
+    ask_settle(run, 1, true);
+    CHECK_TAG(run, match, append_reply);
+    const uint64_t late = prepare_unless(2, "a");
+    CHECK_FAILS(run, late, ERR_CHANGED);
+    ck_assert_uint_eq(told(run, late).u.fail_reply.key, 1);
+    ck_assert_uint_eq(run_stats(run).holds, 0);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("conditions");
+    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_test(tcase, only_a_match_above_after_refuses);
+    tcase_add_test(tcase, an_uncommitted_match_counts_and_is_told_when_it_is_committed);
+    tcase_add_test(tcase, a_repeat_gets_its_first_answer);
+    tcase_add_test(tcase, mistakes_are_refused);
+    tcase_add_test(tcase, a_spent_budget_decides_nothing_but_a_named_match_does);
+    tcase_add_loop_test(tcase, a_condition_waits_for_the_outcome_of_a_prepared_part, 0, 2);
+    tcase_add_test(tcase, a_prepared_condition_holds_its_key_across_a_restart);
+    return run_case(tcase);
+}
