@@ -367,6 +367,8 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                stats->bytes_in, stats->bytes_out, router.frames, router.frame_appends,
                router.resent, router.queued_appends, router.queued_bytes, services_memory_bytes(),
                router.shown);
+    buf_printf(out, "conditions_held %lu\nconditions_failed %lu\ncondition_reads %lu\n",
+               done->conditions_held, done->conditions_failed, router.condition_reads);
     buf_printf(out, "certificate_expiry_s %lu\n", clients->tls.expires_s);
     buf_printf(out, "position_ahead_us %lu\n",
                node_clock_ahead_ns(router_clock(netd->services.router), read_clocks(netd)) / 1000);

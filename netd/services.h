@@ -11,6 +11,7 @@
 
 struct command_stats {
     uint64_t commands, appends, events_appended, events_read;
+    uint64_t conditions_held, conditions_failed;
 };
 
 /* Reads that wait for an event (netd/commands/block.h). */

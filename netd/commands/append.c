@@ -275,7 +275,7 @@ enum handled append_check_format(struct request *request, uint32_t format)
     return HANDLED_DONE;
 }
 
-void append_send(struct request *request, struct span guards, struct span acks,
+void append_send(struct request *request, const struct append_demands *demands,
                  void (*done)(struct request *request, const struct msg *reply))
 {
     struct services *services = request->services;
@@ -284,7 +284,7 @@ void append_send(struct request *request, struct span guards, struct span acks,
     request->call.done = on_append;
     request->call.deadline_ms =
         services_now_ms(services) + services->config->network.request_timeout_ms;
-    request->call.bytes = (uint32_t)request->bytes.len;
+    request->call.bytes = (uint32_t)(request->bytes.len + demands->conditions.len);
     request->call.msg.tag = TAG_append_req;
     request->call.msg.u.append_req = (struct msg_append_req){
         .flags = (request->append.given_id ? APPEND_GIVEN_ID : 0) |
@@ -296,8 +296,9 @@ void append_send(struct request *request, struct span guards, struct span acks,
                               : (struct uuid){{0}},
         .count = request->append.event_count,
         .events = buf_span(&request->bytes),
-        .guards = guards,
-        .acks = acks,
+        .guards = demands->guards,
+        .conditions = demands->conditions,
+        .acks = demands->acks,
         .deletes = buf_span(&request->trims),
         .connection = request->replies->client->id,
     };

@@ -3,6 +3,11 @@
 
 #include "netd/commands/command.h"
 
+/* What a transaction demands beside its events' versions: packed records, as in append_req. */
+struct append_demands {
+    struct span guards, conditions, acks;
+};
+
 /* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);
@@ -13,9 +18,9 @@ bool append_has_room(struct services *services, uint32_t partition);
 /* As append_check, for anything that stores what needs this format (common/data_format.h).
  * HANDLED_DONE: it is refused. DATA_FORMAT_ORDER switches positions on. */
 enum handled append_check_format(struct request *request, uint32_t format);
-/* guards, acks: packed records, valid until the answer. done: gets the answer, unless the client
+/* demands: its views are valid until the answer. done: gets the answer, unless the client
  * has left; NULL: the command's own reply is written. */
-void append_send(struct request *request, struct span guards, struct span acks,
+void append_send(struct request *request, const struct append_demands *demands,
                  void (*done)(struct request *request, const struct msg *reply));
 /* The answer has come to a request that is `writing`; is_new: its events were stored just now.
  * False: the client has left, and the request is gone. */

@@ -110,7 +110,7 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
     /* A deletion has sent its appends itself. */
     if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
         !request->writing && (handled = append_check(request)) == HANDLED_LATER)
-        append_send(request, (struct span){0}, (struct span){0}, NULL);
+        append_send(request, &(const struct append_demands){0}, NULL);
     switch (handled) {
     case HANDLED_DONE:
         request_done(request);
@@ -150,7 +150,7 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
         request_error(request, "ERR", buf_span(args.error));
         return HANDLED_DONE;
     }
-    if (command->class == CLASS_APPEND) {
+    if (command->class == CLASS_APPEND || (command->flags & COMMAND_CONDITION) != 0) {
         enum handled handled = command_handle(command, request, &args);
         if (handled != HANDLED_LATER)
             return handled;

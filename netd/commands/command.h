@@ -35,6 +35,7 @@ enum command_flags {
     COMMAND_ACKS = 256,     /* there it is a part of the appends, if there are any */
     COMMAND_ANY_REPLICA = 512, /* it tells of the replicas that it finds, however old they are */
     COMMAND_ORDERED = 1024,    /* it reads `$all` and other ordered keys, too */
+    COMMAND_CONDITION = 2048, /* only between MULTI and EXEC: the appends depend on it */
 };
 
 struct command {

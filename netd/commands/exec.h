@@ -3,7 +3,9 @@
  *   multi.c         MULTI, DISCARD, EXEC: one command after another
  *   watch.c         WATCH, UNWATCH, and the check of an EXEC that appends nothing
  *   exec_appends.c  the appends: prepared, sent together, and answered one by one
- *   exec_keys.c     the same sorted by partition key, for the coordinator */
+ *   exec_conditions.c  EUNLESS
+ *   exec_keys.c     appends, watched streams and conditions sorted by partition key, for the
+ * coordinator */
 #pragma once
 
 #include "netd/commands/command.h"
@@ -23,10 +25,18 @@ struct exec_append {
     bool (*write)(struct request *request, const struct msg_append_reply *reply);
 };
 
+/* One EUNLESS. */
+struct exec_condition {
+    struct uuid partition_key;
+    uint32_t partition;
+    uint32_t key;                 /* as in struct exec_append */
+    size_t record_at, record_end; /* in condition_records */
+};
+
 /* The keys of a transaction as the coordinator takes them. Zeroed is empty. */
 struct exec_keys {
-    struct buf list;                  /* struct rec_prepared_key, with views into the others */
-    struct buf events, guards, trims; /* key after key */
+    struct buf list; /* struct rec_prepared_key, with views into the others */
+    struct buf events, guards, conditions, trims; /* key after key */
 };
 
 struct exec {
@@ -40,8 +50,9 @@ struct exec {
 
     struct exec_append *appends; /* one for each append command, in order */
     uint32_t append_count, next_append;
-    struct buf guards;     /* where there is one key */
-    struct exec_keys keys; /* where it takes two phases */
+    struct buf conditions, condition_records; /* struct exec_condition; packed, in that order */
+    struct buf guards;                        /* where there is one key */
+    struct exec_keys keys;                    /* where it takes two phases */
     struct group_acks acks;
     bool stored;
     struct buf appended;       /* appended_event records of all events */
@@ -61,8 +72,27 @@ void exec_appends_send(struct exec *exec);
 void exec_appends_answer(struct exec *exec);
 void exec_appends_release(struct exec *exec);
 
+/* --- exec_conditions.c --- */
+/* After the appends are packed. HANDLED_DONE: the transaction is refused. */
+enum handled exec_conditions_prepare(struct exec *exec, struct buf *error);
+/* One of them has met a match, which the connection's next read must show. */
+void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *failure);
+static inline uint32_t exec_condition_count(const struct exec *exec)
+{
+    return (uint32_t)BUF_COUNT(struct exec_condition, &exec->conditions);
+}
+static inline struct exec_condition *exec_condition_at(const struct exec *exec, uint32_t index)
+{
+    return &BUF_ITEMS(struct exec_condition, &exec->conditions)[index];
+}
+
 /* --- exec_keys.c --- */
-/* All appends and watched streams have the same partition key. Sharing a partition isn't enough. */
+/* Appends, watched streams and conditions: there are no more partition keys than these. */
+static inline uint32_t exec_member_count(const struct exec *exec)
+{
+    return exec->append_count + exec->transaction.watched_count + exec_condition_count(exec);
+}
+/* All of them have the same partition key. Sharing a partition isn't enough. */
 bool exec_has_one_key(const struct exec *exec);
 void exec_pack_guard(struct buf *out, const struct transaction *transaction, uint32_t watched);
 /* Fills exec->keys. */

@@ -1,6 +1,6 @@
 /* The appends of a transaction. With one partition key they are one entry of one log; otherwise the
  * coordinator stores them in two phases. Either way they are stored only if no watched stream has
- * changed, and if the events that XACK names are pending. */
+ * changed, if all conditions hold, and if the events that XACK names are pending. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -18,7 +18,7 @@ static void submit(struct exec *exec);
 static void on_outcome(void *ctx, const struct transaction_outcome *outcome);
 static bool take_parts(struct exec *exec, const struct msg_append_reply *parts);
 static uint64_t event_among_all(const struct exec *exec, const struct msg_fail_reply *failure);
-static void succeed(struct exec *exec);
+static void succeed(struct exec *exec, bool is_new);
 static void fail(struct exec *exec, const struct msg *reply);
 
 static uint32_t key_count(const struct exec *exec)
@@ -42,6 +42,8 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
         if (queued->command->class == CLASS_APPEND)
             handled = prepare_append(exec, queued, error);
     }
+    if (handled == HANDLED_LATER)
+        handled = exec_conditions_prepare(exec, error);
     if (handled != HANDLED_LATER || exec->append_count == 0)
         return handled;
     handled = append_check(request);
@@ -130,7 +132,10 @@ void exec_appends_send(struct exec *exec)
     if (key_count(exec) > 0)
         submit(exec);
     else
-        append_send(exec->request, buf_span(&exec->guards), buf_span(&exec->acks.packed),
+        append_send(exec->request,
+                    &(struct append_demands){.guards = buf_span(&exec->guards),
+                                             .conditions = buf_span(&exec->condition_records),
+                                             .acks = buf_span(&exec->acks.packed)},
                     on_appended);
 }
 
@@ -144,7 +149,7 @@ static void on_appended(struct request *request, const struct msg *reply)
         for (uint32_t i = 0; i < exec->append_count; i++)
             exec->appends[i].first_sequence = stored->first_sequence + exec->appends[i].first;
         buf_append_span(&exec->appended, stored->events);
-        succeed(exec);
+        succeed(exec, !stored->duplicate);
     } else if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CROSSSLOT) {
         fall_back(request);
     } else {
@@ -197,7 +202,7 @@ static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
         reply.u.fail_reply.event = event_among_all(exec, outcome->failure);
         fail(exec, &reply);
     } else if (take_parts(exec, outcome->parts)) {
-        succeed(exec);
+        succeed(exec, !outcome->duplicate);
     } else {
         fail(exec, &(struct msg){.tag = TAG_append_reply});
     }
@@ -207,8 +212,7 @@ static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
 static bool take_parts(struct exec *exec, const struct msg_append_reply *parts)
 {
     struct request *request = exec->request;
-    /* By key; there are no more keys than appends and watched streams. */
-    struct span *left = calloc(exec->append_count + exec->transaction.watched_count, sizeof *left);
+    struct span *left = calloc(exec_member_count(exec), sizeof *left); /* by key */
     ASSERT(left != NULL);
     bool whole = true;
     for (uint32_t i = 0; i < exec->append_count && whole; i++) {
@@ -245,8 +249,10 @@ static uint64_t event_among_all(const struct exec *exec, const struct msg_fail_r
 
 /* --- replies --- */
 
-static void succeed(struct exec *exec)
+static void succeed(struct exec *exec, bool is_new)
 {
+    if (is_new)
+        exec->request->services->stats.conditions_held += exec_condition_count(exec);
     exec->stored = true;
     exec->appended_left = buf_span(&exec->appended);
     exec->go_on(exec, true);
@@ -259,7 +265,10 @@ static void fail(struct exec *exec, const struct msg *reply)
     uint32_t refused = 0;
     while (refused + 1 < exec->append_count && event >= exec->appends[refused + 1].first)
         refused++;
-    if (reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CHANGED)
+    const bool changed = reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CHANGED;
+    if (changed && reply->u.fail_reply.watermark != 0)
+        exec_conditions_failed(exec, &reply->u.fail_reply);
+    if (changed)
         resp_null_array(request_out(request), request->proto);
     else
         append_error(request, exec->appends[refused].command, reply);
@@ -290,6 +299,8 @@ void exec_appends_answer(struct exec *exec)
 
 void exec_appends_release(struct exec *exec)
 {
+    buf_release(&exec->conditions);
+    buf_release(&exec->condition_records);
     buf_release(&exec->guards);
     exec_keys_release(&exec->keys);
     group_acks_release(&exec->acks);

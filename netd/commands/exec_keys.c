@@ -1,26 +1,27 @@
-/* Sorts a transaction's appends and watched streams by partition key. They aren't hashed: a client
- * could choose keys that all have the same hash. */
+/* Sorts a transaction's appends, watched streams and conditions by partition key. They aren't
+ * hashed: a client could choose keys that all have the same hash. */
 #include <stdlib.h>
 
 #include "common/assert.h"
 #include "netd/commands/exec.h"
 
-/* An append, or a watched stream. */
+/* An append, a watched stream or a condition. */
 struct member {
     struct uuid key;
-    uint32_t number; /* the appends come first */
+    uint32_t number; /* in that order */
 };
 
 static struct member member_at(const struct exec *exec, uint32_t number);
 static int compare_members(const void *a, const void *b);
 static void add_append(struct exec *exec, struct exec_append *append, struct rec_prepared_key *key);
+static void add_condition(struct exec *exec, struct exec_condition *condition);
 static void set_views(struct exec_keys *keys);
 static struct span take(struct span *rest, size_t len);
 
 bool exec_has_one_key(const struct exec *exec)
 {
     const struct uuid first = member_at(exec, 0).key;
-    for (uint32_t i = 1; i < exec->append_count + exec->transaction.watched_count; i++) {
+    for (uint32_t i = 1; i < exec_member_count(exec); i++) {
         const struct uuid key = member_at(exec, i).key;
         if (!uuid_equal(&key, &first))
             return false;
@@ -40,7 +41,8 @@ void exec_pack_guard(struct buf *out, const struct transaction *transaction, uin
 void exec_keys_pack(struct exec *exec)
 {
     struct exec_keys *keys = &exec->keys;
-    const uint32_t count = exec->append_count + exec->transaction.watched_count;
+    const uint32_t count = exec_member_count(exec);
+    const uint32_t first_condition = count - exec_condition_count(exec);
     struct member *members = calloc(count, sizeof *members);
     ASSERT(members != NULL);
     for (uint32_t i = 0; i < count; i++)
@@ -49,16 +51,20 @@ void exec_keys_pack(struct exec *exec)
     for (uint32_t i = 0; i < count;) {
         struct rec_prepared_key key = {.partition_key = members[i].key, .flags = APPEND_NAMES_KEY};
         const size_t events = keys->events.len, guards = keys->guards.len, trims = keys->trims.len;
+        const size_t conditions = keys->conditions.len;
         for (; i < count && uuid_equal(&members[i].key, &key.partition_key); i++) {
             const uint32_t number = members[i].number;
             if (number < exec->append_count)
                 add_append(exec, &exec->appends[number], &key);
-            else
+            else if (number < first_condition)
                 exec_pack_guard(&keys->guards, &exec->transaction, number - exec->append_count);
+            else
+                add_condition(exec, exec_condition_at(exec, number - first_condition));
         }
         key.flags = key.count > 0 ? key.flags : 0;
         key.events.len = keys->events.len - events;
         key.guards.len = keys->guards.len - guards;
+        key.conditions.len = keys->conditions.len - conditions;
         key.deletes.len = keys->trims.len - trims;
         BUF_PUSH(struct rec_prepared_key, &keys->list, key);
     }
@@ -71,6 +77,7 @@ void exec_keys_release(struct exec_keys *keys)
     buf_release(&keys->list);
     buf_release(&keys->events);
     buf_release(&keys->guards);
+    buf_release(&keys->conditions);
     buf_release(&keys->trims);
 }
 
@@ -78,7 +85,11 @@ static struct member member_at(const struct exec *exec, uint32_t number)
 {
     if (number < exec->append_count)
         return (struct member){exec->appends[number].partition_key, number};
-    return (struct member){exec->transaction.watched[number - exec->append_count].key, number};
+    const uint32_t watched = number - exec->append_count;
+    if (watched < exec->transaction.watched_count)
+        return (struct member){exec->transaction.watched[watched].key, number};
+    const uint32_t condition = watched - exec->transaction.watched_count;
+    return (struct member){exec_condition_at(exec, condition)->partition_key, number};
 }
 
 static int compare_members(const void *a, const void *b)
@@ -112,14 +123,22 @@ static void add_append(struct exec *exec, struct exec_append *append, struct rec
     }
 }
 
+static void add_condition(struct exec *exec, struct exec_condition *condition)
+{
+    condition->key = (uint32_t)BUF_COUNT(struct rec_prepared_key, &exec->keys.list);
+    buf_append(&exec->keys.conditions, exec->condition_records.ptr + condition->record_at,
+               condition->record_end - condition->record_at);
+}
+
 static void set_views(struct exec_keys *keys)
 {
     struct span events = buf_span(&keys->events), guards = buf_span(&keys->guards);
-    struct span trims = buf_span(&keys->trims);
+    struct span conditions = buf_span(&keys->conditions), trims = buf_span(&keys->trims);
     for (size_t i = 0; i < BUF_COUNT(struct rec_prepared_key, &keys->list); i++) {
         struct rec_prepared_key *key = &BUF_ITEMS(struct rec_prepared_key, &keys->list)[i];
         key->events = take(&events, key->events.len);
         key->guards = take(&guards, key->guards.len);
+        key->conditions = take(&conditions, key->conditions.len);
         key->deletes = take(&trims, key->deletes.len);
     }
 }

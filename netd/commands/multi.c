@@ -12,6 +12,7 @@ static void go_on(struct exec *exec, bool succeeded);
 static void step(struct exec *exec);
 static void on_done(struct replies *replies, bool moved);
 static void answer_ack(struct exec *exec, const struct command *command);
+static void answer_condition(struct exec *exec, const struct command *command);
 static void refuse_read(struct exec *exec, const struct command *command);
 static void finish(struct exec *exec);
 static void end(struct request *request);
@@ -99,6 +100,15 @@ static void answer_ack(struct exec *exec, const struct command *command)
     request_done(own);
 }
 
+/* If it doesn't hold, EXEC answers null in place of all replies. */
+static void answer_condition(struct exec *exec, const struct command *command)
+{
+    struct request *own =
+        command_request(exec->request->services, &exec->replies, command, CLASS_LOCAL);
+    resp_simple_str(request_out(own), "OK");
+    request_done(own);
+}
+
 /* --- one command after another --- */
 
 static void step(struct exec *exec)
@@ -115,6 +125,8 @@ static void step(struct exec *exec)
             exec_appends_answer(exec);
         else if (acks)
             answer_ack(exec, queued->command);
+        else if ((queued->command->flags & COMMAND_CONDITION) != 0)
+            answer_condition(exec, queued->command);
         else if (exec->replies.out.len > exec->replies.bytes_max)
             refuse_read(exec, queued->command);
         else
