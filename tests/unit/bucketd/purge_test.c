@@ -1,5 +1,6 @@
 /* An erasure in a corrupt segment of a single node, which has no other copy: all that could be read
  * still can, no version is given twice, and the erased content is gone, or the erasure waits. */
+#include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
@@ -335,6 +336,76 @@ START_TEST(a_power_cut_at_each_operation_of_a_purge)
 }
 END_TEST
 
+static struct span tag_of(uint32_t id, char text[static MARK_LEN])
+{
+    return span_of(text, (size_t)snprintf(text, MARK_LEN, "t%u", id));
+}
+
+/* Each event has a tag of its own. One that is erased and one that stays are corrupt. */
+static struct bucket_run *closed_with_tags(void)
+{
+    struct bucket_run *run = open_run("");
+    for (uint32_t id = 0; id < EVENTS; id++) {
+        char payload[600] = {0}, tag[MARK_LEN];
+        (void)mark_of(id, payload);
+        const struct rec_new_event event = {.stream = span_str(streams[id % 3]),
+                                            .name = span_str("e"),
+                                            .tags = tag_of(id, tag),
+                                            .payload = span_of(payload, sizeof payload)};
+        ck_assert_int_eq(store(run, bucket_run_key(0), run->appended++, event, NULL).tag,
+                         TAG_append_reply);
+    }
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, FIRST / 3), 1);
+    ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, SECOND / 3), 1);
+    bucket_run_close(run);
+    damage(run, offset_of(run, SECOND) + MARK_LEN, 1);
+    damage(run, offset_of(run, SECOND + 1) + MARK_LEN, 1);
+    return run;
+}
+
+static void check_terms(struct bucket_run *run)
+{
+    const struct format_salt salt = {.cluster_id = run->config.cluster_id};
+    const struct term_space space = term_space_of(&salt);
+    const struct uuid key = bucket_run_key(0);
+    struct index *index = NULL;
+    struct index_partition events;
+    ck_assert_int_eq(index_open(&run->mem->disk, DIR, &salt, &index), ERR_OK);
+    ck_assert_int_eq(index_check_all(index), ERR_OK);
+    ck_assert_int_eq(index_find_partition(index, 0, &events), ERR_OK);
+    for (uint32_t id = 0; id < events.count; id++) {
+        char tag[MARK_LEN];
+        uint32_t position = 0;
+        const uint64_t term = term_of_tag(&space, &key, tag_of(id, tag));
+        ck_assert_int_eq(index_partition_position(index, &events, id, &position), ERR_OK);
+        ck_assert(index_term_has(index, term, position) == (id != FIRST && id != SECOND));
+    }
+    ck_assert_uint_eq(index_term_count(index), 2 * (events.count - 2) + 1);
+    index_free(index);
+}
+
+/* Without its terms, a query would pass over a corrupt event instead of failing. */
+START_TEST(only_erased_events_lose_their_terms_whenever_the_power_is_cut)
+{
+    bool finished = false;
+    for (uint64_t operation = 1; !finished; operation += test_stride()) {
+        struct bucket_run *run = closed_with_tags();
+        bucket_run_open(run);
+        run->mem->crash_at = run->mem->ops + operation;
+        let_pass(run, WITHIN_NS);
+        finished = !run->mem->crashed;
+        struct bucket_run *after = bucket_run_on(mem_disk_crash(run->mem, operation % 3));
+        after->config = run->config;
+        bucket_run_open(after);
+        let_pass(after, WITHIN_NS);
+        ck_assert_uint_eq(stats_of(after).erasures_waiting, 0);
+        check_terms(after);
+        bucket_run_free(after);
+        free_crashed(run);
+    }
+}
+END_TEST
+
 /* The loops: with the segment's index files, and without them. */
 int main(void)
 {
@@ -349,5 +420,6 @@ int main(void)
     tcase_add_loop_test(tcase, the_version_of_a_corrupt_last_event_is_not_given_again, 0, 2);
     tcase_add_test(tcase, the_file_stays_while_there_is_no_room_for_its_index);
     tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_purge, 0, 2);
+    tcase_add_test(tcase, only_erased_events_lose_their_terms_whenever_the_power_is_cut);
     return run_case(tcase);
 }
