@@ -203,21 +203,29 @@ enum {
 #define IS_SET_bin(value)  ((value).len != 0)
 #define IS_SET_list(value) ((value).len != 0)
 
+#define STAYS_IN_RECORD_u64  true
+#define STAYS_IN_RECORD_bool true
+#define STAYS_IN_RECORD_uuid true
+#define STAYS_IN_RECORD_str  true
+#define STAYS_IN_RECORD_bin  false
+#define STAYS_IN_RECORD_list false
+
 /* How many fields are packed. A message ends with its last OPTIONAL field that isn't zero, so that
- * a feature costs nothing while it isn't used. A record is whole, since its bytes may be hashed.
- * So is a reply on the control socket, which other people's programs read. */
-#define FIELDS_BEGIN(type, is_whole)                                                               \
+ * a feature costs nothing while it isn't used. A record's bytes may be hashed or stored, so it
+ * keeps all but an empty `bin` or `list` at its end. A reply on the control socket, which other
+ * people's programs read, is whole. */
+#define FIELDS_BEGIN(type, is_whole, is_record)                                                    \
     static inline size_t fields_of_##type(const struct type *m)                                    \
     {                                                                                              \
-        const bool whole = is_whole;                                                               \
+        const bool whole = is_whole, record = is_record;                                           \
         size_t at = 0, count = 0;                                                                  \
-        (void)m, (void)whole, (void)at;
-#define MESSAGE(name, tag, from, to) FIELDS_BEGIN(msg_##name, strcmp(#to, "OPERATOR") == 0)
-#define RECORD(name)                 FIELDS_BEGIN(rec_##name, true)
+        (void)m, (void)whole, (void)record, (void)at;
+#define MESSAGE(name, tag, from, to) FIELDS_BEGIN(msg_##name, strcmp(#to, "OPERATOR") == 0, false)
+#define RECORD(name)                 FIELDS_BEGIN(rec_##name, false, true)
 #define FIELD(kind, name)            count = ++at;
 #define OPTIONAL(kind, name)                                                                       \
     at++;                                                                                          \
-    if (whole || IS_SET_##kind(m->name))                                                           \
+    if (whole || (record && STAYS_IN_RECORD_##kind) || IS_SET_##kind(m->name))                     \
         count = at;
 #define END(name)                                                                                  \
     return count;                                                                                  \
