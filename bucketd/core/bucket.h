@@ -21,7 +21,7 @@ struct bucket_config {
     uint32_t node;
     uint64_t segment_bytes;
     bool compression;
-    uint64_t event_bytes_max; /* metadata + payload of one event */
+    uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
     struct shelf *shelf;        /* shows netd what is read; NULL: none */
     uint64_t cache_bytes;       /* block cache of this bucket */

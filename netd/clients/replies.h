@@ -56,6 +56,7 @@ struct request_append {
     bool several_keys; /* of a transaction: its errors name the stream */
     uint32_t format; /* that its events need: common/data_format.h; 0: none does */
     uint32_t partition;
+    uint32_t tag_count; /* of all its events */
     uint64_t event_count;
     struct uuid partition_key;
     /* Writes the reply. False: the bucket's answer can't be read. */

@@ -8,6 +8,7 @@
 #include "common/assert.h"
 #include "common/clock.h"
 #include "common/data_format.h"
+#include "common/event_tags.h"
 #include "common/json_quote.h"
 #include "common/limits.h"
 #include "common/partition_map.h"
@@ -19,6 +20,7 @@
 
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error);
+static enum handled add_tags(struct request *request, struct span tags, struct buf *error);
 static void add_trim(struct request *request, const struct trim_args *trim);
 static void tell_untrimmed(struct request *request, struct span stream, bool is_time);
 static enum handled check_event(struct services *services, const struct append_args *event,
@@ -96,6 +98,13 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     return handled;
 }
 
+/* Each format includes those before it. */
+static void need_format(struct request *request, enum data_format format)
+{
+    if (request->append.format < format)
+        request->append.format = format;
+}
+
 /* For the event that is added next. */
 static void add_trim(struct request *request, const struct trim_args *trim)
 {
@@ -104,7 +113,7 @@ static void add_trim(struct request *request, const struct trim_args *trim)
                                                      .event = request->append.event_count,
                                                      .number = trim->number,
                                                      .approximate = trim->approximate});
-    request->append.format = DATA_FORMAT_DELETION;
+    need_format(request, DATA_FORMAT_DELETION);
 }
 
 /* Once for each reason: a client that does this does it with every append. */
@@ -131,6 +140,8 @@ static enum handled add_event(struct request *request, const struct append_args 
 {
     struct services *services = request->services;
     enum handled handled = check_event(services, event, error);
+    if (handled == HANDLED_LATER && event->tags.len > 0)
+        handled = add_tags(request, event->tags, error);
     if (handled != HANDLED_LATER)
         return handled;
     uint64_t now_ms = clock_wall_ms();
@@ -146,10 +157,11 @@ static enum handled add_event(struct request *request, const struct append_args 
             .metadata = event->metadata,
             .payload = event->payload,
             .must_exist = event->must_exist,
+            .tags = event->tags,
         });
     request->append.event_count++;
-    if (event->stream.len > STREAM_SHORT_LEN_MAX && request->append.format == 0)
-        request->append.format = DATA_FORMAT_LONG_NAMES;
+    if (event->stream.len > STREAM_SHORT_LEN_MAX)
+        need_format(request, DATA_FORMAT_LONG_NAMES);
     request->append.given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
     request->append.given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
     uint64_t bytes_max = services->config->append.max_transaction_bytes;
@@ -157,6 +169,21 @@ static enum handled add_event(struct request *request, const struct append_args 
         return HANDLED_LATER;
     buf_printf(error, "the transaction's events exceed %lu bytes (append.max_transaction_bytes)",
                bytes_max);
+    return HANDLED_TOO_BIG;
+}
+
+/* Checks an event's tags, and counts them for its transaction. */
+static enum handled add_tags(struct request *request, struct span tags, struct buf *error)
+{
+    uint32_t count;
+    if (!event_tags_check(tags, &count, error))
+        return HANDLED_FAILED;
+    need_format(request, DATA_FORMAT_TAGS);
+    request->append.tag_count += count;
+    if (request->append.tag_count <= TRANSACTION_TAGS_MAX)
+        return HANDLED_LATER;
+    buf_printf(error, "the transaction's events have more than %u tags: split it",
+               TRANSACTION_TAGS_MAX);
     return HANDLED_TOO_BIG;
 }
 
@@ -188,11 +215,12 @@ static enum handled check_event(struct services *services, const struct append_a
                    "values (it is what XADD stores for fields of your own)");
         return HANDLED_FAILED;
     }
-    uint64_t bytes = event->metadata.len + event->payload.len;
+    uint64_t bytes = event->metadata.len + event->payload.len + event->tags.len;
     if (bytes > services->config->append.max_event_bytes) {
         buf_printf(error,
-                   "metadata and payload of %lu bytes exceed %lu bytes (append.max_event_bytes)",
-                   bytes, services->config->append.max_event_bytes);
+                   "%smetadata and payload of %lu bytes exceed %lu bytes (append.max_event_bytes)",
+                   event->tags.len > 0 ? "tags, " : "", bytes,
+                   services->config->append.max_event_bytes);
         return HANDLED_TOO_BIG;
     }
     return HANDLED_LATER;

@@ -231,9 +231,13 @@ bool args_append(struct args *args, struct append_args *ret_event)
         return false;
     while (args->left > 0) {
         unsigned option = option_at(args);
+        /* Only here: in EMAPPEND this word is the name of the next event's stream. */
+        if (option == 0 && args->at->type == RESP_STRING && text_is(args->at->value, "TAGS"))
+            option = OPTION_TAGS;
         if (option == 0)
-            return args_unexpected(args, "EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, "
-                                         "PAYLOAD, METADATA, IDEMPOTENCY_KEY or end of input");
+            return args_unexpected(args,
+                                   "EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, "
+                                   "PAYLOAD, METADATA, TAGS, IDEMPOTENCY_KEY or end of input");
         if (!append_option(args, ret_event, option))
             return false;
     }
@@ -313,6 +317,8 @@ static bool append_option(struct args *args, struct append_args *event, enum app
         return once(args, given, option, "payload") && bytes(args, "payload", &event->payload);
     case OPTION_METADATA:
         return once(args, given, option, "metadata") && bytes(args, "metadata", &event->metadata);
+    case OPTION_TAGS:
+        return once(args, given, option, "tags") && bytes(args, "tags", &event->tags);
     case OPTION_TOKEN:
         return once(args, given, option, "idempotency key") &&
                args_token(args, "idempotency key", 1, &event->token);

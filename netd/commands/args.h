@@ -27,11 +27,12 @@ enum append_option {
     OPTION_METADATA = 32,
     OPTION_TOKEN = 64,
     OPTION_NAME = 128, /* XADD's event_name */
+    OPTION_TAGS = 256,
 };
 
 /* One event as the client gave it. */
 struct append_args {
-    struct span stream, name, payload, metadata;
+    struct span stream, name, payload, metadata, tags;
     struct uuid event_id;
     struct uuid partition_key;   /* given, or that of the stream's name */
     bool key_in_name;            /* it stands before the stream's name */

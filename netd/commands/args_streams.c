@@ -431,15 +431,18 @@ static bool xadd_field(struct args *args, struct append_args *event)
         {"payload", OPTION_PAYLOAD},
         {"metadata", OPTION_METADATA},
         {"timestamp", OPTION_TIMESTAMP},
+        {"tags", OPTION_TAGS},
     };
-    struct span *const values[] = {&event->name, &event->payload, &event->metadata, NULL};
+    struct span *const values[] = {&event->name, &event->payload, &event->metadata, NULL,
+                                   &event->tags};
+    const unsigned count = sizeof fields / sizeof fields[0];
     struct span name = args->at[0].value, value = args->at[1].value;
     unsigned i = 0;
-    while (i < 4 && !span_equal(name, span_str(fields[i].name)))
+    while (i < count && !span_equal(name, span_str(fields[i].name)))
         i++;
-    if (i == 4 || (event->given & fields[i].bit) != 0) {
+    if (i == count || (event->given & fields[i].bit) != 0) {
         buf_printf(args->error,
-                   "an event's fields are event_name, payload, metadata and timestamp, "
+                   "an event's fields are event_name, payload, metadata, timestamp and tags, "
                    "each once: got ");
         text_quote(args->error, name);
         return false;

@@ -10,13 +10,14 @@
 
 /* Under a partition's key: stream_id and stream_version, with their names. */
 #define PARTITION_STRINGS 4u
+#define TAGS_STRINGS      2u
 
-/* All but the event's texts: 14 strings, their headers, an id and the stream's name with its key.
+/* All but the event's texts: 16 strings, their headers, an id and the stream's name with its key.
  */
 #define ENTRY_FIXED_BYTES_MAX 640u
 
 static uint8_t *put_id(uint8_t *p, uint64_t number);
-static uint8_t *put_plain(uint8_t *p, bool in_partition, struct span payload);
+static uint8_t *put_plain(uint8_t *p, unsigned further, struct span payload);
 static uint8_t *put_stream(uint8_t *p, const struct rec_stored_event *event);
 static bool take_number(struct span *text, char type, uint64_t *ret_value);
 
@@ -29,17 +30,19 @@ void reply_entry_id(struct buf *out, uint64_t number)
 static inline uint8_t *reserve_entry(struct buf *out, const struct rec_stored_event *event)
 {
     return buf_reserve(out, ENTRY_FIXED_BYTES_MAX + event->name.len + event->metadata.len +
-                                event->payload.len);
+                                event->payload.len + event->tags.len);
 }
 
 /* The list of an entry's fields. */
 static inline __attribute__((always_inline)) uint8_t *
 put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
 {
+    const unsigned further =
+        (in_partition ? PARTITION_STRINGS : 0) + (event->tags.len > 0 ? TAGS_STRINGS : 0);
     if (span_equal(event->name, span_of(ENTRY_NAME, sizeof ENTRY_NAME - 1))) {
-        p = put_plain(p, in_partition, event->payload);
+        p = put_plain(p, further, event->payload);
     } else {
-        p = put_header(p, '*', 10 + (in_partition ? PARTITION_STRINGS : 0));
+        p = put_header(p, '*', 10 + further);
         p = put_bulk(PUT_TEXT(p, "$10\r\nevent_name\r\n"), event->name);
         p = put_bulk(PUT_TEXT(p, "$7\r\npayload\r\n"), event->payload);
         p = put_bulk(PUT_TEXT(p, "$8\r\nmetadata\r\n"), event->metadata);
@@ -48,7 +51,9 @@ put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
         p = PUT_TEXT(p + UUID_TEXT_LEN, "\r\n$9\r\ntimestamp\r\n");
         p = put_digits_bulk(p, event->timestamp_ms);
     }
-    return in_partition ? put_stream(p, event) : p;
+    if (in_partition)
+        p = put_stream(p, event);
+    return event->tags.len > 0 ? put_bulk(PUT_TEXT(p, "$4\r\ntags\r\n"), event->tags) : p;
 }
 
 void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_event *event)
@@ -107,14 +112,14 @@ static uint8_t *put_id(uint8_t *p, uint64_t number)
     return put_bulk(p, span_of(id, len));
 }
 
-/* The payload is the array already; only its head may have to change. */
-static uint8_t *put_plain(uint8_t *p, bool in_partition, struct span payload)
+/* The payload is the array already; only its head must count the `further` strings behind it. */
+static uint8_t *put_plain(uint8_t *p, unsigned further, struct span payload)
 {
     uint64_t count = 0;
     struct span strings = payload;
     /* It was checked when it was stored. */
-    if (in_partition && take_number(&strings, '*', &count)) {
-        p = put_header(p, '*', count + PARTITION_STRINGS);
+    if (further > 0 && take_number(&strings, '*', &count)) {
+        p = put_header(p, '*', count + further);
         payload = strings;
     }
     if (payload.len > 0)

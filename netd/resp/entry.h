@@ -1,9 +1,10 @@
 /* Events as entries of Redis's streams: an id and a list of fields.
  *
  * An event of a stream has the id <version>-1, under a partition's key <sequence>-1. Its fields are
- * event_name, payload, metadata, event_id and timestamp. A plain entry is what a client added
- * without event_name: any fields, given back exactly as they came. It is stored as an event with
- * the name ENTRY_NAME, whose payload is the RESP array of the fields. Pure. */
+ * event_name, payload, metadata, event_id and timestamp; tags come last, if it has any. A plain
+ * entry is what a client added without event_name: any fields, given back exactly as they came. It
+ * is stored as an event with the name ENTRY_NAME, whose payload is the RESP array of the fields.
+ * Pure. */
 #pragma once
 
 #include "proto/messages.h"

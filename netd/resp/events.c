@@ -59,12 +59,15 @@ static void reply_map(struct buf *out, int proto, bool with_position,
                       const struct rec_stored_event *event)
 {
     size_t room = EVENT_FIXED_BYTES_MAX + event->stream.len + event->name.len +
-                  event->metadata.len + event->payload.len;
+                  event->metadata.len + event->payload.len + event->tags.len;
+    const unsigned pairs = 11u + with_position + (event->tags.len > 0);
     uint8_t *start = buf_reserve(out, room);
-    uint8_t *p = proto == 3 ? put_event(put_map(start, 3, 11 + with_position), 3, event)
-                            : put_event(put_map(start, 2, 11 + with_position), 2, event);
+    uint8_t *p = proto == 3 ? put_event(put_map(start, 3, pairs), 3, event)
+                            : put_event(put_map(start, 2, pairs), 2, event);
     if (with_position)
         p = put_position(KEY(p, proto, "8", "position"), stored_event_position(event));
+    if (event->tags.len > 0)
+        p = put_bulk(KEY(p, proto, "4", "tags"), event->tags);
     out->len += (size_t)(p - start);
 }
 
@@ -76,6 +79,7 @@ uint64_t reply_omits(const struct event_form *form)
         [EVENT_FIELD_stream_id] = PART_STREAM,
         [EVENT_FIELD_metadata] = PART_METADATA,
         [EVENT_FIELD_payload] = PART_PAYLOAD,
+        [EVENT_FIELD_tags] = PART_TAGS,
     };
     uint64_t omits = 0;
     switch ((enum event_form_kind)form->kind) {
@@ -271,6 +275,7 @@ static void put_fields(struct buf *out, const struct event_form *form,
     for (unsigned i = 0; i < form->count; i++)
         room += form->fields[i] == EVENT_FIELD_payload    ? event->payload.len
                 : form->fields[i] == EVENT_FIELD_metadata ? event->metadata.len
+                : form->fields[i] == EVENT_FIELD_tags     ? event->tags.len
                                                           : 0;
     uint8_t *start = buf_reserve(out, room), *p = put_header(start, '*', form->count);
     for (unsigned i = 0; i < form->count; i++)
@@ -310,6 +315,8 @@ static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
         if (event->transaction_events == 0)
             return proto == 3 ? PUT_TEXT(p, "_\r\n") : PUT_TEXT(p, "$-1\r\n");
         return put_header(p, ':', event->transaction_events);
+    case EVENT_FIELD_tags:
+        return put_bulk(p, event->tags);
     case EVENT_FIELD_COUNT:
         break;
     }

@@ -279,6 +279,8 @@ static void dump_events(struct dump *dump, const struct wal_entry *entry)
                (unsigned)(event.timestamp_ms % 1000));
         print_bytes(", stream ", event.stream);
         print_bytes(", name ", event.name);
+        if (event.tags.len > 0)
+            print_bytes(", tags ", event.tags);
         printf(", metadata %zu, payload %zu", event.metadata.len, event.payload.len);
         if (event.position != 0)
             printf(", position %" PRIu64, event.position);

@@ -11,6 +11,7 @@
 #include "bucketd/core/log/log.h"
 #include "bucketd/core/log/prepare.h"
 #include "common/assert.h"
+#include "common/event_tags.h"
 #include "common/stream_name.h"
 #include "proto/messages.h"
 #include "supervisor/files/disk_read.h"
@@ -73,7 +74,7 @@ static void put_uuid(json_t *line, const char *name, const struct uuid *uuid)
 }
 
 /* {"hex":"ff00"} where they aren't UTF-8. */
-static void put_bytes(json_t *line, const char *name, struct span bytes)
+static json_t *value_of(struct span bytes)
 {
     json_t *value = json_stringn(bytes.len > 0 ? (const char *)bytes.ptr : "", bytes.len);
     if (value == NULL) {
@@ -83,7 +84,23 @@ static void put_bytes(json_t *line, const char *name, struct span bytes)
         value = json_pack("{s:s%}", "hex", (const char *)hex.ptr, hex.len);
         buf_release(&hex);
     }
-    json_object_set_new(line, name, value);
+    return value;
+}
+
+static void put_bytes(json_t *line, const char *name, struct span bytes)
+{
+    json_object_set_new(line, name, value_of(bytes));
+}
+
+/* Left out where there are none. */
+static void put_tags(json_t *line, struct span tags)
+{
+    if (tags.len == 0)
+        return;
+    json_t *list = json_array();
+    for (struct span tag; event_tags_next(&tags, &tag);)
+        json_array_append_new(list, value_of(tag));
+    json_object_set_new(line, "tags", list);
 }
 
 /* node + 1, or 0 for nobody. */
@@ -336,6 +353,7 @@ static void print_events(struct dump *dump, const struct wal_entry *entry)
         put_bytes(line, "stream", event.stream);
         put(line, "version", event.version);
         put_bytes(line, "name", event.name);
+        put_tags(line, event.tags);
         put_uuid(line, "id", &event.event_id);
         put(line, "timestamp", event.timestamp_ms);
         put(line, "partition", entry->head->partition);
@@ -405,6 +423,7 @@ static void print_prepared_key(const struct dump *dump, struct rec_prepared_key 
         line = begin("prepared_event");
         put_bytes(line, "stream", event.stream);
         put_bytes(line, "name", event.name);
+        put_tags(line, event.tags);
         put_uuid(line, "id", &event.event_id);
         put(line, "metadata_bytes", event.metadata.len);
         put(line, "payload_bytes", event.payload.len);

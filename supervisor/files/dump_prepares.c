@@ -81,6 +81,8 @@ static void print_key(struct buf *out, struct rec_prepared_key *key, bool payloa
         print_uuid(out, "\n      prepares ", &event.event_id);
         print_bytes(out, ": stream ", event.stream);
         print_bytes(out, ", name ", event.name);
+        if (event.tags.len > 0)
+            print_bytes(out, ", tags ", event.tags);
         buf_printf(out, ", metadata %zu, payload %zu", event.metadata.len, event.payload.len);
         if (payload && event.metadata.len > 0)
             print_bytes(out, "\n        metadata ", event.metadata);

@@ -81,6 +81,7 @@ static void read_stored_events(struct span list)
         check_span(event.name, list);
         check_span(event.metadata, list);
         check_span(event.payload, list);
+        check_span(event.tags, list);
         packed.len = 0;
         rec_pack_stored_event(&packed, &event);
         /* A position of 0 is none, and is left out. */

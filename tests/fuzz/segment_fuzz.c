@@ -83,6 +83,7 @@ static void append(struct wal *wal, uint32_t i)
                                        .position = i < 12 ? 0 : POSITION_FLOOR + 3 * i + e,
                                        .stream = span_of(text, 1 + i % 9),
                                        .name = span_of(text, e),
+                                       .tags = span_str(i % 4 == 3 ? "course:1,student:7" : ""),
                                        .metadata = span_of(text, i % 5),
                                        .payload = span_of(text, i * 37 % sizeof text)};
     if (wal_fits(wal, wal_entry_bound(events, count), ROOM_WAIT) == ERR_OK)
@@ -320,6 +321,7 @@ static void read_event(struct span bytes)
     ASSERT(uuid_equal(&after->event_id, &before->event_id) && after->version == before->version);
     ASSERT(after->position == before->position && after->events_in_all == before->events_in_all);
     ASSERT(after->first_before == before->first_before && after->first == before->first);
+    ASSERT((before->tags.len > 0) == ((before->more & MORE_TAGS) != 0) && after->tags.len == 0);
     ASSERT(span_equal(after->deletes, before->deletes) && span_equal(emptied.acks, event.acks));
     enum err err = event_complete(&event, &scratch);
     ASSERT(err == ERR_OK || err == ERR_CORRUPT);

@@ -10,7 +10,8 @@ from support import ids, resp
 from support.node import process_rss
 from support.resp import Error
 
-OPTIONS = "EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, PAYLOAD, METADATA, IDEMPOTENCY_KEY or end of input"
+OPTIONS = ("EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, PAYLOAD, METADATA, TAGS, IDEMPOTENCY_KEY or end of "
+           "input")
 NO_UUID = "is not a UUID: expected 32 hexadecimal digits, with or without dashes"
 U64_MAX = 2**64 - 1
 

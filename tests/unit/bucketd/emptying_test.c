@@ -23,6 +23,7 @@ static void append(struct run *run, uint64_t version, const char *text)
                                        .position = POSITION_FLOOR + version + i,
                                        .stream = span_str("s"),
                                        .name = span_str("Named"),
+                                       .tags = span_str("a,bc"),
                                        .metadata = span_str("about"),
                                        .payload = text != NULL ? span_str(text)
                                                                : span_of(zeros, sizeof zeros)};
@@ -97,6 +98,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     for (uint64_t at = 0; wal_entry_event(entry, &at, &scratch, &event, &position) == ERR_OK;) {
         const bool emptied = (event.more & MORE_EMPTIED) != 0;
         ck_assert_uint_eq(event.metadata.len + event.payload.len, emptied ? 0 : 505);
+        ck_assert(span_equal(event.tags, span_str(emptied ? "" : "a,bc")));
         ck_assert_uint_eq(event.position, POSITION_FLOOR + event.version);
         ((char *)ctx)[event.version] = emptied ? 'x' : 'e';
     }

@@ -317,6 +317,29 @@ START_TEST(a_position_is_read_as_it_was_written)
 }
 END_TEST
 
+/* Tags stand between the other further fields, with and without each of these. */
+START_TEST(tags_are_read_as_they_were_written)
+{
+    const struct wal_event event = {.timestamp_ms = NOW_MS,
+                                    .position = _i & 1 ? NOW : 0,
+                                    .events_in_all = _i & 2 ? 5 : 0,
+                                    .acks = span_str(_i & 4 ? "acks" : ""),
+                                    .stream = span_str("s"),
+                                    .payload = span_str("text"),
+                                    .tags = span_str("a,bc")};
+    uint8_t bytes[2 * EVENT_BYTES_BOUND] = {0};
+    const size_t len = event_write(bytes, &(struct event_place){.count = 1}, &event, NULL);
+    struct event_read read;
+    ck_assert(event_has_more(span_of(bytes, len)) && event_read(span_of(bytes, len), &read));
+    ck_assert(span_equal(read.view.tags, event.tags) && span_equal(read.acks, event.acks));
+    ck_assert(span_equal(read.data, event.payload));
+    ck_assert_uint_eq(read.view.position, event.position);
+    ck_assert_uint_eq(read.view.events_in_all, event.events_in_all);
+    event_show_emptied(&read.view);
+    ck_assert(read.view.tags.len == 0 && (read.view.more & MORE_TAGS) == 0);
+}
+END_TEST
+
 /* --- three replicas --- */
 
 static void send_append(struct group_world *group, uint32_t node, uint32_t id, uint64_t proposal)
@@ -394,6 +417,7 @@ int main(void)
     tcase_add_test(tcase, numbers_that_are_no_positions_are_refused);
     tcase_add_test(tcase, reached_is_told_in_each_frame_and_where_it_moves);
     tcase_add_loop_test(tcase, a_position_is_read_as_it_was_written, 0, 2);
+    tcase_add_loop_test(tcase, tags_are_read_as_they_were_written, 0, 8);
     tcase_add_test(tcase, an_answer_waits_for_the_commit_and_for_the_proof);
     tcase_add_test(tcase, the_next_leader_keeps_a_promise);
     return run_case(tcase);

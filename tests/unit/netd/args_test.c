@@ -122,7 +122,7 @@ START_TEST(append_refuses)
     append_fails(
         "s n x",
         "unexpected string 'x': expected EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, "
-        "PAYLOAD, METADATA, IDEMPOTENCY_KEY or end of input");
+        "PAYLOAD, METADATA, TAGS, IDEMPOTENCY_KEY or end of input");
     append_fails("s n PAYLOAD", "unexpected end of input: expected payload");
     append_fails("s n PAYLOAD @null", "unexpected null: expected payload");
     append_fails("s n PAYLOAD a PAYLOAD b", "payload already specified");

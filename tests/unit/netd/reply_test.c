@@ -112,6 +112,7 @@ static void check_omits(const struct event_form *form, uint64_t expected)
     struct rec_stored_event event = sample(), less;
     struct buf whole = {0}, out = {0};
     event.metadata = span_str("meta");
+    event.tags = span_str("a,b");
     less = event;
     uint64_t omits = reply_omits(form);
     ck_assert_uint_eq(omits, expected);
@@ -125,6 +126,8 @@ static void check_omits(const struct event_form *form, uint64_t expected)
         less.metadata = (struct span){0};
     if ((omits & PART_PAYLOAD) != 0)
         less.payload = (struct span){0};
+    if ((omits & PART_TAGS) != 0)
+        less.tags = (struct span){0};
     reply_event(&whole, form, &event);
     reply_event(&out, form, &less);
     ck_assert(span_equal(buf_span(&whole), buf_span(&out)));
@@ -134,8 +137,8 @@ static void check_omits(const struct event_form *form, uint64_t expected)
 
 START_TEST(what_a_form_omits)
 {
-    const uint64_t all =
-        PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD;
+    const uint64_t all = PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA |
+                         PART_PAYLOAD | PART_TAGS;
     check_omits(&map2, 0);
     check_omits(&(struct event_form){.kind = FORM_ENTRY},
                 PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM);
@@ -147,6 +150,7 @@ START_TEST(what_a_form_omits)
                                 : field == EVENT_FIELD_stream_id      ? PART_STREAM
                                 : field == EVENT_FIELD_metadata       ? PART_METADATA
                                 : field == EVENT_FIELD_payload        ? PART_PAYLOAD
+                                : field == EVENT_FIELD_tags           ? PART_TAGS
                                                                       : 0;
         check_omits(&(struct event_form){.kind = FORM_FIELDS,
                                          .proto = 3,
@@ -176,6 +180,13 @@ START_TEST(entries)
     event.payload = span_str("*2\r\n$1\r\na\r\n$0\r\n\r\n");
     check_event(&of_stream, &event, "*2\r\n$3\r\n9-1\r\n*2\r\n$1\r\na\r\n$0\r\n\r\n");
     check_event(&of_partition, &event, "*2\r\n$5\r\n100-1\r\n*6\r\n$1\r\na\r\n$0\r\n\r\n" PLACE);
+#define TAGS "$4\r\ntags\r\n$3\r\na,b\r\n"
+    event.tags = span_str("a,b");
+    check_event(&of_stream, &event, "*2\r\n$3\r\n9-1\r\n*4\r\n$1\r\na\r\n$0\r\n\r\n" TAGS);
+    event.name = span_str("");
+    event.payload = span_str("xy");
+    check_event(&of_stream, &event, "*2\r\n$3\r\n9-1\r\n*12\r\n" FIELDS TAGS);
+    check_event(&of_partition, &event, "*2\r\n$5\r\n100-1\r\n*16\r\n" FIELDS PLACE TAGS);
 }
 END_TEST
 

@@ -215,6 +215,19 @@ START_TEST(a_record_keeps_all_its_fields)
 }
 END_TEST
 
+/* A prepare stores these bytes. */
+START_TEST(an_event_without_tags_has_no_field_for_them)
+{
+    struct buf out = {0};
+    uint64_t count = 0;
+    rec_pack_new_event(&out, &(struct rec_new_event){.tags = span_str(_i == 0 ? "" : "a")});
+    struct cursor cursor = cursor_of(buf_span(&out));
+    ck_assert_int_eq(cursor_array(&cursor, &count), ERR_OK);
+    ck_assert_uint_eq(count, _i == 0 ? 9 : 10);
+    buf_release(&out);
+}
+END_TEST
+
 START_TEST(an_unknown_tag_is_skipped_whole)
 {
     msgpack_sbuffer sbuffer;
@@ -332,6 +345,7 @@ static struct rec_stored_event random_event(uint64_t *seed)
         .name = span_of(bytes.ptr + 2, next_number(seed) % 256),
         .metadata = span_of(bytes.ptr, next_number(seed) % 3),
         .payload = span_of(bytes.ptr, next_number(seed) % bytes.len),
+        .tags = span_of(bytes.ptr + 3, next_number(seed) % 3 * 130),
     };
     const uint32_t counts[] = {1, STORED_COUNT_LONG - 1, STORED_COUNT_LONG, UINT32_MAX};
     event.transaction_events = counts[next_number(seed) % 4];
@@ -357,6 +371,7 @@ static void check_equal(const struct rec_stored_event *a, const struct rec_store
     ck_assert_uint_eq(a->transaction_events, b->transaction_events);
     ck_assert(span_equal(a->stream, b->stream) && span_equal(a->name, b->name));
     ck_assert(span_equal(a->metadata, b->metadata) && span_equal(a->payload, b->payload));
+    ck_assert(span_equal(a->tags, b->tags));
 }
 
 START_TEST(stored_events_come_back_in_order)
@@ -463,6 +478,7 @@ int main(void)
     tcase_add_test(tcase, further_fields_are_skipped);
     tcase_add_test(tcase, a_message_ends_with_its_last_field_that_is_set);
     tcase_add_test(tcase, a_record_keeps_all_its_fields);
+    tcase_add_loop_test(tcase, an_event_without_tags_has_no_field_for_them, 0, 2);
     tcase_add_test(tcase, an_unknown_tag_is_skipped_whole);
     tcase_add_test(tcase, what_is_no_message_is_refused);
     tcase_add_test(tcase, skipping_is_bounded_in_depth);

@@ -35,6 +35,7 @@ static void add_event(struct rewrite *rewrite, uint64_t idx)
                                     .position = PREPARED + idx,
                                     .stream = span_str("s"),
                                     .name = span_str(idx == SECOND_PART ? "" : "Moved"),
+                                    .tags = span_str(idx == SECOND_PART ? "" : "a,b"),
                                     .payload = span_str(idx == SECOND_PART ? "" : "thirty"),
                                     .events_in_all = idx == OTHER ? 0 : 3};
     const size_t len = event_write(bytes, &place, &event, NULL);
@@ -84,6 +85,7 @@ static void expect_added(const struct unsettled_log *log, uint64_t idx, bool com
         ck_assert(event_read(bytes, &event));
         ck_assert_uint_eq(event.view.position, PREPARED + idx);
         ck_assert_uint_eq(event.view.events_in_all, 3);
+        ck_assert(span_equal(event.view.tags, span_str(idx == SECOND_PART ? "" : "a,b")));
         ck_assert(span_equal(event.data, span_str(idx++ == SECOND_PART ? "" : "thirty")));
     }
     entries_close(&entries);
