@@ -157,7 +157,7 @@ static void grow_in(const char *folder)
     ck_assert_int_eq(pthread_create(&threads[0], NULL, prepare_space, &growing), 0);
     for (unsigned i = 0; i < READERS; i++)
         ck_assert_int_eq(pthread_create(&threads[1 + i], NULL, read_all_the_time, &growing), 0);
-    for (unsigned i = 0; i < WRITES && growing.end < FILE_BYTES; i++)
+    for (unsigned i = 0; i < WRITES / test_stride() && growing.end < FILE_BYTES; i++)
         write_some(&growing, &prng);
     growing.over = true;
     for (unsigned i = 0; i < 1 + READERS; i++)

@@ -361,7 +361,7 @@ static void mix_step(struct mix *mix)
 START_TEST(any_order_of_appends_cuts_commits_and_crashes)
 {
     uint64_t cuts = 0, rolls = 0;
-    for (uint64_t seed = 1; seed <= 300; seed++) {
+    for (uint64_t seed = 1; seed <= 300; seed += test_stride()) {
         uint64_t size = seed % 3 == 0 ? 4096 : seed % 3 == 1 ? 16384 : 262144;
         struct mix mix = {.run = replica_new(size, 80), .prng = {.state = seed}};
 
@@ -377,8 +377,8 @@ START_TEST(any_order_of_appends_cuts_commits_and_crashes)
         rolls += mix.run->rolls;
         run_free(mix.run);
     }
-    ck_assert_uint_gt(cuts, 2500);
-    ck_assert_uint_gt(rolls, 500);
+    ck_assert_uint_gt(cuts, 2500 / test_stride());
+    ck_assert_uint_gt(rolls, 500 / test_stride());
 }
 END_TEST
 

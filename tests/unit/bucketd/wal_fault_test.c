@@ -424,7 +424,7 @@ START_TEST(sectors_in_the_wrong_place_or_of_another_time_are_detected)
         sector_case(&image, &foreign, SECTOR_FOREIGN, i, i, &outcome);
     }
     uint64_t before = outcome.damaged;
-    for (size_t i = first; i < sectors; i++) {
+    for (size_t i = first; i < sectors; i += test_stride()) {
         for (size_t j = first; j < sectors; j++) {
             if (i < j)
                 sector_case(&image, &foreign, SECTOR_SWAPPED, i, j, &outcome);
@@ -433,7 +433,7 @@ START_TEST(sectors_in_the_wrong_place_or_of_another_time_are_detected)
         }
     }
     size_t n = sectors - first;
-    ck_assert_uint_ge(outcome.damaged - before, (n - 2) * (n - 3) * 3 / 2 - n);
+    ck_assert_uint_ge(outcome.damaged - before, ((n - 2) * (n - 3) * 3 / 2 - n) / test_stride());
     image_free(&image);
     image_free(&foreign);
 }

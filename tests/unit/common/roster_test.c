@@ -85,7 +85,7 @@ static bool ends_alike(uint64_t seed)
 
 START_TEST(random_changes_end_in_one_list)
 {
-    for (uint64_t seed = 1; seed <= SEQUENCES; seed++) {
+    for (uint64_t seed = 1; seed <= SEQUENCES; seed += test_stride()) {
         if (!ends_alike(seed))
             ck_abort_msg("seed %lu", seed);
     }

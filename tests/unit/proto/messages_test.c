@@ -314,8 +314,10 @@ START_TEST(skipping_agrees_with_msgpack_c)
         for (size_t len = 1; len < 70; len++) {
             uint8_t *bytes = calloc(1, len);
             bytes[0] = (uint8_t)type;
-            if (len > 1)
-                bytes[1] = (type >= 0xc4 && type <= 0xdf) ? (uint8_t)(len % 5 == 0) : 0;
+            /* msgpack-c allocates all elements that a 32-bit count announces. */
+            const size_t count_at = type == 0xdd || type == 0xdf ? 4 : 1;
+            if (len > count_at)
+                bytes[count_at] = (type >= 0xc4 && type <= 0xdf) ? (uint8_t)(len % 5 == 0) : 0;
             struct cursor cursor = cursor_of(span_of(bytes, len));
             enum err err = cursor_skip(&cursor);
             msgpack_unpacked unpacked;
