@@ -46,6 +46,26 @@ async function checkTransfers(client, stream) {
   assert.deepStrictEqual(balances.sort((a, b) => a - b), [10, 100, 100, 100, 100, 100, 130, 130, 130]);
 }
 
+// Eight tasks, half of them with the client's pool and half on one connection. Each wants one of three places.
+async function checkCourse(client, school) {
+  const key = `{${school}}`, query = ["EVENT", "1", "Joined", "TAGS", school];
+  const join = async (connection, student) => {
+    for (;;) {
+      const page = map(await connection.sendCommand(["EQUERY", key, ...query]));
+      if (page.events.length === 3) return false;
+      try {
+        return await connection.multi().addCommand(["EUNLESS", key, "AFTER", page.position, ...query])
+          .xAdd(school, "*", { event_name: "Joined", tags: `${school},student:${student}` }).exec();
+      } catch (error) {
+        if (!(error instanceof WatchError)) throw error;
+      }
+    }
+  };
+  const joined = await Promise.all(Array.from({ length: 8 },
+    (_, i) => i % 2 ? join(client, i) : client.executeIsolated((own) => join(own, i))));
+  assert(joined.filter(Boolean).length === 3 && (await client.xRange(`$tag-${school}`, "-", "+")).length === 3);
+}
+
 async function checkDeletion(client, stream) {
   const TRIM = { strategy: "MAXLEN", strategyModifier: "~", threshold: 3, limit: 10 };
   for (let i = 0; i < 5; i++) await client.xAdd(stream, "*", { a: "b" }, { TRIM });
@@ -84,6 +104,7 @@ async function main([port, stream]) {
   assert.strictEqual(await client.sendCommand(["ESVER", stream]), 0);
   await checkStreams(client, stream + "-redis");
   await checkTransfers(client, stream + "-account");
+  await checkCourse(client, stream + "-school");
   await checkDeletion(client, stream + "-deleted");
   await checkOrder(client, stream + "-all");
   await client.quit();

@@ -1,5 +1,6 @@
 """redis-py, of any version, and what came from it. What each of these programs does: tests/clients/run."""
 
+import contextlib
 import importlib
 import os
 import sys
@@ -74,6 +75,25 @@ def check_transfers(client, stream):
     assert balances == [10] + [100] * 5 + [130] * 3, balances
 
 
+def check_course(client, school):
+    """Eight threads share the client's pool. Each wants one of a course's three places."""
+    key, query = f"{{{school}}}", ("EVENT", 1, "Joined", "TAGS", school)
+
+    def join(student):
+        while True:
+            page = mapped(client.execute_command("EQUERY", key, *query))
+            if len(page[b"events"]) == 3:
+                return False
+            both = client.pipeline()
+            both.execute_command("EUNLESS", key, "AFTER", page[b"position"], *query)
+            both.xadd(school, {"event_name": "Joined", "tags": f"{school},student:{student}"})
+            with contextlib.suppress(redis.WatchError):
+                return bool(both.execute())
+
+    with ThreadPoolExecutor(8) as threads:
+        assert sum(threads.map(join, range(8))) == len(client.xrange(f"$tag-{school}")) == 3
+
+
 def check_order(client, stream):
     start = client.xrevrange("$all", count=1)[0][0]
     told = [mapped(client.execute_command("EAPPEND", f"{stream}-{number}", "Made")) for number in range(8)]
@@ -92,6 +112,7 @@ def main(port, stream):
         check(client, f"{stream}-{number}")
         check_streams(client, f"{stream}-{number}-redis")
         check_transfers(client, f"{stream}-{number}-account")
+        check_course(client, f"{stream}-{number}-school")
         check_order(client, f"{stream}-{number}-all")
     print("ok")
 

@@ -57,6 +57,23 @@ targets.map { |target| Thread.new { pool.with { |own| nil until transfer.(own, t
 balances = accounts.map { |account| balance.(redis, account) }.sort
 check(balances == [10] + [100] * 5 + [130] * 3, balances)
 
+# Each of eight threads wants one of a course's three places.
+school = "#{stream}-school"
+query = ["EVENT", 1, "Joined", "TAGS", school]
+join = lambda do |student|
+  page = Hash[*pool.with { |own| own.call("EQUERY", "{#{school}}", *query) }]
+  next false if page["events"].length == 3
+  stored = pool.with do |own|
+    own.multi do |both|
+      both.call("EUNLESS", "{#{school}}", "AFTER", page["position"], *query)
+      both.xadd(school, { event_name: "Joined", tags: "#{school},student:#{student}" })
+    end
+  end
+  stored ? true : join.(student)
+end
+joined = (0...8).map { |student| Thread.new { join.(student) } }.map(&:value)
+check(joined.count(true) == 3 && redis.xrange("$tag-#{school}").length == 3, joined)
+
 start, = redis.xrevrange("$all", count: 1).first
 ids = (0...8).map { |n| Hash[*redis.call("EAPPEND", "#{stream}-#{n}", "Made")]["position"].to_i.divmod(10**6).join("-") }
 entries = redis.xrange("$all", "(#{start}", "+")
