@@ -28,6 +28,8 @@ struct cl_client *cl_client_new(struct cluster *cluster, uint32_t index)
                                  .index = index};
     client->prng = prng_fork(&cluster->prng);
     client->filter_prng = (struct prng){.state = ~client->prng.state};
+    if (cl_has(cluster, CL_TAGS))
+        tags_init(client);
     freshness_init(client);
     netd_init(client);
     subscriptions_init(client);
@@ -92,6 +94,7 @@ static void on_turn(void *ctx, uint64_t number)
     worker_turn(client);
     if (cl_has(client->cluster, CL_TRANSACTIONS))
         cross_turn(client);
+    tags_turn(client);
     if (client->finish == FINISH_NOT)
         work(client);
     else
@@ -156,8 +159,11 @@ static void submit(struct cl_request *request)
     request->waits = request->is_held;
     if (request->waits)
         return;
-    if (is_stamped && !request->unknown && !client->model->txs[request->tx]->acked)
-        client->model->txs[request->tx]->causes = positions_causes(client);
+    struct tx *tx = is_stamped ? client->model->txs[request->tx] : NULL;
+    if (tx != NULL && !request->unknown && !tx->acked)
+        tx->causes = positions_causes(client);
+    if (tx != NULL && tx->condition_count > 0) /* later ones overtake it while its netd reads */
+        tx->causes.number = 0;
     request->asked_ns = client_now(client);
     request->call.done = on_answer;
     request->call.deadline_ms = netd_now_ms(client) + client->workload->patience_ns / MS;
@@ -196,6 +202,8 @@ static bool on_append_answer(struct cl_request *request, const struct msg *reply
         return false;
     }
     enum err err = (enum err)reply->u.fail_reply.error;
+    if (err == ERR_CHANGED && reply->u.fail_reply.watermark > 0)
+        saw(request, reply->u.fail_reply.watermark);
     if (PLANTED(&client->cluster->swarm.config, PLANT_UNKNOWN_AS_REFUSED))
         return false;
     if (err_class(err) == ERR_CLASS_UNKNOWN) {
@@ -217,6 +225,9 @@ static bool on_read_answer(struct cl_request *request, const struct msg *reply)
         return false;
     bool events = reply->tag == TAG_events_reply;
     saw(request, events ? chunk->watermark : reply->u.number_reply.watermark);
+    const struct msg *asked = &request->call.msg;
+    if (asked->tag == TAG_scan_partition_req && asked->u.scan_partition_req.by_position)
+        tags_on_page(request, chunk);
     return events && chunk->more && go_on(request, chunk);
 }
 
@@ -260,5 +271,6 @@ static void end_request(struct cl_request *request)
     buf_release(&request->guards);
     buf_release(&request->acks);
     buf_release(&request->deletes);
+    buf_release(&request->conditions);
     free(request);
 }

@@ -23,6 +23,14 @@ struct cl_cross_workload {
 /* An append's `connection` is below this. That of a transaction is its index plus this. */
 #define CL_CROSS_CONNECTIONS 4U
 
+struct cl_tags_workload {
+    uint64_t count;            /* of different tags */
+    bool collide;              /* their terms have 8 bits */
+    uint64_t event_chance;     /* of an event, to have some */
+    uint64_t condition_chance; /* of a transaction, to have one without a query before it */
+    uint64_t query_chance;     /* of each request of a turn, to bring one along */
+};
+
 /* What clients do in a seed. Chances are in a million. */
 struct cl_workload {
     uint32_t streams, partitions_used, tx_events_max, payload_max;
@@ -45,6 +53,7 @@ struct cl_workload {
     uint64_t erase_chance;       /* of a deletion, to erase */
     uint64_t trim_chance;        /* of an event, to trim its stream */
     struct cl_cross_workload cross;
+    struct cl_tags_workload tags;
 };
 /* Before it, the swarm's config, clients, storms and ops are drawn. */
 void cl_workload_draw(struct cl_workload *workload, const struct cl_swarm *swarm,

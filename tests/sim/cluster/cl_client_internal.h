@@ -10,6 +10,7 @@
  *   cl_positions.c  its clock, and what their appends must come behind
  *   cl_readers.c    their reads in the order of positions
  *   cl_cross.c      their transactions over several keys
+ *   cl_tags.c       their tags, queries and conditions
  *   cl_finish.c     what they do when faults have ended */
 #pragma once
 
@@ -30,6 +31,7 @@
 #define CL_READERS      3u
 #define CL_NEIGHBOUR_CALLS 8u
 #define CL_CROSS_CALLS     10u
+#define CL_READINGS        16u
 
 /* What netd/netd.c joins, and the nodes that it reaches. */
 struct cl_netd {
@@ -85,6 +87,7 @@ struct cl_request {
     struct buf guards; /* ... streams that it watches */
     struct buf acks;   /* ... an event of a group that it acknowledges */
     struct buf deletes; /* ... what it deletes */
+    struct buf conditions;
     bool waits;        /* it failed, and is sent again in the next turn */
     bool is_held;      /* ... or its netd took no appends yet */
     bool unknown;      /* it may be stored, and has been sent again since */
@@ -175,6 +178,19 @@ struct cl_crosses {
     struct cl_cross_call calls[CL_CROSS_CALLS];
 };
 
+/* A query that was answered, as the condition that nothing has come since. */
+struct cl_reading {
+    struct uuid key;
+    struct tx_condition condition;
+    bool is_used;
+};
+
+struct cl_tags {
+    struct prng prng;
+    struct cl_reading readings[CL_READINGS]; /* a ring */
+    uint64_t reading_count;
+};
+
 enum cl_finish {
     FINISH_NOT,
     FINISH_OUTCOMES,
@@ -202,6 +218,7 @@ struct cl_client {
     struct cl_positions positions;
     struct cl_readers readers;
     struct cl_crosses cross;
+    struct cl_tags tags;
     enum cl_finish finish;
     uint32_t finish_reads;                     /* made so far */
     uint32_t finish_replica, finish_partition; /* whose log is read next */
@@ -253,6 +270,9 @@ struct cl_request *request_invent_read(struct cl_client *client);
 struct cl_request *request_invent_read_of(struct cl_client *client, uint32_t stream);
 /* The names of all streams, for the sake of this one. */
 struct cl_request *request_new_list(struct cl_client *client, uint32_t stream);
+/* This scan of the stream's partition. */
+struct cl_request *request_new_scan(struct cl_client *client, uint32_t stream,
+                                    const struct msg_scan_partition_req *scan);
 /* All that is committed of a partition. */
 struct cl_request *request_new_log_scan(struct cl_client *client, uint32_t partition);
 
@@ -323,6 +343,20 @@ bool cross_is_idle(const struct cl_client *client);
 bool cross_acknowledge(struct cl_client *client, struct span acks);
 /* For struct coordinator_config. */
 void cross_draw_id(void *ctx, uint8_t bytes[static 16]);
+
+/* --- cl_tags.c; in a seed without tags, nothing is added or drawn --- */
+void tags_init(struct cl_client *client);
+void tags_turn(struct cl_client *client);
+/* First its conditions, perhaps none; then each of its events, when that is filled. */
+void tags_add_conditions(struct cl_client *client, struct tx *tx, uint32_t stream);
+void tags_add_to_event(struct cl_client *client, struct tx *tx, uint32_t i);
+/* It differs from the original only in tags. NULL: none now. */
+struct tx *tags_copy_with_others(struct cl_client *client, const struct tx *original);
+void tags_pack_conditions(const struct tx *tx, struct buf *out);
+/* As model_invent_filter, or with items. */
+const struct filter *tags_invent_filter(struct cl_client *client, struct prng *prng);
+struct cl_request *tags_invent_query(struct cl_client *client);
+void tags_on_page(struct cl_request *request, const struct msg_events_reply *page);
 
 /* --- cl_planted.c --- */
 /* Bugs of the order of all events: where an append was just submitted (clock: the position before

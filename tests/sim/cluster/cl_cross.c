@@ -5,6 +5,7 @@
 #include "tests/sim/cluster/cl_internal.h"
 
 #define PART_EVENTS_MAX 3U
+#define KEY_LISTS       4U
 #define LOOK_CHANCE     500000U
 #define ACK_CHANCE      700000U
 #define RESTART_CHANCE  100000U
@@ -20,7 +21,7 @@ static void borrow(struct cl_client *client, struct cross *cross);
 static struct cross *draw_acked(struct cl_client *client);
 static void submit(struct cl_cross_call *call);
 static void pack_key(const struct cl_client *client, const struct cross_key *key,
-                     struct buf lists[static 3]);
+                     struct buf lists[static KEY_LISTS]);
 static void on_outcome(void *ctx, const struct transaction_outcome *outcome);
 static void on_look_time(void *ctx, uint64_t stream);
 static void on_restart_time(void *ctx, uint64_t unused);
@@ -239,7 +240,7 @@ static void submit(struct cl_cross_call *call)
     struct cluster *cluster = client->cluster;
     const struct cross *cross = call->cross;
     struct rec_prepared_key keys[CROSS_KEYS_MAX];
-    struct buf lists[CROSS_KEYS_MAX][3] = {0};
+    struct buf lists[CROSS_KEYS_MAX][KEY_LISTS] = {0};
     call->waits = !positions_have_room(client) || !client->positions.are_on ||
                   !coordinator_has_room(client->netd.coordinator);
     if (call->waits)
@@ -254,7 +255,8 @@ static void submit(struct cl_cross_call *call)
             .count = tx != NULL ? tx->count : key->writes,
             .events = buf_span(&lists[i][0]),
             .guards = buf_span(&lists[i][1]),
-            .deletes = buf_span(&lists[i][2])};
+            .deletes = buf_span(&lists[i][2]),
+            .conditions = buf_span(&lists[i][3])};
         if (tx == NULL || !key->writes)
             continue;
         if (!call->unknown && !tx->possible)
@@ -277,21 +279,22 @@ static void submit(struct cl_cross_call *call)
                                           netd_now_ms(client) + client->workload->patience_ns / MS,
                                       .ctx = call,
                                       .done = on_outcome});
-    for (uint32_t i = 0; i < cross->key_count * 3; i++)
-        buf_release(&lists[i / 3][i % 3]);
+    for (uint32_t i = 0; i < cross->key_count * KEY_LISTS; i++)
+        buf_release(&lists[i / KEY_LISTS][i % KEY_LISTS]);
     if (cl_has(cluster, CL_NETD) && prng_chance(&client->cross.prng, RESTART_CHANCE))
         sched_after(&cluster->sched, draw_delay_ns(client), on_restart_time, client, 0);
 }
 
-/* lists: events, guards, deletes. */
+/* lists: events, guards, deletes, conditions. */
 static void pack_key(const struct cl_client *client, const struct cross_key *key,
-                     struct buf lists[static 3])
+                     struct buf lists[static KEY_LISTS])
 {
     if (key->tx != NO_TX) {
         const struct tx *tx = client->model->txs[key->tx];
         request_pack_events(client, tx, &lists[0]);
         request_pack_guards(client, tx, &lists[1]);
         delete_pack_asks(client->model, tx, &lists[2]);
+        tags_pack_conditions(tx, &lists[3]);
         return;
     }
     if (key->writes)

@@ -84,6 +84,8 @@ static void damage_index(struct cl_node *node, struct prng *prng)
     const char *kind = prng_chance(prng, 800000) ? "idx" : ".sum";
     if (node->cluster->swarm.workload.groups && prng_chance(prng, 500000))
         kind = "groups";
+    if (cl_has(node->cluster, CL_TAGS) && prng_chance(prng, 400000))
+        kind = "tag.tidx";
     cl_files_find(node, kind, &files);
     if (files.count == 0)
         return;

@@ -3,11 +3,9 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "tests/sim/cluster/model.h"
+#include "tests/sim/cluster/model_tags.h"
 
 static void add_name(const struct model *model, struct prng *prng, struct buf *words);
-static bool passes(const struct model *model, const struct filter *filter,
-                   const struct tx_event *event, struct span name);
 
 const struct filter *model_keep_filter(struct model *model, struct span packed)
 {
@@ -78,22 +76,13 @@ struct passing model_count_passing(const struct model *model, const struct filte
             model->partitions[partition].slots[sequences != NULL ? sequences[at] : at];
         const struct tx *tx = model->txs[slot.tx];
         const struct tx_event *event = &tx->events[slot.event];
-        bool whole = passes(model, filter, event, tx_bytes(tx, event->name_at, event->name_len));
+        const struct event_facts facts = facts_of_sent(model, tx, slot.event);
+        bool whole = facts_pass(facts, filter);
         bool emptied = whole;
         if (event->doubtful || event_is_deleted(event, NEVER - 1))
-            emptied = passes(model, filter, event, span_str(ERASED_NAME));
+            emptied = facts_pass(facts_emptied(facts), filter);
         count.least += whole && emptied && (stream == NO_STREAM || event->trimmed_at == NEVER);
         count.most += whole || emptied;
     }
     return count;
-}
-
-static bool passes(const struct model *model, const struct filter *filter,
-                   const struct tx_event *event, struct span name)
-{
-    const struct model_stream *stream = &model->streams[event->stream];
-    return filter == NULL ||
-           filter_passes(filter,
-                         &(struct filter_event){.stream = span_of(stream->name, stream->name_len),
-                                                .name = name});
 }

@@ -32,7 +32,9 @@ void finish_turn(struct cl_client *client)
         if (!all_have_appended(client) || oracle_holds_keys(client->cluster->oracle))
             return;
         if (client->finish_reads++ < FINAL_READS)
-            client_send(client, request_invent_read(client));
+            client_send(client, client->model->has_tags && client->finish_reads % 2 == 0
+                                    ? tags_invent_query(client)
+                                    : request_invent_read(client));
         else
             begin_logs(client);
         return;

@@ -1,10 +1,12 @@
-/* The keys of the groups, and which streams they show. */
+/* The keys of the groups, and which events they show. */
 #include "tests/sim/cluster/cl_groups.h"
 
 #include "common/assert.h"
 #include "common/stream_name.h"
+#include "tests/sim/cluster/model_tags.h"
 
 #define CATEGORY "long"
+#define TAG      CL_TAG_HEAD "1"
 
 void cl_group_print_key(const struct model *model, enum cl_group group, struct buf *out)
 {
@@ -15,6 +17,8 @@ void cl_group_print_key(const struct model *model, enum cl_group group, struct b
         buf_printf(out, "$ce-" CATEGORY);
     else if (group == CL_GROUP_OF_PARTITION)
         buf_printf(out, "$partition-%u", first->partition);
+    else if (group == CL_GROUP_OF_TAG)
+        buf_printf(out, "$tag-" TAG);
     else
         stream_name_print(out, &first->key, span_of(first->name, first->name_len));
 }
@@ -34,8 +38,11 @@ enum cl_group cl_group_by_key(const struct model *model, struct span key)
     return group;
 }
 
-bool cl_group_shows(const struct model *model, enum cl_group group, uint32_t stream)
+bool cl_group_shows(const struct model *model, enum cl_group group, const struct tx *tx, uint32_t i)
 {
+    const uint32_t stream = tx->events[i].stream;
+    if (group == CL_GROUP_OF_TAG)
+        return facts_have_tag(facts_of_sent(model, tx, i), span_str(TAG));
     if (group == CL_GROUP_OF_CATEGORY)
         return strncmp(model->streams[stream].name, CATEGORY "-", sizeof CATEGORY) == 0;
     if (group == CL_GROUP_OF_PARTITION)

@@ -10,14 +10,23 @@ enum cl_group {
     CL_GROUP_OF_CATEGORY,  /* the streams long-... */
     CL_GROUP_OF_PARTITION, /* that of the model's first stream */
     CL_GROUP_OF_STREAM,    /* that stream: the only group without order and leases */
+    CL_GROUP_OF_TAG,       /* only in seeds with tags */
     CL_GROUPS
 };
 
 #define CL_GROUP_NAME "workers"
+/* Before the number of a tag. */
+#define CL_TAG_HEAD "t:"
+
+static inline uint32_t cl_group_count(const struct model *model)
+{
+    return model->has_tags ? CL_GROUPS : CL_GROUP_OF_TAG;
+}
 
 void cl_group_print_key(const struct model *model, enum cl_group group, struct buf *out);
 enum cl_group cl_group_by_key(const struct model *model, struct span key);
-bool cl_group_shows(const struct model *model, enum cl_group group, uint32_t stream);
+bool cl_group_shows(const struct model *model, enum cl_group group, const struct tx *tx,
+                    uint32_t i);
 
 static inline struct group_place cl_group_place(enum cl_group group,
                                                 const struct rec_stored_event *event)

@@ -29,6 +29,10 @@ void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_optio
                                    struct prng *prng);
 void cl_swarm_draw_transactions(struct cl_swarm *swarm, int plant, struct prng *prng);
 
+/* --- cl_swarm_tags.c: the same for tags --- */
+void cl_swarm_prepare_tags(struct cl_swarm *swarm, int plant);
+void cl_swarm_draw_tags(struct cl_swarm *swarm, int plant, struct prng *prng);
+
 /* --- cl_node.c --- */
 void cl_node_init(struct cluster *cluster, uint32_t index);
 void cl_node_release(struct cl_node *node);

@@ -300,6 +300,8 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
     printf("transactions=%lu repeated=%lu refused=%lu late=%lu waits=%lu overdue=%lu\n",
            oracle->cross_stored, oracle->cross_repeated, oracle->cross_refused, oracle->late,
            oracle->waits, oracle->overdue);
+    printf("pages=%lu conditions_held=%lu conditions_failed=%lu far=%lu\n", oracle->pages,
+           oracle->conditions_held, oracle->conditions_failed, oracle->far);
     printf("ops=%lu acked_txs=%lu acked_events=%lu refusals=%lu unknown=%lu reads=%lu shown=%lu "
            "tails=%lu group_answers=%lu; "
            "node-hours per minute of CPU: %.1f, operations per second of CPU: %.0f\n",

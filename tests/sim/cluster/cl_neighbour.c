@@ -243,10 +243,7 @@ static void scan(struct neighbour_link *link, const struct msg_scan_order_req *r
 {
     struct cl_neighbour *neighbour = link->neighbour;
     const struct filter *filter = model_keep_filter(client_of(link)->model, req->filter);
-    const bool passes =
-        filter == NULL ||
-        filter_passes(filter, &(struct filter_event){.stream = span_str(NEIGHBOUR_STREAM),
-                                                     .name = span_str(NEIGHBOUR_NAME)});
+    const bool passes = facts_pass(NEIGHBOUR_FACTS, filter);
     const uint64_t count = passes ? event_count(neighbour) : 0;
     const uint64_t room = min_u64(req->count, prng_range(&neighbour->prng, 1, 100));
     struct msg_events_reply reply = {.req_id = req->req_id, .watermark = reached(neighbour)};

@@ -51,6 +51,7 @@ void oracle_free(struct oracle *oracle)
     oracle_groups_release(oracle);
     oracle_order_release(oracle);
     oracle_cross_release(oracle);
+    oracle_tags_release(oracle);
     for (uint32_t n = 0; n < CL_NODES_MAX; n++) {
         for (uint32_t c = 0; c < CL_CLIENTS_MAX; c++) {
             drop_link(oracle, &oracle->links[c][n]);
@@ -273,6 +274,8 @@ static void set_request(struct oracle *oracle, struct oracle_op *op, const struc
         break;
     case TAG_scan_partition_req:
         SCAN(scan_partition_req);
+        op->omit = msg->u.scan_partition_req.omit;
+        op->by_position = msg->u.scan_partition_req.by_position;
         break;
     case TAG_scan_stream_req:
         SCAN(scan_stream_req);
@@ -451,6 +454,8 @@ void oracle_at_rest(struct oracle *oracle)
         oracle_serial_at_rest(oracle);
     if (!oracle_failed(oracle))
         oracle_read_at_rest(oracle);
+    if (!oracle_failed(oracle))
+        oracle_tags_at_rest(oracle);
     if (!oracle_failed(oracle))
         oracle_groups_at_rest(oracle);
     if (!oracle_failed(oracle) && has_deletions(oracle))

@@ -11,6 +11,7 @@
  *   cl_oracle_order.c   positions, promises, and what ordered readers get
  *   cl_oracle_cross.c   transactions over several keys, step by step
  *   cl_oracle_serial.c  ... compared with a store that commits at once
+ *   cl_oracle_tags.c    queries and conditions
  *   cl_oracle_divide.c  copies of the logs are divided, as by `restore --buckets`
  *   cl_oracle_rewind.c  old copies of all disks are put back
  *
@@ -33,8 +34,8 @@ struct oracle_op {
     enum msg_tag tag;
     uint32_t client, node, tx, attempt;
     uint32_t partition, stream, event;
-    uint64_t from, to, count, bytes, watermark, need, mode;
-    bool reverse;
+    uint64_t from, to, count, bytes, watermark, need, mode, omit;
+    bool reverse, by_position;
     const struct filter *filter; /* NULL: none */
     uint64_t arrived_ns;
     uint32_t voters;   /* in force at the node when it came */
@@ -204,6 +205,11 @@ struct oracle_cross {
     uint64_t step_ns, trouble_ns, election_ns;
 };
 
+struct oracle_tags {
+    struct buf pages;
+    struct buf found; /* uint64_t: the sequences of their events */
+};
+
 struct oracle {
     struct cluster *cluster;
     struct model model;
@@ -233,6 +239,7 @@ struct oracle {
     uint32_t loosened[CL_GROUPS]; /* a bit for each client that may have given back all it held */
     struct oracle_order order;
     struct oracle_cross cross;
+    struct oracle_tags tags;
     struct prng prng;
     struct oracle_totals totals;
 };
@@ -301,8 +308,8 @@ void oracle_see_event(struct oracle *oracle, uint32_t node, const struct rec_sto
                       uint64_t low);
 bool oracle_refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op, enum err err);
 /* The refusal rests on what is stored, and is judged when that is known. */
-void oracle_add_claim(struct oracle *oracle, const struct oracle_op *op, enum err err,
-                      struct span text);
+void oracle_add_claim(struct oracle *oracle, const struct oracle_op *op,
+                      const struct msg_fail_reply *reply);
 void oracle_append_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_delete.c --- */
@@ -368,6 +375,15 @@ void oracle_cross_took_effect(struct oracle *oracle, struct cross *cross);
 
 /* --- cl_oracle_serial.c --- */
 void oracle_serial_at_rest(struct oracle *oracle);
+
+/* --- cl_oracle_tags.c --- */
+/* Forgets all pages. */
+void oracle_tags_release(struct oracle *oracle);
+void oracle_on_page(struct oracle *oracle, const struct oracle_op *op,
+                    const struct msg_events_reply *reply);
+/* At rest: the transaction took effect where its partition held k events. */
+void oracle_judge_conditions(struct oracle *oracle, const struct tx *tx, uint64_t k);
+void oracle_tags_at_rest(struct oracle *oracle);
 
 /* --- cl_oracle_divide.c --- */
 void oracle_divide_at_rest(struct oracle *oracle);

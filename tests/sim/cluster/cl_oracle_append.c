@@ -154,7 +154,8 @@ static void on_nothing_deleted(struct oracle *oracle, const struct oracle_op *op
     }
     settle(oracle, op, true);
     check_tail_committed(oracle, op);
-    oracle_add_claim(oracle, op, ERR_OK, span_str("nothing is to be deleted"));
+    oracle_add_claim(oracle, op,
+                     &(struct msg_fail_reply){.text = span_str("nothing is to be deleted")});
 }
 
 void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
@@ -191,7 +192,7 @@ void oracle_append_failed(struct oracle *oracle, const struct oracle_op *op,
     check_tail_committed(oracle, op);
     bool of_group = op->acks && (err == ERR_CHANGED || err == ERR_NOGROUP);
     if (!of_group || !oracle_acks_may_fail(oracle, op))
-        oracle_add_claim(oracle, op, err, reply->text);
+        oracle_add_claim(oracle, op, reply);
 }
 
 /* A later attempt stored it: the refusal of this one was true then, and comes late. */
@@ -218,6 +219,9 @@ bool oracle_refusal_is_allowed(struct oracle *oracle, const struct oracle_op *op
         return true;
     case ERR_HELD:
         return has_transactions(oracle);
+    case ERR_FAR:
+        oracle->totals.far++;
+        return tx->condition_count > 0;
     case ERR_ERASING:
         return swarm->config.erasures_max != 0;
     case ERR_NO_QUORUM:
@@ -257,7 +261,7 @@ static bool is_too_large(const struct oracle *oracle, const struct tx *tx)
     for (uint32_t i = 0; i < tx->count; i++) {
         const struct tx_event *event = &tx->events[i];
         bytes += 160 + oracle->model.streams[event->stream].name_len + event->name_len +
-                 event->metadata_len + event->payload_len + 8;
+                 event->metadata_len + event->payload_len + event->tags_len + 8;
     }
     uint64_t segment = max_u64(oracle->cluster->swarm.config.segment_bytes / 2, FORMAT_BLOCK);
     return bytes + 1200 > segment;
@@ -290,19 +294,24 @@ static void check_tail_committed(struct oracle *oracle, const struct oracle_op *
                     op->node, op->tx, state->commit_idx, op->last_idx);
 }
 
-void oracle_add_claim(struct oracle *oracle, const struct oracle_op *op, enum err err,
-                      struct span text)
+void oracle_add_claim(struct oracle *oracle, const struct oracle_op *op,
+                      const struct msg_fail_reply *reply)
 {
+    const enum err err = (enum err)reply->error;
+    /* Its `after` may be a position of the history that was lost. */
+    if (err == ERR_INVALID && oracle->rewound && oracle->model.txs[op->tx]->condition_count > 0)
+        return;
+    oracle->totals.conditions_failed += err == ERR_CHANGED && reply->watermark > 0;
     uint64_t cap = oracle->claim_cap;
     oracle->claims = oracle_grow(oracle->claims, &cap, oracle->claim_count, sizeof *oracle->claims);
     oracle->claim_cap = (uint32_t)cap;
     struct oracle_claim *claim = &oracle->claims[oracle->claim_count++];
-    *claim = (struct oracle_claim){.claim = {.tx = op->tx, .err = err},
+    *claim = (struct oracle_claim){.claim = {op->tx, err, .watermark = reply->watermark},
                                    .node = op->node,
                                    .low = op->low,
                                    .high = oracle->partitions[op->partition].committed};
-    snprintf(claim->claim.text, sizeof claim->claim.text, "%.*s", (int)text.len,
-             (const char *)text.ptr);
+    snprintf(claim->claim.text, sizeof claim->claim.text, "%.*s", (int)reply->text.len,
+             (const char *)reply->text.ptr);
 }
 
 /* --- what is stored --- */
@@ -404,7 +413,7 @@ static bool may_be_late(const struct oracle *oracle, const struct tx *tx)
 {
     const bool *faults = oracle->cluster->swarm.faults;
     bool refusable = faults[CL_READ_ERROR] || faults[CL_ROT] || tx->guard_count > 0 ||
-                     oracle->txs[tx->index].acks || tx->deletes;
+                     tx->condition_count > 0 || oracle->txs[tx->index].acks || tx->deletes;
     for (uint32_t i = 0; i < tx->count; i++)
         refusable = refusable || tx->events[i].expect != EXPECT_ANY;
     return refusable && oracle->txs[tx->index].attempts > 1;

@@ -452,7 +452,7 @@ static void on_refusal(struct oracle *oracle, const struct oracle_op *op,
                     cross->index, err_name(err), (int)min_u64(reply->text.len, 200),
                     (const char *)reply->text.ptr);
     if (is_claim)
-        oracle_add_claim(oracle, &part, err, reply->text);
+        oracle_add_claim(oracle, &part, reply);
     struct oracle_tx *own = oracle_tx_of(oracle, part.tx);
     if ((is_claim || err == ERR_LATE) && (op->flags & APPEND_PREPARES) == 0 &&
         (op->flags & (APPEND_GIVEN_ID | APPEND_RETRY)) != 0)

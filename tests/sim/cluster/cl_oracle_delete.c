@@ -34,6 +34,8 @@ static uint64_t reported_idx(const struct tx *tx);
 static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max);
 static void search_disk(struct oracle *oracle, uint32_t node, uint64_t erased_idx);
 static void search_bytes(void *ctx, const char *path, struct span bytes);
+static void search_marks(const struct search *search, const char *path, struct span bytes,
+                         struct tx *(*next)(const struct model *, struct span *, uint32_t *));
 static uint64_t time_allowed(const struct oracle *oracle, uint32_t node);
 static uint64_t time_for_repairs(const struct oracle *oracle);
 static void judge_report(struct oracle *oracle, const struct tx *tx);
@@ -386,10 +388,18 @@ static void search_disk(struct oracle *oracle, uint32_t node, uint64_t erased_id
 static void search_bytes(void *ctx, const char *path, struct span bytes)
 {
     const struct search *search = ctx;
+    search_marks(search, path, bytes, model_next_mark);
+    if (search->oracle->model.has_tags)
+        search_marks(search, path, bytes, model_next_tag_mark);
+}
+
+static void search_marks(const struct search *search, const char *path, struct span bytes,
+                         struct tx *(*next)(const struct model *, struct span *, uint32_t *))
+{
     struct oracle *oracle = search->oracle;
     const uint8_t *begin = bytes.ptr;
     uint32_t i = 0;
-    for (const struct tx *tx = NULL; (tx = model_next_mark(&oracle->model, &bytes, &i)) != NULL;) {
+    for (const struct tx *tx = NULL; (tx = next(&oracle->model, &bytes, &i)) != NULL;) {
         if (tx->events[i].erased_at == NEVER)
             continue;
         uint64_t idx = idx_of(oracle, tx->partition, tx->events[i].erased_at - 1).latest;

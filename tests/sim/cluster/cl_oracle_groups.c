@@ -75,6 +75,13 @@ static const struct tx_event *event_at(const struct oracle *oracle, uint32_t par
     return &tx->events[sequence - tx->first_seq];
 }
 
+static bool shows(const struct oracle *oracle, enum cl_group group, uint32_t partition,
+                  uint64_t sequence)
+{
+    const struct tx *tx = tx_at(oracle, partition, sequence);
+    return cl_group_shows(&oracle->model, group, tx, (uint32_t)(sequence - tx->first_seq));
+}
+
 void oracle_groups_release(struct oracle *oracle)
 {
     for (uint32_t p = 0; p < oracle->partition_count; p++) {
@@ -213,7 +220,8 @@ static void judge_events(struct oracle *oracle, const struct oracle_op *op, stru
         struct giving giving = {op->group, cl_group_place(op->group, &event), behind[stream],
                                 oracle_now(oracle), oracle->partitions[event.partition].committed};
         judge_not_deleted(oracle, op, &event);
-        if (!cl_group_shows(&oracle->model, op->group, stream) || event.sequence < giving.from)
+        if (!shows(oracle, op->group, (uint32_t)event.partition, event.sequence) ||
+            event.sequence < giving.from)
             oracle_fail(oracle, "groups", "group %d gives p%lu seq %lu: not its own, or too late",
                         op->group, event.partition, event.sequence);
         for (uint32_t i = 0; i < oracle->model.stream_count; i++) {
@@ -317,7 +325,7 @@ void oracle_groups_at_rest(struct oracle *oracle)
         return;
     for (size_t i = 0; i < BUF_COUNT(struct giving, &oracle->givings); i++)
         judge_order(oracle, &BUF_ITEMS(struct giving, &oracle->givings)[i]);
-    for (enum cl_group group = 0; group < CL_GROUPS; group++) {
+    for (enum cl_group group = 0; group < cl_group_count(&oracle->model); group++) {
         for (uint32_t p = 0; p < oracle->partition_count; p++)
             judge_rest(oracle, group, p);
     }
@@ -332,7 +340,7 @@ static void judge_order(struct oracle *oracle, const struct giving *giving)
         if ((fate->acks == 0 || fate->first_ack_ns > giving->time_ns) &&
             uuid_equal(&tx_at(oracle, p, at)->key, key) &&
             !event_is_deleted(event_at(oracle, p, at), giving->committed) &&
-            cl_group_shows(&oracle->model, giving->group, event_at(oracle, p, at)->stream))
+            shows(oracle, giving->group, p, at))
             oracle_fail(oracle, "group order",
                         "group %d gives p%u seq %lu before seq %lu is acknowledged", giving->group,
                         p, giving->place.number, at);
@@ -344,7 +352,7 @@ static void judge_rest(struct oracle *oracle, enum cl_group group, uint32_t part
     for (uint64_t at = 0; at < oracle->model.partitions[partition].count; at++) {
         const struct tx_event *event = event_at(oracle, partition, at);
         struct group_place place = {partition, group == CL_GROUP_OF_STREAM ? event->version : at};
-        if (cl_group_shows(&oracle->model, group, event->stream) && !oracle_failed(oracle) &&
+        if (shows(oracle, group, partition, at) && !oracle_failed(oracle) &&
             fate_of(oracle, group, place)->acks == 0 && !event_is_deleted(event, NEVER - 1))
             oracle_fail(oracle, "groups", "group %d has left out p%u seq %lu", group, partition,
                         at);

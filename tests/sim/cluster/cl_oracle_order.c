@@ -5,9 +5,6 @@
 
 #include "bucketd/core/bucket_internal.h"
 
-/* In a transaction's `position`: its events store none. */
-#define UNSTAMPED 1u
-
 struct ordered_event {
     uint64_t position;
     uint32_t tx, event; /* NO_TX: of the neighbour */
@@ -200,28 +197,16 @@ static void check_gap(struct oracle *oracle, const struct order_gap *gap)
     }
 }
 
-/* An event that may be deleted is wanted only if it passes with either name. */
+/* An event that may be deleted is wanted only if it passes without its content, too. */
 static bool is_wanted(const struct oracle *oracle, const struct order_gap *gap,
                       const struct ordered_event *event)
 {
     if (event->tx == NO_TX)
-        return !gap->is_promise &&
-               (gap->filter == NULL ||
-                filter_passes(gap->filter,
-                              &(struct filter_event){.stream = span_str(NEIGHBOUR_STREAM),
-                                                     .name = span_str(NEIGHBOUR_NAME)}));
-    if (gap->filter == NULL)
-        return true;
-    const struct tx *tx = oracle->model.txs[event->tx];
-    const struct tx_event *sent = &tx->events[event->event];
-    const struct model_stream *stream = &oracle->model.streams[sent->stream];
-    const struct span name = span_of(stream->name, stream->name_len);
-    return filter_passes(gap->filter, &(struct filter_event){.stream = name,
-                                                             .name = tx_bytes(tx, sent->name_at,
-                                                                              sent->name_len)}) &&
-           (!has_deletions(oracle) ||
-            filter_passes(gap->filter,
-                          &(struct filter_event){.stream = name, .name = span_str(ERASED_NAME)}));
+        return !gap->is_promise && facts_pass(NEIGHBOUR_FACTS, gap->filter);
+    const struct event_facts facts =
+        facts_of_sent(&oracle->model, oracle->model.txs[event->tx], event->event);
+    return facts_pass(facts, gap->filter) &&
+           (!has_deletions(oracle) || facts_pass(facts_emptied(facts), gap->filter));
 }
 
 /* --- what buckets are asked --- */

@@ -6,6 +6,8 @@
 #include "bucketd/core/index/format.h"
 #include "common/assert.h"
 
+static void restore_omitted(const struct model *model, uint64_t omit,
+                            struct rec_stored_event *event);
 static bool tells_all(const struct oracle *oracle, const struct oracle_op *op,
                       const struct msg_events_reply *reply);
 static bool check_watermark(struct oracle *oracle, const struct oracle_op *op, uint64_t watermark,
@@ -35,10 +37,11 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
     uint64_t count = 0, first = 0, at = 0, newest = 0;
     bool stream = op->tag == TAG_scan_stream_req;
     while (rec_next_stored_event(&list, &event) == ERR_OK && !oracle_failed(oracle)) {
+        restore_omitted(&oracle->model, op->omit, &event);
         oracle_see_event(oracle, op->node, &event, max_u64(op->node_low, reply->watermark));
         uint64_t position = stream ? event.version : event.sequence;
         bool follows = op->reverse ? position < at : position > at;
-        if (op->filter != NULL && !filter_passes(op->filter, FILTER_EVENT(&event)))
+        if (!facts_pass(facts_of_stored(&event), op->filter))
             oracle_fail(oracle, "filters",
                         "node %u: a scan of p%u answers event %lu, which wasn't asked for",
                         op->node, op->partition, position);
@@ -64,6 +67,10 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
                          tells_all(oracle, op, reply)))
         return;
     oracle->totals.reads++;
+    if (op->by_position) {
+        oracle_on_page(oracle, op, reply);
+        return;
+    }
     struct oracle_read read = {
         .op = *op, .more = reply->more, .found = count, .watermark = reply->watermark};
     read.first = first;
@@ -78,6 +85,18 @@ void oracle_read_events(struct oracle *oracle, const struct oracle_op *op,
         cover(oracle, op, first, count);
     }
     keep(oracle, &read);
+}
+
+/* Only netd's reads for conditions omit something, and they get no deleted events. */
+static void restore_omitted(const struct model *model, uint64_t omit,
+                            struct rec_stored_event *event)
+{
+    uint32_t i = 0;
+    const struct tx *tx = omit != 0 ? model_find_event(model, &event->event_id, &i) : NULL;
+    if (tx != NULL && (omit & PART_METADATA) != 0)
+        event->metadata = tx_bytes(tx, tx->events[i].metadata_at, tx->events[i].metadata_len);
+    if (tx != NULL && (omit & PART_PAYLOAD) != 0)
+        event->payload = tx_bytes(tx, tx->events[i].payload_at, tx->events[i].payload_len);
 }
 
 static void check_get(struct oracle *oracle, const struct oracle_op *op, uint64_t count,

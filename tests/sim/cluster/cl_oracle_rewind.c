@@ -30,6 +30,7 @@ void oracle_on_restore(struct oracle *oracle)
     oracle_delete_rewind(oracle);
     oracle_order_rewind(oracle);
     oracle_cross_rewind(oracle);
+    oracle_tags_release(oracle);
     for (uint32_t i = 0; i < oracle->model.tx_count; i++) {
         struct tx *tx = oracle->model.txs[i];
         struct oracle_tx *own = oracle_tx_of(oracle, i);

@@ -176,6 +176,8 @@ static void judge_key(struct oracle *oracle, const struct cross *cross, const st
         oracle_fail(oracle, "serializable",
                     "transaction %u was committed at p%u seq %lu, and what it watches had changed",
                     cross->index, own->partition, then);
+    if (own->count == 0)
+        oracle_judge_conditions(oracle, own, then);
     for (uint64_t at = then; at < log->count && !oracle_failed(oracle); at++) {
         const struct tx *tx = model->txs[log->slots[at].tx];
         if (tx == own || !changes_key(model, tx, &own->key))

@@ -3,6 +3,7 @@
  * tell the oracle each event that they get, and each range in which they get none. */
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
+#include "tests/sim/cluster/model_tags.h"
 
 /* Of a turn. */
 #define BEGIN_CHANCE 100000u
@@ -78,7 +79,7 @@ static void begin(struct cl_reader *reader, bool follows)
     const bool reverse = !follows && prng_chance(prng, 400000);
     const struct reader_config config = {
         .range = {.from = reverse ? high : low, .to = reverse ? low : high, .reverse = reverse},
-        .filters = {prng_chance(prng, 300000) ? model_invent_filter(client->model, prng) : NULL},
+        .filters = {prng_chance(prng, 300000) ? tags_invent_filter(client, prng) : NULL},
         .wake = take_events,
         .ctx = reader};
     *reader = (struct cl_reader){.client = client,
@@ -137,7 +138,7 @@ static void take(struct cl_reader *reader, const struct rec_stored_event *event)
     const uint64_t low = reverse ? config->range.to : reader->next;
     const uint64_t high = reverse ? reader->next : config->range.to;
     if (position < low || position > high ||
-        (config->filters[0] != NULL && !filter_passes(config->filters[0], FILTER_EVENT(event))))
+        !facts_pass(facts_of_stored(event), config->filters[0]))
         trace_fail(&client->cluster->trace,
                    "[one order] client %u gets the event at %lu; it wants some from %lu to %lu",
                    client->index, position, low, high);

@@ -55,6 +55,7 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
     request_pack_events(client, tx, &request->events);
     request_pack_guards(client, tx, &request->guards);
     delete_pack_asks(client->model, tx, &request->deletes);
+    tags_pack_conditions(tx, &request->conditions);
     if (tx->deletes)
         flags |= APPEND_DELETES;
     request->call.bytes = (uint32_t)request->events.len;
@@ -67,6 +68,7 @@ struct cl_request *request_new_append(struct cl_client *client, const struct tx 
                                                       .events = buf_span(&request->events),
                                                       .guards = buf_span(&request->guards),
                                                       .deletes = buf_span(&request->deletes)}};
+    request->call.msg.u.append_req.conditions = buf_span(&request->conditions);
     if (client->cluster->swarm.faults[CL_TRANSACTIONS])
         request->call.msg.u.append_req.connection =
             (uint64_t)(request->session - client->sessions) + 1;
@@ -97,7 +99,8 @@ void request_pack_events(const struct cl_client *client, const struct tx *tx, st
                                .stream = span_of(stream->name, stream->name_len),
                                .name = tx_bytes(tx, event->name_at, event->name_len),
                                .metadata = tx_bytes(tx, event->metadata_at, event->metadata_len),
-                               .payload = tx_bytes(tx, event->payload_at, event->payload_len)});
+                               .payload = tx_bytes(tx, event->payload_at, event->payload_len),
+                               .tags = tx_bytes(tx, event->tags_at, event->tags_len)});
     }
 }
 
@@ -139,7 +142,9 @@ static struct tx *invent_deletion(struct cl_client *client)
 struct tx *request_invent_watch(struct cl_client *client, uint32_t stream)
 {
     struct tx *tx = model_add_tx(client->model, stream, 0);
-    add_guard(client, tx, stream);
+    tags_add_conditions(client, tx, stream);
+    if (tx->condition_count == 0 || prng_chance(&client->prng, client->workload->guard_chance))
+        add_guard(client, tx, stream);
     return tx;
 }
 
@@ -159,16 +164,18 @@ struct tx *request_invent_small_tx(struct cl_client *client, uint32_t stream, ui
         count = (uint32_t)prng_range(prng, 1, min_u64(workload->tx_events_max, events_max));
     struct tx *tx = model_add_tx(model, stream, count);
     uint64_t bytes = 0;
+    tags_add_conditions(client, tx, stream);
     for (uint32_t i = 0; i < count; i++) {
         /* Any stream under the same key. */
         uint32_t other = (uint32_t)prng_below(prng, model->stream_count);
         bool same_key = model->streams[other].partition == tx->partition &&
                         uuid_equal(&model->streams[other].key, &tx->key);
         fill_event(client, tx, i, same_key ? other : stream);
+        tags_add_to_event(client, tx, i);
         if (workload->delete_chance > 0)
             delete_prepare_event(client, tx, i);
         bytes += tx->events[i].payload_len + tx->events[i].metadata_len + tx->events[i].name_len +
-                 model->streams[tx->events[i].stream].name_len;
+                 tx->events[i].tags_len + model->streams[tx->events[i].stream].name_len;
     }
     if (bytes > config->transaction_bytes_max)
         tx->invalid = true;
@@ -296,11 +303,14 @@ static uint32_t add_bytes(struct cl_client *client, struct tx *tx, uint32_t len)
 static struct tx *copy_with_other_content(struct cl_client *client, const struct tx *original)
 {
     struct model *model = client->model;
+    struct tx *tx = tags_copy_with_others(client, original);
+    if (tx != NULL)
+        return tx;
     uint32_t stream = original->events[0].stream, index = original->index;
     uint32_t count = (uint32_t)prng_range(&client->prng, 1, 3);
     /* Of a deleted event only the id can be compared: alone, it would be a repetition. */
     count += count == 1 && client->workload->delete_chance > 0;
-    struct tx *tx = model_add_tx(model, stream, count);
+    tx = model_add_tx(model, stream, count);
     original = model->txs[index];
     tx->copy_of = index;
     for (uint32_t i = 0; i < count; i++) {
@@ -432,7 +442,7 @@ static void ask_events(struct cl_request *request, uint32_t index)
     uint64_t bytes = prng_chance(prng, 300000) ? SCAN_CHUNK_BYTES : prng_range(prng, 1, 4000);
     const struct filter *filter = NULL;
     if (prng_chance(&request->client->filter_prng, 300000))
-        filter = model_invent_filter(request->client->model, &request->client->filter_prng);
+        filter = tags_invent_filter(request->client, &request->client->filter_prng);
 #define RANGE                                                                                      \
     .from = reverse ? high : low, .to = reverse ? low : high, .reverse = reverse, .count = count,  \
     .bytes = bytes, .watermark = UINT64_MAX,                                                       \
@@ -449,6 +459,21 @@ static void ask_events(struct cl_request *request, uint32_t index)
                          .u.scan_stream_req = {DEMAND, RANGE, .partition_key = stream->key,
                                                .stream = span_of(stream->name, stream->name_len)}};
 #undef RANGE
+}
+
+struct cl_request *request_new_scan(struct cl_client *client, uint32_t stream,
+                                    const struct msg_scan_partition_req *scan)
+{
+    struct cl_request *request = new_read(client, client->model->streams[stream].partition);
+    const struct msg_scan_partition_req demand = {DEMAND};
+    struct msg_scan_partition_req *own = &request->call.msg.u.scan_partition_req;
+    request->call.msg.tag = TAG_scan_partition_req;
+    *own = *scan;
+    own->partition = demand.partition;
+    own->mode = demand.mode;
+    own->need = demand.need;
+    freshness_choose(request, stream, NO_TX);
+    return request;
 }
 
 struct cl_request *request_new_log_scan(struct cl_client *client, uint32_t partition)

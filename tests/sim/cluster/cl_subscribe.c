@@ -33,7 +33,7 @@ void subscriptions_init(struct cl_client *client)
             .client = client,
             .of_streams = i == 1,
             .filter = prng_chance(&client->filter_prng, 400000)
-                          ? model_invent_filter(client->model, &client->filter_prng)
+                          ? tags_invent_filter(client, &client->filter_prng)
                           : NULL};
     for (uint32_t s = 0; s < model->stream_count; s++) {
         if (prng_chance(prng, client->workload->follow_chance))
@@ -186,7 +186,7 @@ static void read_message(struct cl_subscription *sub)
     static const char head[] = ">4\r\n+message\r\n+00000000-0000-0000-0000-000000000000\r\n:";
     static const char position_head[] =
         ">4\r\n+position\r\n+00000000-0000-0000-0000-000000000000\r\n";
-    static const char map[] = "\r\n%11\r\n+event_id\r\n+";
+    static const char map[] = "\r\n%11\r\n+event_id\r\n+"; /* as long with tags */
     struct cl_client *client = sub->client;
     struct trace *trace = &client->cluster->trace;
     struct uuid id;

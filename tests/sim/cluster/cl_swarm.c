@@ -41,6 +41,7 @@ const char *const cl_fault_names[CL_FAULT_COUNT] = {
     [CL_ORDER] = "order",
     [CL_ZONES] = "zones",
     [CL_TRANSACTIONS] = "transactions",
+    [CL_TAGS] = "tags",
 };
 
 /* Chance in a million that a seed has the class at all. */
@@ -57,8 +58,10 @@ static const uint64_t fault_chances[CL_FAULT_COUNT] = {
     [CL_FRONT] = 150000,     [CL_RESTORE] = 200000,    [CL_RETURN] = 200000,
     [CL_GONE] = 100000,      [CL_GROW] = 200000,       [CL_DELETE] = 200000,
     [CL_ORDER] = 400000,     [CL_ZONES] = 60000,       [CL_TRANSACTIONS] = 250000,
+    [CL_TAGS] = 200000,
 };
 
+static void obey_options(struct cl_swarm *swarm, const struct cl_options *options);
 static void draw_config(struct cl_swarm *swarm, struct prng *prng);
 static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng);
 static void draw_deletions(struct cl_swarm *swarm, struct prng *prng);
@@ -98,18 +101,13 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     draw_classes(swarm, &parts[5]);
     swarm->faults[CL_ZONES] = prng_chance(&parts[0], fault_chances[CL_ZONES]);
     swarm->faults[CL_TRANSACTIONS] = prng_chance(&parts[0], fault_chances[CL_TRANSACTIONS]);
+    struct prng of_tags = {.state = ~seed.state};
+    swarm->faults[CL_TAGS] = prng_chance(&of_tags, fault_chances[CL_TAGS]);
     if (options->plant != PLANT_NONE)
         suit_plant(swarm, options->plant);
-    if (options->ops_max < swarm->ops)
-        swarm->ops = options->ops_max;
-    if (options->storms_max < swarm->storms)
-        swarm->storms = options->storms_max;
-    if (options->crashes_max < swarm->crashes_max)
-        swarm->crashes_max = options->crashes_max;
-    for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
-        swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
-    swarm->faults[CL_ZONES] &= !options->without[CL_GROW];
-    swarm->faults[CL_TRANSACTIONS] &= !options->without[CL_ORDER];
+    obey_options(swarm, options);
+    if (swarm->faults[CL_TAGS])
+        cl_swarm_prepare_tags(swarm, options->plant);
     if (swarm->faults[CL_TRANSACTIONS])
         cl_swarm_prepare_transactions(swarm, options, &parts[0]);
     if (swarm->faults[CL_ZONES])
@@ -134,9 +132,26 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
         draw_deletions(swarm, &of_deletions);
     if (swarm->faults[CL_TRANSACTIONS])
         cl_swarm_draw_transactions(swarm, options->plant, &parts[0]);
+    if (swarm->faults[CL_TAGS])
+        cl_swarm_draw_tags(swarm, options->plant, &of_tags);
 #ifdef PLANTED_BUGS
     swarm->config.planted = cl_planted_bug(options);
 #endif
+}
+
+static void obey_options(struct cl_swarm *swarm, const struct cl_options *options)
+{
+    if (options->ops_max < swarm->ops)
+        swarm->ops = options->ops_max;
+    if (options->storms_max < swarm->storms)
+        swarm->storms = options->storms_max;
+    if (options->crashes_max < swarm->crashes_max)
+        swarm->crashes_max = options->crashes_max;
+    for (unsigned i = 0; i < CL_FAULT_COUNT; i++)
+        swarm->faults[i] = (swarm->faults[i] || options->with[i]) && !options->without[i];
+    swarm->faults[CL_ZONES] &= !options->without[CL_GROW];
+    swarm->faults[CL_TRANSACTIONS] &= !options->without[CL_ORDER];
+    swarm->faults[CL_TAGS] &= !options->without[CL_ORDER];
 }
 
 /* Each third seed has consumer groups. With a planted bug, all have them that need them. */
@@ -317,6 +332,8 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
     swarm->faults[CL_ZONES] =
         plant >= PLANT_ZONES_COUNT_EARLY && plant <= PLANT_SILENT_STAYS_WANTED;
     swarm->faults[CL_TRANSACTIONS] = plant >= PLANT_ASCENDING && plant <= PLANT_WAITS_BLOCKS_CLOSE;
+    swarm->faults[CL_TAGS] =
+        plant >= PLANT_CONDITION_ON_COMMITTED && plant <= PLANT_DELETED_MATCHES;
     swarm->faults[CL_NETD] |= plant == PLANT_START_KNOWS_ALL;
     if (plant == PLANT_ERASED_SENT_AGAIN) {
         swarm->faults[CL_GROW] = true; /* it brings new disks */
@@ -444,6 +461,8 @@ void cl_swarm_print(const struct cl_swarm *swarm, struct buf *out)
     if (swarm->faults[CL_ORDER])
         buf_printf(out, "  wrong_clocks=%d old_ms<=%lu neighbour=%lu\n", swarm->wrong_clocks,
                    swarm->old_ns_max / MS, swarm->neighbour_chance);
+    if (swarm->faults[CL_TAGS])
+        buf_printf(out, "  condition_cost=%lu\n", config->condition_cost);
     cl_workload_print(&swarm->workload, out);
     buf_printf(out, "  faults:");
     for (unsigned i = 0; i < CL_FAULT_COUNT; i++) {

@@ -31,7 +31,7 @@ void worker_release(struct cl_client *client)
 
 bool worker_is_idle(const struct cl_client *client)
 {
-    return !client->workload->groups || client->worker.drained == CL_GROUPS;
+    return !client->workload->groups || client->worker.drained == cl_group_count(client->model);
 }
 
 void worker_turn(struct cl_client *client)
@@ -47,7 +47,7 @@ void worker_turn(struct cl_client *client)
     /* As many as the client has other requests. */
     if (client->finish != FINISH_NOT || worker->turns++ > client->cluster->swarm.ops)
         return;
-    worker->group = (enum cl_group)prng_below(&client->prng, CL_GROUPS);
+    worker->group = (enum cl_group)prng_below(&client->prng, cl_group_count(client->model));
     uint64_t choice = prng_below(&client->prng, 40);
     if (choice > 3) {
         read_group(client);

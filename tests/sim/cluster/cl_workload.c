@@ -92,6 +92,10 @@ void cl_workload_print(const struct cl_workload *w, struct buf *out)
                    w->cross.chance, w->cross.window, w->cross.neighbour_chance,
                    w->cross.watch_chance, w->cross.allowance_ms, w->cross.stuck_chance,
                    w->cross.away_chance);
+    if (w->tags.count > 0)
+        buf_printf(out, "  tags=%lu collide=%d tagged=%lu conditions=%lu queries=%lu\n",
+                   w->tags.count, w->tags.collide, w->tags.event_chance, w->tags.condition_chance,
+                   w->tags.query_chance);
 }
 
 void cl_workload_add_streams(struct model *model, const struct cl_swarm *swarm, struct prng *prng)
@@ -126,6 +130,7 @@ void cl_workload_add_streams(struct model *model, const struct cl_swarm *swarm, 
             model_add_stream(model, partitions[key], &keys[key], name);
     }
     model->written_count = model->stream_count;
+    model->has_tags = swarm->faults[CL_TAGS];
     if (swarm->faults[CL_DELETE])
         model_add_deletions(model);
 }

@@ -52,6 +52,7 @@ static void cluster_init(struct cluster *cluster, const struct cl_options *optio
     cluster->fault_prng[CL_ORDER].state = ~cluster->prng.state;
     cluster->fault_prng[CL_ZONES].state = cluster->prng.state * 3;
     cluster->fault_prng[CL_TRANSACTIONS].state = cluster->prng.state * 5;
+    cluster->fault_prng[CL_TAGS].state = cluster->prng.state * 7;
     cl_swarm_draw(&cluster->swarm, options);
     cluster->trace = (struct trace){
         .hash = options->seed, .now_ns = &cluster->sched.now_ns, .print = options->trace};

@@ -77,6 +77,7 @@ enum cl_fault {
     CL_ORDER,   /* events get positions, and clients read by them */
     CL_ZONES,   /* nodes get zones, which decide the wanted nodes; in the end one zone is lost */
     CL_TRANSACTIONS, /* clients make transactions over several keys, in both buckets */
+    CL_TAGS,         /* events have tags, and clients query them and append under conditions */
     CL_FAULT_COUNT
 };
 extern const char *const cl_fault_names[CL_FAULT_COUNT];

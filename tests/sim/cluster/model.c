@@ -8,6 +8,7 @@
 #include "common/assert.h"
 #include "common/stream_name.h"
 #include "tests/sim/cluster/model_cross.h"
+#include "tests/sim/cluster/model_tags.h"
 
 static void apply_event(struct model *model, struct tx *tx, uint32_t i, uint64_t sequence);
 static bool expectation_holds(const struct tx_event *event, uint64_t first, uint64_t next);
@@ -134,6 +135,13 @@ struct span tx_bytes(const struct tx *tx, uint32_t at, uint32_t len)
     return span_of(tx->bytes.ptr == NULL ? (const uint8_t *)"" : tx->bytes.ptr + at, len);
 }
 
+uint32_t tx_add_bytes(struct tx *tx, struct span bytes)
+{
+    const uint32_t at = (uint32_t)tx->bytes.len;
+    buf_append_span(&tx->bytes, bytes);
+    return at;
+}
+
 /* --- what is stored --- */
 
 bool model_match(struct model *model, const struct rec_stored_event *event, struct tx **ret_tx,
@@ -175,6 +183,8 @@ bool model_match(struct model *model, const struct rec_stored_event *event, stru
         wrong = "metadata";
     else if (!span_equal(event->payload, tx_bytes(tx, sent->payload_at, sent->payload_len)))
         wrong = "payload";
+    else if (!span_equal(event->tags, tx_bytes(tx, sent->tags_at, sent->tags_len)))
+        wrong = "list of tags";
     if (wrong != NULL) {
         trace_fail(model->trace, "tx %u event %u, p%lu seq %lu: its %s isn't what was sent",
                    tx->index, i, event->partition, event->sequence, wrong);
@@ -388,8 +398,11 @@ bool model_claim_holds(const struct model *model, const struct model_claim *clai
     if (claim->err == ERR_EXISTS)
         return tx->copy_of != NO_TX && model->txs[tx->copy_of]->placed &&
                model->txs[tx->copy_of]->first_seq < k;
-    if (claim->err == ERR_CHANGED || !model_guards_hold(model, tx, k))
-        return claim->err == ERR_CHANGED && !model_guards_hold(model, tx, k);
+    if (!model_guards_hold(model, tx, k))
+        return claim->err == ERR_CHANGED;
+    const struct conflict conflict = model_find_conflict(model, tx, k);
+    if (claim->err == ERR_CHANGED || conflict.certain != NEVER)
+        return claim->err == ERR_CHANGED && conflict.possible < claim->watermark;
     char key[UUID_TEXT_LEN + 1] = {0}, owner_key[UUID_TEXT_LEN + 1] = {0}, text[400], a[24], b[24];
     uuid_format(&tx->key, key);
     for (uint32_t i = 0; i < tx->count; i++) {

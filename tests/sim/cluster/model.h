@@ -13,6 +13,7 @@
 #define MODEL_STREAMS_MAX   24u
 #define MODEL_TX_EVENTS_MAX 64u
 #define MODEL_GUARDS_MAX    4u
+#define MODEL_CONDITIONS_MAX 2u
 #define MODEL_VERSIONS_MAX  6u
 #define MODEL_MARK_BYTES    10u
 #define NEVER               UINT64_MAX
@@ -20,6 +21,8 @@
 #define NO_TX               UINT32_MAX
 #define NO_CROSS            UINT32_MAX
 #define NO_STREAM           UINT32_MAX
+/* In a transaction's `position`: its events store none. */
+#define UNSTAMPED 1u
 
 /* What clients use as a stream: a name under a key. Two of them may share a name in one
  * partition: then the first that is stored owns it, and the other must be refused. */
@@ -45,6 +48,7 @@ struct tx_event {
     uint64_t expect_version, timestamp_ms;
     /* in tx->bytes */
     uint32_t name_at, name_len, metadata_at, metadata_len, payload_at, payload_len;
+    uint32_t tags_at, tags_len;
     uint64_t version; /* NO_VERSION until an answer or the log has told it */
     /* The watermark from which on it is trimmed, or erased; NEVER, as far as the log is known. */
     uint64_t trimmed_at, erased_at;
@@ -71,6 +75,12 @@ struct tx_guard {
     bool gone; /* none of them can be read */
 };
 
+/* No event that passes the filter may have a position above `after`. */
+struct tx_condition {
+    uint64_t after;
+    const struct filter *filter; /* with the transaction's key */
+};
+
 /* What is known of an append's position when it is first sent. */
 struct order_causes {
     uint64_t behind; /* it must be above this one */
@@ -84,6 +94,8 @@ struct tx {
     struct tx_event *events;
     struct tx_guard guards[MODEL_GUARDS_MAX];
     uint32_t guard_count;
+    struct tx_condition conditions[MODEL_CONDITIONS_MAX];
+    uint32_t condition_count;
     struct buf bytes;
     /* NO_TX, or: it has ids of that stored one with other content, and must be refused */
     uint32_t copy_of;
@@ -125,6 +137,7 @@ struct model_claim {
     uint32_t tx;
     enum err err; /* ERR_OK: there was nothing to delete */
     char text[400];
+    uint64_t watermark; /* of a condition's refusal: its match lies below */
 };
 
 /* One of the users' filters: each is kept once. */
@@ -139,6 +152,7 @@ struct model {
     struct model_stream streams[MODEL_STREAMS_MAX];
     uint32_t stream_count;
     uint32_t written_count; /* users append to the first ones; the others are `$deletions` */
+    bool has_tags;
     const struct retention_rules *rules;
     struct buf by_rule; /* uint32_t: these transactions, whose ids don't name them */
     struct stream_log slots[MODEL_STREAMS_MAX];
@@ -167,6 +181,8 @@ struct tx *model_find_tx(const struct model *model, const struct uuid *transacti
 struct tx *model_find_event(const struct model *model, const struct uuid *event_id,
                             uint32_t *ret_event);
 struct span tx_bytes(const struct tx *tx, uint32_t at, uint32_t len);
+/* Returns where they are. */
+uint32_t tx_add_bytes(struct tx *tx, struct span bytes);
 
 /* The transaction and event that this stored event is, its content compared whole. False: it is
  * none; a failure was noted. */
@@ -211,6 +227,9 @@ void model_apply_deletions(struct model *model, struct tx *tx, uint32_t i, uint6
 /* Whether a deletion would change nothing where its partition holds k events. */
 bool model_deletes_nothing(const struct model *model, const struct tx *tx, uint64_t k);
 void model_rewind_deletions(struct tx *tx, uint64_t count);
+/* A number that only this event has, and which doesn't compress. NULL: no event has it. */
+uint64_t model_mark_of(const struct tx *tx, uint32_t i);
+struct tx *model_find_marked(const struct model *model, uint64_t mark, uint32_t *ret_event);
 /* Bytes that only this event has, to be found on disks. */
 void model_write_mark(const struct tx *tx, uint32_t i, uint8_t place[static MODEL_MARK_BYTES]);
 /* Takes *bytes up to behind the next mark. NULL: there is none. */
@@ -224,7 +243,7 @@ static inline bool event_is_deleted(const struct tx_event *event, uint64_t water
 static inline bool is_emptied(const struct rec_stored_event *event)
 {
     return span_equal(event->name, span_str(ERASED_NAME)) && event->metadata.len == 0 &&
-           event->payload.len == 0;
+           event->payload.len == 0 && event->tags.len == 0;
 }
 
 /* --- cl_filter.c --- */

@@ -158,11 +158,26 @@ void model_rewind_deletions(struct tx *tx, uint64_t count)
     tx->report.len = 0;
 }
 
+uint64_t model_mark_of(const struct tx *tx, uint32_t i)
+{
+    return ((uint64_t)tx->index * MODEL_TX_EVENTS_MAX + i + 1) * MARK_FACTOR;
+}
+
+struct tx *model_find_marked(const struct model *model, uint64_t mark, uint32_t *ret_event)
+{
+    const uint64_t number = mark * MARK_INVERSE - 1;
+    if (number / MODEL_TX_EVENTS_MAX >= model->tx_count)
+        return NULL;
+    struct tx *tx = model->txs[number / MODEL_TX_EVENTS_MAX];
+    *ret_event = (uint32_t)(number % MODEL_TX_EVENTS_MAX);
+    return *ret_event < tx->count ? tx : NULL;
+}
+
 void model_write_mark(const struct tx *tx, uint32_t i, uint8_t place[static MODEL_MARK_BYTES])
 {
     place[0] = MARK_FIRST;
     place[1] = MARK_SECOND;
-    store_u64(place + 2, ((uint64_t)tx->index * MODEL_TX_EVENTS_MAX + i + 1) * MARK_FACTOR);
+    store_u64(place + 2, model_mark_of(tx, i));
 }
 
 struct tx *model_next_mark(const struct model *model, struct span *bytes, uint32_t *ret_event)
@@ -172,12 +187,9 @@ struct tx *model_next_mark(const struct model *model, struct span *bytes, uint32
         if (at == NULL)
             break;
         *bytes = span_of(at + 1, bytes->len - (size_t)(at + 1 - bytes->ptr));
-        uint64_t number = load_u64(at + 2) * MARK_INVERSE - 1;
-        if (at[1] != MARK_SECOND || number / MODEL_TX_EVENTS_MAX >= model->tx_count)
-            continue;
-        struct tx *tx = model->txs[number / MODEL_TX_EVENTS_MAX];
-        *ret_event = (uint32_t)(number % MODEL_TX_EVENTS_MAX);
-        if (*ret_event < tx->count)
+        struct tx *tx =
+            at[1] == MARK_SECOND ? model_find_marked(model, load_u64(at + 2), ret_event) : NULL;
+        if (tx != NULL)
             return tx;
     }
     return NULL;

@@ -4,6 +4,7 @@
 
 #include "proto/messages.h"
 #include "tests/sim/cluster/model_cross.h"
+#include "tests/sim/cluster/model_tags.h"
 #include "tests/sim/node.h"
 
 struct cluster;
@@ -15,6 +16,7 @@ struct transaction_outcome;
 struct oracle_totals {
     uint64_t promises, ordered; /* close_reply; events that ordered readers got */
     uint64_t cross_stored, cross_repeated, cross_refused, late, waits, overdue;
+    uint64_t pages, conditions_held, conditions_failed, far;
     uint64_t ops, acked_txs, acked_events, refusals, unknown, reads, stale_reads, tails, elections,
         entries, durable_checks, recoveries, group_answers, changes, one_to_three, released,
         deletions, emptied, searches, divisions;
@@ -100,6 +102,8 @@ uint64_t oracle_commit_idx(const struct oracle *oracle);
 /* Of all events of the second bucket. */
 #define NEIGHBOUR_STREAM "neighbour"
 #define NEIGHBOUR_NAME   "e"
+#define NEIGHBOUR_FACTS \
+    ((struct event_facts){.stream = span_str(NEIGHBOUR_STREAM), .name = span_str(NEIGHBOUR_NAME)})
 
 /* Positions, both included, that have no event. */
 struct order_gap {
