@@ -3,6 +3,7 @@
 fuzz_targets = [
   ['args', ['args_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 5000],
   ['config', ['config_fuzz.c'], [common_lib], 5000],
+  ['filter', ['filter_fuzz.c'], [proto_lib, common_lib], 5000],
   ['mdns', ['mdns_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 5000],
   ['pair', ['pair_fuzz.c'], [proto_lib, common_lib], 5000],
   ['peer', ['peer_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 300],

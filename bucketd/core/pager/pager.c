@@ -115,6 +115,22 @@ void pager_leave(struct pager *pager, bool waits)
     start_jobs(pager);
 }
 
+uint32_t pager_begin_repeated(struct pager *pager)
+{
+    if (pager->attempt == NULL)
+        return 0;
+    pager->attempt->rounds_before = pager->attempt->rounds;
+    return pager->attempt->rounds;
+}
+
+void pager_end_repeated(struct pager *pager)
+{
+    if (pager->attempt == NULL)
+        return;
+    pager->attempt->rounds = pager->attempt->rounds_before;
+    pager->attempt->rounds_before = 0;
+}
+
 bool pager_is_full(const struct pager *pager)
 {
     const struct pager_wait *wait = pager->attempt;
@@ -156,7 +172,8 @@ void pager_forget(struct pager *pager, const char *prefix)
 
 static bool blocks(const struct pager *pager)
 {
-    return pager->attempt == NULL || pager->attempt->rounds >= ROUNDS_MAX;
+    const struct pager_wait *wait = pager->attempt;
+    return wait == NULL || wait->rounds >= ROUNDS_MAX || wait->rounds_before >= ROUNDS_MAX;
 }
 
 /* ERR_AGAIN: it isn't open, and that may take a read of its directory. */

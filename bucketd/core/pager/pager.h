@@ -28,10 +28,11 @@ struct pager_wait {
     struct buf extents; /* struct extent: what was read for it, then what it has missed */
     uint32_t misses;    /* the last so many of them */
     uint64_t missed_bytes;
-    uint32_t rounds; /* jobs since its last progress */
-    uint32_t found;  /* see pager_found */
-    uint32_t epoch;  /* the pager's, when its extents were read */
-    bool pending;    /* from pager_leave until `resume` */
+    uint32_t rounds;        /* jobs since its last progress */
+    uint32_t found;         /* see pager_found */
+    uint32_t rounds_before; /* at pager_begin_repeated; else 0 */
+    uint32_t epoch;         /* the pager's, when its extents were read */
+    bool pending;           /* from pager_leave until `resume` */
     STAILQ_ENTRY(pager_wait) in_queue;
 };
 
@@ -91,24 +92,10 @@ static inline void pager_found(struct pager *pager, uint32_t count)
         pager->attempt->rounds = 0;
     }
 }
-/* How long the attempt has gone without progress. Work that the next attempt repeats as a whole
- * restores this, so that the progress of its parts doesn't count. */
-struct pager_standing {
-    uint32_t rounds, found;
-};
-static inline struct pager_standing pager_standing(const struct pager *pager)
-{
-    const struct pager_wait *wait = pager->attempt;
-    return wait != NULL ? (struct pager_standing){wait->rounds, wait->found}
-                        : (struct pager_standing){0};
-}
-static inline void pager_set_standing(struct pager *pager, struct pager_standing standing)
-{
-    if (pager->attempt != NULL) {
-        pager->attempt->rounds = standing.rounds;
-        pager->attempt->found = standing.found;
-    }
-}
+/* Around work that the next attempt repeats as a whole: the progress of its parts doesn't count.
+ * Returns the jobs since the attempt's last progress; 0 outside of attempts. */
+uint32_t pager_begin_repeated(struct pager *pager);
+void pager_end_repeated(struct pager *pager);
 /* Further misses of this attempt wouldn't be read: it is time to stop looking for them. */
 bool pager_is_full(const struct pager *pager);
 

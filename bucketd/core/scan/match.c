@@ -16,8 +16,8 @@ struct match {
     struct log_place floor;
 };
 
-static enum err find(struct match *match, uint64_t *ret_sequence);
 static enum err judge_hint(struct match *match, uint64_t *ret_sequence);
+static enum err find(struct match *match, uint64_t *ret_sequence);
 static enum err find_floor(struct match *match);
 static enum err is_above(struct match *match, uint64_t sequence, bool *ret_is_above);
 static void begin(struct match *match, uint64_t from, uint64_t to, uint64_t cost_max);
@@ -34,46 +34,21 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
                           .end = wal_next_seq(scans->wal, request->partition),
                           .cost_max = budget->cost,
                           .read_cost = is_bounded ? budget->cost / max_u64(budget->reads, 1) : 0};
-    /* The next attempt repeats the whole search, so nothing in it is progress. */
-    const struct pager_standing standing = pager_standing(scans->pager);
-    const enum err err = find(&match, ret_sequence);
-    pager_set_standing(scans->pager, standing);
+    const uint32_t rounds = pager_begin_repeated(scans->pager);
+    enum err err = judge_hint(&match, ret_sequence);
+    if (err == ERR_NOTFOUND) {
+        err = find(&match, ret_sequence);
+        /* Other appends wait for each round trip to the disk. */
+        if (err == ERR_AGAIN && rounds >= budget->reads)
+            err = ERR_FAR;
+    }
+    pager_end_repeated(scans->pager);
     reader->filter = NULL;
     reader->fetcher.no_runs = false;
     budget->cost -= min_u64(budget->cost, match.cost);
     if (is_bounded)
         budget->reads -= min_u64(budget->reads, scans_reads(scans) - reads);
     return err;
-}
-
-static enum err find(struct match *match, uint64_t *ret_sequence)
-{
-    const struct match_request *request = match->request;
-    const uint64_t reached = max_u64(wal_reached(match->scans->wal), POSITION_OLD_END);
-    const uint64_t moves = match->scans->segments->moves;
-    if (request->end_unknown)
-        return ERR_CORRUPT;
-    if (match->end == 0 || request->after >= reached)
-        return ERR_NOTFOUND;
-    enum err err = judge_hint(match, ret_sequence);
-    if (err != ERR_NOTFOUND)
-        return err;
-    match->cost = FILTER_COST_EVENT;
-    err = request->after >= POSITION_OLD_FIRST ? find_floor(match) : ERR_OK;
-    if (err != ERR_OK || match->first == match->end)
-        return err == ERR_OK ? ERR_NOTFOUND : err;
-    if (match->cost >= match->cost_max)
-        return ERR_FAR;
-    begin(match, match->end - 1, match->first, match->cost_max - match->cost);
-    if (match->first > 0 && match->scans->segments->moves == moves)
-        candidates_set_bound(&match->reader->candidates, match->floor);
-    err = take_next(match, ret_sequence);
-    match->cost += match->reader->cost;
-    bool follows_one = true;
-    if (PLANTED(wal_settings(match->scans->wal), PLANT_AFTER_OFF_BY_ONE) && err == ERR_OK &&
-        *ret_sequence > 0)
-        err = is_above(match, *ret_sequence - 1, &follows_one);
-    return follows_one ? err : ERR_NOTFOUND;
 }
 
 /* Whatever it costs: the asker has nothing else to offer. */
@@ -85,6 +60,33 @@ static enum err judge_hint(struct match *match, uint64_t *ret_sequence)
     begin(match, hint - 1, hint - 1, UINT64_MAX);
     match->reader->skips = false;
     return take_next(match, ret_sequence);
+}
+
+static enum err find(struct match *match, uint64_t *ret_sequence)
+{
+    const struct match_request *request = match->request;
+    const uint64_t reached = max_u64(wal_reached(match->scans->wal), POSITION_OLD_END);
+    const uint64_t moves = match->scans->segments->moves;
+    if (request->end_unknown)
+        return ERR_CORRUPT;
+    if (match->end == 0 || request->after >= reached)
+        return ERR_NOTFOUND;
+    match->cost = FILTER_COST_EVENT;
+    enum err err = request->after >= POSITION_OLD_FIRST ? find_floor(match) : ERR_OK;
+    if (err != ERR_OK || match->first == match->end)
+        return err == ERR_OK ? ERR_NOTFOUND : err;
+    if (match->cost >= match->cost_max)
+        return ERR_FAR;
+    begin(match, match->end - 1, match->first, match->cost_max - match->cost);
+    if (match->first > 0 && match->scans->segments->moves == moves)
+        candidates_set_bound(&match->reader->candidates, match->floor);
+    err = take_next(match, ret_sequence);
+    match->cost += match->reader->cost + match->reader->owed;
+    bool follows_one = true;
+    if (PLANTED(wal_settings(match->scans->wal), PLANT_AFTER_OFF_BY_ONE) && err == ERR_OK &&
+        *ret_sequence > 0)
+        err = is_above(match, *ret_sequence - 1, &follows_one);
+    return follows_one ? err : ERR_NOTFOUND;
 }
 
 /* Looks for an event at or below `after` by growing steps from the end, so a recent one costs the

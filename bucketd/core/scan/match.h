@@ -9,7 +9,7 @@
 /* What the searches of one transaction may still take, together. */
 struct match_budget {
     uint64_t cost;  /* in the unit of filter_cost */
-    uint64_t reads; /* of files */
+    uint64_t reads; /* of files, and round trips to the disk */
 };
 #define MATCH_COST_USUAL       ((uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX)
 #define MATCH_BUDGET_USUAL     ((struct match_budget){MATCH_COST_USUAL, 8})

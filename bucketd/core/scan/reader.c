@@ -25,7 +25,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
 static enum err find_deletion(struct scans *scans, struct reader *reader,
                               const struct event_view *event, bool *ret_is_deleted);
 static bool is_wanted(struct reader *reader, const struct event_view *event);
-static uint64_t take_cost_of_reads(const struct scans *scans, struct reader *reader);
+static uint64_t take_owed(const struct scans *scans, struct reader *reader);
 static void add_cost(struct reader *reader, uint64_t cost);
 
 void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, uint64_t bytes,
@@ -62,7 +62,7 @@ static void begin_query(struct scans *scans, struct reader *reader, uint64_t rea
 {
     reader->skips = reader->filter->item_count > 0 && reader->source.kind != SOURCE_STREAM;
     reader->read_cost = read_cost;
-    reader->streak = 0;
+    reader->owed = reader->streak = 0;
     if (reader->skips)
         candidates_begin(scans, &reader->candidates, reader->filter, reader->source.reverse,
                          read_cost);
@@ -198,12 +198,12 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
     const struct log_place from = source_log_place(source);
-    const uint64_t left = reader->cost_max - min_u64(reader->cost, reader->cost_max);
+    const uint64_t left = reader->cost_max - min_u64(reader->cost + reader->owed, reader->cost_max);
     struct candidate_search search = {.place = from,
                                       .stays_in_part = source->end_unknown,
                                       .cost_max = max_u64(left, FILTER_COST_PASS)};
     enum err err = candidates_find(scans, &reader->candidates, &search);
-    reader->cost += search.cost + take_cost_of_reads(scans, reader);
+    reader->owed = search.cost + take_owed(scans, reader);
     const struct log_place *to = search.is_exhausted ? NULL : &search.place;
     const uint32_t distance =
         source->reverse ? from.offset - search.place.offset : search.place.offset - from.offset;
@@ -217,7 +217,7 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
     if (err == ERR_OK) {
         const uint32_t ways = source->kind == SOURCE_ORDER ? share_slot_count(scans) : 1;
         scans_note_progress(scans);
-        add_cost(reader, (uint64_t)ways * FILTER_COST_JUMP + take_cost_of_reads(scans, reader));
+        add_cost(reader, (uint64_t)ways * FILTER_COST_JUMP + take_owed(scans, reader));
     } else if (err == ERR_CHANGED) {
         source_restart(source);
     } else if (err == ERR_NOTFOUND) {
@@ -271,7 +271,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
             return err;
     }
     add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
-                         filter_cost(filter, &judged) + take_cost_of_reads(scans, reader));
+                         filter_cost(filter, &judged) + take_owed(scans, reader));
     *ret_is_wanted = passes && !is_deleted;
     reader->skipped += !*ret_is_wanted;
     return ERR_OK;
@@ -328,11 +328,13 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
     return wanted;
 }
 
-static uint64_t take_cost_of_reads(const struct scans *scans, struct reader *reader)
+static uint64_t take_owed(const struct scans *scans, struct reader *reader)
 {
     const uint64_t reads = scans_reads(scans) - reader->reads;
+    const uint64_t owed = reader->owed + reads * reader->read_cost;
     reader->reads += reads;
-    return reads * reader->read_cost;
+    reader->owed = 0;
+    return owed;
 }
 
 /* Of moving on. */

@@ -38,6 +38,7 @@ struct reader {
     bool sees_uncommitted; /* deletions, too */
     uint64_t reads;        /* scans_reads when they were last added to the cost */
     uint64_t read_cost;
+    uint64_t owed;   /* cost that counts once the source has moved, so that each chunk gets on */
     uint32_t streak; /* events that were read since the last wide jump */
 
     /* pace.c */

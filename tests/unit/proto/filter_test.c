@@ -5,6 +5,7 @@
 
 #include "common/glob.h"
 #include "common/limits.h"
+#include "common/stream_name.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/run.h"
 
@@ -179,6 +180,79 @@ START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
 }
 END_TEST
 
+static bool lets_tagged(const struct filter *filter, const char *name, const char *tags)
+{
+    return filter_passes(filter, &(struct filter_event){.stream = span_str("school"),
+                                                        .name = span_str(name),
+                                                        .tags = span_str(tags)});
+}
+
+START_TEST(any_item_with_one_of_its_names_and_all_of_its_tags)
+{
+    struct buf list = {0};
+    filter_pack_item(&list);
+    filter_pack_item_tags(&list, span_str("b,a"));
+    filter_pack_item(&list);
+    filter_pack_item_name(&list, span_str("Joined"));
+    filter_pack_item_tags(&list, span_str("a"));
+    filter_pack_item_name(&list, span_str("Left"));
+    filter_pack_item(&list);
+    filter_pack_item_name(&list, span_str("Closed"));
+    ck_assert(filter_list_is_query(buf_span(&list)));
+    struct filter *filter = make(&list);
+    ck_assert(filter_is_query(filter) && filter_parts(filter) == (PART_STREAM | PART_TAGS));
+    ck_assert(lets_tagged(filter, "Any", "a,c,b") && lets_tagged(filter, "Left", "a,a"));
+    ck_assert(lets_tagged(filter, "Closed", "") && lets_tagged(filter, "Closed", "z"));
+    ck_assert(!lets_tagged(filter, "Any", "a,a") && !lets_tagged(filter, "Any", "ab,b"));
+    ck_assert(!lets_tagged(filter, "Joined", "b") && !lets_tagged(filter, "Joined", ""));
+    filter_free(filter);
+}
+END_TEST
+
+START_TEST(a_key_is_the_told_one_or_that_of_the_stream)
+{
+    const struct uuid key = stream_name_key(&(struct uuid){0}, span_str("school"));
+    struct buf list = {0};
+    filter_pack_key(&list, &key);
+    struct filter *filter = make(&list);
+    ck_assert(lets(filter, "school", "Any") && lets(filter, "course-1{school}", "Any"));
+    ck_assert(!lets(filter, "shop", "Any"));
+    struct filter_event event = {.partition_key = key, .stream = span_str("shop")};
+    ck_assert(filter_passes(filter, &event));
+    event = (struct filter_event){.partition_key = {{1}}, .stream = span_str("school")};
+    ck_assert(!filter_passes(filter, &event));
+    filter_free(filter);
+}
+END_TEST
+
+START_TEST(what_is_refused_of_a_query)
+{
+    /* A letter for each word, by its kind: plain, key, item, name, tag. */
+    static const char *const rows[] = {"kk", "i", "iit", "iti", "ipt", "t", "kn", "?"};
+    struct buf list = {0};
+    struct filter *filter;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++, list.len = 0) {
+        for (const char *letter = rows[i]; *letter != '\0'; letter++) {
+            const uint64_t kind = strcspn("pkint", (const char[]){*letter, '\0'});
+            const struct span text = span_of("0123456789abcdef", kind == FILTER_ITEM ? 0 : 16);
+            rec_pack_filter_word(&list, &(struct rec_filter_word){.kind = kind, .text = text});
+        }
+        ck_assert_msg(filter_new(buf_span(&list), &filter) == ERR_INVALID, "%s", rows[i]);
+    }
+    for (unsigned i = 0; i < QUERY_WORDS_MAX; i++) {
+        filter_pack_item(&list);
+        filter_pack_item_name(&list, span_str("Joined"));
+        filter_pack_item_tags(&list, span_str(i + 1 < QUERY_WORDS_MAX ? "a" : "b"));
+    }
+    ck_assert_int_eq(filter_new(buf_span(&list), &filter), ERR_OK);
+    ck_assert(lets_tagged(filter, "Joined", "b") && !lets_tagged(filter, "Left", "a,b"));
+    filter_free(filter);
+    filter_pack_item_tags(&list, span_str("c"));
+    ck_assert_int_eq(filter_new(buf_span(&list), &filter), ERR_INVALID);
+    buf_release(&list);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("filter");
@@ -188,5 +262,8 @@ int main(void)
     tcase_add_test(tcase, event_types_want_deletions_only_by_the_name_of_their_stream);
     tcase_add_test(tcase, all_patterns_at_once_are_as_each_in_turn);
     tcase_add_test(tcase, the_cost_grows_with_patterns_and_names);
+    tcase_add_test(tcase, any_item_with_one_of_its_names_and_all_of_its_tags);
+    tcase_add_test(tcase, a_key_is_the_told_one_or_that_of_the_stream);
+    tcase_add_test(tcase, what_is_refused_of_a_query);
     return run_case(tcase);
 }
