@@ -11,6 +11,7 @@ enum query_option { GIVEN_POSITION = 1, GIVEN_COUNT = 2, GIVEN_BLOCK = 4, GIVEN_
 static bool parse_key(struct args *args, uint32_t partition_count, struct query_args *query);
 static bool parse_read_options(struct args *args, unsigned *given, struct equery_args *equery);
 static bool parse_after(struct args *args, unsigned *given, uint64_t *after);
+static bool parse_position(struct args *args, const char *what, uint64_t *ret_position);
 static bool once(struct args *args, unsigned *given, enum query_option option, const char *what);
 static bool parse_query(struct args *args, struct query_size *size, struct buf *filter);
 static bool parse_item(struct args *args, struct query_size *size, struct buf *filter);
@@ -87,7 +88,7 @@ static bool parse_read_options(struct args *args, unsigned *given, struct equery
             equery->position = POSITION_MAX;
             parsed = once(args, given, GIVEN_POSITION, "position") &&
                      (args_take_word(args, "+") ||
-                      args_event_position(args, "BEFORE a position or +", &equery->position));
+                      parse_position(args, "BEFORE a position or +", &equery->position));
         } else if (args_take_word(args, "COUNT")) {
             parsed =
                 once(args, given, GIVEN_COUNT, "count") && args_u64(args, "number", &equery->count);
@@ -108,9 +109,24 @@ static bool parse_after(struct args *args, unsigned *given, uint64_t *after)
 {
     while (args_take_word(args, "AFTER"))
         if (!once(args, given, GIVEN_POSITION, "position") ||
-            !args_event_position(args, "AFTER a position", after))
+            !parse_position(args, "AFTER a position", after))
             return false;
     return true;
+}
+
+/* What XADD returns looks like the id of a position, but is a stream's version. */
+static bool parse_position(struct args *args, const char *what, uint64_t *ret_position)
+{
+    struct entry_id id;
+    if (args->left > 0 && text_parse_id(args->at->value, 0, &id) && id.sub > 0 &&
+        id.number < POSITION_OLD_FIRST / POSITIONS_PER_MS) {
+        buf_printf(args->error,
+                   "%lu-%lu is an ID within a stream or a group: expected a position, as EQUERY "
+                   "and EAPPEND return it",
+                   id.number, id.sub);
+        return false;
+    }
+    return args_event_position(args, what, ret_position);
 }
 
 static bool once(struct args *args, unsigned *given, enum query_option option, const char *what)

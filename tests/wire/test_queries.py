@@ -254,6 +254,8 @@ ERRORS: list[tuple[Sequence[object], str]] = [
     *(((key,), f"unexpected string '{key}': {KEY}") for key in ("school", "7", "{}", "a{b}", "{a}b", "{a}{b}")),
     (("{k}", "AFTER", "+"), "unexpected string '+': expected AFTER a position"),
     (("{k}", "BEFORE", "-"), "unexpected string '-': expected BEFORE a position or +"),
+    (("{k}", "AFTER", "0-1"),
+     "0-1 is an ID within a stream or a group: expected a position, as EQUERY and EAPPEND return it"),
     (("{k}", "AFTER", 1, "BEFORE", 2), "position already specified"),
     (("{k}", "AFTER", 1, "TAGS", "a", "AFTER", 2), "position already specified"),
     (("{k}", "COUNT", -1), "unexpected string '-1': expected number"),
