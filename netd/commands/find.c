@@ -86,7 +86,8 @@ static enum handled find(struct request *request, struct args *args, enum find_w
         .what = what,
         .count = asked.count,
         .bytes = max_u64(PAGE_BYTES / config->bucket.count, BUCKET_BYTES_MIN),
-        .omit = what == FIND_EVENTS ? reply_omits(&asked.form) : PART_METADATA | PART_PAYLOAD,
+        .omit = what == FIND_EVENTS ? reply_omits(&asked.form)
+                                    : PART_METADATA | PART_PAYLOAD | PART_TAGS,
         .filter = span_of(kept->ptr, filter_len),
         .text = span_of(kept->ptr + filter_len, asked.text.len),
         .since_ms = asked.since_ms,

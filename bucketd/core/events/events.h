@@ -186,7 +186,7 @@ struct events {
     struct events_counts counts;
 
     /* Appends. */
-    uint64_t event_bytes_max; /* metadata + payload of one event */
+    uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
     uint64_t uncommitted_bytes_max;
     struct match_budget condition_budget; /* of one request */

@@ -65,7 +65,7 @@ static void check(struct events *events, const struct chain *chain)
                                         .count = 1,
                                         .bytes = SCAN_CHUNK_BYTES,
                                         .watermark = UINT64_MAX,
-                                        .omit = PART_METADATA | PART_PAYLOAD};
+                                        .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS};
     query_run(events, PAGER_NO_LINK, &msg, on_read, events);
 }
 

@@ -121,7 +121,7 @@ static enum err read_bytes(struct sieve *sieve, struct disk *disk, uint64_t segm
 static bool passes(const struct sieve *sieve, const struct event_view *event, uint64_t *cost)
 {
     const struct filter *const filters[] = {sieve->filter, sieve->readable};
-    *cost += event->metadata.len + event->payload.len;
+    *cost += event->metadata.len + event->payload.len + event->tags.len;
     if ((event->more & MORE_EMPTIED) != 0 && sieve->what != FIND_NAMES)
         return false;
     if (event->timestamp_ms < sieve->since_ms || event->timestamp_ms > sieve->until_ms)

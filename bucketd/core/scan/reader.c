@@ -271,7 +271,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
             return err;
     }
     add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
-                         filter_cost(filter, &judged) + take_owed(scans, reader));
+                         event->tags.len + filter_cost(filter, &judged) + take_owed(scans, reader));
     *ret_is_wanted = passes && !is_deleted;
     reader->skipped += !*ret_is_wanted;
     return ERR_OK;
@@ -321,7 +321,7 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
         wanted = false;
     } else if (filter != NULL) {
         add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
-                             filter_cost(filter, FILTER_EVENT(event)));
+                             event->tags.len + filter_cost(filter, FILTER_EVENT(event)));
         wanted = filter_passes(filter, FILTER_EVENT(event));
     }
     reader->skipped += !wanted;

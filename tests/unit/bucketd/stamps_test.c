@@ -268,6 +268,37 @@ START_TEST(numbers_that_are_no_positions_are_refused)
 }
 END_TEST
 
+static struct frame ask_tagged(struct bucket_run *run, struct span tags, uint32_t count)
+{
+    struct buf plain = {0}, tagged = {0};
+    struct msg request = append_of(BUCKET, run->appended++, NOW, count, &plain);
+    struct rec_new_event event;
+    for (struct span rest = buf_span(&plain); rec_next_new_event(&rest, &event) == ERR_OK;) {
+        event.tags = tags;
+        rec_pack_new_event(&tagged, &event);
+    }
+    request.u.append_req.events = buf_span(&tagged);
+    const struct frame frame = ask(run, request);
+    buf_release(&plain);
+    buf_release(&tagged);
+    return frame;
+}
+
+START_TEST(the_bucket_checks_tags_itself)
+{
+    struct bucket_run *run = open_run(1U << 20);
+    struct buf most = {0};
+    for (unsigned i = 0; i < EVENT_TAGS_MAX; i++)
+        buf_printf(&most, i == 0 ? "a" : ",a");
+    check_refused(ask_tagged(run, span_str("a,,b"), 1), ERR_INVALID);
+    check_refused(ask_tagged(run, buf_span(&most), TRANSACTION_TAGS_MAX / EVENT_TAGS_MAX + 1),
+                  ERR_INVALID);
+    ck_assert_int_eq(ask_tagged(run, buf_span(&most), 2).reply.tag, TAG_append_reply);
+    buf_release(&most);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(reached_is_told_in_each_frame_and_where_it_moves)
 {
     const struct msg read = {.tag = TAG_sequence_req, .u.sequence_req.partition = BUCKET};
@@ -417,6 +448,7 @@ int main(void)
     tcase_add_test(tcase, numbers_that_are_no_positions_are_refused);
     tcase_add_test(tcase, reached_is_told_in_each_frame_and_where_it_moves);
     tcase_add_loop_test(tcase, a_position_is_read_as_it_was_written, 0, 2);
+    tcase_add_test(tcase, the_bucket_checks_tags_itself);
     tcase_add_loop_test(tcase, tags_are_read_as_they_were_written, 0, 8);
     tcase_add_test(tcase, an_answer_waits_for_the_commit_and_for_the_proof);
     tcase_add_test(tcase, the_next_leader_keeps_a_promise);
