@@ -300,6 +300,40 @@ def transactions(build: str, port: int, folder: str) -> None:
         maker.pack("transactions", answers)
 
 
+def tagged(build: str, port: int, folder: str) -> None:
+    """Format 12: tags in sealed segments with their index, in a summary, in the newest segment and in prepares. Some
+    are erased, and a group reads one."""
+    config = SMALL | {"bucket.count": 1, "partition.count": 2, "segment.compression": False, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
+        node = maker.cluster.nodes[0]
+
+        def joined(number: int) -> Command:
+            tags = f"course:{number % 7},student:{number}" if number % 5 else ""
+            options = ["TAGS", tags, "PAYLOAD", "." * 14_000, "IDEMPOTENCY_KEY", str(number)]
+            return ["EAPPEND", f"school-{number % 4}", ("Joined", "Left")[number % 3 == 0], *options]
+
+        numbers = itertools.count()
+        maker.store([["MULTI"], joined(next(numbers)), joined(next(numbers)), ["EXEC"]] for _ in range(4))
+        maker.store([[["XDEL", "school-1", "0-1"]]])
+        wait_gone(node)
+        while len(node.segments()[0]) <= SEGMENTS_MIN:
+            maker.store([joined(next(numbers))] for _ in range(10))
+        maker.store([["MULTI"], joined(next(numbers)), joined(next(numbers)), ["EXEC"]] for _ in range(4))
+        wait_for("a summary", lambda: glob.glob(os.path.join(node.dir, "buckets/*/segments/summaries/*.sum")))
+        with node.client() as client:
+            group = Group(client, "$tag-course:2").create()
+            acknowledged: list[str] = []
+            work(group, acknowledged)
+            rest = sorted(set(Group(client, group.key, "whole").create().drain()) - set(acknowledged))
+            client.ok("XGROUP", "DESTROY", group.key, "whole")
+            questions = [["XRANGE", f"$tag-{tag}", "-", "+"] for tag in ("course:3", "student:1", "student:2")]
+            query = ["TAGS", "student:6", "OR", "EVENT", "1", "Left", "TAGS", "course:4"]
+            questions.append(["EQUERY", "{school-2}", *query])
+            answers = [*maker.answers(), *((words, ask(client, words)) for words in questions)]
+        node.kill()
+        maker.pack("tagged", answers, unacknowledged={group.key: rest})
+
+
 def placement(node: ClusterNode) -> list[list[list[object]]]:
     """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
     report = wait_for("a report", node.report)
@@ -308,5 +342,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 
 def make(build: str, port: int, folder: str) -> None:
-    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions:
+    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged:
         kind(build, port, folder)

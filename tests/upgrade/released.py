@@ -55,4 +55,5 @@ UNRELEASED = [
     Release("format-9", "35da98193d2f025d1e50612eee3ca0cab05d434a"),
     Release("format-10", "2f7de4fd6e0c1e86eaeab4b4512cd502327b7db0"),
     Release("format-11", "7f3162e3ff25173a07f1f0c01ed589822c6252dc"),
+    Release("format-12", "87bcb6800e3a79b06d2f3ec4f808f990396fc6e2"),
 ]
