@@ -84,14 +84,17 @@ static bool take_option(struct args *args, enum find_what what, unsigned *given,
         const char *expected;
     } kinds[] = {
         [FIND_EVENTS] = {FIND_OPTIONS,
-                         "TEXT, MATCH, EVENT, SINCE, UNTIL, COUNT, FIELDS or end of input"},
-        [FIND_STREAMS] = {FIND_FIELDS, "TEXT, MATCH, EVENT, SINCE, UNTIL, COUNT or end of input"},
-        [FIND_NAMES] = {FIND_COUNT, "TEXT, MATCH, EVENT, SINCE, UNTIL or end of input"},
+                         "TEXT, MATCH, EVENT, TAGS, SINCE, UNTIL, COUNT, FIELDS or end of input"},
+        [FIND_STREAMS] = {FIND_FIELDS,
+                          "TEXT, MATCH, EVENT, TAGS, SINCE, UNTIL, COUNT or end of input"},
+        [FIND_NAMES] = {FIND_COUNT, "TEXT, MATCH, EVENT, TAGS, SINCE, UNTIL or end of input"},
     };
     if (args_take_word(args, "MATCH"))
         return args_match(args, &find->filter);
     if (args_take_word(args, "EVENT"))
         return args_event_names(args, &find->filter);
+    if (args_take_word(args, "TAGS"))
+        return args_tags_filter(args, &find->filter);
     for (enum find_option option = 0; option < kinds[what].end; option++) {
         if (!args_take_word(args, keywords[option]))
             continue;

@@ -9,6 +9,7 @@
 #include "netd/commands/lookup.h"
 #include "netd/commands/ordered.h"
 #include "netd/users/user.h"
+#include "proto/filter.h"
 
 /* All buckets together are asked for so much, and each for at least so much. */
 #define PAGE_BYTES       (1u << 20)
@@ -65,10 +66,9 @@ static enum handled find(struct request *request, struct args *args, enum find_w
     buf_release(&asked.filter);
     if (!parsed)
         return HANDLED_FAILED;
-    if (!formats_are_known(&services->formats, DATA_FORMAT_FIND, &services->error)) {
-        request_error(request, "TRYAGAIN", buf_span(&services->error));
+    const bool has_tags = filter_list_is_query(buf_span(kept));
+    if (!lookup_nodes_know(request, has_tags ? DATA_FORMAT_TAGS : DATA_FORMAT_FIND))
         return HANDLED_DONE;
-    }
     enum handled handled = ordered_admit_form(request, &asked.form);
     if (handled != HANDLED_LATER)
         return handled;

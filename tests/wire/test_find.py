@@ -175,6 +175,39 @@ def test_sealed_segments_are_not_read_for_names_and_times(start: Callable[..., N
             found(client, "TEXT", "nothing has this")
 
 
+@pytest.mark.slow
+def test_tags_are_found_by_their_index(start: Callable[..., Node]) -> None:
+    """Events without the rare tag are overwritten in the end, so whoever reads them fails."""
+    node = start({**SMALL, "bucket.count": 1, "segment.scrub_bytes_per_s": 0})
+    divisors = (1, 2, 7, 300, 1499)
+    with node.client() as client:
+        client.pipeline([("EAPPEND", f"cart-{i % 50}", "Paid" if i % 3 else "Sent", "TIMESTAMP", BEGIN_MS + i,
+                          "PAYLOAD", os.urandom(100), "TAGS", ",".join(f"by:{d}" for d in divisors if i % d == 0))
+                         for i in range(1, 6000)])
+
+        def times(step: int) -> list[int]:
+            return [BEGIN_MS + i for i in reversed(range(step, 6000, step))]
+
+        for count in 3, 1000:
+            for one, other in (7, 1), (2, 7), (300, 7), (1, 1499), (300, 1499):
+                assert found(client, "TAGS", f"by:{one},by:{other}", "COUNT", count) == times(one * other)
+        assert found(client, "EVENT", 1, "Sent", "TAGS", "by:7") == times(21)
+        assert [row[0] for row in streams(client, "TAGS", "by:1499")] == ["cart-46", "cart-47", "cart-48", "cart-49"]
+        assert sum(as_dict(row)["events"] for page in pages(client, "ENAMES", "TAGS", "by:300") for row in page) == 19
+    node.stop()
+    os.remove(sorted(glob.glob(f"{node.dir}/buckets/*/segments/*/tag.tidx"))[2])
+    node.start()
+    with node.client() as client:
+        assert found(client, "TAGS", "by:300") == times(300)
+        with open(node.segments()[0][1], "r+b") as file:
+            file.seek(60_000)
+            file.write(b"\xff" * 2000)
+        assert found(client, "TAGS", "by:1499") == times(1499)
+        assert found(client, "TAGS", "by:none") == []
+        with pytest.raises(AssertionError, match="corrupt part of the log"):
+            found(client, "TAGS", "by:1")
+
+
 def test_lost_index_files(start: Callable[..., Node]) -> None:
     node = start({**SMALL, "bucket.count": 1})
     with node.client() as client:
@@ -254,8 +287,10 @@ def test_many_at_once_and_clients_that_leave(shop: tuple[Node, list[Stored]]) ->
     (("EFIND", 0, "SINCE", "2h"), "expected milliseconds since 1970"),
     (("EFIND", 0, "UNTIL", 1700000000), "UNTIL 1700000000 looks like seconds"),
     (("EFIND", 0, "MATCH", ""), "MATCH pattern must be between"),
-    (("ESTREAMS", 0, "FIELDS", 1, "payload"), "expected TEXT, MATCH, EVENT, SINCE, UNTIL, COUNT or end of input"),
-    (("ENAMES", 0, "COUNT", 1), "expected TEXT, MATCH, EVENT, SINCE, UNTIL or end of input"),
+    (("EFIND", 0, "TAGS", "a,,b"), "tag 2 is empty"),
+    (("EFIND", 0, "TAGS", "a", "TAGS", "b"), "tags already specified"),
+    (("ESTREAMS", 0, "FIELDS", 1, "payload"), "expected TEXT, MATCH, EVENT, TAGS, SINCE, UNTIL, COUNT or end of input"),
+    (("ENAMES", 0, "COUNT", 1), "expected TEXT, MATCH, EVENT, TAGS, SINCE, UNTIL or end of input"),
 ])
 def test_errors(shop: tuple[Node, list[Stored]], args: tuple, text: str) -> None:
     with shop[0].client() as client:

@@ -53,6 +53,7 @@ struct searches {
 
 static bool begin(struct events *events, struct search *search, const struct msg_find_req *req);
 static enum err step(struct searches *searches, struct search *search);
+static enum err use_tags(struct searches *searches, struct search *search, bool *ret_used);
 static enum err use_names(struct searches *searches, struct search *search, bool *ret_used);
 static void job_work(struct job *job, struct disk *disk);
 static void job_done(struct job *job);
@@ -194,7 +195,9 @@ static enum err step(struct searches *searches, struct search *search)
         return ERR_BUSY;
     search->left = window_left(events, window);
     bool used = false;
-    err = use_names(searches, search, &used);
+    err = use_tags(searches, search, &used);
+    if (err == ERR_OK && !used)
+        err = use_names(searches, search, &used);
     if (err == ERR_OK && used)
         search->place = window->before;
     if (err != ERR_OK || used)
@@ -211,6 +214,34 @@ static enum err step(struct searches *searches, struct search *search)
     searches->layout = events->scans.layout;
     searches->job = (struct job){.work = job_work, .done = job_done, .kind = JOB_READ};
     events->env->ops->submit(events->env, &searches->job);
+    return ERR_OK;
+}
+
+/* If no event of the next window has one of the wanted tags, goes back to the last one that has it.
+ * Not for users who may read only some streams: the cursor would tell them which others have the
+ * tag. *ret_used: the window is closed. */
+static enum err use_tags(struct searches *searches, struct search *search, bool *ret_used)
+{
+    struct segments *segments = searches->events->segments;
+    struct window *window = &searches->window;
+    const struct filter *filter = search->sieve.filter;
+    if (filter == NULL || filter->item_count != 1 || search->sieve.readable != NULL)
+        return ERR_OK;
+    for (uint32_t i = 0; i < filter->items->tag_count; i++) {
+        const uint64_t term = term_of_tag(&segments->term_space, NULL, filter->items->tags[i]);
+        struct term_list list;
+        uint32_t last = 0;
+        enum err err = segments_find_term(segments, window->part, term, &list);
+        if (err == ERR_OK)
+            err = segments_seek_term(segments, window->part, &list, window->top, true, &last);
+        if (err != ERR_OK && err != ERR_NOTFOUND)
+            return err;
+        if (err == ERR_OK && window->top - last < search->window_bytes)
+            continue;
+        *ret_used = true;
+        search->window_bytes = WINDOW_BYTES_MIN;
+        return window_close(searches->events, window, err == ERR_OK ? last + 1ULL : 0);
+    }
     return ERR_OK;
 }
 
