@@ -190,7 +190,7 @@ static bool add_line(struct append *append, struct span text)
 static bool add_event(struct append *append, const struct event_line *event)
 {
     char id[UUID_TEXT_LEN], expected[24], timestamp[24];
-    struct span args[13] = {span_str("EAPPEND"), event->stream, event->name, span_str("EVENT_ID"),
+    struct span args[15] = {span_str("EAPPEND"), event->stream, event->name, span_str("EVENT_ID"),
                             event->id};
     unsigned count = 5;
     if (event->id.len > 0 && !is_event_id(event->id, event->stream)) {
@@ -217,6 +217,10 @@ static bool add_event(struct append *append, const struct event_line *event)
     if (event->metadata.len > 0) {
         args[count++] = span_str("METADATA");
         args[count++] = event->metadata;
+    }
+    if (event->tags.len > 0) {
+        args[count++] = span_str("TAGS");
+        args[count++] = event->tags;
     }
     resp_command(&append->commands, args, count);
     append->batch[append->count++] =

@@ -19,6 +19,7 @@
 
 static bool find_node(struct connection *connection);
 static bool connect_within(struct connection *connection, unsigned ms_max);
+static bool knows_options(struct connection *connection);
 static uint64_t now_ms(void);
 static enum err log_in(struct connection *connection, struct buf *why);
 static enum err log_in_here(struct connection *connection, struct buf *why);
@@ -30,10 +31,11 @@ bool connection_open(const struct options *options, struct connection *ret_conne
     *ret_connection = (struct connection){.client.fd = -1, .options = options};
     if (options_get(options, "connect") != NULL) {
         if (remote_find_password(options, &ret_connection->config) &&
-            connect_within(ret_connection, 0))
+            connect_within(ret_connection, 0) && knows_options(ret_connection))
             return true;
     } else if (options_load_config(options, &ret_connection->config) == ERR_OK &&
-               find_node(ret_connection) && connect_within(ret_connection, OPEN_MS_MAX)) {
+               find_node(ret_connection) && connect_within(ret_connection, OPEN_MS_MAX) &&
+               knows_options(ret_connection)) {
         return true;
     }
     config_release(&ret_connection->config);
@@ -90,6 +92,16 @@ static bool connect_within(struct connection *connection, unsigned ms_max)
                 (int)why.len, (char *)why.ptr);
     buf_release(&why);
     return err == ERR_OK;
+}
+
+/* False: a message went to stderr, and the client is closed. */
+static bool knows_options(struct connection *connection)
+{
+    if (connection->knows_tags || connection->options->tags.count == 0)
+        return true;
+    fprintf(stderr, "sierradb: --tag: this node is of an older version, which has no tags\n");
+    resp_client_close(&connection->client);
+    return false;
 }
 
 static uint64_t now_ms(void)
@@ -149,7 +161,9 @@ static enum err log_in_here(struct connection *connection, struct buf *why)
 static void take_hello(struct connection *connection, struct span hello)
 {
     connection->partition_count = (uint32_t)resp_text_number(value_of(hello, "num_partitions"));
-    connection->has_positions = span_equal(value_of(hello, "positions"), span_str("on"));
+    const struct span positions = value_of(hello, "positions");
+    connection->has_positions = span_equal(positions, span_str("on"));
+    connection->knows_tags = positions.len > 0; /* no release has only one of the two */
 }
 
 /* Empty where the node doesn't send this field. */

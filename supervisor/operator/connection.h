@@ -13,6 +13,7 @@ struct connection {
     struct resp_client client;
     uint32_t partition_count;
     bool has_positions; /* they are on: reading them raises no data format */
+    bool knows_tags;    /* else it refuses them in FIELDS, too */
 };
 
 /* False: no node runs, or it takes no connection; a message went to stderr, and nothing is to be

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/event_tags.h"
 #include "common/stream_name.h"
 #include "proto/deletion.h"
 #include "proto/resp_reply.h"
@@ -22,6 +23,7 @@
 #define SECONDS_FROM 100000000u
 #define SECONDS_END  100000000000u
 
+static void print_tags(struct span tags, struct buf *out);
 static void print_content(const struct event_line *event, struct buf *out);
 static void print_bytes(const char *name, struct span bytes, struct buf *out);
 static bool is_embeddable(struct span text);
@@ -49,6 +51,8 @@ static bool take_bytes(struct span name, struct span value, struct event_memory 
                        struct span *ret_bytes, struct buf *error);
 static bool take_hex(struct span name, struct span value, struct event_memory *memory,
                      struct span *ret_bytes, struct buf *error);
+static bool take_tags(struct span name, struct span value, struct event_memory *memory,
+                      struct span *ret_tags, struct buf *error);
 static bool parse_fields(struct span name, struct span value, struct event_memory *memory,
                          struct span *ret_payload, struct buf *error);
 static bool parse_field_text(struct span value, struct event_memory *memory, struct span *ret_text);
@@ -80,9 +84,22 @@ void event_line_print_json(const struct event_line *event, struct buf *out)
     buf_printf(out, ",\"timestamp\":%lu", event->timestamp_ms);
     if (event->position != 0) /* a string: JavaScript and jq would round the number */
         buf_printf(out, ",\"position\":\"%lu\"", event->position);
+    print_tags(event->tags, out);
     print_content(event, out);
     print_bytes("metadata", event->metadata, out);
     buf_printf(out, "}\n");
+}
+
+static void print_tags(struct span tags, struct buf *out)
+{
+    struct span tag;
+    if (tags.len == 0)
+        return;
+    for (const char *before = ",\"tags\":["; event_tags_next(&tags, &tag); before = ",") {
+        buf_printf(out, "%s", before);
+        json_text_quote(tag, out);
+    }
+    buf_printf(out, "]");
 }
 
 /* The payload; or the fields, as an object where each name is a text and comes once, else as an
@@ -215,6 +232,11 @@ void event_line_print_text(const struct event_line *event, bool in_colours, size
         utf8_put_visible(out, event->name);
         buf_printf(out, "%s", end);
     }
+    if (event->tags.len > 0) {
+        buf_printf(out, " %stags=", dim);
+        utf8_put_visible(out, event->tags);
+        buf_printf(out, "%s", end);
+    }
     while (payload.len > payload_max || (payload.len > 0 && payload.len < content.len &&
                                          (payload.ptr[payload.len] & 0xc0) == 0x80))
         payload.len = payload.len > payload_max ? payload_max : payload.len - 1;
@@ -322,7 +344,7 @@ static bool is_left_out(struct span name, struct span value)
 {
     static const char *const names[] = {"stream",       "name",    "id",       "version",
                                         "timestamp",    "payload", "metadata", "payload_hex",
-                                        "metadata_hex", "fields"};
+                                        "metadata_hex", "fields",  "tags"};
     if (!span_equal(value, span_str("null")))
         return false;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
@@ -356,12 +378,15 @@ static bool take_member(struct span name, struct span value, struct event_memory
         return take_hex(name, value, memory, &event->metadata, error);
     if (span_equal(name, span_str("fields")))
         return parse_fields(name, value, memory, &event->payload, error);
+    if (span_equal(name, span_str("tags")))
+        return take_tags(name, value, memory, &event->tags, error);
     if (span_equal(name, span_str("position")))
         return true; /* the store that takes the event gives it a new one */
     buf_printf(error, "unknown: '");
     utf8_put_visible(error, name);
-    buf_printf(error,
-               "'; expected name, stream, payload, metadata, fields, id, version or timestamp");
+    buf_printf(
+        error,
+        "'; expected name, stream, payload, metadata, fields, tags, id, version or timestamp");
     return false;
 }
 
@@ -470,6 +495,36 @@ static bool take_hex(struct span name, struct span value, struct event_memory *m
     memory->texts.len = start + len / 2;
     *ret_bytes = span_of(bytes, len / 2);
     return true;
+}
+
+/* Joins them with commas, so each is checked for what would change their number. */
+static bool take_tags(struct span name, struct span value, struct event_memory *memory,
+                      struct span *ret_tags, struct buf *error)
+{
+    static const char form[] = "an array of strings, as [\"course:1\",\"student:7\"]";
+    const size_t start = memory->texts.len;
+    struct span item;
+    uint32_t count = 0;
+    if (ret_tags->ptr != NULL)
+        return expected(name, "it once", error);
+    if (value.ptr[0] != '[')
+        return expected(name, form, error);
+    for (struct span items = json_text_inside(value); json_text_next(&items, &item); count++) {
+        struct span tag = {0};
+        if (item.ptr[0] != '"')
+            return expected(name, form, error);
+        if (count > 0)
+            buf_append(&memory->texts, ",", 1);
+        if (!take_text(name, item, memory, &tag, error))
+            return false;
+        if (tag.len == 0 || memchr(tag.ptr, ',', tag.len) != NULL) {
+            buf_printf(error, "tag %u %s", count + 1,
+                       tag.len == 0 ? "is empty" : "has a comma; give each tag its own string");
+            return false;
+        }
+    }
+    *ret_tags = span_of(memory->texts.ptr + start, memory->texts.len - start);
+    return event_tags_check(*ret_tags, &count, error);
 }
 
 /* Makes the RESP array that XADD would have stored. */

@@ -17,6 +17,7 @@ struct event_line {
     struct span name;   /* may be empty */
     struct span id;     /* of this store, or any other text that names the event */
     struct span payload, metadata;
+    struct span tags;               /* common/event_tags.h */
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
     uint64_t position;              /* only printed; 0: the line has none */
 };

@@ -13,10 +13,10 @@
 #define TERMINAL_BYTES_MAX 2000u
 
 /* What is asked of each event, in this order. */
-enum { KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
+enum { KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, TAGS, FIELDS };
 static const char *const fields[FIELDS] = {"partition_key", "stream_id", "stream_version",
                                            "event_name",    "event_id",  "timestamp",
-                                           "metadata",      "payload"};
+                                           "metadata",      "payload",   "tags"};
 
 static bool find_id(struct search *search, const char *text);
 static void tell_of_stream(struct search *search, const char *text);
@@ -103,10 +103,7 @@ static bool find_events(struct search *search, const char *text, const char *pat
         search_add(search, "MATCH", pattern);
     snprintf(count, sizeof count, "%lu", min_u64(search->rows_max, FIND_COUNT_MAX));
     search_add(search, "COUNT", count);
-    snprintf(count, sizeof count, "%d", FIELDS);
-    search_add(search, "FIELDS", count);
-    for (unsigned i = 0; i < FIELDS; i += 2)
-        search_add(search, fields[i], fields[i + 1]);
+    search_add_fields(search, fields, search->connection.knows_tags ? FIELDS : TAGS);
     return search_run(search, "EFIND", print, search);
 }
 
@@ -123,6 +120,7 @@ static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX])
                                     .name = event[NAME],
                                     .id = event[ID],
                                     .metadata = event[METADATA],
+                                    .tags = event[TAGS],
                                     .payload = event[PAYLOAD]};
     if (search->json)
         event_line_print_json(&line, &search->out);

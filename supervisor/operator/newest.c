@@ -47,6 +47,7 @@ static enum err load_pages(struct search *search);
 static bool is_late(struct search *search);
 static bool is_used_up(const struct page *page);
 static void ask_page(const struct search *search, uint32_t source, struct buf *commands);
+static unsigned page_fields(const struct selection *selection);
 static void ask(const struct sources *sources, uint32_t source, uint64_t from, const char *to,
                 uint32_t count, const char *const fields[], unsigned fields_count,
                 struct buf *commands);
@@ -151,13 +152,20 @@ static bool is_used_up(const struct page *page)
     return page->at == page->count && page->end > 0;
 }
 
-/* A stream's scan has no filter: the names of its events are compared here. */
 static void ask_page(const struct search *search, uint32_t source, struct buf *commands)
 {
     const struct sources *sources = search->sources;
-    const char *const fields[] = {sources->words->number, "timestamp", "event_name"};
+    const char *const fields[] = {sources->words->number, "timestamp", "event_name", "tags"};
     ask(sources, source, search->pages[source].end - 1, "-", search->page_events, fields,
-        sources->selection->of_all ? 2 : 3, commands);
+        page_fields(sources->selection), commands);
+}
+
+/* A stream's scan has no filter: the names and tags of its events are compared here. */
+static unsigned page_fields(const struct selection *selection)
+{
+    if (selection->of_all)
+        return 2;
+    return selection->tags.len > 0 ? 4 : 3;
 }
 
 /* to NULL: only the event at `from`. */
@@ -199,12 +207,12 @@ static enum err take_page(const struct search *search, struct page *page, struct
     page->at = page->count = 0;
     uint64_t end = scan.next + 1; /* without a filter: of the last event that comes */
     while (err == ERR_OK && scan.count > 0 && page->count < search->page_events) {
-        struct span values[3];
-        err = scan_reply_next(&scan, values, selection->of_all ? 2 : 3, search->why);
+        struct span values[4] = {0};
+        err = scan_reply_next(&scan, values, page_fields(selection), search->why);
         if (err != ERR_OK)
             break;
         struct entry entry = {resp_text_number(values[0]), resp_text_number(values[1])};
-        if (selection->of_all || selection_has_event(selection, values[2]))
+        if (selection->of_all || selection_has_event(selection, values[2], values[3]))
             page->entries[page->count++] = entry;
         if (!selection->of_all || selection->filter_words == 0)
             end = entry.position;
@@ -247,7 +255,7 @@ static enum err read_next(struct newest *newest, struct resp_client *client, uns
                           void (*take)(void *ctx, const struct span values[]), void *ctx,
                           struct buf *why)
 {
-    struct span reply, values[FIELDS_MAX];
+    struct span reply, values[FIELDS_MAX] = {0};
     struct scan_reply scan;
     ASSERT(fields_count <= FIELDS_MAX);
     enum err err = resp_client_read(client, &reply);

@@ -8,6 +8,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/event_tags.h"
 #include "supervisor/operator/commands.h"
 
 /* getopt_long returns these: a word that is no option, and the first of the options' numbers. */
@@ -20,6 +21,7 @@ static bool take_letter(const char *by_letter[], int letter, const char *value);
 static bool take_letters(struct options *options, const char *const by_letter[]);
 static bool take_option(struct options *options, unsigned i, const char *value);
 static bool check_options(const struct options *options);
+static bool check_tags(const struct options *options);
 static enum err load(const struct options *options, bool find, struct config *ret_config);
 
 bool options_parse(int argc, char **argv, struct options *ret_options)
@@ -53,7 +55,8 @@ bool options_parse(int argc, char **argv, struct options *ret_options)
     }
     for (; optind < argc; optind++)
         ret_options->words[ret_options->words_count++] = argv[optind];
-    return take_letters(ret_options, by_letter) && check_options(ret_options);
+    return take_letters(ret_options, by_letter) && check_options(ret_options) &&
+           check_tags(ret_options);
 }
 
 static bool take_letter(const char *by_letter[], int letter, const char *value)
@@ -95,14 +98,18 @@ static bool take_letters(struct options *options, const char *const by_letter[])
 
 static bool take_option(struct options *options, unsigned i, const char *value)
 {
-    if (strcmp(command_options[i].name, "event") == 0) {
-        if (options->events_count == EVENTS_MAX) {
-            fprintf(stderr, "sierradb: --event is given more than %u times\n", EVENTS_MAX);
+    const char *name = command_options[i].name;
+    struct repeated *repeated = strcmp(name, "event") == 0 ? &options->events
+                                : strcmp(name, "tag") == 0 ? &options->tags
+                                                           : NULL;
+    if (repeated != NULL) {
+        if (repeated->count == REPEATS_MAX) {
+            fprintf(stderr, "sierradb: --%s is given more than %u times\n", name, REPEATS_MAX);
             return false;
         }
-        options->events[options->events_count++] = value;
+        repeated->values[repeated->count++] = value;
     } else if (options->values[i] != NULL && value != NULL) {
-        fprintf(stderr, "sierradb: --%s is given twice\n", command_options[i].name);
+        fprintf(stderr, "sierradb: --%s is given twice\n", name);
         return false;
     }
     options->values[i] = value != NULL ? value : "";
@@ -134,6 +141,25 @@ static bool check_options(const struct options *options)
     return true;
 }
 
+/* Not every command sends them to the node, which would refuse them. */
+static bool check_tags(const struct options *options)
+{
+    struct buf tags = {0};
+    struct buf why = {0};
+    uint32_t count = 0;
+    if (options->tags.count == 0)
+        return true;
+    options_join_tags(options, &tags);
+    if (tags.len == 0)
+        buf_printf(&why, "expected a tag, such as customer:42");
+    const bool ok = tags.len > 0 && event_tags_check(buf_span(&tags), &count, &why);
+    if (!ok)
+        fprintf(stderr, "sierradb: --tag: %.*s\n", (int)why.len, (const char *)why.ptr);
+    buf_release(&tags);
+    buf_release(&why);
+    return ok;
+}
+
 const char *options_get(const struct options *options, const char *name)
 {
     unsigned i = 0;
@@ -141,6 +167,12 @@ const char *options_get(const struct options *options, const char *name)
         i++;
     ASSERT(i < command_options_count);
     return options->values[i];
+}
+
+void options_join_tags(const struct options *options, struct buf *out)
+{
+    for (unsigned i = 0; i < options->tags.count; i++)
+        buf_printf(out, "%s%s", i > 0 ? "," : "", options->tags.values[i]);
 }
 
 enum err options_load_config(const struct options *options, struct config *ret_config)

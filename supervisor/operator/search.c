@@ -15,6 +15,7 @@
 /* What ends sooner shows no progress. */
 #define QUIET_MS 500u
 
+static void add_tags(struct search *search, const struct options *options);
 static bool add_time(struct search *search, const char *option, const char *keyword,
                      const char *text);
 static void add_word(struct search *search, const char *word);
@@ -36,13 +37,15 @@ int search_open(struct search *search, const struct options *options)
         fprintf(stderr, "sierradb: -n: expected a number from 1 on, got '%s'\n", last);
         return 2;
     }
-    if (options->events_count > 0) {
+    if (options->events.count > 0) {
         char count[16];
-        snprintf(count, sizeof count, "%u", options->events_count);
+        snprintf(count, sizeof count, "%u", options->events.count);
         search_add(search, "EVENT", count);
     }
-    for (unsigned i = 0; i < options->events_count; i++)
-        add_word(search, options->events[i]);
+    for (unsigned i = 0; i < options->events.count; i++)
+        add_word(search, options->events.values[i]);
+    if (options->tags.count > 0)
+        add_tags(search, options);
     int status = 2;
     if (add_time(search, "since", "SINCE", options_get(options, "since")) &&
         add_time(search, "until", "UNTIL", options_get(options, "until")))
@@ -50,6 +53,15 @@ int search_open(struct search *search, const struct options *options)
     if (status != EXIT_SUCCESS)
         buf_release(&search->words);
     return status;
+}
+
+static void add_tags(struct search *search, const struct options *options)
+{
+    struct buf tags = {0};
+    options_join_tags(options, &tags);
+    buf_append_zeros(&tags, 1);
+    search_add(search, "TAGS", (const char *)tags.ptr);
+    buf_release(&tags);
 }
 
 /* text: NULL where the option isn't given. */
@@ -79,6 +91,15 @@ void search_add(struct search *search, const char *keyword, const char *value)
 {
     add_word(search, keyword);
     add_word(search, value);
+}
+
+void search_add_fields(struct search *search, const char *const fields[], unsigned count)
+{
+    char digits[16];
+    snprintf(digits, sizeof digits, "%u", count);
+    search_add(search, "FIELDS", digits);
+    for (unsigned i = 0; i < count; i++)
+        add_word(search, fields[i]);
 }
 
 static void add_word(struct search *search, const char *word)

@@ -5,7 +5,7 @@
 #include "supervisor/operator/connection.h"
 
 /* The most values that a row is asked for. */
-#define SEARCH_VALUES_MAX 8u
+#define SEARCH_VALUES_MAX 9u
 
 struct search {
     struct connection connection;
@@ -19,11 +19,13 @@ struct search {
     uint64_t begun_ms;
 };
 
-/* Takes --event, --since, --until, -n and --json, and connects. Returns 0, or the exit status after
- * a message; search_close follows only after 0. */
+/* Takes --event, --tag, --since, --until, -n and --json, and connects. Returns 0, or the exit
+ * status after a message; search_close follows only after 0. */
 int search_open(struct search *search, const struct options *options);
 void search_close(struct search *search);
 void search_add(struct search *search, const char *keyword, const char *value);
+/* FIELDS with these names. */
+void search_add_fields(struct search *search, const char *const fields[], unsigned count);
 
 /* Gets the values of one row, without their names. */
 typedef void search_taker(void *ctx, const struct span values[SEARCH_VALUES_MAX]);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/event_tags.h"
 #include "common/glob.h"
 #include "common/stream_name.h"
 #include "proto/deletion.h"
@@ -44,14 +45,19 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
         if (!add_match(ret_selection, options->words[i]))
             return false;
     }
-    if (options->events_count > 0) {
+    if (options->events.count > 0) {
         char count[16];
-        snprintf(count, sizeof count, "%u", options->events_count);
+        snprintf(count, sizeof count, "%u", options->events.count);
         add_word(ret_selection, span_str("EVENT"));
         add_word(ret_selection, span_str(count));
     }
-    for (unsigned i = 0; i < options->events_count; i++)
-        add_word(ret_selection, span_str(options->events[i]));
+    for (unsigned i = 0; i < options->events.count; i++)
+        add_word(ret_selection, span_str(options->events.values[i]));
+    options_join_tags(options, &ret_selection->tags);
+    if (ret_selection->of_all && ret_selection->tags.len > 0) {
+        add_word(ret_selection, span_str("TAGS"));
+        add_word(ret_selection, buf_span(&ret_selection->tags));
+    }
     return true;
 }
 
@@ -60,16 +66,20 @@ void selection_release(struct selection *selection)
     for (uint32_t i = 0; i < selection->streams_count; i++)
         free(selection->streams[i]);
     free((void *)selection->streams);
+    buf_release(&selection->tags);
     buf_release(&selection->filter);
     *selection = (struct selection){0};
 }
 
-bool selection_has_event(const struct selection *selection, struct span name)
+bool selection_has_event(const struct selection *selection, struct span name, struct span tags)
 {
     const struct options *options = selection->options;
-    bool found = options->events_count == 0;
-    for (unsigned i = 0; i < options->events_count && !found; i++)
-        found = span_equal(span_str(options->events[i]), name);
+    bool found = options->events.count == 0;
+    for (unsigned i = 0; i < options->events.count && !found; i++)
+        found = span_equal(span_str(options->events.values[i]), name);
+    struct span tag;
+    for (struct span wanted = buf_span(&selection->tags); found && event_tags_next(&wanted, &tag);)
+        found = event_tags_have(tags, tag);
     return found;
 }
 
@@ -93,9 +103,13 @@ void selection_print(const struct selection *selection, struct buf *out)
         buf_printf(out, "%s", i > 1 ? ", " : "");
         utf8_put_visible(out, span_str(options->words[i]));
     }
-    for (unsigned i = 0; i < options->events_count; i++) {
+    for (unsigned i = 0; i < options->events.count; i++) {
         buf_printf(out, "%s", i == 0 ? ", named " : " or ");
-        utf8_put_visible(out, span_str(options->events[i]));
+        utf8_put_visible(out, span_str(options->events.values[i]));
+    }
+    if (selection->tags.len > 0) {
+        buf_printf(out, ", tagged ");
+        utf8_put_visible(out, buf_span(&selection->tags));
     }
 }
 

@@ -1,6 +1,6 @@
 /* What `sierradb tail` is to print: streams that are named, or that a pattern matches, and events
- * of certain names. A name with * ? or [ in it is a pattern (common/glob.h), unless each of these
- * has a backslash before it. */
+ * of certain names or with certain tags. A name with * ? or [ in it is a pattern (common/glob.h),
+ * unless each of these has a backslash before it. */
 #pragma once
 
 #include "common/buf.h"
@@ -12,7 +12,9 @@ struct selection {
     uint32_t streams_count;
     bool of_all;      /* all events are looked at */
     bool needs_order; /* it begins at a position: --after, --since */
-    /* MATCH and EVENT as they stand at the end of a command; filter_words: how many arguments. */
+    struct buf tags;  /* an event must have all of them */
+    /* MATCH, EVENT and TAGS as they stand at the end of a command; filter_words: how many
+     * arguments. Commands for named streams take no TAGS. */
     struct buf filter;
     unsigned filter_words;
     const struct options *options;
@@ -21,8 +23,8 @@ struct selection {
 /* False: a message went to stderr. Release *ret_selection in any case. */
 bool selection_make(const struct options *options, struct selection *ret_selection);
 void selection_release(struct selection *selection);
-/* Events of this name are wanted. */
-bool selection_has_event(const struct selection *selection, struct span name);
+/* Events of this name and with these tags are wanted. */
+bool selection_has_event(const struct selection *selection, struct span name, struct span tags);
 /* A stream of exactly this name wouldn't be followed, because the name is a pattern that doesn't
  * match itself: sensor[3]. */
 bool selection_misses(const char *name);

@@ -33,7 +33,7 @@
 #define SILENCE_MS 200
 
 /* What is asked of each event, in this order. NUMBER: its position, or else its sequence. */
-enum { PARTITION, NUMBER, KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, FIELDS };
+enum { PARTITION, NUMBER, KEY, STREAM, VERSION, NAME, ID, TIME, METADATA, PAYLOAD, TAGS, FIELDS };
 
 struct tail {
     struct connection connection;
@@ -60,6 +60,7 @@ static bool parse_since(const char *since, struct start *ret_start);
 static enum err print_selection(struct tail *tail);
 static enum err print_sources(struct tail *tail, enum source_kind kind);
 static enum err print_all(struct tail *tail);
+static unsigned fields_count(const struct tail *tail);
 static enum err begin(struct tail *tail);
 static enum err explain_names(struct tail *tail);
 static bool needs_search(const struct tail *tail);
@@ -202,9 +203,11 @@ static enum err print_selection(struct tail *tail)
 static enum err print_sources(struct tail *tail, enum source_kind kind)
 {
     static const char *const fields[FIELDS] = {
-        [PARTITION] = "partition_id", [KEY] = "partition_key", [STREAM] = "stream_id",
-        [VERSION] = "stream_version", [NAME] = "event_name",   [ID] = "event_id",
-        [TIMESTAMP] = "timestamp",    [METADATA] = "metadata", [PAYLOAD] = "payload"};
+        [PARTITION] = "partition_id", [KEY] = "partition_key",
+        [STREAM] = "stream_id",       [VERSION] = "stream_version",
+        [NAME] = "event_name",        [ID] = "event_id",
+        [TIME] = "timestamp",         [METADATA] = "metadata",
+        [PAYLOAD] = "payload",        [TAGS] = "tags"};
     enum err err;
     sources_release(&tail->sources);
     newest_release(&tail->newest);
@@ -231,6 +234,12 @@ static enum err print_all(struct tail *tail)
     return err;
 }
 
+/* A node may be upgraded while the connection is lost. */
+static unsigned fields_count(const struct tail *tail)
+{
+    return tail->connection.knows_tags ? FIELDS : TAGS;
+}
+
 /* Finds where the sources end. The last events of a single one without gaps need no search. */
 static enum err begin(struct tail *tail)
 {
@@ -244,7 +253,7 @@ static enum err begin(struct tail *tail)
 static bool needs_search(const struct tail *tail)
 {
     return tail->last > 0 && (tail->sources.count > 1 || tail->selection.filter_words > 0 ||
-                              tail->sources.kind == SOURCE_ORDER);
+                              tail->selection.tags.len > 0 || tail->sources.kind == SOURCE_ORDER);
 }
 
 /* Whoever means the stream sensor[3] would wait for it in vain. */
@@ -293,8 +302,8 @@ static enum err print_last(struct tail *tail)
     struct buf why = {0};
     enum err err = ERR_OK;
     if (sources->kind != SOURCE_ORDER)
-        err = newest_read(&tail->newest, &tail->connection.client, sources, tail->fields, FIELDS,
-                          print, tail, &why);
+        err = newest_read(&tail->newest, &tail->connection.client, sources, tail->fields,
+                          fields_count(tail), print, tail, &why);
     else if (tail->newest.count > 0)
         sources_rewind(sources, sources->list, newest_first(&tail->newest));
     flush(tail);
@@ -367,13 +376,13 @@ static enum err subscribe(struct tail *tail)
     struct resp_client *client = &tail->connection.client;
     struct buf command = {0}, arguments = {0}, why = {0};
     struct span reply;
-    char window[16], fields_count[16];
+    char window[16], fields[16];
     bool by_partition = tail->sources.kind == SOURCE_PARTITION;
     /* Positions name only the stream: where streams share a name, the filter is applied here. */
     unsigned filter_words = tail->sources.share_names ? 0 : selection->filter_words;
-    unsigned count = 5 + FIELDS + filter_words;
+    unsigned count = 5 + fields_count(tail) + filter_words;
     snprintf(window, sizeof window, "%u", WINDOW);
-    snprintf(fields_count, sizeof fields_count, "%u", FIELDS);
+    snprintf(fields, sizeof fields, "%u", fields_count(tail));
     resp_command_add(&arguments, span_str(tail->sources.words->subscribe));
     if (by_partition)
         resp_command_add(&arguments, span_str("*"));
@@ -384,8 +393,8 @@ static enum err subscribe(struct tail *tail)
     resp_command_add(&arguments, span_str("WINDOW"));
     resp_command_add(&arguments, span_str(window));
     resp_command_add(&arguments, span_str("FIELDS"));
-    resp_command_add(&arguments, span_str(fields_count));
-    for (unsigned i = 0; i < FIELDS; i++)
+    resp_command_add(&arguments, span_str(fields));
+    for (unsigned i = 0; i < fields_count(tail); i++)
         resp_command_add(&arguments, span_str(tail->fields[i]));
     if (filter_words > 0)
         buf_append_span(&arguments, buf_span(&selection->filter));
@@ -441,8 +450,8 @@ static void take_version(struct tail *tail, struct span reply)
 
 static void take(struct tail *tail, struct span reply)
 {
-    struct span values[FIELDS];
-    struct push push = push_read(reply, values, FIELDS);
+    struct span values[FIELDS] = {0};
+    struct push push = push_read(reply, values, fields_count(tail));
     if (push.kind == PUSH_POSITION) {
         struct source *source = sources_find_named(&tail->sources, push.source);
         if (source != NULL)
@@ -473,7 +482,7 @@ static void take_event(struct tail *tail, const struct span event[FIELDS])
         sources_find(&tail->sources, resp_text_number(event[PARTITION]), &key, event[STREAM]);
     uint64_t number = resp_text_number(event[is_stream ? VERSION : NUMBER]);
     if (source != NULL && sources_move(&tail->sources, source, number + 1) &&
-        selection_has_event(&tail->selection, event[NAME]))
+        selection_has_event(&tail->selection, event[NAME], event[TAGS]))
         print(tail, event);
 }
 
@@ -489,8 +498,9 @@ static void print(void *ctx, const struct span event[])
                               .id = event[ID],
                               .payload = event[PAYLOAD],
                               .metadata = event[METADATA],
+                              .tags = event[TAGS],
                               .version = resp_text_number(event[VERSION]),
-                              .timestamp_ms = resp_text_number(event[TIMESTAMP])};
+                              .timestamp_ms = resp_text_number(event[TIME])};
     if (tail->selection.needs_order)
         line.position = resp_text_number(event[NUMBER]);
     if (tail->json)

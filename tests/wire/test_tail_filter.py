@@ -255,3 +255,14 @@ def test_an_older_node(server: Callable[..., tuple[Server, list[str]]], args: tu
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr == ("sierradb: this node is of an older version, which supports neither patterns nor --event: "
                            "upgrade it, or name the streams\n")
+
+
+def test_an_older_node_is_not_asked_for_tags(server: Callable[..., tuple[Server, list[str]]]) -> None:
+    mock, address = server({b"HELLO": [[HELLO]], b"ESVER": [[b":9\r\n"]], b"ESUB": [[b"-ERR enough\r\n"]],
+                            b"EFIND": [[b"-ERR enough\r\n"]]})
+    for command in ("tail", "cart-1"), ("find",):
+        for option, text in ((), "ERR enough"), (("--tag", "a"), "--tag: this node is of an older version"):
+            done = subprocess.run([BINARY, *command, *address, *option], env=ENV, capture_output=True, text=True,
+                                  timeout=DEADLINE_S, check=False)
+            assert done.returncode == 1 and done.stderr.startswith(f"sierradb: {text}")
+    assert not any(b"tags" in command for command in mock.commands)

@@ -276,11 +276,40 @@ START_TEST(numbers_and_times_are_read_as_programs_write_them)
 }
 END_TEST
 
+START_TEST(tags_are_an_array)
+{
+    const struct event_line event = {.name = span_str("A"),
+                                     .id = span_str("1"),
+                                     .stream = span_str("s"),
+                                     .tags = span_str("a:1,\"q\" \\,\xc3\xbc")};
+    static const char *const wrong[] = {
+        "\"a\"",        "{}",       "[1]",        "[null]",    "[\"\"]",        "[\"a,b\"]",
+        "[\"a\",\"\"]", "[\" a\"]", "[\"a\\n\"]", "[[\"a\"]]", "[\"\\ud83d\"]", "[],\"tags\":[]"};
+    struct event_line read;
+    struct event_memory memory = {0};
+    struct buf line = {0};
+    struct buf error = {0};
+    char text[64];
+    event_line_print_json(&event, &line);
+    ck_assert(event_line_parse(buf_span(&line), &memory, &read, &error));
+    ck_assert(span_equal(read.tags, event.tags));
+    event_memory_release(&memory);
+    buf_release(&line);
+    ck_assert(parse("{\"tags\":[]}", &read) && read.tags.len == 0);
+    ck_assert(parse("{\"tags\":null}", &read) && read.tags.len == 0);
+    for (unsigned i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        snprintf(text, sizeof text, "{\"tags\":%s}", wrong[i]);
+        ck_assert_msg(!parse(text, &read), "%s", text);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("event_line");
     tcase_add_test(tcase, numbers_and_times_are_read_as_programs_write_them);
     tcase_add_test(tcase, fields_are_shown_and_read_back);
+    tcase_add_test(tcase, tags_are_an_array);
     tcase_add_test(tcase, json_is_what_the_grammar_says);
     tcase_add_test(tcase, files_of_other_encodings_are_read);
     tcase_add_test(tcase, texts_read_back_the_same);
