@@ -150,11 +150,24 @@ function inside(e, stream) {
     ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`], e.position && ["Position", e.position],
     ["Stored", clock(e.timestamp)]
   ];
-  return make("div.inside",
+  return make("div.inside", e.tags && tagList(e),
     e.event_name === ENTRY ? part(e, "payload", "Fields") : size(e.payload) > 0 && part(e, "payload", "Payload"),
     size(e.metadata) > 0 && part(e, "metadata", "Metadata"),
     size(e.payload) === 0 && make("p.dim", "It has no payload."),
     make("dl", facts.filter(Boolean).map(([name, value]) => make("div", make("dt", name), make("dd", value)))));
+}
+
+const tagAddress = tag => "#find/?" + new URLSearchParams({tag});
+
+// Each leads to its events. Of a text that is cut, the last one may be incomplete.
+function tagList(e) {
+  const list = make("ul.tags", {"aria-label": "Tags"});
+  const draw = tags =>
+    list.replaceChildren(...tags.map(tag => make("li", make("a", {href: tagAddress(tag)}, visible(tag)))));
+  const fail = error => list.append(make("li.wrong", `There are more: ${error.message}`));
+  draw(words(e.tags).split(",").slice(0, isCut(e.tags) ? -1 : undefined));
+  if (isCut(e.tags)) textOf(e.event_id, "tags").then(all => draw(decode(all).split(",")), fail);
+  return list;
 }
 
 const line = ([name, value]) => make("div", make("dt", visible(words(name))), make("dd", shown(value)));

@@ -1,9 +1,9 @@
-// One field finds everything: a stream, an event by its id, a piece of a name, a text in payloads.
+// One field finds everything: a stream, an event by its id, a tag, a piece of a name, a text in payloads.
 
 import {eventRow} from "./events.js";
 import {counting, eventList, nameLink} from "./names.js";
 import {pairs, run, sierradb} from "./node.js";
-import {decoded, make, show, some, visible} from "./parts.js";
+import {decoded, make, show, some, typedTags, visible} from "./parts.js";
 import {anyCase, namesLike, progress, Search} from "./search.js";
 import {exactly, streamRow} from "./streams.js";
 
@@ -11,6 +11,7 @@ export const title = "Find";
 export const unlisted = true;
 const STREAMS = 12, NAMES = 12, TEXT_BYTES_MAX = 255;
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const NO_TAG = /^(INVALIDARG|TRYAGAIN node \d+ runs)/;
 const PERIODS = {
   "": "At any time",
   "1h": "In the last hour",
@@ -18,12 +19,12 @@ const PERIODS = {
   "7d": "In the last week"
 };
 
-// --- what is asked for: #find/tea?event=Paid&since=1d, or since and until as 2026-12-24T18:30 ---
+// --- what is asked for: #find/tea?event=Paid&tag=shop:oslo&since=1d, or since and until as 2026-12-24T18:30 ---
 
 export function asked() {
   const [, text = "", rest] = location.hash.match(/^#find\/?([^?]*)\??(.*)$/) ?? [];
-  const {event = "", since = "", until = ""} = Object.fromEntries(new URLSearchParams(rest));
-  return {text: decoded(text), event, since, until};
+  const {event = "", tag = "", since = "", until = ""} = Object.fromEntries(new URLSearchParams(rest));
+  return {text: decoded(text), event, tag, since, until};
 }
 
 export function address({text, ...rest}) {
@@ -42,15 +43,17 @@ function moment(text) {
   return Math.max(0, number ? Date.now() - number * (unit === "h" ? 3600e3 : 86400e3) : new Date(text).getTime());
 }
 
-const narrowing = ({event, since, until}) => [event ? ["EVENT", 1, event] : [], since ? ["SINCE", moment(since)] : [],
-  until ? ["UNTIL", moment(until)] : []].flat();
+const narrowing = ({event, tag, since, until}) => [event ? ["EVENT", 1, event] : [], tag ? ["TAGS", tag] : [],
+  since ? ["SINCE", moment(since)] : [], until ? ["UNTIL", moment(until)] : []]
+                                                    .flat();
 
 // --- the screen ---
 
 let restart;
 
 export function open(main) {
-  const event = make("input", {type: "search", placeholder: "Any type", autocomplete: "off", spellcheck: "false"});
+  const field = placeholder => make("input", {type: "search", placeholder, autocomplete: "off", spellcheck: "false"});
+  const event = field("Any type"), tag = field("Any tags");
   const period = make("select", Object.entries(PERIODS).map(([value, text]) => make("option", {value}, text)),
     make("option", {value: "range"}, "From … to …"));
   const since = make("input", {type: "datetime-local"}), until = make("input", {type: "datetime-local"});
@@ -61,23 +64,25 @@ export function open(main) {
     const isRange = period.value === "range";
     range.forEach(label => (label.hidden = !isRange));
     const times = isRange ? {since: since.value, until: until.value} : {since: period.value};
-    location.hash = address({text: asked().text, event: event.value.trim(), ...times});
+    location.hash = address({text: asked().text, event: event.value.trim(), tag: typedTags(tag.value), ...times});
   };
   restart = () => {
     const wanted = asked(), isRange = wanted.until !== "" || !(wanted.since in PERIODS);
-    event.value = wanted.event;
+    [event.value, tag.value] = [wanted.event, wanted.tag];
     const isBegun = period.value === "range" && !since.value && !until.value && !wanted.since;  // no time is typed yet
     period.value = isRange || isBegun ? "range" : wanted.since;
     [since.value, until.value] = isRange ? [wanted.since, wanted.until] : ["", ""];
     range.forEach(label => (label.hidden = period.value !== "range"));
-    heading.textContent = wanted.text ? `Find “${visible(wanted.text)}”` : title;
+    heading.textContent = visible(wanted.text ? `Find “${wanted.text}”` :
+        wanted.tag ? `Tagged “${wanted.tag}”` :
+                     title);
     close?.();
     how.replaceChildren();
     close = look(results, how, wanted);
   };
   main.append(heading,
     make("form.narrow", {onchange: narrow, onsubmit: event => event.preventDefault()},
-      make("label", "Event type", event), make("label", "Time", period), range, how),
+      make("label", "Event type", event), make("label", "Tags", tag), make("label", "Time", period), range, how),
     results);
   restart();
   return () => close?.();
@@ -92,17 +97,21 @@ export function move() {
 function look(place, how, wanted) {
   const {text} = wanted, narrowed = narrowing(wanted);
   const empty = (...words) => place.replaceChildren(make("p.empty", {role: "status"}, words));
-  if (!text && narrowed.length === 0) return empty("Type a stream, an event id, part of a name, or text in payloads.");
+  if (!text && narrowed.length === 0)
+    return empty("Type a stream, an event id, a tag, part of a name, or text in payloads.");
   if (new Blob([text]).size > TEXT_BYTES_MAX) return empty(`This is too long: the limit is ${TEXT_BYTES_MAX} bytes.`);
   const streams = new Map(), names = new Map(), isEarlier = narrowed.length > 0;
-  const [exact, byId, lists, heading, end] = Array.from({length: 5}, () => make("div"));
+  const [exact, byId, tagHeading, lists, heading, end] = Array.from({length: 6}, () => make("div"));
   let rows = STREAMS, pending = Boolean(text), theStream = null;
   const take = page => page.forEach(row => streams.has(row.stream) || streams.set(row.stream, {...row, isEarlier}));
   const pattern = anyCase(namesLike(text));
   const events = eventList([...(text ? ["TEXT", text] : []), ...narrowed], draw, text);
   const byName = text && pattern.length <= 256 && new Search(["ESTREAMS", "MATCH", pattern, ...narrowed], take, draw);
   const kinds = text && narrowed.length === 0 && counting(names, draw);
-  const searches = [events.search, byName, kinds].filter(Boolean);
+  const tagged = text && eventList(narrowing({...wanted, tag: [text, wanted.tag].filter(Boolean).join(",")}), draw);
+  const searches = [events.search, tagged && tagged.search, byName, kinds].filter(Boolean);
+  // The node refuses a text that can't be a tag, and any tag beside a node that has none. Then no event has it.
+  const counted = () => searches.filter(search => search !== tagged?.search || !NO_TAG.test(search.error));
   const more = () => {
     rows += 4 * STREAMS;
     byName.go();
@@ -111,8 +120,11 @@ function look(place, how, wanted) {
   function draw() {
     const others = [...streams.values()].filter(row => row.stream !== theStream?.stream);
     const named = [...names.values()].filter(e => e.event_name.toLowerCase().includes(text.toLowerCase()));
-    const nothing = !theStream && !byId.hasChildNodes() && others.length + named.length + events.found() === 0;
-    show(how, progress(searches));
+    const isTag = Boolean(tagged) && tagged.found() > 0;
+    const nothing =
+      !theStream && !byId.hasChildNodes() && !isTag && others.length + named.length + events.found() === 0;
+    show(how, progress(counted()));
+    show(tagHeading, isTag && make("h2", "Events with this tag, newest first"));
     show(exact, theStream && [make("h2", "The stream with this name"), make("div.hits.exact", streamRow(theStream))]);
     show(lists,
       others.length > 0 &&
@@ -127,14 +139,14 @@ function look(place, how, wanted) {
       ]);
     show(heading, events.found() > 0 && make("h2", text ? "Events with this text, newest first" : "Newest first"));
     show(end,
-      nothing && !pending && searches.every(search => search.done) &&
+      nothing && !pending && counted().every(search => search.done) &&
         make("div.empty", {role: "status"}, make("h2", "Nothing was found"),
           make("p",
-            narrowed.length > 0 ? "Try another time range or event type." :
-                                  "No stream, event id, type, payload or metadata has this text.")));
+            narrowed.length > 0 ? "Try another time range, event type or tag." :
+                                  "No stream, event id, tag, type, payload or metadata has this text.")));
   }
 
-  place.replaceChildren(exact, byId, lists, heading, events.element, end);
+  place.replaceChildren(exact, byId, tagHeading, tagged ? tagged.element : "", lists, heading, events.element, end);
   if (text)
     Promise.all([exactly(text), UUID.test(text) && run("EGET", text).catch(() => null)]).then(([stream, event]) => {
       if (!exact.isConnected) return;
@@ -147,6 +159,7 @@ function look(place, how, wanted) {
       draw();
     });
   events.go();
+  if (tagged) tagged.go();
   if (byName) byName.go(() => streams.size > rows + 1);
   if (kinds) kinds.go(() => false);
   return () => searches.forEach(search => search.close());

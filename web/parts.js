@@ -60,6 +60,9 @@ function escaped(c) {
 // Texts that users store, with escapes for what is unseen. lines: line breaks and tabs stay.
 export const visible = (text, lines) => text.replace(UNSEEN, c => (lines && "\t\r\n".includes(c) ? c : escaped(c)));
 
+// Tags as people type them, with spaces beside the commas.
+export const typedTags = text => text.split(",").map(tag => tag.replace(/^ +| +$/g, "")).join(",");
+
 // A part of an address. People type these, too.
 export function decoded(text) {
   try {

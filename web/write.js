@@ -2,7 +2,7 @@
 
 import {isJson} from "./json.js";
 import {pairs, run} from "./node.js";
-import {make, visible} from "./parts.js";
+import {make, typedTags, visible} from "./parts.js";
 
 const BYTES_MAX = 60000;  // of all that is sent: the console takes no larger requests
 
@@ -19,6 +19,7 @@ export function write(stream, version, done) {
           "input", {...plain, name: "event", placeholder: "OrderPaid", required: true, autofocus: Boolean(stream)}))),
     field("Payload", make("textarea", {...plain, name: "payload", rows: 6, placeholder: "{\"amount\": 12.50}"}), kind),
     field("Metadata", make("textarea", {...plain, name: "metadata", rows: 1})),
+    field("Tags", make("input", {...plain, name: "tags", placeholder: "customer:42, shop:oslo"})),
     field("Expected version",
       make("input",
         {...plain, name: "expected", value: version ?? "empty", required: true, pattern: "\\d+|any|exists|empty"}),
@@ -54,10 +55,10 @@ export function write(stream, version, done) {
   dialog.showModal();
 }
 
-async function append({stream, event, payload, metadata, expected}, token) {
+async function append({stream, event, payload, metadata, tags, expected}, token) {
   const command = [
     "EAPPEND", stream.value, event.value, "EXPECTED_VERSION", expected.value, "IDEMPOTENCY_KEY", token, "PAYLOAD",
-    payload.value, "METADATA", metadata.value
+    payload.value, "METADATA", metadata.value, "TAGS", typedTags(tags.value)
   ];
   if (new Blob([JSON.stringify(command)]).size > BYTES_MAX)
     throw new Error("This is too large for the console. Use `sierradb append`.");

@@ -294,15 +294,16 @@ static enum MHD_Result get_follow(struct webd *webd, struct MHD_Connection *conn
     return result;
 }
 
-/* ?event=ID&of=payload, or metadata: all its bytes. */
+/* ?event=ID&of=payload, metadata or tags: all its bytes. */
 static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connection,
                                 const struct login *login)
 {
     const char *id = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "event");
     const char *of = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "of");
-    if (id == NULL || of == NULL || (strcmp(of, "payload") != 0 && strcmp(of, "metadata") != 0))
+    if (id == NULL || of == NULL ||
+        (strcmp(of, "payload") != 0 && strcmp(of, "metadata") != 0 && strcmp(of, "tags") != 0))
         return answer_error(connection, MHD_HTTP_BAD_REQUEST,
-                            "expected an event, and of payload or metadata");
+                            "expected an event, and of payload, metadata or tags");
     enum MHD_Result result;
     redisContext *netd = dial(webd, connection, login, &result);
     if (netd == NULL)
