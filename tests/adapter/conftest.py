@@ -35,6 +35,12 @@ def env(store, monkeypatch):
 
 
 @pytest.fixture
+def dcb_env(env, monkeypatch):
+    monkeypatch.setenv("PERSISTENCE_MODULE", "eventsourcing_sierradb.dcb")
+    return {**env, "PERSISTENCE_MODULE": "eventsourcing_sierradb.dcb"}
+
+
+@pytest.fixture
 def proxy(env, monkeypatch):
     with Proxy(os.environ["SIERRADB_URL"]) as made:
         monkeypatch.setenv("SIERRADB_URL", made.url)

@@ -4,9 +4,11 @@ import os
 
 import eventsourcing_sierradb as sierradb
 import pytest
+from eventsourcing.dcb import tests as dcb
 from eventsourcing.persistence import InfrastructureFactory
 from eventsourcing.tests import application, persistence, projection
 from eventsourcing.utils import Environment
+from school import School
 
 pytestmark = pytest.mark.usefixtures("env")
 
@@ -104,3 +106,15 @@ class TestApplication(application.ApplicationTestCase):
 @pytest.mark.slow  # it allows each event only a second
 class TestEventSourcedProjection(projection.EventSourcedProjectionTestCase):
     pass
+
+
+@pytest.mark.usefixtures("dcb_env")
+class TestDCBRecorder(dcb.DCBRecorderTestCase):
+    def test_append_read(self):
+        with School() as school:
+            self._test_append_read(school.recorder)
+
+    @pytest.mark.slow  # it waits half a second for nothing, and allows the event only a second
+    def test_append_subscribe(self):
+        with School() as school:
+            self._test_append_subscribe(school.recorder)

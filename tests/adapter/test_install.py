@@ -15,11 +15,18 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import importlib.resources, sys
 from eventsourcing.application import Application
+from eventsourcing.dcb.api import DCBEvent
+from eventsourcing.dcb.application import DCBApplication
 from eventsourcing.domain import Aggregate
 
 application, aggregate = Application(), Aggregate()
 application.save(aggregate)
 assert Application().repository.get(aggregate.id) == aggregate
+
+class School(DCBApplication):
+    pass
+
+assert School({"PERSISTENCE_MODULE": "eventsourcing_sierradb.dcb"}).recorder.append([DCBEvent("A", b"", ["a"])]) == 1
 package = importlib.resources.files("eventsourcing_sierradb")
 assert package.is_relative_to(sys.prefix) and (package / "py.typed").is_file()
 """

@@ -25,7 +25,7 @@ from eventsourcing.persistence import (
     Tracking,
 )
 from eventsourcing.popo import POPOAggregateRecorder, POPOTrackingRecorder
-from store import README
+from store import FRAMEWORKS, README
 from support.timing import DEADLINE_S
 
 pytestmark = pytest.mark.usefixtures("env")
@@ -40,9 +40,11 @@ def versions(events):
 
 
 @pytest.mark.slow
-def test_the_examples_of_the_readme_run(tmp_path):
-    program = tmp_path / "program.py"
-    program.write_text("".join(re.findall(r"^```python\n(.*?)^```", README, re.M | re.S)))
+@pytest.mark.parametrize("document", [README, FRAMEWORKS], ids=["README.md", "frameworks.md"])
+def test_the_examples_of_the_documents_run(tmp_path, document):
+    program, examples = tmp_path / "program.py", re.findall(r"^```python.*?\n(.*?)^```", document, re.M | re.S)
+    assert examples
+    program.write_text("".join(examples))
     subprocess.run([sys.executable, program], check=True, timeout=DEADLINE_S)
 
 
