@@ -15,6 +15,7 @@ import make_directories
 import mixed
 import positions
 import rolling
+import tags
 import transactions
 import zones
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
@@ -23,9 +24,9 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "transactions",
-         "mixed"]
+         "tags", "mixed"]
 QUICK_PARTS = PARTS[:2]
-BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BY_VERSION["0.2.0"]
+BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -68,6 +69,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
         case "transactions":
             release = BEFORE_TRANSACTIONS
             yield case(f"{release.version}/transactions", release, transactions.run, release)
+        case "tags":
+            yield case(f"{BEFORE_TAGS.version}/tags", BEFORE_TAGS, tags.run, BEFORE_TAGS)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:
