@@ -102,6 +102,29 @@ def test_the_terms_of_erased_events_leave(start: Callable[..., Node]) -> None:
     check_clean(node)
 
 
+@pytest.mark.parametrize("events_per_transaction", [1, 100])
+def test_new_tags_on_each_event_stay_within_a_buckets_memory(
+    start: Callable[..., Node], memory_counts: bool, events_per_transaction: int
+) -> None:
+    """Until there is a summary, whose filter of terms is built in memory, too."""
+    if not memory_counts:
+        pytest.skip("a sanitizer's own memory hides the server's")
+    node = start({"bucket.count": 1, "cache.capacity_bytes": MIB, "cache.index_capacity_bytes": MIB})
+    endings = [b":%d" % i for i in range(1000)]
+    number = 0
+    with node.client() as client:
+        while not files(node, "*.sum"):
+            prefixes = [b"%x" % (number + i) for i in range(100)]
+            appends = [("EAPPEND", "s", "E", "TAGS", prefix + (b"," + prefix).join(endings)) for prefix in prefixes]
+            replies = client.pipeline(appends if events_per_transaction == 1 else [("MULTI",), *appends, ("EXEC",)])
+            number += 100
+            last = replies[-1] if events_per_transaction == 1 else replies[-1][-1]
+            assert as_dict(last)["stream_version"] == number - 1
+    with open(f"/proc/{node.child(0)}/status", encoding="ascii") as status:
+        peak = next(int(line.split()[1]) << 10 for line in status if line.startswith("VmHWM:"))
+    assert peak <= 80 * MIB
+
+
 # --- against brute force ---
 
 KEYS = [str(ids.key_for_partition(partition, salt=salt)) for partition, salt in ((3, 1), (3, 2), (4, 1), (5, 1))]

@@ -29,7 +29,8 @@ bool index_layout(const struct index_header *header, enum index_kind kind,
     if (kind == INDEX_SUMMARY) {
         layout.streams_bloom_lines = bloom_lines(header->listed);
         layout.streams_bloom = put_section(&at, layout.streams_bloom_lines * BLOOM_LINE_BYTES);
-        layout.terms_bloom_lines = header->terms > 0 ? bloom_lines(header->terms) : 0;
+        if (header->terms > 0)
+            layout.terms_bloom_lines = bloom_lines(min_u64(header->terms, SUMMARY_TERMS_MAX));
         layout.terms_bloom = put_section(&at, layout.terms_bloom_lines * BLOOM_LINE_BYTES);
     } else if (hashed) {
         while ((uint64_t)KEYS_PER_BUCKET << layout.fanout_bits < header->keys)

@@ -143,6 +143,10 @@ struct tidx_entry {
 };
 _Static_assert(sizeof(struct tidx_entry) == 16, "fixed layout");
 
+/* A summary's filter is sized for so many terms at most, because it is built in memory. More of
+ * them only make false hits more common. */
+#define SUMMARY_TERMS_MAX (8u << 20)
+
 /* Parts of equal length in which the events of a name are looked for. */
 #define NAMES_STRETCHES 64u
 /* Names in one segment, at most. Programs that put ids into names have more. */

@@ -7,14 +7,17 @@
 
 /* Zeros but for what was filled in so far. */
 struct index_image {
-    uint8_t *bytes; /* malloc'ed; freed by who began it */
+    struct disk *disk; /* lends the memory: the heap would keep these megabytes afterwards */
+    uint8_t *bytes;
     struct index_header header;
     struct index_layout layout;
 };
 
-/* The header's seed and counts are set; gets the memory. */
+/* The disk, and the header's seed and counts are set; gets the memory. */
 void index_image_begin(struct index_image *image, enum index_kind kind,
                        const struct format_salt *salt);
+/* Also of one that wasn't begun. */
+void index_image_release(struct index_image *image);
 /* Fills in CRCs and header. */
 void index_image_finish(struct index_image *image, enum index_kind kind,
                         const struct format_salt *salt);

@@ -51,7 +51,7 @@ enum err index_names_write(struct disk *disk, const struct format_salt *salt)
     if (err != ERR_OK)
         return err;
     err = index_image_write(&image, disk, dir, INDEX_NAMES_FILE);
-    free(image.bytes);
+    index_image_release(&image);
     return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
 }
 
@@ -71,7 +71,7 @@ enum err index_names_check(struct disk *disk, const struct format_salt *salt)
         err = wal_reader_get(&reader, 0, len, &bytes);
         if (err == ERR_OK && (reader.size != len || memcmp(bytes, image.bytes, len) != 0))
             err = ERR_CORRUPT;
-        free(image.bytes);
+        index_image_release(&image);
     }
     wal_reader_close(&reader);
     return err == ERR_TRUNCATED ? ERR_CORRUPT : err;
@@ -95,7 +95,8 @@ static enum err make_image(struct disk *disk, const struct format_salt *salt,
     err = gather(names, disk, salt, positions, events.keys);
     free(positions);
     if (err == ERR_OK) {
-        *image = (struct index_image){.header = {.hash_seed = events.hash_seed,
+        *image = (struct index_image){.disk = disk,
+                                      .header = {.hash_seed = events.hash_seed,
                                                  .events = events.events,
                                                  .made_for = events.pages_crc,
                                                  .stretch_bytes = names->stretch_bytes}};

@@ -9,6 +9,9 @@
 #include "bucketd/core/log/log.h"
 #include "common/assert.h"
 
+/* Of a tag.tidx, so many entries are in memory at a time. */
+#define TERMS_AT_ONCE 65536u
+
 struct index_summary {
     struct index_file file;
     bool damaged;
@@ -26,7 +29,7 @@ static enum err find(struct index_summary *summary, uint64_t bloom, uint64_t lin
 enum err index_summary_write(struct disk *disk, const struct format_salt *salt, uint64_t disk_id)
 {
     ASSERT(salt->segment % INDEX_SUMMARY_SEGMENTS == 0);
-    struct index_image image = {.header = {.hash_seed = index_file_seed(salt)}};
+    struct index_image image = {.disk = disk, .header = {.hash_seed = index_file_seed(salt)}};
     enum err err = count_keys(disk, salt, &image.header);
     if (err == ERR_OK)
         index_image_begin(&image, INDEX_SUMMARY, salt);
@@ -55,7 +58,7 @@ enum err index_summary_write(struct disk *disk, const struct format_salt *salt, 
         if (err == ERR_OK)
             err = disk->ops->sync_dir(disk, INDEX_SUMMARY_DIR);
     }
-    free(image.bytes);
+    index_image_release(&image);
     return err;
 }
 
@@ -195,12 +198,17 @@ static enum err add_terms(struct index_files *files, uint8_t *bloom, uint64_t li
         return err;
     struct index_file *file = &files->terms;
     struct tidx_entry entry;
-    const uint8_t *at = index_file_at(file, file->layout.entries, file->header.keys * sizeof entry);
-    if (at == NULL)
-        return ERR_CORRUPT;
-    for (uint32_t i = 0; i < file->header.keys; i++, at += sizeof entry) {
-        memcpy(&entry, at, sizeof entry);
-        bloom_set(bloom + bloom_line(lines, entry.term) * BLOOM_LINE_BYTES, entry.term);
+    for (uint64_t from = 0; from < file->header.keys; from += TERMS_AT_ONCE) {
+        const uint64_t count = min_u64(TERMS_AT_ONCE, file->header.keys - from);
+        const uint8_t *at =
+            index_file_at(file, file->layout.entries + from * sizeof entry, count * sizeof entry);
+        if (at == NULL)
+            return ERR_CORRUPT;
+        for (uint64_t i = 0; i < count; i++, at += sizeof entry) {
+            memcpy(&entry, at, sizeof entry);
+            bloom_set(bloom + bloom_line(lines, entry.term) * BLOOM_LINE_BYTES, entry.term);
+        }
+        index_file_forget(file);
     }
     return ERR_OK;
 }

@@ -6,6 +6,10 @@
 
 #include "bucketd/core/index/table.h"
 
+/* Cells are spread over so many tables. A single one would grow by megabytes at once, past the
+ * bound of the segment's index, and leave holes of that size in the heap. */
+#define SHARDS 64U
+
 struct term_record {
     uint64_t term;
     uint32_t count;
@@ -17,14 +21,17 @@ _Static_assert(sizeof(struct term_record) == 16, "one for each term");
  * cut only shortens both arrays. */
 struct term_table {
     uint64_t seed;
-    struct table table;     /* without cells until the first term comes */
+    struct table shards[SHARDS]; /* each without cells until its first term comes */
+    size_t shard_bytes;
     struct chunked records; /* of term_record */
     struct chunked heads;   /* of uint32_t *: a list with the room list_room(count) */
     struct lists lists;
     uint32_t last; /* no position is higher */
 };
 
-static bool find(const struct term_table *table, uint32_t tag, uint64_t term, uint32_t *ret_number);
+static bool find(const struct term_table *table, uint64_t hash, uint64_t term,
+                 uint32_t *ret_number);
+static void make_room(struct term_table *table, struct table *shard);
 static void push(struct term_table *table, struct term_record *record, uint32_t position);
 static void shorten(struct term_table *table, struct term_record *record, uint32_t count);
 
@@ -44,9 +51,10 @@ static const uint32_t *positions_of(const struct term_table *table,
     return record->count == 1 ? &record->list : *head_of(table, record);
 }
 
-static uint32_t cell_tag(const struct term_table *table, uint64_t term)
+/* Its low bits choose the shard, and its high ones the cell. */
+static uint64_t hash_of(const struct term_table *table, uint64_t term)
 {
-    return table_tag(XXH3_64bits_withSeed(&term, sizeof term, table->seed));
+    return XXH3_64bits_withSeed(&term, sizeof term, table->seed);
 }
 
 struct term_table *term_table_new(uint64_t hash_seed)
@@ -70,34 +78,34 @@ void term_table_free(struct term_table *table)
     lists_release(&table->lists);
     chunked_release(&table->heads);
     chunked_release(&table->records);
-    free(table->table.cells);
+    for (uint32_t i = 0; i < SHARDS; i++)
+        free(table->shards[i].cells);
     free(table);
 }
 
 size_t term_table_bytes(const struct term_table *table)
 {
-    if (table->table.cells == NULL)
+    if (table->shard_bytes == 0)
         return 0;
-    return table_bytes(&table->table) + chunked_bytes(&table->records) +
-           chunked_bytes(&table->heads) + lists_bytes(&table->lists);
+    return table->shard_bytes + chunked_bytes(&table->records) + chunked_bytes(&table->heads) +
+           lists_bytes(&table->lists);
 }
 
 void term_table_add(struct term_table *table, uint64_t term, uint32_t position)
 {
     ASSERT(position >= table->last);
     table->last = position;
-    if (table->table.cells == NULL)
-        table_init(&table->table, TABLE_BITS_MIN);
-    const uint32_t tag = cell_tag(table, term);
+    const uint64_t hash = hash_of(table, term);
     uint32_t number;
-    if (find(table, tag, term, &number)) {
+    if (find(table, hash, term, &number)) {
         push(table, record_at(table, number), position);
         return;
     }
-    table_make_room(&table->table);
+    struct table *shard = &table->shards[hash % SHARDS];
+    make_room(table, shard);
     struct term_record *record = chunked_push(&table->records, 1);
     *record = (struct term_record){.term = term, .count = 1, .list = position};
-    table_put(&table->table, tag, table->records.count);
+    table_put(shard, table_tag(hash), table->records.count);
 }
 
 void term_table_cut(struct term_table *table, uint32_t from)
@@ -112,10 +120,12 @@ void term_table_cut(struct term_table *table, uint32_t from)
         uint32_t count = record->count;
         while (count > 0 && positions[count - 1] >= from)
             count--;
-        if (count == 0)
-            table_remove(&table->table, cell_tag(table, record->term), i);
-        else if (positions[count - 1] > table->last)
+        if (count == 0) {
+            const uint64_t hash = hash_of(table, record->term);
+            table_remove(&table->shards[hash % SHARDS], table_tag(hash), i);
+        } else if (positions[count - 1] > table->last) {
             table->last = positions[count - 1];
+        }
         shorten(table, record, count);
         records += count > 0;
         heads += count > 1;
@@ -131,7 +141,7 @@ uint32_t term_table_count(const struct term_table *table)
 
 bool term_table_find(const struct term_table *table, uint64_t term, uint32_t *ret_number)
 {
-    return table->records.count > 0 && find(table, cell_tag(table, term), term, ret_number);
+    return find(table, hash_of(table, term), term, ret_number);
 }
 
 struct term_view term_table_at(const struct term_table *table, uint32_t number)
@@ -141,17 +151,31 @@ struct term_view term_table_at(const struct term_table *table, uint32_t number)
     return (struct term_view){record->term, positions_of(table, record), record->count};
 }
 
-static bool find(const struct term_table *table, uint32_t tag, uint64_t term, uint32_t *ret_number)
+static bool find(const struct term_table *table, uint64_t hash, uint64_t term, uint32_t *ret_number)
 {
-    const struct table_cell *cells = table->table.cells;
-    for (uint32_t cell = table_home(&table->table, tag); cells[cell].item != 0;
-         cell = table_next(&table->table, cell)) {
+    const struct table *shard = &table->shards[hash % SHARDS];
+    const struct table_cell *cells = shard->cells;
+    const uint32_t tag = table_tag(hash);
+    if (cells == NULL)
+        return false;
+    for (uint32_t cell = table_home(shard, tag); cells[cell].item != 0;
+         cell = table_next(shard, cell)) {
         if (cells[cell].tag == tag && record_at(table, cells[cell].item - 1)->term == term) {
             *ret_number = cells[cell].item - 1;
             return true;
         }
     }
     return false;
+}
+
+static void make_room(struct term_table *table, struct table *shard)
+{
+    if (shard->cells == NULL)
+        table_init(shard, TABLE_BITS_MIN);
+    else
+        table->shard_bytes -= table_bytes(shard);
+    table_make_room(shard);
+    table->shard_bytes += table_bytes(shard);
 }
 
 static void push(struct term_table *table, struct term_record *record, uint32_t position)

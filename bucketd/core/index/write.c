@@ -50,13 +50,13 @@ enum err index_write(const struct index *index, struct disk *disk, const char *d
         const bool of_terms = kinds[i] == INDEX_TERMS;
         if (of_terms && common.terms == 0)
             continue;
-        struct index_image image = {.header = common};
+        struct index_image image = {.disk = disk, .header = common};
         image.header.made_for = of_terms ? crc_before : 0;
         make_image(&image, kinds[i], index, salt);
         crc_before = image.header.pages_crc;
         enum err err = index_image_write(&image, disk, dir,
                                          of_terms ? INDEX_TERMS_FILE : index_file_names[kinds[i]]);
-        free(image.bytes);
+        index_image_release(&image);
         if (err != ERR_OK)
             return err;
     }
@@ -319,8 +319,7 @@ void index_image_begin(struct index_image *image, enum index_kind kind,
 {
     bool fits = index_layout(&image->header, kind, &image->layout);
     ASSERT(fits);
-    image->bytes = calloc(1, image->layout.file_bytes);
-    ASSERT(image->bytes != NULL);
+    image->bytes = image->disk->ops->reserve(image->disk, image->layout.file_bytes);
     image->header.magic = index_magic(kind);
     if (image->header.version == 0)
         image->header.version = INDEX_VERSION;
@@ -328,6 +327,13 @@ void index_image_begin(struct index_image *image, enum index_kind kind,
     image->header.bucket = salt->bucket;
     image->header.segment = salt->segment;
     image->header.file_bytes = image->layout.file_bytes;
+}
+
+void index_image_release(struct index_image *image)
+{
+    if (image->bytes != NULL)
+        image->disk->ops->unreserve(image->disk, image->bytes, image->layout.file_bytes);
+    image->bytes = NULL;
 }
 
 /* The header's page comes last: it tells the CRC of the table, which has the others'. Its own place
