@@ -404,7 +404,7 @@ static enum err run_scan(struct events *events, struct query *query)
     if (err == ERR_NOTFOUND && !reader->source.reverse && !source_is_over(&reader->source))
         show_on_shelf(events, query, reader->met_uncommitted ? &event : NULL);
     /* The events before the damage are answered; the next request from there gets the error. */
-    const bool has_moved = reader->has_moved && reader->source.at != reader->began_at;
+    const bool has_moved = reader->cost > 0 && reader->source.at != reader->began_at;
     return err == ERR_CORRUPT && (query->found > 0 || has_moved) ? ERR_FULL : err;
 }
 

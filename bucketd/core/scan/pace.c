@@ -56,7 +56,7 @@ void pace_begin(struct scans *scans, struct reader *reader, bool gentle)
 
 bool pace_rests(struct scans *scans, struct reader *reader)
 {
-    if (reader->yielded > 0 || !reader->has_moved || reader->cost < reader->rests_at)
+    if (reader->yielded > 0 || reader->cost < reader->rests_at)
         return false;
     const struct source *source = &reader->source;
     const uint64_t numbers =

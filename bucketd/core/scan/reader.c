@@ -51,7 +51,7 @@ void reader_begin_search(struct scans *scans, struct reader *reader, uint64_t co
 
 static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max)
 {
-    reader->source.wrapped = reader->met_uncommitted = reader->has_moved = false;
+    reader->source.wrapped = reader->met_uncommitted = false;
     reader->count = count;
     reader->began_at = reader->source.at;
     reader->yielded = reader->skipped = reader->cost = 0;
@@ -340,7 +340,6 @@ static uint64_t take_owed(const struct scans *scans, struct reader *reader)
 /* Of moving on. */
 static void add_cost(struct reader *reader, uint64_t cost)
 {
-    reader->has_moved = true;
     reader->cost += cost;
     if (reader->cost >= reader->cost_max)
         reader->count = 0;

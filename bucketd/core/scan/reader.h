@@ -29,7 +29,6 @@ struct reader {
     uint64_t yielded, skipped; /* events that were returned, and that weren't wanted */
     uint64_t began_at;         /* the source's first number */
     bool met_uncommitted;      /* it has ended at an event behind the watermark */
-    bool has_moved;            /* past some event; a search that had to wait costs without that */
     uint64_t cost, cost_max;   /* of filtering; beyond the maximum it yields no more */
 
     /* With a query for its filter. */
