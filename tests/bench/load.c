@@ -11,6 +11,11 @@
  *       What an event-sourced service does. fill: COUNT events, one to each stream in turn. load:
  *       XRANGE of a random stream. cycle: the same, then XADD with the version that it has seen; if
  *       another connection was faster, the cycle begins again.
+ *   load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND
+ *       The command READ, and then MULTI, CONDITION, APPEND and EXEC; after a null it begins again.
+ *       READ and CONDITION may be `-`. In all three, `#` stands for a random number below NUMBERS,
+ *       and `@` for the last position that the connection has seen. Until it has seen one, a
+ *       CONDITION with `@` is left out.
  *   load live PORT COUNT [SUBSCRIPTION [THINK_US]]
  *       From sending an append to receiving its push, one event at a time. SUBSCRIPTION: the words
  *       before FROM LATEST, if it isn't ESUB of the event's stream.
@@ -42,6 +47,7 @@
 #define SECONDS_MAX       3600ul
 #define THINK_US_MAX      1000000ul
 #define FILL_PIPELINE     100u
+#define STEP_BYTES_MAX    1024u
 
 struct connection {
     int fd;
@@ -52,6 +58,7 @@ struct connection {
     STAILQ_ENTRY(connection) next;
     uint64_t stream; /* of its cycle */
     bool appends;    /* the cycle's load is done */
+    unsigned owed;   /* replies to this step of its decision */
 };
 
 STAILQ_HEAD(thinkers, connection);
@@ -64,7 +71,7 @@ struct commands {
     size_t next;
 };
 
-enum work { WORK_FILE, WORK_FILL, WORK_LOAD, WORK_CYCLE };
+enum work { WORK_FILE, WORK_FILL, WORK_LOAD, WORK_CYCLE, WORK_DECIDE };
 
 /* What `requests` sends: until `total` are sent, or until `end_ns`. */
 struct run {
@@ -72,6 +79,7 @@ struct run {
     struct commands commands;
     uint64_t streams;
     const char *payload;
+    const char *read, *condition, *append; /* of a decision; NULL: none */
     struct prng prng;
     unsigned pipeline;
     bool as_batches;
@@ -88,6 +96,7 @@ struct samples {
 
 static struct run prepare_file(char **argv);
 static struct run prepare_streams(char **argv);
+static struct run prepare_decisions(char **argv);
 static void run_requests(struct run run, char **argv);
 static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text,
                        const char *subscription, const char *think_text);
@@ -102,6 +111,8 @@ int main(int argc, char **argv)
         run_requests(prepare_file(argv), argv);
     } else if (strcmp(mode, "streams") == 0 && argc == 8) {
         run_requests(prepare_streams(argv), argv);
+    } else if (strcmp(mode, "decide") == 0 && argc == 9) {
+        run_requests(prepare_decisions(argv), argv);
     } else if (strcmp(mode, "live") == 0 && argc >= 4 && argc <= 6) {
         run_fanout(argv[2], "1", argv[3], argv[4], argc == 6 ? argv[5] : NULL);
     } else if (strcmp(mode, "fanout") == 0 && argc == 5) {
@@ -110,6 +121,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
                         "       load batches PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
                         "       load streams PORT WORK CONNECTIONS STREAMS COUNT PAYLOAD\n"
+                        "       load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND\n"
                         "       load live PORT COUNT [SUBSCRIPTION [THINK_US]]\n"
                         "       load fanout PORT SUBSCRIBERS COUNT\n");
         return 2;
@@ -353,6 +365,54 @@ static bool cycle_is_over(struct run *run, struct connection *connection)
     return false;
 }
 
+/* One command of a decision, with its numbers filled in. Returns the end of what it wrote. */
+static char *encode_step(struct connection *connection, const char *text, char *out)
+{
+    char line[STEP_BYTES_MAX + 32], *to = line;
+    for (; *text != '\0'; text++) {
+        if (to >= line + STEP_BYTES_MAX)
+            fail("a command of more than %u bytes", STEP_BYTES_MAX);
+        const uint64_t number = *text == '#' ? connection->stream : connection->counter.position;
+        if (*text == '#' || *text == '@')
+            to += snprintf(to, 32, "%lu", number);
+        else
+            *to++ = *text;
+    }
+    *to = '\0';
+    connection->owed++;
+    return encode_line(out, line);
+}
+
+static void send_decision(const struct run *run, struct connection *connection, bool has_read)
+{
+    char commands[16 * STEP_BYTES_MAX], *end = commands;
+    connection->appends = has_read || run->read == NULL;
+    if (connection->appends) {
+        end = encode_step(connection, "MULTI", end);
+        if (run->condition != NULL &&
+            (connection->counter.position != 0 || has_read || strchr(run->condition, '@') == NULL))
+            end = encode_step(connection, run->condition, end);
+        end = encode_step(connection, "EXEC", encode_step(connection, run->append, end));
+    } else {
+        end = encode_step(connection, run->read, end);
+    }
+    send_all(connection->fd, commands, (size_t)(end - commands));
+}
+
+/* Replies have come. False: the decision goes on. */
+static bool decision_is_over(const struct run *run, struct connection *connection, uint64_t replies)
+{
+    const bool is_refused = connection->counter.nulls > 0;
+    connection->owed -= (unsigned)replies;
+    if (connection->owed > 0 || (connection->appends && !is_refused))
+        return connection->owed == 0;
+    if (is_refused && run->read == NULL)
+        fail("a condition has failed, and there is no READ");
+    connection->counter.nulls = 0;
+    send_decision(run, connection, !is_refused);
+    return false;
+}
+
 /* Sends the next commands: a whole pipeline, unless the end is near. */
 static void send_batch(struct run *run, struct connection *connection)
 {
@@ -366,9 +426,12 @@ static void send_batch(struct run *run, struct connection *connection)
         return;
     connection->outstanding = left < run->pipeline ? (unsigned)left : run->pipeline;
     run->issued += connection->outstanding;
-    if (run->work == WORK_LOAD || run->work == WORK_CYCLE) {
+    if (run->work >= WORK_LOAD) {
         connection->stream = prng_below(&run->prng, run->streams);
-        send_for_stream(run, connection, NULL);
+        if (run->work == WORK_DECIDE)
+            send_decision(run, connection, false);
+        else
+            send_for_stream(run, connection, NULL);
         return;
     }
     for (unsigned i = 0; i < connection->outstanding && run->work == WORK_FILL; i++) {
@@ -440,6 +503,29 @@ static struct run prepare_streams(char **argv)
     return run;
 }
 
+static struct run prepare_decisions(char **argv)
+{
+    struct run run = {.work = WORK_DECIDE,
+                      .streams = parse_number(argv[3], "numbers", UINT64_MAX),
+                      .read = strcmp(argv[6], "-") != 0 ? argv[6] : NULL,
+                      .condition = strcmp(argv[7], "-") != 0 ? argv[7] : NULL,
+                      .append = argv[8],
+                      .prng = {.state = now_ns()},
+                      .pipeline = 1};
+    set_count(&run, argv[5]);
+    return run;
+}
+
+/* How many requests these replies have completed. */
+static uint64_t take_replies(struct run *run, struct connection *connection)
+{
+    const uint64_t replies = receive(connection, false);
+    if (replies == 0 || run->work < WORK_LOAD)
+        return replies;
+    return run->work == WORK_DECIDE ? decision_is_over(run, connection, replies)
+                                    : cycle_is_over(run, connection);
+}
+
 /* Its replies are there. */
 static void go_on(struct run *run, struct connection *connection)
 {
@@ -488,8 +574,8 @@ static void run_requests(struct run run, char **argv)
         int n = wait_replies(&run, epoll, ready, 64);
         for (int i = 0; i < n; i++) {
             struct connection *connection = ready[i].data.ptr;
-            uint64_t replies = receive(connection, false);
-            if (replies == 0 || (run.work >= WORK_LOAD && !cycle_is_over(&run, connection)))
+            uint64_t replies = take_replies(&run, connection);
+            if (replies == 0)
                 continue;
             uint64_t took = now_ns() - connection->sent_ns;
             run.done += replies;

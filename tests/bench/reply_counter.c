@@ -45,13 +45,19 @@ static void counter_line(struct reply_counter *counter)
         counter->events_before = counter->events;
         if (line[0] == '*')
             counter->length = (uint64_t)number_of(line + 1);
+        counter->nulls += line[0] == '_';
         if (line[0] == '-') {
             counter->errors++;
             if (counter->error[0] == 0)
                 memcpy(counter->error, line, REPLY_LINE_MAX);
         }
     }
+    if (counter->at_position && line[0] == '$')
+        return; /* its digits are taken as a line */
     counter->owed--;
+    if (counter->at_position)
+        counter->position = (uint64_t)number_of(line);
+    counter->at_position = line[0] == '+' && line[1] == 'p' && strcmp(line, "+position\r\n") == 0;
     switch (line[0]) {
     case '*':
     case '>':

@@ -15,12 +15,15 @@ struct reply_counter {
     uint64_t messages;          /* pushes with an event */
     uint64_t events;            /* event maps, in replies and pushes */
     uint64_t length;            /* of the last reply that was an array */
+    uint64_t position;          /* the last value of a field `position` */
+    uint64_t nulls;             /* replies that are null */
     char error[REPLY_LINE_MAX]; /* the first error's text */
 
     uint64_t owed;          /* values until the one begun is whole */
     uint64_t skip;          /* bytes left of a bulk string */
     uint64_t events_before; /* `events` when the value began */
     bool push;
+    bool at_position; /* the next value is one */
     unsigned line_len;
     char line[REPLY_LINE_MAX]; /* the header line, cut to fit */
 };

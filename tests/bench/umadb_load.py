@@ -1,8 +1,9 @@
 """The client for UmaDB: its own Python package, a thread and a connection for each writer or reader, shared among a
 process for each processor. Prints JSON like bench-load.
 
-umadb_load.py append|streams|all|fill PORT CONNECTIONS SECONDS STREAMS EVENTS CHUNK PAYLOAD"""
+umadb_load.py append|unique|decide|common|streams|all|fill PORT CONNECTIONS SECONDS STREAMS EVENTS CHUNK PAYLOAD"""
 
+import contextlib
 import json
 import multiprocessing
 import os
@@ -14,6 +15,20 @@ import time
 import umadb
 
 
+def query_of(*tags):
+    return umadb.Query([umadb.QueryItem(tags=list(tags))])
+
+
+def decide(client, payload, tag, *further):
+    """Reads a tag's events, and appends one unless another has come meanwhile."""
+    while True:
+        _, head = client.read(query_of(tag)).collect_with_head()
+        with contextlib.suppress(umadb.IntegrityError):
+            client.append([umadb.Event("Ev", payload, ["all", tag])],
+                          umadb.AppendCondition(query_of(*further, tag), after=head))
+            return
+
+
 def work(mode, port, streams, events, chunk, payload):
     """One request after another; each next() is one."""
     client = umadb.Client(f"http://127.0.0.1:{port}", batch_size=chunk)
@@ -22,9 +37,13 @@ def work(mode, port, streams, events, chunk, payload):
         number = random.randrange(streams)
         if mode == "append":
             client.append([umadb.Event("Ev", payload, [f"a-{number}"])])
+        elif mode == "unique":
+            tag = f"name:{random.getrandbits(63)}"
+            client.append([umadb.Event("Ev", payload, ["all", tag])], umadb.AppendCondition(query_of(tag)))
+        elif mode in ("decide", "common"):
+            decide(client, payload, f"item:{number}", *(["all"] if mode == "common" else []))
         elif mode == "streams":
-            query = umadb.Query([umadb.QueryItem(tags=[f"r-{number}"])])
-            assert len(list(client.read(query))) == events
+            assert len(list(client.read(query_of(f"r-{number}")))) == events
         else:
             start = random.randrange(1, streams * events - chunk)
             assert len(list(client.read(start=start, limit=chunk))) == chunk
@@ -65,7 +84,8 @@ def fill(port, streams, events, payload):
 
 def main():
     mode, payload = sys.argv[1], sys.argv[8]
-    port, connections, seconds, streams, events, chunk = map(int, sys.argv[2:8])
+    port, connections, streams, events, chunk = map(int, sys.argv[2:4] + sys.argv[5:8])
+    seconds = float(sys.argv[4])
     if mode == "fill":
         fill(port, streams, events, payload)
         return

@@ -1,0 +1,32 @@
+"""Measurements in alternating rounds, and the rows that compare them with their thresholds."""
+
+import statistics
+from collections.abc import Callable
+
+from tests.bench import report
+
+Rounds = tuple[list[float], list[float]]
+
+
+class Thresholds:
+    def __init__(self, rounds: int) -> None:
+        self.rounds = rounds
+        self.rows: list[dict[str, object]] = []
+
+    def in_turns(self, ours: Callable[[], float], theirs: Callable[[], float]) -> Rounds:
+        """Each goes first in every other round."""
+        found: Rounds = [], []
+        for number in range(self.rounds):
+            for side in number % 2, 1 - number % 2:
+                found[side].append((ours, theirs)[side]())
+        return found
+
+    def tell(self, what: str, result: str, threshold: str, met: bool) -> None:
+        print(f"{what}: {result} ({threshold}){'' if met else '   MISSED'}", flush=True)
+        self.rows.append({"what": what, "result": result, "threshold": threshold, "met": met})
+
+    def tell_times(self, what: str, unit: str, found: Rounds, least: float = 0, most: float = 0) -> None:
+        ours, theirs = (report.number(statistics.median(side)) for side in found)
+        times = report.paired(*found)
+        threshold, met = (f"at least {least:g}", times >= least) if least else (f"at most {most:g}", times <= most)
+        self.tell(what, f"{ours} against {theirs} {unit}: {times:.2f} times", f"{threshold} times", met)
