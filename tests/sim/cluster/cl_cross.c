@@ -234,6 +234,13 @@ static uint64_t draw_delay_ns(struct cl_client *client)
     return prng_below(&client->cross.prng, 4 * (swarm->delay_ns_max + swarm->disk.sync_ns_max));
 }
 
+/* In the end, an allowance that begins with a millisecond must have time to double enough. */
+static uint64_t patience_ns(const struct cl_client *client)
+{
+    const uint64_t usual_ns = client->workload->patience_ns;
+    return client->finish == FINISH_NOT ? usual_ns : max_u64(usual_ns, 10 * SECOND);
+}
+
 static void submit(struct cl_cross_call *call)
 {
     struct cl_client *client = call->client;
@@ -275,8 +282,7 @@ static void submit(struct cl_cross_call *call)
                                       .key_count = cross->key_count,
                                       .acks = buf_span(&cross->acks),
                                       .connection = CL_CROSS_CONNECTIONS + cross->index,
-                                      .deadline_ms =
-                                          netd_now_ms(client) + client->workload->patience_ns / MS,
+                                      .deadline_ms = netd_now_ms(client) + patience_ns(client) / MS,
                                       .ctx = call,
                                       .done = on_outcome});
     for (uint32_t i = 0; i < cross->key_count * KEY_LISTS; i++)
