@@ -254,6 +254,8 @@ static bool go_on(struct cl_request *request, const struct msg_events_reply *chu
     scan->from = chunk->next;
     scan->need = scan->watermark = chunk->watermark;
     scan->count -= chunk->count;
+    if (scan->by_position && request->client->finish != FINISH_NOT)
+        scan->bytes = SCAN_CHUNK_BYTES; /* thousands of tiny pages would outlast the run */
     return scan->count > 0;
 }
 

@@ -376,7 +376,8 @@ static void on_closed(struct call *call, const struct msg *reply)
     const uint64_t took_ns = client_now(client) - own->probed_ns;
     (void)reply;
     if (took_ns > CLOSE_NS && client->finish == FINISH_NOT &&
-        oracle_is_steady_since(client->cluster->oracle, own->probed_ns))
+        oracle_is_steady_since(client->cluster->oracle, own->probed_ns) &&
+        !oracle_had_backlog_since(client->cluster->oracle, own->probed_ns))
         trace_fail(&client->cluster->trace,
                    "[stall] client %u waits %lu ms for a promise, and nothing is broken",
                    client->index, took_ns / MS);

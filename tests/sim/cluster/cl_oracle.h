@@ -203,6 +203,7 @@ struct oracle_cross {
     struct buf reads;
     /* The last time that a transaction moved, that one had a reason not to, and of an election. */
     uint64_t step_ns, trouble_ns, election_ns;
+    uint64_t backlog_ns; /* ... that requests which no hold stops any more waited for the log */
 };
 
 struct oracle_tags {

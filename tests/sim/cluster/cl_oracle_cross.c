@@ -217,6 +217,11 @@ bool oracle_is_steady_since(const struct oracle *oracle, uint64_t ns)
     return oracle->cluster->swarm.peaceful && oracle->cross.election_ns + STEADY_NS < ns;
 }
 
+bool oracle_had_backlog_since(const struct oracle *oracle, uint64_t ns)
+{
+    return oracle->cross.backlog_ns >= ns;
+}
+
 /* Without faults, only a deadlock keeps a hold for its whole allowance while nothing moves. */
 void oracle_on_overdue(struct oracle *oracle, const struct msg_overdue *overdue)
 {
@@ -248,6 +253,8 @@ void oracle_holds_step(struct oracle *oracle, uint32_t node, uint64_t idx)
     const struct holds *holds = &cluster_bucket(oracle->cluster, node)->holds;
     struct oracle_entry *entry = &oracle->log[idx];
     uint64_t hash = 1;
+    if (cluster_bucket(oracle->cluster, node)->events.transactions.stalled)
+        oracle->cross.backlog_ns = oracle_now(oracle);
     if (holds->lost) {
         if (!oracle->nodes[node].was_damaged && !oracle->cluster->nodes[node].node.read_errors_seen)
             inside_fail(oracle, "holds", "node %u has lost its holds, with a whole disk", node);

@@ -143,5 +143,7 @@ void oracle_on_stream_read(struct oracle *oracle, uint32_t stream, uint64_t wate
 void oracle_on_trouble(struct oracle *oracle, uint64_t until_ns);
 /* The run is peaceful, and the real bucket has had the same leader since well before then. */
 bool oracle_is_steady_since(const struct oracle *oracle, uint64_t ns);
+/* A leader's line had requests that were free to go on, and its log took no more. */
+bool oracle_had_backlog_since(const struct oracle *oracle, uint64_t ns);
 /* Some replica of either bucket has a hold. */
 bool oracle_holds_keys(struct oracle *oracle);
