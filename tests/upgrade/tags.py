@@ -25,6 +25,8 @@ NEWER: list[list[tuple[object, ...]]] = [
     [("MULTI",), PLAIN, (*PLAIN, "tags", TAG), ("EXEC",)],
     [("MULTI",), *(("EAPPEND", stream, "Joined", "TAGS", TAG) for stream in STREAMS), ("EXEC",)],
     [("MULTI",), ("EUNLESS", f"{{{STREAMS[0]}}}", "TAGS", "nobody"), PLAIN, ("EXEC",)],
+    [("MULTI",), ("EUNLESS", f"{{{STREAMS[0]}}}", "EVENT", 1, "Closed"), PLAIN, ("EXEC",)],
+    [("MULTI",), ("EUNLESS", "{another key}"), PLAIN, ("EXEC",)],
     [("XGROUP", "CREATE", f"$tag-{TAG}", "g", 0)],
     [("EQUERY", f"{{{STREAMS[0]}}}", "TAGS", TAG)],
     [("EQUERY", f"{{{STREAMS[0]}}}")],
