@@ -66,6 +66,6 @@ static const char *flaw_of(struct span tag)
         return "is not UTF-8; encode binary values";
     for (size_t i = 0; i < tag.len; i++)
         if (utf8_control_len(tag.ptr + i, tag.ptr + tag.len) > 0)
-            return "has a control character; encode such values";
+            return "has a control character, such as a line ending; remove or encode it";
     return NULL;
 }

@@ -229,11 +229,15 @@ bool args_append(struct args *args, struct append_args *ret_event)
     *ret_event = (struct append_args){0};
     if (!event_head(args, ret_event))
         return false;
-    while (args->left > 0) {
-        unsigned option = option_at(args);
+    for (unsigned option = 0; args->left > 0;) {
+        const bool follows_tags = option == OPTION_TAGS;
+        option = option_at(args);
         /* Only here: in EMAPPEND this word is the name of the next event's stream. */
         if (option == 0 && args->at->type == RESP_STRING && text_is(args->at->value, "TAGS"))
             option = OPTION_TAGS;
+        if (option == 0 && follows_tags)
+            return args_unexpected(
+                args, "an option or end of input; write tags as one argument, TAGS a,b");
         if (option == 0)
             return args_unexpected(args,
                                    "EVENT_ID, PARTITION_KEY, EXPECTED_VERSION, TIMESTAMP, "

@@ -12,7 +12,8 @@ enum handled cmd_eunless(struct request *request, struct args *args)
     if (!request->replies->client->transaction.open)
         return command_refuse(request, "ERR",
                               "EUNLESS without MULTI: send it between MULTI and EXEC, together "
-                              "with the appends that it guards");
+                              "with the appends that it guards. Other appends are stored without "
+                              "this condition");
     struct eunless_args eunless = {0};
     const bool parsed = args_eunless(args, request->services->config->partition.count,
                                      &(struct query_size){0}, &eunless);

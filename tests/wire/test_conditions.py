@@ -196,6 +196,13 @@ def test_a_condition_alone_raises_the_format(start: Callable[..., Node]) -> None
 # --- mistakes ---
 
 
+def test_in_a_pipeline_it_says_that_it_guards_nothing(either: Client) -> None:
+    key = new_key()
+    refusal, stored = either.pipeline([unless(key), add(key)])
+    assert refusal.text.endswith("Other appends are stored without this condition")
+    assert stored == b"0-1"
+
+
 def test_it_needs_multi_and_an_append(either: Client) -> None:
     key = new_key()
     refused(either.cmd(*unless(key)), "ERR EUNLESS without MULTI")

@@ -113,7 +113,7 @@ def test_elsewhere_the_word_keeps_its_meaning(client: Client, name: str) -> None
 
 EMPTY = "is empty; put one comma between two tags, and none at either end"
 SPACE = "begins or ends with a space; write tags as a,b"
-CONTROL = "has a control character; encode such values"
+CONTROL = "has a control character, such as a line ending; remove or encode it"
 
 
 @pytest.mark.parametrize(("tags", "text"), [
@@ -123,11 +123,12 @@ CONTROL = "has a control character; encode such values"
     ("a, b", "tag 2 " + SPACE),
     ("a ", "tag 1 " + SPACE),
     ("a,b\nc", "tag 2 " + CONTROL),
+    ("a,b\r\n", "tag 2 " + CONTROL),
     ("a\0", "tag 1 " + CONTROL),
     (b"a,\xff", "tag 2 is not UTF-8; encode binary values"),
     ("é" * 128, "tag 1 is longer than 255 bytes; use a hash of long values"),
     (MOST + ",more", "more than 1000 tags"),
-], ids=range(10))
+], ids=range(11))
 def test_invalid_tags_store_nothing(client: Client, name: str, tags: object, text: str) -> None:
     assert client.cmd(*xadd(name, tags)).text == "ERR " + text
     assert client.cmd("EAPPEND", name, "Joined", "TAGS", tags).text == "INVALIDARG " + text
@@ -142,6 +143,14 @@ def test_tags_are_given_once(client: Client, name: str) -> None:
     assert client.cmd(*xadd(name, "a", "tags", "b")).text.startswith(
         "ERR an event's fields are event_name, payload, metadata, timestamp and tags, each once: got "
     )
+
+
+def test_tags_are_one_argument(client: Client, name: str) -> None:
+    for words in ("a", "b"), ("a,", "b"):
+        assert client.cmd("EAPPEND", name, "Joined", "TAGS", *words).text == (
+            "INVALIDARG unexpected string 'b': expected an option or end of input; write tags as one argument, TAGS a,b"
+        )
+    assert "expected EVENT_ID" in client.cmd("EAPPEND", name, "Joined", "TAGS", "a", "PAYLOAD", "x", "b").text
 
 
 def test_the_longest_tags_come_back(client: Client, name: str) -> None:
