@@ -20,6 +20,7 @@ static const char *const fields[FIELDS] = {"partition_key", "stream_id", "stream
 
 static bool find_id(struct search *search, const char *text);
 static void tell_of_stream(struct search *search, const char *text);
+static void tell_of_tag(struct search *search, const char *text);
 static bool find_events(struct search *search, const char *text, const char *pattern);
 static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX]);
 
@@ -40,6 +41,8 @@ int find_run(const struct options *options)
     const bool is_narrowed = search.word_count > 0 || pattern != NULL;
     if (text != NULL && !search.json)
         tell_of_stream(&search, text);
+    if (text != NULL && !search.json && search.connection.knows_tags)
+        tell_of_tag(&search, text);
     bool done = (text == NULL || is_narrowed || find_id(&search, text)) &&
                 (search.rows >= search.rows_max || find_events(&search, text, pattern));
     if (done && search.rows == 0 && !search.json)
@@ -91,6 +94,25 @@ static void tell_of_stream(struct search *search, const char *text)
         fprintf(stderr, "A stream has this name. Its events: sierradb find --stream '%.*s'\n",
                 (int)command.len, (const char *)command.ptr);
     }
+    buf_release(&command);
+}
+
+/* Only a hint, so one page is enough. An error means that the text can't be a tag. */
+static void tell_of_tag(struct search *search, const char *text)
+{
+    const struct span words[] = {span_str("ESTREAMS"), span_str("0"),     span_str("TAGS"),
+                                 span_str(text),       span_str("COUNT"), span_str("1")};
+    struct resp_client *client = &search->connection.client;
+    struct buf command = {0};
+    struct span reply;
+    struct resp_item rows = {0};
+    resp_command(&command, words, sizeof words / sizeof *words);
+    bool more =
+        resp_client_send(client, buf_span(&command)) && resp_client_read(client, &reply) == ERR_OK;
+    while (more && rows.type != '*')
+        more = resp_item_next(&reply, &rows) == ERR_OK;
+    if (more && rows.parts > 0) /* a valid tag has no control characters */
+        fprintf(stderr, "This is also a tag. Its events: sierradb find --tag '%s'\n", text);
     buf_release(&command);
 }
 

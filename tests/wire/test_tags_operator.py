@@ -40,11 +40,13 @@ def numbers(node: Node, *args: str) -> list[int]:
     (("cart-0", "cart-1", "--tag", "by:5", "--tag", "by:2", "--event", "Paid"), [50, 70]),
     (("--all", "--tag", "by"), []),
     (("cart-0", "--tag", "by"), [])])
+@pytest.mark.slow
 def test_tail_prints_the_events_with_all_tags(shop: Node, args: tuple[str, ...], wanted: range) -> None:
     assert sorted(numbers(shop, "tail", *args, "--from", "start", "--no-follow")) == list(wanted)
     assert numbers(shop, "tail", *args, "-n", "3", "--no-follow") == list(wanted)[-3:]
 
 
+@pytest.mark.slow
 def test_tail_after_a_position_and_by_partition(shop: Node) -> None:
     first, *rest = events(shop, "tail", "cart-0", "--tag", "by:5", "--after", "0", "--no-follow")
     assert events(shop, "tail", "cart-0", "--tag", "by:5", "--after", first["position"], "--no-follow") == rest != []
@@ -52,15 +54,19 @@ def test_tail_after_a_position_and_by_partition(shop: Node) -> None:
     assert sorted(by_partition) == list(range(0, 120, 5))
 
 
+@pytest.mark.slow
 def test_find(shop: Node) -> None:
     assert numbers(shop, "find", "--tag", "by:5", "--tag", "by:3") == list(range(105, -1, -15))
     assert numbers(shop, "find", "1", "--tag", "by:5", "--stream", "cart-[13]", "-n", "2") == [115, 15]
     assert operate(shop, "find", "--tag", "by", check=False).stderr == "There is no such event.\n"
+    for text, hint in ("by:5", "This is also a tag. Its events: sierradb find --tag 'by:5'\n"), ("by", ""), (",", ""):
+        assert operate(shop, "find", text, check=False).stderr == hint + "There is no such event.\n"
     [event] = events(shop, "find", "--tag", "by:2,by:3,by:5", "-n", "1")
     assert event["tags"] == tags_of(90) and events(shop, "find", event["id"]) == [event]
     assert operate(shop, "find", event["id"]).stdout.endswith(" cart-6 12 Paid tags=by:2,by:3,by:5 90\n")
 
 
+@pytest.mark.slow
 def test_only_events_with_tags_have_the_key(shop: Node) -> None:
     for command in ("tail", "--all", "--from", "start", "--no-follow"), ("find",):
         found = events(shop, *command)
