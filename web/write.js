@@ -17,7 +17,7 @@ export function write(stream, version, done) {
       field("Event type",
         make(
           "input", {...plain, name: "event", placeholder: "OrderPaid", required: true, autofocus: Boolean(stream)}))),
-    field("Payload", make("textarea", {...plain, name: "payload", rows: 6, placeholder: "{\"amount\": 12.50}"}), kind),
+    field("Payload", make("textarea", {...plain, name: "payload", rows: 4, placeholder: "{\"amount\": 12.50}"}), kind),
     field("Metadata", make("textarea", {...plain, name: "metadata", rows: 1})),
     field("Tags", make("input", {...plain, name: "tags", placeholder: "customer:42, shop:oslo"})),
     field("Expected version",
@@ -66,6 +66,7 @@ async function append({stream, event, payload, metadata, tags, expected}, token)
 }
 
 function explain(error) {
+  if (error.startsWith("INVALIDARG ")) return error.replace("INVALIDARG", "Nothing was stored:");
   const [, current] = error.match(/^WRONGVER current stream version is (\S+)/) ?? [];
   if (current === undefined) return error.replace("to see this", "to store this").replace("%R~", "%W~");
   const why = /\d/.test(current) ? `the stream's current version is ${current}` : "the stream is empty";

@@ -28,9 +28,9 @@ READY = {"overview": ".flow", "cluster": "table", "streams": ".names .row", "str
          "find/order-17": ".exact", "find/order?since=2024-01-02T03:04": ".hits", "find/tea": "mark"}
 
 
-def append(client, stream, name, payload):
+def append(client, stream, name, payload, tags=""):
     payload = payload if isinstance(payload, (bytes, str)) else json.dumps(payload)
-    return client.ok("EAPPEND", stream, name, "PAYLOAD", payload)
+    return client.ok("EAPPEND", stream, name, "PAYLOAD", payload, "TAGS", tags)
 
 
 def shop(node, stop):
@@ -42,7 +42,7 @@ def shop(node, stop):
             number = chance.randrange(12, 28)
             step = orders.get(number, 0)
             if step < len(STEPS):
-                append(client, f"order-{number}", *STEPS[step])
+                append(client, f"order-{number}", *STEPS[step], f"customer:{number + 25},shop:lisbon")
                 orders[number] = step + 1
             else:
                 append(client, f"customer-{number}", "AddressChanged", {"city": chance.choice(["Oslo", "Graz"])})

@@ -86,7 +86,7 @@ def test_a_search_shows_how_far_it_is_and_stops(shop: Console, open_page: Callab
 
     def hold(route: Any) -> None:
         command = route.request.post_data_json
-        if command[0] == "EFIND":
+        if command[0] == "EFIND" and "TEXT" in command:
             held.append(lambda: route.continue_(post_data=json.dumps([*command[:-1], "3"])))
         else:
             route.continue_()

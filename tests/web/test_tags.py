@@ -99,7 +99,7 @@ def test_the_form_takes_tags(node, open_page):
     for tags, error in ("a,,b", "tag 2 is empty"), ("x" * 256, "tag 1 is longer than 255 bytes"):
         page.fill("dialog [name=tags]", tags)
         page.keyboard.press("Enter")
-        page.wait_for_selector(f"dialog [role=alert]:has-text('{error}')")
+        page.wait_for_selector(f"dialog [role=alert]:has-text('Nothing was stored: {error}')")
     page.fill("dialog [name=tags]", " by:hand, <b>two words</b> ")
     page.keyboard.press("Enter")
     page.click(".event summary")
