@@ -1,4 +1,4 @@
-/* UUIDs: text form by tables, version 5 by SHA-1, event ids that carry a partition hash. */
+/* UUIDs: their text form, version 5 by SHA-1, event ids that carry a partition hash. */
 #define OPENSSL_SUPPRESS_DEPRECATED /* see uuid_partition_key */
 #include "common/uuid.h"
 
@@ -12,18 +12,8 @@
 #define UUID_BARE_LEN 32u
 #define URN_PREFIX    "urn:uuid:"
 
-/* Two lower-case characters for each byte value. */
-#define HEX_ROW(h)                                                                                 \
-    {h, '0'}, {h, '1'}, {h, '2'}, {h, '3'}, {h, '4'}, {h, '5'}, {h, '6'}, {h, '7'}, {h, '8'},      \
-        {h, '9'}, {h, 'a'}, {h, 'b'}, {h, 'c'}, {h, 'd'}, {h, 'e'},                                \
-    {                                                                                              \
-        h, 'f'                                                                                     \
-    }
-static const char hex_pairs[256][2] = {
-    HEX_ROW('0'), HEX_ROW('1'), HEX_ROW('2'), HEX_ROW('3'), HEX_ROW('4'), HEX_ROW('5'),
-    HEX_ROW('6'), HEX_ROW('7'), HEX_ROW('8'), HEX_ROW('9'), HEX_ROW('a'), HEX_ROW('b'),
-    HEX_ROW('c'), HEX_ROW('d'), HEX_ROW('e'), HEX_ROW('f'),
-};
+/* The compiler works on all 16 at once. */
+#define BYTES_16 int8_t __attribute__((vector_size(16)))
 
 /* Value + 1 of each hex digit, 0 for any other character. */
 static const uint8_t hex_values[256] = {
@@ -41,11 +31,27 @@ static struct span unwrap(struct span text);
 static void set_hash(struct uuid *uuid, uint16_t hash);
 static void set_version(struct uuid *uuid, unsigned version);
 
+/* A comparison sets all bits of each byte for which it holds. */
+static inline BYTES_16 hex_digits(BYTES_16 values)
+{
+    return values + '0' + ((values > 9) & ('a' - '9' - 1));
+}
+
 void uuid_format(const struct uuid *uuid, char text[static UUID_TEXT_LEN])
 {
-#pragma GCC unroll 16 /* so that the places are constants */
-    for (unsigned i = 0; i < 16; i++)
-        memcpy(text + dashed_place[i], hex_pairs[uuid->bytes[i]], 2);
+    BYTES_16 bytes;
+    memcpy(&bytes, uuid->bytes, sizeof bytes);
+    const BYTES_16 high = hex_digits((bytes >> 4) & 15), low = hex_digits(bytes & 15);
+    const BYTES_16 halves[2] = {
+        __builtin_shufflevector(high, low, 0, 16, 1, 17, 2, 18, 3, 19, 4, 20, 5, 21, 6, 22, 7, 23),
+        __builtin_shufflevector(high, low, 8, 24, 9, 25, 10, 26, 11, 27, 12, 28, 13, 29, 14, 30, 15,
+                                31)};
+    const char *digits = (const char *)halves;
+    memcpy(text, digits, 8);
+    memcpy(text + 9, digits + 8, 4);
+    memcpy(text + 14, digits + 12, 4);
+    memcpy(text + 19, digits + 16, 4);
+    memcpy(text + 24, digits + 20, 12);
     for (unsigned i = 0; i < 4; i++)
         text[dash_place[i]] = '-';
 }

@@ -15,7 +15,8 @@ struct uuid {
 
 static inline bool uuid_equal(const struct uuid *a, const struct uuid *b)
 {
-    return memcmp(a->bytes, b->bytes, sizeof a->bytes) == 0;
+    return load_u64(a->bytes) == load_u64(b->bytes) &&
+           load_u64(a->bytes + 8) == load_u64(b->bytes + 8);
 }
 
 /* The nil UUID: none. */

@@ -37,6 +37,8 @@ struct varint_reader {
 
 static inline uint64_t varint_take(struct varint_reader *reader)
 {
+    if (reader->at < reader->end && *reader->at < 0x80)
+        return *reader->at++;
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 64 && reader->at < reader->end; shift += 7) {
         uint8_t byte = *reader->at++;

@@ -111,9 +111,12 @@ static inline enum err cursor_bin(struct cursor *cursor, struct span *ret_view)
     enum err err = cursor_type(cursor, &type);
     if (err != ERR_OK)
         return err;
-    if (type < 0xc4 || type > 0xc6)
+    if (type == 0xc4)
+        err = cursor_big_endian(cursor, 1, &len);
+    else if (type == 0xc5 || type == 0xc6)
+        err = cursor_big_endian(cursor, type == 0xc5 ? 2 : 4, &len);
+    else
         return ERR_CORRUPT;
-    err = cursor_big_endian(cursor, 1u << (type - 0xc4), &len);
     return err != ERR_OK ? err : cursor_view(cursor, len, ret_view);
 }
 

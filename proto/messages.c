@@ -50,13 +50,13 @@ static inline size_t size_max_bytes(struct span value)
 /* Each has a packer of its own, so that the callback is known where it is called. */
 #define PACKS static __attribute__((flatten)) void
 
-PACKS pack_array(struct buf *out, size_t count)
+PACKS pack_long_array(struct buf *out, size_t count)
 {
     msgpack_packer packer = packer_of(out);
     msgpack_pack_array(&packer, count);
 }
 
-PACKS pack_u64(struct buf *out, uint64_t value)
+PACKS pack_long_u64(struct buf *out, uint64_t value)
 {
     msgpack_packer packer = packer_of(out);
     msgpack_pack_uint64(&packer, value);
@@ -71,12 +71,43 @@ PACKS pack_bool(struct buf *out, bool value)
         msgpack_pack_false(&packer);
 }
 
-PACKS pack_bin(struct buf *out, struct span value)
+PACKS pack_long_bin(struct buf *out, struct span value)
 {
     msgpack_packer packer = packer_of(out);
     msgpack_pack_bin(&packer, value.len);
-    if (value.len > 0)
-        msgpack_pack_bin_body(&packer, value.ptr, value.len);
+    msgpack_pack_bin_body(&packer, value.ptr, value.len);
+}
+
+/* Most fields are small or empty. Their forms take a byte or two, and no call. */
+static inline void pack_byte(struct buf *out, uint64_t byte)
+{
+    out->ptr[out->len++] = (uint8_t)byte;
+}
+
+static inline void pack_array(struct buf *out, size_t count)
+{
+    if (count < 16)
+        pack_byte(out, 0x90 | count);
+    else
+        pack_long_array(out, count);
+}
+
+static inline void pack_u64(struct buf *out, uint64_t value)
+{
+    if (value < 0x80)
+        pack_byte(out, value);
+    else
+        pack_long_u64(out, value);
+}
+
+static inline void pack_bin(struct buf *out, struct span value)
+{
+    if (value.len > 0) {
+        pack_long_bin(out, value);
+        return;
+    }
+    pack_byte(out, 0xc4);
+    pack_byte(out, 0);
 }
 
 static inline void pack_list(struct buf *out, struct span value)

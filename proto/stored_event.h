@@ -102,6 +102,7 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
     uint8_t *to = buf_extend(out, stored_event_len(&head));
     memcpy(to, &head, sizeof head);
     to += sizeof head;
+#pragma GCC unroll 4 /* so that the texts stay in registers */
     for (unsigned i = 0; i < 4; i++) {
         if (texts[i].len > 0)
             memcpy(to, texts[i].ptr, texts[i].len);

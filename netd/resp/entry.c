@@ -105,11 +105,8 @@ void reply_entry_in_order(struct buf *out, const struct rec_stored_event *event)
 /* <number>-1 as a bulk string. */
 static uint8_t *put_id(uint8_t *p, uint64_t number)
 {
-    uint8_t id[REPLY_NUMBER_LEN_MAX + 2];
-    uint8_t *end = put_digits(id, number);
-    size_t len = (size_t)(PUT_TEXT(end, "-1") - id);
-    ASSERT(len <= sizeof id);
-    return put_bulk(p, span_of(id, len));
+    p = put_digits(put_header(p, '$', reply_number_len(number) + 2), number);
+    return PUT_TEXT(p, "-1\r\n");
 }
 
 /* The payload is the array already; only its head must count the `further` strings behind it. */

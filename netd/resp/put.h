@@ -40,8 +40,6 @@ static inline uint8_t *put_bulk(uint8_t *p, struct span bytes)
 /* A number as a bulk string. */
 static inline uint8_t *put_digits_bulk(uint8_t *p, uint64_t value)
 {
-    uint8_t digits[REPLY_NUMBER_LEN_MAX];
-    size_t len = (size_t)(put_digits(digits, value) - digits);
-    ASSERT(len <= sizeof digits);
-    return put_bulk(p, span_of(digits, len));
+    p = put_digits(put_header(p, '$', reply_number_len(value)), value);
+    return PUT_TEXT(p, "\r\n");
 }

@@ -94,6 +94,17 @@ void resp_reader_trim(struct resp_reader *reader);
 /* Decimal digits of value at `to`; returns how many. */
 #define REPLY_NUMBER_LEN_MAX 20u
 size_t reply_number(uint8_t *to, uint64_t value);
+
+/* How many it writes. 1233 / 4096 is about the logarithm of 2, so the bits tell the digits but for
+ * one. */
+static inline size_t reply_number_len(uint64_t value)
+{
+    static const uint64_t powers[] = {0,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,  1e8,  1e9,
+                                      1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19};
+    const size_t least = (size_t)(64 - __builtin_clzll(value | 1)) * 1233 / 4096;
+    return least + (value >= powers[least]);
+}
+
 void resp_simple(struct buf *out, struct span text); /* CR and LF become spaces */
 void resp_simple_str(struct buf *out, const char *text);
 void resp_error(struct buf *out, const char *code,

@@ -18,22 +18,13 @@ static void append_line(struct buf *out, char first, struct span text);
 static void replace_bytes(uint8_t *bytes, size_t len, uint8_t from, uint8_t to);
 static unsigned format_double(char text[static DOUBLE_LEN_MAX], double value);
 
-/* 1233 / 4096 is about the logarithm of 2, so the bits tell the digits but for one. */
-static size_t count_digits(uint64_t value)
-{
-    static const uint64_t powers[] = {0,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,  1e8,  1e9,
-                                      1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19};
-    const size_t least = (size_t)(64 - __builtin_clzll(value | 1)) * 1233 / 4096;
-    return least + (value >= powers[least]);
-}
-
 size_t reply_number(uint8_t *to, uint64_t value)
 {
     static const char pairs[] = "000102030405060708091011121314151617181920212223242526272829303132"
                                 "3334353637383940414243444546474849"
                                 "505152535455565758596061626364656667686970717273747576777879808182"
                                 "8384858687888990919293949596979899";
-    const size_t len = count_digits(value);
+    const size_t len = reply_number_len(value);
     uint8_t *at = to + len;
     for (; value >= 10000; value /= 10000) {
         const size_t four = value % 10000, high = (uint32_t)four / 100;

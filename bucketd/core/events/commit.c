@@ -306,28 +306,6 @@ static void feed_release(struct feed *feed)
     buf_release(&feed->events);
 }
 
-struct rec_stored_event commit_record(const struct event_view *event, uint64_t omit)
-{
-    static const struct uuid no_id;
-    const struct span nothing = {0};
-    return (struct rec_stored_event){
-        .event_id = event->event_id,
-        .partition_key = (omit & PART_PARTITION_KEY) != 0 ? no_id : event->partition_key,
-        .transaction_id = (omit & PART_TRANSACTION_ID) != 0 ? no_id : event->transaction_id,
-        .partition = event->partition,
-        .sequence = event->sequence,
-        .version = event->version,
-        .timestamp_ms = event->timestamp_ms,
-        .position = event->position,
-        .transaction_events = event->events_in_all != 0 ? event->events_in_all : event->count,
-        .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
-        .name = event->name,
-        .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
-        .payload = (omit & PART_PAYLOAD) != 0 ? nothing : event->payload,
-        .tags = (omit & PART_TAGS) != 0 ? nothing : event->tags,
-    };
-}
-
 void commit_pack_event(struct buf *out, const struct event_view *event, uint64_t omit)
 {
     struct rec_stored_event record = commit_record(event, omit);

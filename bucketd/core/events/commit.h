@@ -57,6 +57,27 @@ void commit_link_lost(struct partitions *partitions, uint32_t link);
 void commit_release(struct partitions *partitions);
 
 /* The stored_event that netd gets of an event. omit: bits of enum event_part. */
-struct rec_stored_event commit_record(const struct event_view *event, uint64_t omit);
+static inline struct rec_stored_event commit_record(const struct event_view *event, uint64_t omit)
+{
+    const struct uuid no_id = {{0}};
+    const struct span nothing = {0};
+    return (struct rec_stored_event){
+        .event_id = event->event_id,
+        .partition_key = (omit & PART_PARTITION_KEY) != 0 ? no_id : event->partition_key,
+        .transaction_id = (omit & PART_TRANSACTION_ID) != 0 ? no_id : event->transaction_id,
+        .partition = event->partition,
+        .sequence = event->sequence,
+        .version = event->version,
+        .timestamp_ms = event->timestamp_ms,
+        .position = event->position,
+        .transaction_events = event->events_in_all != 0 ? event->events_in_all : event->count,
+        .stream = (omit & PART_STREAM) != 0 ? nothing : event->stream,
+        .name = event->name,
+        .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
+        .payload = (omit & PART_PAYLOAD) != 0 ? nothing : event->payload,
+        .tags = (omit & PART_TAGS) != 0 ? nothing : event->tags,
+    };
+}
+
 /* Appends it. */
 void commit_pack_event(struct buf *out, const struct event_view *event, uint64_t omit);

@@ -1,11 +1,10 @@
 /* Layout, CRCs and hashes of index files (format.h): what writer, reader and check share. */
 #include "bucketd/core/index/format.h"
 
-#include <xxhash.h>
-
 #include "bucketd/core/index/bloom.h"
 #include "common/crc32c.h"
 #include "common/limits.h"
+#include "common/xxhash_inline.h"
 
 #define KEYS_PER_BUCKET 8u
 

@@ -2,13 +2,13 @@
 #include "bucketd/core/log/decode.h"
 
 #include <stdio.h>
-#include <xxhash.h>
 
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 #include "common/crc32c.h"
 #include "common/partition_map.h"
 #include "common/varint.h"
+#include "common/xxhash_inline.h"
 
 static const char *transaction_read(struct span bytes, struct wal_point *point,
                                     struct wal_record *ret);
