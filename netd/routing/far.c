@@ -143,14 +143,14 @@ static void on_chunk(struct call *call, const struct msg *reply)
 }
 
 /* False: the read must go on. A match may be erased before the leader looks at it. What lies behind
- * it is unread, so such a condition keeps its budget. */
+ * it is unread, so such a condition keeps the usual budget. */
 static bool advance(struct far_reader *reader, const struct msg_events_reply *chunk)
 {
     struct rec_condition *condition = &reader->condition;
     struct span events = chunk->events;
     struct rec_stored_event match;
     reader->has_match = rec_next_stored_event(&events, &match) == ERR_OK;
-    condition->unbounded = !reader->has_match;
+    condition->was_read = !reader->has_match;
     condition->match = reader->has_match ? match.sequence + 1 : 0;
     if (!reader->has_match) {
         condition->after = max_u64(condition->after, chunk->position);

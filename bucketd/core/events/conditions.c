@@ -105,11 +105,11 @@ static enum err find_match(struct events *events, const struct msg_append_req *r
                                           .filter = filter,
                                           .after = condition->after,
                                           .hint = condition->match};
-    struct match_budget unbounded = MATCH_BUDGET_UNBOUNDED;
+    struct append_scratch *scratch = &events->append;
     uint64_t sequence = 0;
     const enum err err =
-        match_find(&events->scans, &events->append.reader, &request,
-                   condition->unbounded ? &unbounded : &events->append.budget, &sequence);
+        match_find(&events->scans, &scratch->reader, &request,
+                   condition->was_read ? &scratch->budget_after_read : &scratch->budget, &sequence);
     filter_free(filter);
     const bool is_ignored =
         PLANTED(events->config, PLANT_CONDITION_ON_COMMITTED) && sequence >= partition->watermark;

@@ -99,7 +99,8 @@ struct append_scratch {
     uint64_t deleted;      /* for append_reply */
     uint64_t bytes;        /* of its events, as append.max_transaction_bytes counts them */
     uint64_t key;          /* of a prepare: the one that is being checked */
-    struct match_budget budget; /* what its conditions may still take */
+    /* What its conditions may still take: those that netd hasn't read for, and the others. */
+    struct match_budget budget, budget_after_read;
     struct buf deletes, versions, description, keys;
 };
 
@@ -268,6 +269,7 @@ static inline void append_enter(struct events *events)
     events->append.waits = false;
     events->append.key = 0;
     events->append.budget = events->condition_budget;
+    events->append.budget_after_read = MATCH_BUDGET_LARGE;
     pager_enter(events->scans.pager, &events->append.reader.wait);
 }
 static inline bool append_leave(struct events *events)

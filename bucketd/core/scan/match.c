@@ -27,13 +27,13 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
                     struct match_budget *budget, uint64_t *ret_sequence)
 {
     const uint64_t reads = scans_reads(scans);
-    const bool is_bounded = budget->reads != UINT64_MAX;
+    const bool counts_reads = budget->reads != UINT64_MAX;
     struct match match = {.scans = scans,
                           .reader = reader,
                           .request = request,
                           .end = wal_next_seq(scans->wal, request->partition),
                           .cost_max = budget->cost,
-                          .read_cost = is_bounded ? budget->cost / max_u64(budget->reads, 1) : 0};
+                          .read_cost = counts_reads ? budget->cost / max_u64(budget->reads, 1) : 0};
     const uint32_t rounds = pager_begin_repeated(scans->pager);
     enum err err = judge_hint(&match, ret_sequence);
     if (err == ERR_NOTFOUND) {
@@ -46,7 +46,7 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
     reader->filter = NULL;
     reader->fetcher.no_runs = false;
     budget->cost -= min_u64(budget->cost, match.cost);
-    if (is_bounded)
+    if (counts_reads)
         budget->reads -= min_u64(budget->reads, scans_reads(scans) - reads);
     return err;
 }

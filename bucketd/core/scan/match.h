@@ -11,9 +11,10 @@ struct match_budget {
     uint64_t cost;  /* in the unit of filter_cost */
     uint64_t reads; /* of files, and round trips to the disk */
 };
-#define MATCH_COST_USUAL       ((uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX)
-#define MATCH_BUDGET_USUAL     ((struct match_budget){MATCH_COST_USUAL, 8})
-#define MATCH_BUDGET_UNBOUNDED ((struct match_budget){UINT64_MAX, UINT64_MAX})
+#define MATCH_COST_USUAL   ((uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX)
+#define MATCH_BUDGET_USUAL ((struct match_budget){MATCH_COST_USUAL, 8})
+/* For the events that came during a read. They are recent, so reads of files aren't counted. */
+#define MATCH_BUDGET_LARGE ((struct match_budget){64 * MATCH_COST_USUAL, UINT64_MAX})
 
 struct match_request {
     uint32_t partition;

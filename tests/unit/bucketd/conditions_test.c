@@ -116,10 +116,31 @@ START_TEST(a_spent_budget_decides_nothing_but_a_named_match_does)
     CHECK_FAILS(run, far, ERR_FAR);
     ck_assert_uint_eq(told(run, far).u.fail_reply.watermark, 10);
     CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .match = 1)), ERR_CHANGED);
-    CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .unbounded = true)), ERR_CHANGED);
+    CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .was_read = true)), ERR_CHANGED);
     ask_deletion(run, 1, "a", 12);
     CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .match = 1)), ERR_FAR);
-    CHECK_TAG(run, ask_append(run, share, UNLESS(1, "a", .unbounded = true)), append_reply);
+    CHECK_TAG(run, ask_append(run, share, UNLESS(1, "a", .was_read = true)), append_reply);
+}
+END_TEST
+
+/* What came during the reads for many conditions is searched once for each of them. */
+START_TEST(conditions_that_were_read_have_a_budget_too)
+{
+    uint64_t last = 0;
+    for (uint32_t i = 1; i <= 200; i++)
+        last = appended(run, ask_append(run, WRITE(1, i, "b"), PLAIN)).position;
+    const uint64_t afters[] = {0, last};
+    for (unsigned round = 0; round < 2; round++) {
+        conditions.len = 0;
+        for (uint32_t i = 0; i < QUERY_WORDS_MAX; i++)
+            add_condition(1, "a", (struct rec_condition){.after = afters[round], .was_read = true});
+        const uint64_t req_id = ask_append(
+            run, WRITE(1, 201, "b"), (struct msg_append_req){.conditions = buf_span(&conditions)});
+        if (round == 0)
+            CHECK_FAILS(run, req_id, ERR_FAR);
+        else
+            CHECK_TAG(run, req_id, append_reply);
+    }
 }
 END_TEST
 
@@ -160,6 +181,7 @@ int main(void)
     tcase_add_test(tcase, a_repeat_gets_its_first_answer);
     tcase_add_test(tcase, mistakes_are_refused);
     tcase_add_test(tcase, a_spent_budget_decides_nothing_but_a_named_match_does);
+    tcase_add_test(tcase, conditions_that_were_read_have_a_budget_too);
     tcase_add_loop_test(tcase, a_condition_waits_for_the_outcome_of_a_prepared_part, 0, 2);
     tcase_add_test(tcase, a_prepared_condition_holds_its_key_across_a_restart);
     return run_case(tcase);

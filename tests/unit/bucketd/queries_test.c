@@ -399,7 +399,7 @@ static bool check_condition(const struct question *question, uint64_t after, boo
     const enum err err =
         first == ERR_FAR
             ? decide(question,
-                     (struct rec_condition){.after = after, .unbounded = true, .match = hint})
+                     (struct rec_condition){.after = after, .was_read = true, .match = hint})
             : first;
     ck_assert_msg(err == wanted || (may_fail && err == ERR_READ), "key %u, after %lu: %s",
                   question->key, after, err_name(err));
@@ -557,7 +557,7 @@ START_TEST(a_long_search_is_too_far_and_a_hint_ends_it)
     ck_assert_int_eq(decide(&once, (struct rec_condition){0}), ERR_FAR);
     ck_assert_int_eq(decide(&once, (struct rec_condition){.match = 2}), ERR_CHANGED);
     ck_assert(check_condition(&never, 0, false));
-    const struct rec_condition behind = {.after = known[1].position, .unbounded = true, .match = 2};
+    const struct rec_condition behind = {.after = known[1].position, .was_read = true, .match = 2};
     ck_assert_int_eq(decide(&once, behind), ERR_OK);
 }
 END_TEST

@@ -69,7 +69,7 @@ static void ck_condition(struct span *list, struct rec_condition expected)
     struct rec_condition condition;
     ck_assert_int_eq(rec_next_condition(list, &condition), ERR_OK);
     ck_assert_uint_eq(condition.after, expected.after);
-    ck_assert_int_eq(condition.unbounded, expected.unbounded);
+    ck_assert_int_eq(condition.was_read, expected.was_read);
     ck_assert_uint_eq(condition.match, expected.match);
 }
 
@@ -92,8 +92,8 @@ START_TEST(it_is_sent_again_behind_what_was_read_and_others_go_on_meanwhile)
     ck_assert(req->epoch == first->msg.u.append_req.epoch && req->number == 2 && req->flags == 0);
     ck_assert_uint_gt(req->proposal, between->msg.u.append_req.proposal);
     struct span list = req->conditions;
-    ck_condition(&list, (struct rec_condition){.after = AFTER + 20, .unbounded = true});
-    ck_condition(&list, (struct rec_condition){.after = AFTER + 1, .unbounded = true});
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 20, .was_read = true});
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 1, .was_read = true});
     ck_assert_uint_eq(append.done, 0);
     world_stored(again, 1);
     ck_stored(&append);
@@ -119,7 +119,7 @@ START_TEST(a_match_is_left_to_the_leader_who_may_find_it_erased)
     answer_read(next_read(), AFTER + 1, (struct msg_events_reply){.position = AFTER + 20});
     again = next_of(TAG_append_req);
     list = again->msg.u.append_req.conditions;
-    ck_condition(&list, (struct rec_condition){.after = AFTER + 20, .unbounded = true});
+    ck_condition(&list, (struct rec_condition){.after = AFTER + 20, .was_read = true});
     world_refuse(again, ERR_CHANGED, 0, 0);
     ck_failed(&append, ERR_CHANGED);
     buf_release(&match);
