@@ -58,7 +58,8 @@ bool args_eunless(struct args *args, uint32_t partition_count, struct query_size
                                  "[TAGS a,b] [OR ...]");
 }
 
-/* A bare name is refused: `cart-1{acme}` would look like a query of one stream. */
+/* A bare name is refused: `cart-1{acme}` would look like a query of one stream. No event has the
+ * nil key. */
 static bool parse_key(struct args *args, uint32_t partition_count, struct query_args *query)
 {
     static const char what[] = "a partition key: a hash tag in braces, such as {school}, or a UUID";
@@ -68,8 +69,9 @@ static bool parse_key(struct args *args, uint32_t partition_count, struct query_
     if (text.len > 2 && text.ptr[0] == '{' &&
         memchr(text.ptr, '}', text.len) == text.ptr + text.len - 1)
         query->key = uuid_partition_key(span_of(text.ptr + 1, text.len - 2));
-    else if (!uuid_parse(text, &query->key))
+    else if (!uuid_parse(text, &query->key) || uuid_is_nil(&query->key))
         return args_unexpected(args, what);
+    query->spelling = text;
     args->at++;
     args->left--;
     query->partition = uuid_hash(&query->key) % partition_count;

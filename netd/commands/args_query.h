@@ -16,6 +16,7 @@ struct query_size {
 
 struct query_args {
     struct uuid key;
+    struct span spelling; /* of the key: a view into the arguments */
     uint32_t partition;
     /* filter_word records, the FILTER_KEY first. The caller releases it, after an error, too. */
     struct buf filter;

@@ -4,7 +4,11 @@
 #include "netd/commands/args_query.h"
 #include "netd/commands/exec.h"
 
-static bool add_condition(struct exec *exec, struct args *args, struct query_size *size);
+static struct uuid key_of_all_appends(const struct exec *exec);
+static bool add_condition(struct exec *exec, struct args *args, const struct uuid *written,
+                          struct query_size *size);
+static bool is_spelled_right(struct args *args, const struct query_args *query,
+                             const struct uuid *written);
 
 /* It only checks the arguments, before the command is queued. */
 enum handled cmd_eunless(struct request *request, struct args *args)
@@ -24,6 +28,7 @@ enum handled cmd_eunless(struct request *request, struct args *args)
 enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
 {
     struct request *request = exec->request;
+    const struct uuid written = key_of_all_appends(exec);
     struct query_size size = {0};
     for (const struct queued *queued = exec->next; queued != NULL; queued = queued->next) {
         if ((queued->command->flags & COMMAND_CONDITION) == 0)
@@ -33,7 +38,7 @@ enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
                                   "EUNLESS without an append in its transaction: use EQUERY to "
                                   "look for matching events");
         struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
-        if (!add_condition(exec, &args, &size)) {
+        if (!add_condition(exec, &args, &written, &size)) {
             request_error(request, "INVALIDARG", buf_span(error));
             return HANDLED_DONE;
         }
@@ -59,11 +64,22 @@ void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *fail
     }
 }
 
-static bool add_condition(struct exec *exec, struct args *args, struct query_size *size)
+/* Nil unless there is exactly one. */
+static struct uuid key_of_all_appends(const struct exec *exec)
+{
+    for (uint32_t i = 1; i < exec->append_count; i++)
+        if (!uuid_equal(&exec->appends[i].partition_key, &exec->appends[0].partition_key))
+            return (struct uuid){0};
+    return exec->append_count > 0 ? exec->appends[0].partition_key : (struct uuid){0};
+}
+
+static bool add_condition(struct exec *exec, struct args *args, const struct uuid *written,
+                          struct query_size *size)
 {
     struct eunless_args eunless = {0};
     const bool parsed =
-        args_eunless(args, exec->request->services->config->partition.count, size, &eunless);
+        args_eunless(args, exec->request->services->config->partition.count, size, &eunless) &&
+        is_spelled_right(args, &eunless.query, written);
     if (parsed) {
         struct exec_condition condition = {.partition_key = eunless.query.key,
                                            .partition = eunless.query.partition,
@@ -76,4 +92,28 @@ static bool add_condition(struct exec *exec, struct args *args, struct query_siz
     }
     buf_release(&eunless.query.filter);
     return parsed;
+}
+
+/* A UUID in braces is a hash tag, and without them a key itself, although the stream `{UUID}name`
+ * has the latter key and the stream `UUID` the former. A condition on the wrong one would always
+ * hold. */
+static bool is_spelled_right(struct args *args, const struct query_args *query,
+                             const struct uuid *written)
+{
+    const struct span given = query->spelling;
+    const bool has_braces = given.ptr[0] == '{';
+    const struct span text = has_braces ? span_of(given.ptr + 1, given.len - 2) : given;
+    struct uuid other;
+    if (uuid_is_nil(written) || uuid_equal(&query->key, written) || !uuid_parse(text, &other))
+        return true;
+    if (!has_braces)
+        other = uuid_partition_key(text);
+    if (!uuid_equal(&other, written))
+        return true;
+    buf_printf(args->error,
+               "EUNLESS %.*s is not the partition key of the appended events: write %s%.*s%s, "
+               "also in EQUERY",
+               (int)given.len, (const char *)given.ptr, has_braces ? "" : "{", (int)text.len,
+               (const char *)text.ptr, has_braces ? "" : "}");
+    return false;
 }

@@ -5,6 +5,7 @@ import itertools
 import os
 import shutil
 import signal
+import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -212,12 +213,32 @@ def test_it_needs_multi_and_an_append(either: Client) -> None:
 
 @pytest.mark.parametrize(
     "words",
-    [(), ("bare",), ("{k}", "AFTER"), ("{k}", "AFTER", "x"), ("{k}", "TAGS", ""), ("{k}", "COUNT", 1), ("{k}", "OR")],
+    [
+        (),
+        ("bare",),
+        (str(uuid.UUID(int=0)),),
+        *(("{k}", *rest) for rest in (("AFTER",), ("AFTER", "x"), ("TAGS", ""), ("COUNT", 1), ("OR",))),
+    ],
 )
 def test_wrong_arguments_discard_the_transaction(either: Client, words: Command) -> None:
     key = new_key()
     replies = either.pipeline([("MULTI",), ("EUNLESS", *words), add(key), ("EXEC",), ("XLEN", key)])
     assert [replies[1].code, replies[3].code, replies[4]] == ["INVALIDARG", "EXECABORT", 0]
+
+
+def test_the_two_keys_that_a_uuid_can_spell_are_not_confused(either: Client) -> None:
+    """`{UUID}name` has the key UUID, and `name{UUID}` the key `{UUID}`. On the other one, a condition always holds."""
+    bare = str(uuid.uuid4())
+    braced = f"{{{bare}}}"
+    cases = (bare, braced, f"{braced}users"), (braced, bare, f"users{braced}"), (braced, bare, bare)
+    for right, wrong, stream in cases:
+        claim = add(stream, stream)
+        assert transaction(either, unless(right, "TAGS", stream), claim) == [b"OK", b"0-1"]
+        assert nothing(transaction(either, unless(right, "TAGS", stream), claim))
+        reply = transaction(either, unless(wrong, "TAGS", stream), claim)
+        refused(reply, f"INVALIDARG EUNLESS {wrong} is not the partition key of the appended events: write {right}")
+    both = add(bare), add(f"{braced}users")
+    assert transaction(either, unless(bare, "TAGS", "a"), unless(braced, "TAGS", "a"), *both)[2:] == [b"1-1"] * 2
 
 
 def test_an_after_from_elsewhere_is_an_error(either: Client, keys: tuple[str, str]) -> None:
