@@ -47,9 +47,9 @@ static enum handled start_groups(struct group_work *work, struct args *args)
     struct key key;
     if (!args_group_key(args, work->request->services->config->partition.count, &key))
         return HANDLED_FAILED;
+    group_set_key(work, &key);
     if (!group_nodes_know(work))
         return HANDLED_DONE;
-    group_set_key(work, &key);
     work->req.op = GROUP_INFO;
     work->req.flags = GROUP_ALL;
     group_ask(work, on_groups);

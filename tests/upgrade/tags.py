@@ -28,6 +28,7 @@ NEWER: list[list[tuple[object, ...]]] = [
     [("MULTI",), ("EUNLESS", f"{{{STREAMS[0]}}}", "EVENT", 1, "Closed"), PLAIN, ("EXEC",)],
     [("MULTI",), ("EUNLESS", "{another key}"), PLAIN, ("EXEC",)],
     [("XGROUP", "CREATE", f"$tag-{TAG}", "g", 0)],
+    [("XINFO", "GROUPS", f"$tag-{TAG}")],
     [("EQUERY", f"{{{STREAMS[0]}}}", "TAGS", TAG)],
     [("EQUERY", f"{{{STREAMS[0]}}}")],
     [("EPSCAN", 0, "-", "+", "TAGS", TAG)],
