@@ -123,7 +123,7 @@ struct request {
     /* Reads: most have one lookup (below), others an array of them. */
     struct lookup *lookups;
     uint32_t lookup_count, lookups_sent, lookups_left;
-    uint32_t lookup_cap;  /* for how many there is memory */
+    uint64_t kept_bytes;  /* see request_keep */
     uint64_t deadline_ms; /* of each; 0: network.request_timeout_ms after it is sent */
     void (*lookup_done)(struct call *call, const struct msg *reply);
     void (*answered)(struct request *request); /* all lookups are */
@@ -172,7 +172,7 @@ struct replies {
     struct request *first, *last;
     uint32_t pending;       /* requests in the queue */
     uint32_t in_flight[4];  /* by command_class */
-    uint64_t waiting_bytes; /* replies that wait for their turn, and what is asked for them */
+    uint64_t waiting_bytes; /* replies that wait for their turn, and what reads keep meanwhile */
     uint64_t read_ns;       /* when the input was read that holds the next request; 0: unknown */
     uint64_t read_bytes;    /* expected of each read in flight: what recent ones had at most */
     struct buf out;         /* what may be sent */
@@ -192,6 +192,19 @@ void replies_sent(struct request_pool *pool, uint64_t now_ns);
 void replies_count_error(struct request_pool *pool, const char *code);
 
 struct request *request_new(struct replies *replies, enum command_class class, int proto);
+/* A read keeps so much more memory until it ends. That slows its connection down as unsent replies
+ * do. */
+static inline void request_keep(struct request *request, uint64_t bytes)
+{
+    request->kept_bytes += bytes;
+    request->replies->waiting_bytes += bytes;
+}
+static inline void request_keep_nothing(struct request *request)
+{
+    if (request->kept_bytes > 0 && request->replies != NULL)
+        request->replies->waiting_bytes -= request->kept_bytes;
+    request->kept_bytes = 0;
+}
 /* Where the reply goes. What is written in one go stays together; ask again after anything else
  * ran. */
 struct buf *request_out(struct request *request);

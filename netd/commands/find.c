@@ -93,6 +93,7 @@ static enum handled find(struct request *request, struct args *args, enum find_w
         .since_ms = asked.since_ms,
         .until_ms = asked.until_ms,
         .readable = span_of(kept->ptr + readable_at, kept->len - readable_at)};
+    request_keep(request, kept->len);
     ask_buckets(request, asked.cursor, &req);
     return HANDLED_LATER;
 }

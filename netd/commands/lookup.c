@@ -139,8 +139,7 @@ struct lookup *lookups_new(struct request *request, uint32_t count)
         return request->lookups;
     request->lookups = calloc(count, sizeof *request->lookups);
     ASSERT(request->lookups != NULL);
-    request->replies->waiting_bytes += count * sizeof *request->lookups;
-    request->lookup_cap = count;
+    request_keep(request, count * sizeof *request->lookups);
     for (uint32_t i = 0; i < count; i++)
         request->lookups[i] = (struct lookup){.request = request, .form = request->lookup.form};
     return request->lookups;
@@ -234,9 +233,8 @@ void lookups_end(struct request *request)
         for (uint32_t i = 0; i < request->lookup_count; i++)
             buf_release(&request->lookups[i].body);
         free(request->lookups);
-        if (request->replies != NULL)
-            request->replies->waiting_bytes -= request->lookup_cap * sizeof *request->lookups;
     }
+    request_keep_nothing(request);
     request->lookups = NULL;
     filter_free(request->filter);
     request->filter = NULL;

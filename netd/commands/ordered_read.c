@@ -58,6 +58,7 @@ void ordered_read_start(struct request *request, const struct ordered_args *aske
     read->asked = *asked;
     read->step = asked->after_end ? find_end : gather;
     read->filters = order_filters_new(&asked->key, asked->filter);
+    request_keep(request, order_filters_bytes(&read->filters));
     reader_init(&read->reader, &services->order,
                 &(struct reader_config){
                     .range = asked->range,
@@ -331,6 +332,7 @@ static void release(struct request *request)
     hubs_charge(request->services->hubs, -(int64_t)read->charged);
     reader_release(&read->reader);
     order_filters_release(&read->filters);
+    request_keep_nothing(request);
     buf_release(&read->body);
     free(read);
     request->ordered = NULL;

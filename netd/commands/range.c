@@ -51,6 +51,7 @@ bool range_set_filter(struct request *request, struct span list)
         return false;
     enum err err = filter_new(list, &request->filter);
     ASSERT(err == ERR_OK); /* the parser knows the same limits */
+    request_keep(request, filter_bytes(request->filter));
     return true;
 }
 

@@ -1,7 +1,9 @@
 """Memory of all clients together: it has a bound, nobody else suffers from who uses it up, and it is given back."""
 
 import contextlib
+import os
 import select
+import signal
 import threading
 
 import pytest
@@ -113,6 +115,28 @@ def test_unread_answers_are_bounded(start, memory_counts):
         assert len(client.ok("COMMAND", "DOCS")) > 40
     for client in floods:
         client.close()
+    node.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("read", [("EQUERY", "{k}"), ("ESCAN", "$all", "-", "+"), ("EFIND", 0)], ids=lambda it: it[0])
+def test_filters_of_pipelined_reads_are_bounded(start, memory_counts, read):
+    """Each read keeps its 250 KiB of tags until the bucket answers."""
+    node = start({"bucket.count": 1, "network.output_buffer_bytes": MIB, "network.request_timeout_ms": 60000})
+    command = encode(*read, "TAGS", ",".join(f"{number:0255}" for number in range(1000)))
+    netd = node.child("netd")
+    with node.client() as client:
+        client.ok("EAPPEND", "k", "E", "TAGS", "a")
+        client.pipeline([("XLEN", "k")] * 200)  # short replies: from now on many reads may be in flight
+        before = process_rss(netd)
+        paused = node.kill_child(0, signal.SIGSTOP)
+        client.sock.settimeout(1.0)
+        with contextlib.suppress(TimeoutError):
+            for _ in range(250):
+                client.sock.sendall(command)
+        grown = process_rss(netd) - before
+        os.kill(paused, signal.SIGCONT)
+    assert grown < 20 * MIB or not memory_counts, f"{grown // MIB} MiB"
     node.stop()
 
 
