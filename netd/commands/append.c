@@ -98,13 +98,6 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     return handled;
 }
 
-/* Each format includes those before it. */
-static void need_format(struct request *request, enum data_format format)
-{
-    if (request->append.format < format)
-        request->append.format = format;
-}
-
 /* For the event that is added next. */
 static void add_trim(struct request *request, const struct trim_args *trim)
 {
@@ -113,7 +106,7 @@ static void add_trim(struct request *request, const struct trim_args *trim)
                                                      .event = request->append.event_count,
                                                      .number = trim->number,
                                                      .approximate = trim->approximate});
-    need_format(request, DATA_FORMAT_DELETION);
+    append_need_format(request, DATA_FORMAT_DELETION);
 }
 
 /* Once for each reason: a client that does this does it with every append. */
@@ -161,7 +154,7 @@ static enum handled add_event(struct request *request, const struct append_args 
         });
     request->append.event_count++;
     if (event->stream.len > STREAM_SHORT_LEN_MAX)
-        need_format(request, DATA_FORMAT_LONG_NAMES);
+        append_need_format(request, DATA_FORMAT_LONG_NAMES);
     request->append.given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
     request->append.given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
     uint64_t bytes_max = services->config->append.max_transaction_bytes;
@@ -178,7 +171,7 @@ static enum handled add_tags(struct request *request, struct span tags, struct b
     uint32_t count;
     if (!event_tags_check(tags, &count, error))
         return HANDLED_FAILED;
-    need_format(request, DATA_FORMAT_TAGS);
+    append_need_format(request, DATA_FORMAT_TAGS);
     request->append.tag_count += count;
     if (request->append.tag_count <= TRANSACTION_TAGS_MAX)
         return HANDLED_LATER;

@@ -1,6 +1,7 @@
 /* Sends the events that append commands have prepared in their request. */
 #pragma once
 
+#include "common/data_format.h"
 #include "netd/commands/command.h"
 
 /* What a transaction demands beside its events' versions: packed records, as in append_req. */
@@ -8,6 +9,12 @@ struct append_demands {
     struct span guards, conditions, acks;
 };
 
+/* For append_check. Each format includes those before it. */
+static inline void append_need_format(struct request *request, enum data_format format)
+{
+    if (request->append.format < format)
+        request->append.format = format;
+}
 /* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);

@@ -116,6 +116,8 @@ bool args_unexpected(struct args *args, const char *what);
 /* The next argument is this keyword: takes it. Never an error. */
 bool args_take_word(struct args *args, const char *keyword);
 bool args_end(struct args *args);
+/* Refuses an option that was given before. */
+bool args_once(struct args *args, bool given, const char *what);
 bool args_u64(struct args *args, const char *what, uint64_t *ret_value);
 /* A string of valid UTF-8. */
 bool args_text(struct args *args, const char *what, struct span *ret_text);

@@ -133,9 +133,7 @@ static bool parse_position(struct args *args, const char *what, uint64_t *ret_po
 
 static bool once(struct args *args, unsigned *given, enum query_option option, const char *what)
 {
-    const bool is_first = (*given & option) == 0;
-    if (!is_first)
-        buf_printf(args->error, "%s already specified", what);
+    const bool is_first = args_once(args, (*given & option) != 0, what);
     *given |= option;
     return is_first;
 }

@@ -4,7 +4,6 @@
 #include "netd/commands/args.h"
 #include "proto/filter.h"
 
-static bool once(struct args *args, bool given, const char *what);
 static uint32_t count_words(const struct buf *filter, bool names);
 
 bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan)
@@ -13,21 +12,21 @@ bool args_scan_options(struct args *args, bool by_stream, struct scan_args *scan
     scan->count = 100;
     while (args->left > 0) {
         if (args_take_word(args, "COUNT")) {
-            if (!once(args, count_given, "count") || !args_u64(args, "number", &scan->count))
+            if (!args_once(args, count_given, "count") || !args_u64(args, "number", &scan->count))
                 return false;
             count_given = true;
         } else if (by_stream && args_take_word(args, "PARTITION_KEY")) {
-            if (!once(args, scan->key_given, "partition key") ||
+            if (!args_once(args, scan->key_given, "partition key") ||
                 !args_uuid(args, "partition key", &scan->key))
                 return false;
             scan->key_given = true;
         } else if (args_take_word(args, "BLOCK")) {
-            if (!once(args, scan->block, "block") ||
+            if (!args_once(args, scan->block, "block") ||
                 !args_u64(args, "BLOCK in milliseconds", &scan->block_ms))
                 return false;
             scan->block = true;
         } else if (args_take_word(args, "FIELDS")) {
-            if (!once(args, scan->form.count > 0, "fields") || !args_fields(args, &scan->form))
+            if (!args_once(args, scan->form.count > 0, "fields") || !args_fields(args, &scan->form))
                 return false;
         } else if (!by_stream && args_take_word(args, "MATCH")) {
             if (!args_match(args, &scan->filter))
@@ -92,7 +91,7 @@ bool args_match(struct args *args, struct buf *filter)
 bool args_event_names(struct args *args, struct buf *filter)
 {
     uint64_t count;
-    if (!once(args, count_words(filter, true) > 0, "event names") ||
+    if (!args_once(args, count_words(filter, true) > 0, "event names") ||
         !args_u64(args, "number of event names", &count))
         return false;
     if (count < 1 || count > FILTER_WORDS_MAX) {
@@ -111,7 +110,7 @@ bool args_event_names(struct args *args, struct buf *filter)
 bool args_tags_filter(struct args *args, struct buf *filter)
 {
     uint32_t count;
-    if (!once(args, filter_list_is_query(buf_span(filter)), "tags"))
+    if (!args_once(args, filter_list_is_query(buf_span(filter)), "tags"))
         return false;
     filter_pack_item(filter);
     return args_item_tags(args, filter, &count);
@@ -129,7 +128,7 @@ bool args_item_tags(struct args *args, struct buf *filter, uint32_t *ret_count)
     return true;
 }
 
-static bool once(struct args *args, bool given, const char *what)
+bool args_once(struct args *args, bool given, const char *what)
 {
     if (given)
         buf_printf(args->error, "%s already specified", what);

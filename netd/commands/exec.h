@@ -1,11 +1,10 @@
 /* An EXEC under way.
  *
- *   multi.c         MULTI, DISCARD, EXEC: one command after another
- *   watch.c         WATCH, UNWATCH, and the check of an EXEC that appends nothing
- *   exec_appends.c  the appends: prepared, sent together, and answered one by one
+ *   multi.c            MULTI, DISCARD, EXEC: one command after another
+ *   watch.c            WATCH, UNWATCH, and the check of an EXEC that appends nothing
+ *   exec_appends.c     the appends: prepared, sent together, and answered one by one
  *   exec_conditions.c  EUNLESS
- *   exec_keys.c     appends, watched streams and conditions sorted by partition key, for the
- * coordinator */
+ *   exec_keys.c        all three sorted by partition key, for the coordinator */
 #pragma once
 
 #include "netd/commands/command.h"

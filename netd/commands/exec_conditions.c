@@ -1,6 +1,6 @@
 /* EUNLESS: a condition of the transaction that it is queued in. The leader of its key checks it
  * (bucketd/core/events/conditions.c). */
-#include "common/data_format.h"
+#include "netd/commands/append.h"
 #include "netd/commands/args_query.h"
 #include "netd/commands/exec.h"
 
@@ -43,7 +43,7 @@ enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
             return HANDLED_DONE;
         }
         /* An older leader would ignore the condition, and append. */
-        request->append.format = (uint32_t)max_u64(request->append.format, DATA_FORMAT_TAGS);
+        append_need_format(request, DATA_FORMAT_TAGS);
     }
     return HANDLED_LATER;
 }

@@ -1,5 +1,4 @@
-/* The source of a subscription to $all or a key like it: a reader in the order of all events. Pure.
- */
+/* The source of a subscription to an ordered key: a reader in the order of all events. Pure. */
 #pragma once
 
 #include "netd/subscriptions/subscription.h"

@@ -120,6 +120,7 @@ static void scan(struct events *events, const struct group *group, const struct 
                                                 .token = group->token,
                                                 .from = {part->partition, uncounted_from(part)},
                                                 .end = end};
+    const uint64_t texts = PART_STREAM | PART_METADATA | PART_PAYLOAD | PART_TAGS;
     struct msg msg = {.tag = TAG_scan_partition_req};
     msg.u.scan_partition_req = (struct msg_scan_partition_req){.partition = part->partition,
                                                                .from = uncounted_from(part),
@@ -127,8 +128,7 @@ static void scan(struct events *events, const struct group *group, const struct 
                                                                .count = UINT32_MAX,
                                                                .bytes = SCAN_CHUNK_BYTES,
                                                                .watermark = UINT64_MAX,
-                                                               .omit = PART_STREAM | PART_METADATA |
-                                                                       PART_PAYLOAD | PART_TAGS,
+                                                               .omit = texts,
                                                                .filter = buf_span(&filter)};
     query_run(events, PAGER_NO_LINK, &msg, on_scanned, events);
     buf_release(&filter);

@@ -2,17 +2,14 @@
  */
 #include "bucketd/core/index/begun.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "bucketd/core/index/file.h"
-#include "bucketd/core/log/log.h"
 #include "common/assert.h"
 
 #define CAP_MIN 16u
 
 static int compare(const void *a, const void *b);
-static const char *streams_path(uint64_t segment, char path[static INDEX_PATH_LEN_MAX]);
 static enum err find_first(struct index_file *file, uint64_t from, uint32_t *ret_i);
 static enum err begun_at(struct index_file *file, uint32_t i, struct sidx_begun *ret_begun);
 static enum err add_entry(struct index_file *file, const struct sidx_begun *begun,
@@ -90,8 +87,8 @@ enum err begun_read(struct disk *disk, const struct format_salt *salt, struct be
 {
     struct index_file file;
     char path[INDEX_PATH_LEN_MAX];
-    enum err err =
-        index_file_open(&file, INDEX_STREAMS, disk, streams_path(salt->segment, path), salt);
+    index_file_path(salt->segment, index_file_names[INDEX_STREAMS], path);
+    enum err err = index_file_open(&file, INDEX_STREAMS, disk, path, salt);
     if (err != ERR_OK)
         return err;
     uint32_t i;
@@ -106,15 +103,6 @@ enum err begun_read(struct disk *disk, const struct format_salt *salt, struct be
     }
     index_file_release(&file);
     return err;
-}
-
-static const char *streams_path(uint64_t segment, char path[static INDEX_PATH_LEN_MAX])
-{
-    char dir[32];
-    int len = snprintf(path, INDEX_PATH_LEN_MAX, "%s/%s", wal_segment_dir(segment, dir),
-                       index_file_names[INDEX_STREAMS]);
-    ASSERT(len > 0 && (size_t)len < INDEX_PATH_LEN_MAX);
-    return path;
 }
 
 static enum err find_first(struct index_file *file, uint64_t from, uint32_t *ret_i)

@@ -46,6 +46,9 @@ enum err index_file_peek(struct index_file *file, enum index_kind kind, struct d
 enum err index_file_init(struct index_file *file, enum index_kind kind,
                          struct span bytes) MUST_CHECK;
 void index_file_release(struct index_file *file);
+/* Of a segment's file with this name. Returns `path`. */
+const char *index_file_path(uint64_t segment, const char *name,
+                            char path[static INDEX_PATH_LEN_MAX]);
 /* This page is in memory, and was checked. */
 static inline bool index_file_has(const struct index_file *file, uint64_t page)
 {

@@ -54,13 +54,22 @@ enum err index_open(struct disk *disk, const char *dir, const struct format_salt
     return ERR_OK;
 }
 
+const char *index_file_path(uint64_t segment, const char *name,
+                            char path[static INDEX_PATH_LEN_MAX])
+{
+    char dir[32];
+    const int len =
+        snprintf(path, INDEX_PATH_LEN_MAX, "%s/%s", wal_segment_dir(segment, dir), name);
+    ASSERT(len > 0 && (size_t)len < INDEX_PATH_LEN_MAX);
+    return path;
+}
+
 enum err index_peek(struct disk *disk, const struct format_salt *salt,
                     struct index_counts *ret_counts)
 {
     struct index_file file;
-    char dir[32], path[INDEX_PATH_LEN_MAX];
-    snprintf(path, sizeof path, "%s/%s", wal_segment_dir(salt->segment, dir),
-             index_file_names[INDEX_STREAMS]);
+    char path[INDEX_PATH_LEN_MAX];
+    index_file_path(salt->segment, index_file_names[INDEX_STREAMS], path);
     const enum err err = index_file_peek(&file, INDEX_STREAMS, disk, path, salt);
     if (err != ERR_OK)
         return err;

@@ -25,6 +25,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
 static enum err find_deletion(struct scans *scans, struct reader *reader,
                               const struct event_view *event, bool *ret_is_deleted);
 static bool is_wanted(struct reader *reader, const struct event_view *event);
+static uint64_t cost_of(const struct filter *filter, const struct event_view *event);
 static uint64_t take_owed(const struct scans *scans, struct reader *reader);
 static void add_cost(struct reader *reader, uint64_t cost);
 
@@ -270,8 +271,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
         if (err != ERR_OK)
             return err;
     }
-    add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
-                         event->tags.len + filter_cost(filter, &judged) + take_owed(scans, reader));
+    add_cost(reader, cost_of(filter, event) + take_owed(scans, reader));
     *ret_is_wanted = passes && !is_deleted;
     reader->skipped += !*ret_is_wanted;
     return ERR_OK;
@@ -320,12 +320,18 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
         add_cost(reader, FILTER_COST_EVENT);
         wanted = false;
     } else if (filter != NULL) {
-        add_cost(reader, FILTER_COST_EVENT + event->metadata.len + event->payload.len +
-                             event->tags.len + filter_cost(filter, FILTER_EVENT(event)));
+        add_cost(reader, cost_of(filter, event));
         wanted = filter_passes(filter, FILTER_EVENT(event));
     }
     reader->skipped += !wanted;
     return wanted;
+}
+
+/* Of reading the event, and comparing it. */
+static uint64_t cost_of(const struct filter *filter, const struct event_view *event)
+{
+    return FILTER_COST_EVENT + event->metadata.len + event->payload.len + event->tags.len +
+           filter_cost(filter, FILTER_EVENT(event));
 }
 
 static uint64_t take_owed(const struct scans *scans, struct reader *reader)
