@@ -177,10 +177,10 @@ static void keep_open_prepares(struct reclaim *reclaim)
             buf_append(&reclaim->open, &kept, sizeof kept);
         goal->uncut = min_u64(goal->uncut, hold->at.segment);
     }
-    reclaim->kept = (struct kept){
-        .list = BUF_ITEMS(struct kept_prepare, &reclaim->open),
-        .count = BUF_COUNT(struct kept_prepare, &reclaim->open),
-        .all = holds->incomplete || PLANTED(&reclaim->wal, PLANT_SETTLED_PREPARE_KEPT)};
+    reclaim->kept = (struct kept){.list = BUF_ITEMS(struct kept_prepare, &reclaim->open),
+                                  .count = BUF_COUNT(struct kept_prepare, &reclaim->open),
+                                  .all = holds->incomplete ||
+                                         PLANTED(&reclaim->wal, PLANT_SETTLED_PREPARE_KEPT)};
     if (holds->incomplete && reclaim->erases)
         reclaim->failed = ERR_CORRUPT;
 }

@@ -193,10 +193,9 @@ static void note_stream_read(const struct cl_request *request, uint64_t watermar
     const struct cl_client *client = request->client;
     const struct msg *msg = &request->call.msg;
     const struct msg_scan_stream_req *scan = &msg->u.scan_stream_req;
-    const bool sees_end =
-        msg->tag == TAG_version_req ||
-        (msg->tag == TAG_scan_stream_req && scan->watermark == UINT64_MAX &&
-         (scan->reverse ? scan->from : scan->to) == UINT64_MAX);
+    const bool sees_end = msg->tag == TAG_version_req ||
+                          (msg->tag == TAG_scan_stream_req && scan->watermark == UINT64_MAX &&
+                           (scan->reverse ? scan->from : scan->to) == UINT64_MAX);
     if (sees_end && cl_has(client->cluster, CL_TRANSACTIONS) &&
         (request->mode == READ_STRONG || client->cluster->swarm.nodes == 1 ||
          request->demand.consistency == CONSISTENCY_LINEARIZABLE))
