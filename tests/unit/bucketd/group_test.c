@@ -350,7 +350,8 @@ int main(void)
     tcase_set_timeout(tc, 60);
     tcase_add_test(tc, strong_reads_over_a_distance);
     tcase_add_test(tc, a_large_transaction_is_sent_once);
-    tcase_add_loop_test(tc, a_slow_follower_holds_up_no_large_transaction, 0, GROUP_NODES - 1);
+    if (test_stride() == 1) /* it takes seconds */
+        tcase_add_loop_test(tc, a_slow_follower_holds_up_no_large_transaction, 0, GROUP_NODES - 1);
     tcase_add_test(tc, a_full_disk_leads_nobody);
     tcase_add_test(tc, a_disk_of_another_history_is_fed_anew);
     tcase_add_test(tc, an_old_copy_of_a_disk_is_noticed);

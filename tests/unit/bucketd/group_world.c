@@ -291,8 +291,10 @@ void group_append(struct group_world *group, uint32_t node, uint64_t number, siz
 {
     struct buf events = {0}, payload = {0};
     uint8_t *at = buf_reserve(&payload, bytes);
-    for (size_t i = 0; i < bytes; i++)
+    for (size_t i = 0; i < min_u64(bytes, 256); i++)
         at[i] = (uint8_t)i;
+    for (size_t done = 256; done < bytes; done *= 2)
+        memcpy(at + done, at, min_u64(done, bytes - done));
     struct rec_new_event event = {.expect = EXPECT_ANY,
                                   .timestamp_ms = 1,
                                   .stream = span_str("s"),

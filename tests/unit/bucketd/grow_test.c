@@ -383,7 +383,8 @@ int main(void)
     tcase_add_test(tc, the_second_of_two_nodes_offers_a_backup_of_unknown_age);
     tcase_add_test(tc, a_newcomer_begins_without_entries);
     tcase_add_test(tc, a_newcomer_fills_its_segments_without_waiting_for_ticks);
-    tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
+    if (test_stride() == 1) /* it takes seconds */
+        tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
     tcase_add_test(tc, of_the_most_voters_one_goes_first);
     tcase_add_test(tc, three_voters_never_become_fewer);
     tcase_add_test(tc, the_second_of_two_voters_stays_until_a_third_votes);

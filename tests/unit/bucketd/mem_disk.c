@@ -11,7 +11,8 @@
 
 struct mem_inode {
     struct buf live;    /* as the process sees it */
-    struct buf durable; /* as it would be found after a power failure */
+    struct buf durable; /* as it would be found after a power failure, up to its last zeros */
+    size_t durable_len; /* with those zeros: most of a log is prepared space */
     struct buf dirty;   /* one byte for each sector of live: written since it was synced */
     bool is_dir;
 };
@@ -104,7 +105,7 @@ static void inode_crash(const struct mem_inode *from, struct mem_inode *to, uint
                         uint64_t *state)
 {
     bool size_live = survives(seed, state);
-    size_t size = size_live ? from->live.len : from->durable.len;
+    size_t size = size_live ? from->live.len : from->durable_len;
     buf_append_zeros(&to->live, size);
     if (min_u64(size, from->durable.len) > 0)
         memcpy(to->live.ptr, from->durable.ptr, min_u64(size, from->durable.len));
@@ -115,10 +116,30 @@ static void inode_crash(const struct mem_inode *from, struct mem_inode *to, uint
     }
 }
 
+static bool sector_is_zero(const struct buf *bytes, size_t at)
+{
+    static const uint8_t zeros[MEM_SECTOR];
+    return memcmp(bytes->ptr + at, zeros, min_u64(MEM_SECTOR, bytes->len - at)) == 0;
+}
+
+static void inode_persist_sector(struct mem_inode *inode, size_t at)
+{
+    if (at >= inode->durable.len && sector_is_zero(&inode->live, at))
+        return;
+    size_t end = min_u64(at + MEM_SECTOR, inode->live.len);
+    if (inode->durable.len < end)
+        buf_append_zeros(&inode->durable, end - inode->durable.len);
+    memcpy(inode->durable.ptr + at, inode->live.ptr + at, end - at);
+}
+
 static void inode_settle(struct mem_inode *inode)
 {
+    size_t end = inode->live.len;
+    while (end > 0 && sector_is_zero(&inode->live, (end - 1) / MEM_SECTOR * MEM_SECTOR))
+        end = (end - 1) / MEM_SECTOR * MEM_SECTOR;
     buf_clear(&inode->durable, SIZE_MAX);
-    buf_append_span(&inode->durable, buf_span(&inode->live));
+    buf_append(&inode->durable, inode->live.ptr, end);
+    inode->durable_len = inode->live.len;
     buf_clear(&inode->dirty, SIZE_MAX);
     buf_append_zeros(&inode->dirty, inode->live.len / MEM_SECTOR + 1);
 }
@@ -342,14 +363,12 @@ static enum err mem_sync(struct disk *disk, struct file *file)
         memset(inode->dirty.ptr, 0, inode->dirty.len);
     if (err != ERR_OK)
         return err;
-    if (inode->durable.len < inode->live.len)
-        buf_append_zeros(&inode->durable, inode->live.len - inode->durable.len);
-    inode->durable.len = inode->live.len;
-    for (size_t at = 0; at < inode->live.len; at += MEM_SECTOR) {
-        if (inode->dirty.ptr[at / MEM_SECTOR])
-            memcpy(inode->durable.ptr + at, inode->live.ptr + at,
-                   min_u64(MEM_SECTOR, inode->live.len - at));
-    }
+    inode->durable_len = inode->live.len;
+    inode->durable.len = min_u64(inode->durable.len, inode->live.len);
+    const uint8_t *first = inode->dirty.ptr;
+    const uint8_t *end = first + (inode->live.len + MEM_SECTOR - 1) / MEM_SECTOR;
+    for (const uint8_t *at = first; (at = memchr(at, 1, (size_t)(end - at))) != NULL; at++)
+        inode_persist_sector(inode, (size_t)(at - first) * MEM_SECTOR);
     memset(inode->dirty.ptr, 0, inode->dirty.len);
     return ERR_OK;
 }

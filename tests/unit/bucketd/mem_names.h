@@ -15,7 +15,7 @@ struct mem_name {
 
 struct mem_names {
     struct mem_name *list; /* in ascending order of paths */
-    size_t count;
+    size_t count, capacity;
 };
 
 static size_t names_at(const struct mem_names *names, const char *path)
@@ -53,7 +53,10 @@ static void names_put(struct mem_names *names, const char *path, size_t inode)
         names->list[i].inode = inode;
         return;
     }
-    names->list = realloc(names->list, (names->count + 1) * sizeof *names->list);
+    if (names->count == names->capacity) {
+        names->capacity = 2 * names->capacity + 8;
+        names->list = realloc(names->list, names->capacity * sizeof *names->list);
+    }
     ASSERT(names->list != NULL && strlen(path) < sizeof names->list->path);
     memmove(&names->list[i + 1], &names->list[i], (names->count - i) * sizeof *names->list);
     names->count++;
@@ -83,19 +86,18 @@ static void names_move(struct mem_names *names, const char *from, const char *to
 /* Whether `path` lies directly in `dir` ("." is the root). */
 static bool path_in(const char *path, const char *dir)
 {
-    const char *slash = strrchr(path, '/');
-    if (strcmp(dir, ".") == 0)
-        return slash == NULL;
-    return slash != NULL && (size_t)(slash - path) == strlen(dir) &&
-           strncmp(path, dir, strlen(dir)) == 0;
+    if (dir[0] == '.' && dir[1] == '\0')
+        return strchr(path, '/') == NULL;
+    while (*dir != '\0' && *path == *dir)
+        path++, dir++;
+    return *dir == '\0' && *path == '/' && strchr(path + 1, '/') == NULL;
 }
 
 /* Names directly in `dir` become in `to` what they are in `from`. */
 static void names_copy_dir(struct mem_names *to, const struct mem_names *from, const char *dir)
 {
     for (size_t i = to->count; i-- > 0;) {
-        char path[96];
-        memcpy(path, to->list[i].path, sizeof path);
+        const char *path = to->list[i].path;
         if (path_in(path, dir) && names_find(from, path) == NULL)
             names_remove(to, path);
     }

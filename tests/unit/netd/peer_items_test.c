@@ -291,7 +291,8 @@ int main(void)
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, items_come_out_as_they_went_in);
     tcase_add_test(tcase, nothing_small_waits_behind_what_is_large);
-    tcase_add_test(tcase, the_largest_item_passes);
+    if (test_stride() == 1) /* it takes seconds */
+        tcase_add_test(tcase, the_largest_item_passes);
     tcase_add_test(tcase, what_waits_is_bounded);
     tcase_add_test(tcase, what_waits_for_a_slow_node_is_bounded_in_all);
     tcase_add_test(tcase, parts_that_do_not_follow_are_refused);
