@@ -214,6 +214,7 @@ def test_a_refused_blocked_read_holds_up_nothing(client, name):
         assert client.ok("XLEN", name) == 0
 
 
+@pytest.mark.slow
 def test_keys_of_one_command_are_bounded(client):
     assert client.cmd("EXISTS", *["a"] * 10001).code == "MAXSIZE"
     assert client.cmd("XREAD", "STREAMS", *["a"] * 10001, *["0"] * 10001).code == "MAXSIZE"

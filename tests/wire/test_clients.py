@@ -104,9 +104,13 @@ def benchmark(node, *args):
     return text
 
 
-@pytest.mark.parametrize("options", [("-c", "50", "-n", "20000"), ("-c", "50", "-n", "50000", "-P", "16"),
-                                     ("-c", "1", "-n", "2000"), ("-c", "50", "-n", "20000", "-3"),
-                                     ("-c", "50", "-n", "20000", "--threads", "2")], ids=" ".join)
+LONG_BENCHMARKS = [("-c", "50", "-n", "20000"), ("-c", "50", "-n", "50000", "-P", "16"), ("-c", "1", "-n", "2000"),
+                   ("-c", "50", "-n", "20000", "-3"), ("-c", "50", "-n", "20000", "--threads", "2")]
+
+
+@pytest.mark.parametrize("options", [("-c", "50", "-n", "4000", "-P", "4"),
+                                     *(pytest.param(options, marks=pytest.mark.slow) for options in LONG_BENCHMARKS)],
+                         ids=" ".join)
 def test_redis_benchmark(lax, name, options):
     text = benchmark(lax, *options, "-r", "1000", "-q", "EAPPEND", f"{name}-__rand_int__", "E", "PAYLOAD", "x" * 100)
     print(text.strip().splitlines()[-1])
@@ -118,6 +122,7 @@ def test_redis_benchmark(lax, name, options):
     assert count <= total <= count + 50 * 16
 
 
+@pytest.mark.slow
 def test_redis_benchmark_ping(node):
     benchmark(node, "-c", "50", "-n", "20000", "-q", "-t", "ping")
     benchmark(node, "-c", "50", "-n", "20000", "-q", "PING")

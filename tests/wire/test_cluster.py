@@ -125,6 +125,7 @@ def test_every_bucket_has_one_leader_and_all_nodes_agree(cluster):
     assert ages[0] == ages[1] == ages[2] and min(ages[0]) > 1.6e12
 
 
+@pytest.mark.slow
 def test_the_tables_print(cluster):
     node = cluster.nodes[0]
     table = node.cli("cluster", "status", "-d", node.dir).stdout

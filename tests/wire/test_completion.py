@@ -38,6 +38,7 @@ def test_names_are_offered_as_text(start: Callable[..., Node], shell: Shell, tmp
     node.stop()
 
 
+@pytest.mark.slow
 def test_one_name_among_thousands_is_found(start: Callable[..., Node], shell: Shell) -> None:
     """More than one page of SCAN has."""
     node = start({"bucket.count": 2})

@@ -73,6 +73,7 @@ def test_other_questions(node, ask):
     assert tags == [CLUSTER_REPLY, STATUS_REPLY] * 20
 
 
+@pytest.mark.slow
 def test_who_connects_does_no_harm(node, goal):
     """Connections that say nothing, or anything, or leave at any moment; many, and they stay."""
     inputs = [b"", GREETING[:5], GREETING, b"GET / HTTP/1.1\r\n\r\n", GREETING + STATUS[:4],

@@ -345,6 +345,7 @@ def test_a_stream_of_one_event_is_never_empty(store: Node) -> None:
         assert seen == sorted(set(seen)) and pushed == sorted(set(pushed))
 
 
+@pytest.mark.slow
 def test_long_replies_keep_their_length(store: Node) -> None:
     """They are longer than what netd and the sockets hold, so most of their events are read after the trim."""
     stream, count, first = f"open-{next(_numbers)}", 6000, 5900
@@ -511,6 +512,7 @@ def test_tail_ends_when_its_stream_is_deleted(store: Node) -> None:
                 tail.kill()
 
 
+@pytest.mark.slow
 def test_gone_means_all_disks(tmp_path: Path, next_port: Callable[[], int]) -> None:
     ports = [next_port() for _ in range(6)]
     cluster = Cluster(str(tmp_path), ports[:3], ports[3:], "bucket: {count: 1}\nsegment: {size_bytes: 1MiB}\n"

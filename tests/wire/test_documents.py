@@ -168,8 +168,12 @@ def needs_postgresql(document):
     return any("psycopg" in snippet.body for snippet in doc_tables.snippets(document))
 
 
+def is_slow(document):
+    return document in ("docs/clients.md", "docs/operations.md") or needs_postgresql(document)
+
+
 @pytest.mark.parametrize("document", [
-    pytest.param(document, marks=[pytest.mark.slow] if needs_postgresql(document) else [])
+    pytest.param(document, marks=[pytest.mark.slow] if is_slow(document) else [])
     for document in doc_tables.DOCUMENTS if any(not snippet.why_not for snippet in doc_tables.snippets(document))])
 def test_snippets(document, tmp_path, request):
     page = Page(tmp_path)

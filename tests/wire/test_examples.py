@@ -14,6 +14,7 @@ from test_documents import Page
 ACCOUNTS = Path(ROOT, "examples", "accounts")
 
 
+@pytest.mark.slow
 def test_accounts(start: Callable[..., Node]) -> None:
     node = start({"deletion.streams": "account-* customer-*"})  # the overview reads everything
     done = subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"], cwd=ACCOUNTS, check=False,

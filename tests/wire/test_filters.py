@@ -170,6 +170,7 @@ def test_the_largest_filter(client: Client, shop: Partition) -> None:
     assert scan(client, shop.begin, "+", *patterns, "EVENT", 100, *names, "Paid") == (False, shop.end, [])
 
 
+@pytest.mark.slow
 def test_much_is_passed_over(start: Callable[..., Node]) -> None:
     """More than one question to the bucket may look at."""
     node = start({"segment.size_bytes": 1 << 20})

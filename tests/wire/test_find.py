@@ -121,6 +121,7 @@ def test_the_newest_come_first(shop: tuple[Node, list[Stored]], hello: int) -> N
         assert [len(page) for page in pages(client, "EFIND", "SINCE", events[-20].ms, "COUNT", 7)][:3] == [7, 7, 6]
 
 
+@pytest.mark.slow
 def test_random_searches(shop: tuple[Node, list[Stored]]) -> None:
     node, events = shop
     chance = random.Random(2)
@@ -142,6 +143,7 @@ def test_random_searches(shop: tuple[Node, list[Stored]]) -> None:
             assert_counted(client, passing, *args)
 
 
+@pytest.mark.slow
 def test_streams_that_changed_last(shop: tuple[Node, list[Stored]]) -> None:
     node, events = shop
     with node.client() as client:
@@ -225,6 +227,7 @@ def test_lost_index_files(start: Callable[..., Node]) -> None:
     wait_named(node)
 
 
+@pytest.mark.slow
 def test_odd_events(start: Callable[..., Node]) -> None:
     """None; then large ones, more names than a segment's file holds, keys of their own, and times out of order."""
     node = start({"bucket.count": 2, "segment.size_bytes": 4 << 20})

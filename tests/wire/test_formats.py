@@ -29,6 +29,7 @@ def test_the_first_long_name_raises_the_format(start: Callable[..., Node]) -> No
         assert "between 1 and 255" in client.cmd("XADD", LONG + "y", "*", "event_name", "E").text
 
 
+@pytest.mark.slow
 def test_long_names_work_everywhere(start: Callable[..., Node]) -> None:
     node = start({"segment.size_bytes": 131072})
     with node.client() as client:

@@ -96,6 +96,7 @@ def used(start: Callable[..., Node]) -> Used:
     return Used(start)
 
 
+@pytest.mark.slow
 def test_restarts_and_kills(used: Used) -> None:
     with used.copy().start() as node:
         assert state(node) == used.state

@@ -183,6 +183,7 @@ def test_a_disk_that_completes_no_write(start, tmp_path):
     wait_well(node)
 
 
+@pytest.mark.slow
 def test_a_node_is_ready_while_any_bucket_takes_appends(start):
     node = start({"bucket.count": 2})
     with node.client() as client:

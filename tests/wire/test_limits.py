@@ -32,6 +32,7 @@ def one_stream_of_many_keys(count):
     many_streams(250_000), one_stream_of_many_keys(200_000), ["COMMAND", "DOCS", *["EAPPEND"] * 1_000_000],
     ["COMMAND", "INFO", *["EAPPEND"] * 1_000_000], ["CONFIG", "GET", *["*a*e*i*o*u*x*"] * 1_000_000],
 ], ids=lambda args: " ".join(args[:2]))
+@pytest.mark.slow
 def test_large_commands_are_refused_soon(node, goal, args):
     with node.client() as client:
         reply, seconds = seconds_of(node, client, *args)

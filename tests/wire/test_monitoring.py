@@ -194,6 +194,7 @@ def append_transactions(node, bucket, count):
             assert not isinstance(client.pipeline([("XADD", stream, "*", "a", "")] * 1000)[-1], Error)
 
 
+@pytest.mark.slow
 def test_alerts():
     promtool("check", "rules", os.path.join(ROOT, "deploy", "alerts.yml"))
     promtool("test", "rules", os.path.join(ROOT, "tests", "wire", "alert_cases.yml"))

@@ -43,6 +43,7 @@ def test_version_and_help():
     assert run("-h").stdout == done.stdout
 
 
+@pytest.mark.slow
 def test_what_people_type_first(own, tmp_path):
     assert run("help").stdout == run("--help").stdout
     assert run("version").stdout == run("--version").stdout
@@ -245,6 +246,7 @@ exec "$REAL" "$@"
         node.stop()
 
 
+@pytest.mark.slow
 def test_open_files(tmp_path, next_port):
     """The soft limit of open files is raised to the hard one; where that is too low, clients leave the files alone
     that links need, and the log says so."""
@@ -287,6 +289,7 @@ def test_status_without_a_node(tmp_path):
     assert done.returncode != 0 and done.stderr.strip()
 
 
+@pytest.mark.slow
 def test_restart_bucket_under_load(own, names):
     """A clean restart by command: no client sees an error."""
     streams = [ids.stream_in_partition(names(), partition) for partition in (0, 1, 2, 3)]

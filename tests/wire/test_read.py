@@ -291,6 +291,7 @@ def test_after_rollovers_and_restart(rolled):
     check_rolled(node, key, log)
 
 
+@pytest.mark.slow
 def test_indexes_are_rebuilt(rolled):
     """Every index file deleted, or damaged: the same answers."""
     import glob

@@ -106,7 +106,7 @@ def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> Non
         assert sorted(json.loads(line)["stream"] for line in done.stdout.splitlines()) == sorted(streams)
 
 
-@pytest.mark.parametrize("by_pattern", [True, False])
+@pytest.mark.parametrize("by_pattern", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_what_comes(node: Node, client: Client, name: str, by_pattern: bool) -> None:
     """Also after a lost connection: each event that is wanted, once."""
     streams = [f"{name}-{i}" for i in range(4)]

@@ -156,6 +156,7 @@ def test_key_updates_hold_up_nobody(node: Node, tmp_path: Path, goal: Callable[.
     goal("the longest wait of another client", min(longest_wait() for _ in range(2)), 0.3)
 
 
+@pytest.mark.slow
 def test_a_stranger_with_key_updates_is_closed(node: Node, tmp_path: Path) -> None:
     word, _ = send_updates(compiled(HERE / "key_updates.c", tmp_path), node, "")
     assert word == "closed"

@@ -197,6 +197,7 @@ def test_the_queue_is_bounded(start, memory_counts):
     node.stop()
 
 
+@pytest.mark.slow
 def test_a_killed_node_has_all_of_it_or_nothing(start):
     """All processes are killed while EXEC stores 10,000 events: at another moment each time."""
     node = start({"bucket.count": 1})
