@@ -247,7 +247,7 @@ static bool search_plant(const struct arguments *args, int plant)
      * only takes longer. */
     static const uint64_t first_seeds[PLANT_COUNT] = {
         [PLANT_MISSING_AS_EMPTY] = 491, [PLANT_TRUST_COMMITTED] = 623, [PLANT_TERMS_AGAIN] = 396,
-        [PLANT_DEPOSED_SHOWS] = 37,     [PLANT_CUTS_KEPT] = 296,
+        [PLANT_DEPOSED_SHOWS] = 37,     [PLANT_CUTS_KEPT] = 296,       [PLANT_SKIP_STORED] = 128,
     };
     struct cl_options options = args->options;
     options.plant = plant;

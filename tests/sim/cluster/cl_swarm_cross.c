@@ -17,6 +17,7 @@ enum need {
     NEEDS_GROUPS = 1 << 7,
     NEEDS_READ_ERRORS = 1 << 8,
     NEEDS_NETD_ENDS = 1 << 9,
+    NEEDS_SPLIT_SETTLING = 1 << 10, /* a leader ends between a part and the end of its hold */
 };
 
 static const unsigned needs[PLANT_COUNT] = {
@@ -30,7 +31,7 @@ static const unsigned needs[PLANT_COUNT] = {
     [PLANT_DUPLICATES_FIRST] = NEEDS_LEADERS | NEEDS_HURRY,
     [PLANT_DEADLINE] = NEEDS_HURRY,
     [PLANT_LATE_NEVER_WAITS] = NEEDS_HURRY,
-    [PLANT_SKIP_STORED] = NEEDS_LEADERS,
+    [PLANT_SKIP_STORED] = NEEDS_LEADERS | NEEDS_SPLIT_SETTLING,
     [PLANT_SETTLED_LAST] = NEEDS_LEADERS,
     [PLANT_PROMISE_FIRST] = NEEDS_HURRY,
     [PLANT_PROMISE_DURABLE] = NEEDS_HURRY,
@@ -68,12 +69,23 @@ void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_optio
     faults[CL_NETD] |= (need & NEEDS_NETD_ENDS) != 0;
     if ((need & NEEDS_LEADERS) != 0)
         faults[CL_KILL] = faults[CL_POWER] = faults[CL_LINK] = faults[CL_CUT] = true;
+    if ((need & NEEDS_SPLIT_SETTLING) != 0) { /* they are committed apart where a segment ends */
+        swarm->config.segment_bytes = 4 << 10;
+        swarm->config.event_bytes_max = 1500;
+        swarm->config.transaction_bytes_max = 2000;
+        swarm->config.index_cache_bytes = 1 << 20;
+        swarm->crashes_max = 40;
+        swarm->crash_ops_mean = 60;
+        swarm->transfer_mean_ns = 100 * MS;
+        faults[CL_TRANSFER] = true;
+        swarm->restart_ns_max = 50 * MS;
+    }
     if ((need & NEEDS_READ_ERRORS) != 0) {
         faults[CL_READ_ERROR] = swarm->failing_disks = true;
         swarm->disk.read_error = swarm->disk_slow.read_error = 30000;
         swarm->config.cache_bytes = 0;
     }
-    if ((need & (NEEDS_LONG_HOLD | NEEDS_STUCK)) != 0 && !faults[CL_GONE]) {
+    if ((need & (NEEDS_LONG_HOLD | NEEDS_STUCK | NEEDS_SPLIT_SETTLING)) != 0 && !faults[CL_GONE]) {
         struct bucket_config *config = &swarm->config;
         config->bucket = (need & NEEDS_STUCK) != 0;
         (void)placement_replicas(config->bucket, swarm->nodes, config->replica_count,
@@ -125,6 +137,11 @@ static void suit_workload(struct cl_swarm *swarm, unsigned need)
         workload->delete_chance = 300000;
         workload->erase_chance = 1000000;
         swarm->config.erase_within_ns = 200 * MS;
+    }
+    if ((need & NEEDS_SPLIT_SETTLING) != 0) {
+        cross->chance = 1000000;
+        cross->neighbour_chance = 400000;
+        cross->allowance_ms = cross->stuck_chance = cross->away_chance = 0;
     }
     if ((need & NEEDS_TOKENS) != 0)
         workload->repeat_chance = workload->copy_chance = 300000;
