@@ -5,6 +5,7 @@ SierraDB and Redis get the same commands from the same client, bench-load (tests
 others."""
 
 import contextlib
+import ctypes
 import json
 import os
 import random
@@ -117,13 +118,22 @@ def cpu_seconds(pid, children=True):
     return own + sum(cpu_seconds(child, False) for child in process_children(pid))
 
 
-def logs(node):
-    """The files of a node's logs, without the zeros that are written ahead."""
-    return (Path(path).read_bytes().rstrip(b"\0") for paths in node.segments().values() for path in paths)
+def own_cpu_seconds(pid):
+    """Of one process with all its threads, in nanoseconds where cpu_seconds has ticks of 10 ms."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
 
 
-def log_bytes(node):
-    return sum(map(len, logs(node)))
+def logs(node, bucket=None):
+    """The files of a node's logs, or of one bucket's, without the zeros that are written ahead."""
+    wanted = (paths for number, paths in node.segments().items() if bucket in (None, number))
+    return (Path(path).read_bytes().rstrip(b"\0") for paths in wanted for path in paths)
+
+
+def log_bytes(node, bucket=None):
+    return sum(map(len, logs(node, bucket)))
 
 
 def settle(store):
