@@ -141,6 +141,9 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
         if (i + 1 < older && !segments->list[i].kept)
             seal_at_once(segments, &segments->list[i]);
     }
+    if (older > 0)
+        segments->list[older - 1].ends_at =
+            max_u64(wal_checkpoint_reached(segments->config.wal), POSITION_OLD_END);
     segments_seal(segments, recovery->segment);
     summaries_open(segments);
     return ERR_OK;
@@ -162,6 +165,8 @@ static void mark_holes(struct segments *segments, const struct wal_recovery *rec
 
 void segments_roll(struct segments *segments, uint64_t number)
 {
+    segments->list[segments->count - 1].ends_at =
+        max_u64(wal_reached(segments->config.wal), POSITION_OLD_END);
     add_segment(segments, number, new_index(segments));
 }
 
@@ -496,9 +501,9 @@ static void seal_done(struct job *base)
     struct seal_job *job = (struct seal_job *)base;
     struct segments *segments = job->segments;
     segments->sealing--;
-    uint32_t i = 0;
+    uint32_t i = segments->count - 1;
     while (segments->list[i].index != job->index)
-        ASSERT(++i < segments->count);
+        ASSERT(i-- > 0);
     struct segment *segment = &segments->list[i];
     segment->sealing = false;
     sealed(segments, segment, job->err);

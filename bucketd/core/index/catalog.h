@@ -28,6 +28,7 @@ struct segment {
     uint32_t begun;      /* streams that begin in it, where its index is in files */
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
     uint64_t begins_at;  /* its checkpoint's `reached` + 1; 0: that wasn't read yet */
+    uint64_t ends_at;    /* no event up to its end has a higher position; 0: unknown */
     bool wanted[SEGMENT_FILES]; /* it was asked for, and isn't made yet, or can't be */
 };
 
@@ -181,6 +182,9 @@ enum err segments_start(struct segments *segments, uint64_t segment, uint32_t pa
 /* The part that has the first event at or above a position, likewise unchecked. ERR_AGAIN. */
 enum err segments_guess_position(struct segments *segments, uint64_t position,
                                  uint32_t *ret_i) MUST_CHECK;
+/* How many parts, from the oldest on, are known to have no event above a position. It reads
+ * nothing, and knows only the rolls since the start and the last one before it. */
+uint32_t segments_count_up_to(const struct segments *segments, uint64_t position);
 /* The next candidate for an event id, newest part first; begin with `left` = all parts, else 0.
  * Errors as above, when all whole parts have been searched. */
 struct event_search {
@@ -209,6 +213,9 @@ enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term
                             struct term_list *ret_list) MUST_CHECK;
 enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_list *list,
                             uint32_t from, bool backward, uint32_t *ret_position) MUST_CHECK;
+/* A hint: the term will be looked up in each of the parts from `from` on and before `below`. */
+void segments_expect_term(const struct segments *segments, uint64_t term, uint32_t from,
+                          uint32_t below);
 
 /* --- building.c --- */
 /* This further index of the part is to be made. */

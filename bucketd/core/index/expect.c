@@ -1,7 +1,8 @@
-/* Hints for the CPU's caches, ahead of a stream's lookup in many index files. They read only pages
+/* Hints for the CPU's caches, ahead of a key's lookup in many index files. They read only pages
  * that are in memory. */
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/file.h"
+#include "bucketd/core/index/terms.h"
 
 /* Prefetches these bytes. NULL if their pages aren't loaded. */
 static const uint8_t *expect(const struct index_file *file, uint64_t offset, uint64_t len)
@@ -80,4 +81,12 @@ void index_expect_stream(struct index *const *indexes, unsigned count, uint32_t 
         }
         left = kept;
     }
+}
+
+void index_expect_term(const struct index *index, uint64_t term)
+{
+    if (index->files == NULL || !index->files->terms_open)
+        return;
+    const uint8_t *line = follow(&(struct chain){.file = &index->files->terms}, STEP_BLOOM, term);
+    __asm__ volatile("" : : "r"(line)); /* GCC drops calls that do nothing but prefetch */
 }

@@ -196,6 +196,22 @@ enum err segments_guess_position(struct segments *segments, uint64_t position, u
     return ERR_OK;
 }
 
+uint32_t segments_count_up_to(const struct segments *segments, uint64_t position)
+{
+    uint32_t count = 0;
+    for (uint32_t from = 0, below = segments->count; from + 1 < below;) {
+        const uint32_t middle = from + (below - from) / 2;
+        const uint64_t ends_at = segments->list[middle - 1].ends_at;
+        if (ends_at > position) {
+            below = middle;
+        } else {
+            from = middle;
+            count = ends_at != 0 ? middle : count;
+        }
+    }
+    return count;
+}
+
 enum err segments_find_event(struct segments *segments, const struct uuid *event_id,
                              struct event_search *search, uint64_t *ret_segment,
                              uint32_t *ret_position)
@@ -273,6 +289,15 @@ enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_l
     if (err == ERR_OK)
         err = index_seek_term(index, list, from, backward, ret_position);
     return term_outcome(segments, err);
+}
+
+void segments_expect_term(const struct segments *segments, uint64_t term, uint32_t from,
+                          uint32_t below)
+{
+    for (uint32_t i = from; i < below; i++) {
+        if (segments->list[i].index != NULL)
+            index_expect_term(segments->list[i].index, term);
+    }
 }
 
 enum err segments_find_names(struct segments *segments, uint32_t i, const struct span *names,

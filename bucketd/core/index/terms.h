@@ -54,6 +54,8 @@ uint32_t index_term_count(const struct index *index);
 /* ERR_NOTFOUND: no event of the segment has it. ERR_CORRUPT: tag.tidx is missing or damaged, and
  * the owner rebuilds the index. ERR_AGAIN if the disk is the pager's. */
 enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list) MUST_CHECK;
+/* A hint for the CPU's caches: the term will be looked up soon. */
+void index_expect_term(const struct index *index, uint64_t term);
 /* For walks over an index in files: number < index_term_count. Errors as above. */
 enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
                        struct term_list *ret_list) MUST_CHECK;

@@ -37,6 +37,7 @@ static void resume(struct walk *walk);
 static enum err walk_parts(struct walk *walk);
 static enum err enter_next_part(struct walk *walk);
 static enum err ask_summary(struct walk *walk, struct index_summary *summary);
+static void expect_parts(const struct walk *walk, uint32_t next);
 static enum err search_part(struct walk *walk);
 static enum err move_item(struct walk *walk, struct item *item, uint32_t from);
 static enum err open_item(struct walk *walk, struct item *item);
@@ -188,6 +189,8 @@ static enum err enter_next_part(struct walk *walk)
     const enum err err = is_asked ? ask_summary(walk, summary) : ERR_OK;
     if (err == ERR_AGAIN)
         return err;
+    if (err != ERR_NOTFOUND)
+        expect_parts(walk, next);
     candidates->has_lists = false;
     candidates->gap_to = err == ERR_NOTFOUND ? (struct log_place){walk->reverse ? first : last,
                                                                   part_end(walk->reverse)}
@@ -211,6 +214,21 @@ static enum err ask_summary(struct walk *walk, struct index_summary *summary)
         scans_count_lookup(walk->scans);
     }
     return ERR_NOTFOUND;
+}
+
+/* A lookup in a part mostly waits for one line of a bloom filter. These waits overlap, for the
+ * first term and a group of parts at a time. */
+static void expect_parts(const struct walk *walk, uint32_t next)
+{
+    const struct candidates *candidates = walk->candidates;
+    const struct segments *segments = walk->scans->segments;
+    const uint32_t first = next - next % INDEX_EXPECTED_MAX, last = first + INDEX_EXPECTED_MAX - 1;
+    const bool enters_group = next == (walk->reverse ? last : first) ||
+                              candidates->gap_to.part == candidates->gap_from.part;
+    if (enters_group && candidates->terms.len > 0)
+        segments_expect_term(segments, BUF_ITEMS(struct term, &candidates->terms)[0].hash,
+                             walk->reverse ? first : next,
+                             (uint32_t)min_u64((walk->reverse ? next : last) + 1, segments->count));
 }
 
 /* Moves the gap's end to the first of the items' heads. The pages that several items miss come in

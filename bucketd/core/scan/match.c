@@ -78,8 +78,10 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
     if (match->cost >= match->cost_max)
         return ERR_FAR;
     begin(match, match->end - 1, match->first, match->cost_max - match->cost);
-    if (match->first > 0 && match->scans->segments->moves == moves)
-        candidates_set_bound(&match->reader->candidates, match->floor);
+    if (match->first == 0 || match->scans->segments->moves != moves)
+        match->floor =
+            (struct log_place){segments_count_up_to(match->scans->segments, request->after), 0};
+    candidates_set_bound(&match->reader->candidates, match->floor);
     err = take_next(match, ret_sequence);
     match->cost += match->reader->cost + match->reader->owed;
     bool follows_one = true;
@@ -91,7 +93,7 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
 
 /* Looks for an event at or below `after` by growing steps from the end, so a recent one costs the
  * same in a log of any size. That may take half of the budget. Without a floor, the search ends at
- * the first candidate that is so low. */
+ * the first candidate that is so low, or at the first part that is known to be. */
 static enum err find_floor(struct match *match)
 {
     for (uint64_t distance = 1; distance <= match->end; distance *= PROBE_FACTOR) {

@@ -536,6 +536,25 @@ START_TEST(a_recent_after_reads_nothing_however_long_the_log_is)
 }
 END_TEST
 
+/* So many events lie behind it that the probes miss it. */
+START_TEST(an_after_in_a_recent_segment_is_not_searched_beyond)
+{
+    const struct question never = of_tags(0, 3), first = of_tags(0, 4);
+    fill_alternating();
+    const uint64_t after = known[known_count - 1].position, old = bucket_run_segments(run);
+    add((struct known){.tags = 4}, 0);
+    for (unsigned i = 0; i < 2000; i++) {
+        add((struct known){.tags = 1}, 0);
+        if (i % 16 == 15)
+            bucket_run_settle(run);
+    }
+    run->index_opens = 0;
+    (void)check_condition(&never, after, false);
+    (void)check_condition(&first, after, false);
+    ck_assert_uint_le(run->index_opens, (INDEX_FILES + 2) * (bucket_run_segments(run) - old + 2));
+}
+END_TEST
+
 START_TEST(segments_without_a_tag_are_not_read)
 {
     const struct question question = of_tags(_i == 0 ? 0 : KEYS, 4);
@@ -571,6 +590,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_condition_sees_what_is_not_committed, 0, 2);
     tcase_add_test(tcase, damage_never_counts_as_no_match);
     tcase_add_test(tcase, a_recent_after_reads_nothing_however_long_the_log_is);
+    tcase_add_test(tcase, an_after_in_a_recent_segment_is_not_searched_beyond);
     tcase_add_loop_test(tcase, segments_without_a_tag_are_not_read, 0, 2);
     tcase_add_test(tcase, a_long_search_is_too_far_and_a_hint_ends_it);
     return run_case(tcase);
