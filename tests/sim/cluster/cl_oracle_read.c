@@ -97,6 +97,8 @@ static void restore_omitted(const struct model *model, uint64_t omit,
         event->metadata = tx_bytes(tx, tx->events[i].metadata_at, tx->events[i].metadata_len);
     if (tx != NULL && (omit & PART_PAYLOAD) != 0)
         event->payload = tx_bytes(tx, tx->events[i].payload_at, tx->events[i].payload_len);
+    if (tx != NULL && (omit & PART_TAGS) != 0)
+        event->tags = tx_bytes(tx, tx->events[i].tags_at, tx->events[i].tags_len);
 }
 
 static void check_get(struct oracle *oracle, const struct oracle_op *op, uint64_t count,
