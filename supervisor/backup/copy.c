@@ -200,8 +200,13 @@ static void on_segment_name(void *ctx, const char *name)
 static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment)
 {
     struct entries entries;
-    if (bucket->point->kind != POINT_COMMITTED ||
-        entries_open(&entries, bucket->from, &bucket->wal, segment) != ERR_OK)
+    if (bucket->point->kind != POINT_COMMITTED)
+        return false;
+    enum err err = entries_open(&entries, bucket->from, &bucket->wal, segment);
+    /* The bucket may have sealed it meanwhile, which makes the file shorter. That happens once. */
+    if (err != ERR_OK)
+        err = entries_open(&entries, bucket->from, &bucket->wal, segment);
+    if (err != ERR_OK)
         return false;
     entries_close(&entries);
     return entries.idx > bucket->point->idx;

@@ -34,3 +34,37 @@ def test_sealed_after_so_many_looks_at_its_size(start: Callable[..., Node], tmp_
         restored.cli("restore", said.split(":")[0], "-d", restored.dir)
         with restored.start().client() as client:
             assert client.ok("XLEN", "before") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("looks", range(1, 6))
+def test_nothing_behind_the_point_is_copied_if_a_later_segment_is_sealed(
+    start: Callable[..., Node], tmp_path: Path, looks: int
+) -> None:
+    """The backup stops at each look: first at the folder, when it has its point, then at the next segment."""
+    with start(CONFIG) as node, node.client() as client:
+        client.ok("EAPPEND", "before", "Stored", "PAYLOAD", "x" * 1000)
+        [[first]] = node.segments().values()
+        folder, log = Path(first).parents[1], tmp_path / "calls"
+        stop = ["strace", "-o", log, "-P", folder, "-P", folder / "0000000001" / "data.evts",
+                "-e", "inject=fstat,newfstatat:signal=STOP"]
+        words = [*stop, node.binary, "backup", tmp_path / "to", "-d", node.dir]
+        environment = node.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}
+        with subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as backup:
+            stops = 0
+
+            def stands() -> bool:
+                return log.exists() and log.read_text().count("stopped by") > stops
+
+            while wait_for("it stands", lambda: backup.poll() is not None or stands()) and stands():
+                while len(node.segments()[0]) < (2 if stops < looks else 3):
+                    client.ok("EAPPEND", "meanwhile", "Stored", "PAYLOAD", "x" * 30000)
+                stops += 1
+                for pid in process_children(backup.pid):
+                    os.kill(pid, signal.SIGCONT)
+            said = backup.communicate(timeout=DEADLINE_S)[0].decode()
+        assert backup.returncode == 0 and stops > 1, said
+    with start(CONFIG, wait=None) as restored:
+        restored.cli("restore", said.split(":")[0], "-d", restored.dir)
+        with restored.start().client() as client:
+            assert (client.ok("XLEN", "before"), client.ok("XLEN", "meanwhile")) == (1, 0)
