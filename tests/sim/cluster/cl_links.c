@@ -296,6 +296,7 @@ static void lose(struct cl_link *link, bool some_arrive, bool tell_client)
     uint32_t id = link->id;
     link->state = LINK_DOWN;
     link->number++;
+    oracle_on_link_cut(cluster->oracle, link->client, link->node);
     struct pipe out = link->out, in = link->in;
     link->out = link->in = (struct pipe){0};
     while (some_arrive && node_knows && out.first != NULL && prng_chance(prng, 500000))

@@ -180,6 +180,12 @@ void oracle_on_link_lost(struct oracle *oracle, uint32_t client, uint32_t node)
     drop_link(oracle, &oracle->links[client][node]);
 }
 
+void oracle_on_link_cut(struct oracle *oracle, uint32_t client, uint32_t node)
+{
+    struct oracle_link *link = &oracle->links[client][node];
+    memset(link->follows, 0, oracle->partition_count * sizeof *link->follows);
+}
+
 /* What was asked on it may have had its effect. */
 static void drop_link(struct oracle *oracle, struct oracle_link *link)
 {

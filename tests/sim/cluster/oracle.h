@@ -46,6 +46,8 @@ void oracle_on_request(struct oracle *oracle, uint32_t client, uint32_t node, st
 void oracle_on_reply(struct oracle *oracle, uint32_t client, uint32_t node, struct span frame);
 /* The link is gone, as the bucket sees it: what it follows and owes on it is void. */
 void oracle_on_link_lost(struct oracle *oracle, uint32_t client, uint32_t node);
+/* No more tails arrive on it. A paused node may learn of the loss after the next link is up. */
+void oracle_on_link_cut(struct oracle *oracle, uint32_t client, uint32_t node);
 /* The world does harm to a node's disk (its process doesn't run, or in sealed segments while it
  * does). */
 enum damage {
