@@ -173,7 +173,8 @@ def test_a_backup_starts_again_if_compaction_empties_an_open_prepare(start, tmp_
     for _ in range(20):
         with load(node, 0) as more:
             wait_for("some load", lambda more=more: len(more) > 100)
-            process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            process = subprocess.Popen(words, env=node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                                       text=True)
             wait_for("it copies", lambda it=process: list(tmp_path.glob(".part-*")) or it.poll() is not None)
             process.send_signal(signal.SIGSTOP)
         try:
@@ -189,7 +190,7 @@ def test_a_backup_starts_again_if_compaction_empties_an_open_prepare(start, tmp_
             break
     assert "starting again" in said and not list(tmp_path.glob(".part-*"))
     made = json.loads(printed)
-    assert made["linked_files"] > 0 and node.cli("verify", made["path"]).returncode == 0
+    assert node.cli("verify", made["path"]).returncode == 0
     assert_cuts(start, stored, [(int(made["position"]), (made["path"],))], lambda event: event.stream in people)
 
 

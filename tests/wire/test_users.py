@@ -178,6 +178,9 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "OBJECT": ["ENCODING S", "HELP"],
         "MEMORY": ["USAGE S", "HELP"],
         "WATCH": ["S", "order-1 S", "{K}S"],
+        "EQUERY": ["K", "{S}", "K MATCH S", "K MATCH *", "K MATCH order-* TAGS a", "K BEFORE + EVENT 1 HiddenEvent"],
+        "EUNLESS": ["K", "{S} TAGS a", "K MATCH S"],
+        "ETRANSACTIONS": [""],
         "XDEL": ["S 0-1", "{K}S 0-1", "order-1 0-1"],
         "DEL": ["S", "order-1 S", "{K}S", "order-1"],
         "UNLINK": ["S"],
@@ -191,7 +194,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
     ways.update({name: [""] for name in plain})
     ways.update({"CLIENT": ["LIST", "INFO"], "CONFIG": ["GET *"], "ACL": ["LIST", "USERS", "WHOAMI", "CAT"],
                  "ECLUSTER": ["", "NODES", "PARTITIONS"], "INFO": ["", "everything"]})
-    for key in "$all", "$ce-secret", "$et-HiddenEvent":
+    for key in "$all", "$ce-secret", "$et-HiddenEvent", "$tag-a":
         ways["XRANGE"].append(f"{key} - +")
         ways["XREVRANGE"].append(f"{key} + -")
         ways["XREAD"].append(f"STREAMS {key} 0")
@@ -229,7 +232,7 @@ def test_a_user_sees_only_own_streams(users: Callable[..., Users], hello: int) -
         admin.ok("EAPPEND", "order-1", "OrderPlaced", "PAYLOAD", "mine")
         stored = as_dict(admin.ok("EAPPEND", secret, "HiddenEvent", "PAYLOAD", "hidden-payload", "PARTITION_KEY", UUID))
         admin.ok("EAPPEND", secret, "HiddenEvent", "PAYLOAD", "hidden-payload")  # under its own key, too
-        admin.ok("EAPPEND", "unknown-name-1", "HiddenEvent", "PAYLOAD", "hidden-payload")
+        admin.ok("EAPPEND", "unknown-name-1", "HiddenEvent", "PAYLOAD", "hidden-payload", "TAGS", "a")
         admin.ok("EAPPEND", "unknown-name-2", "HiddenEvent", "PARTITION_KEY", UUID)
         admin.ok("DEL", f"{{{UUID}}}unknown-name-2")
         event, partition = stored["event_id"].decode(), str(stored["partition_id"])
