@@ -79,12 +79,15 @@ PACKS pack_long_bin(struct buf *out, struct span value)
 }
 
 /* Most fields are small or empty. Their forms take a byte or two, and no call. */
-static inline void pack_byte(struct buf *out, uint64_t byte)
+#define PACKS_IN_PLACE static inline __attribute__((always_inline)) void
+
+PACKS_IN_PLACE pack_byte(struct buf *out, uint64_t byte)
 {
+    ASSERT(out->len < out->cap);
     out->ptr[out->len++] = (uint8_t)byte;
 }
 
-static inline void pack_array(struct buf *out, size_t count)
+PACKS_IN_PLACE pack_array(struct buf *out, size_t count)
 {
     if (count < 16)
         pack_byte(out, 0x90 | count);
@@ -92,7 +95,7 @@ static inline void pack_array(struct buf *out, size_t count)
         pack_long_array(out, count);
 }
 
-static inline void pack_u64(struct buf *out, uint64_t value)
+PACKS_IN_PLACE pack_u64(struct buf *out, uint64_t value)
 {
     if (value < 0x80)
         pack_byte(out, value);
@@ -100,7 +103,7 @@ static inline void pack_u64(struct buf *out, uint64_t value)
         pack_long_u64(out, value);
 }
 
-static inline void pack_bin(struct buf *out, struct span value)
+PACKS_IN_PLACE pack_bin(struct buf *out, struct span value)
 {
     if (value.len > 0) {
         pack_long_bin(out, value);
@@ -110,7 +113,7 @@ static inline void pack_bin(struct buf *out, struct span value)
     pack_byte(out, 0);
 }
 
-static inline void pack_list(struct buf *out, struct span value)
+PACKS_IN_PLACE pack_list(struct buf *out, struct span value)
 {
     pack_bin(out, value);
 }
