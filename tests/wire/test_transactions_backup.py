@@ -168,6 +168,9 @@ def test_backups_under_load_have_whole_transactions(start, tmp_path):
 def test_a_backup_starts_again_if_compaction_empties_an_open_prepare(start, tmp_path):
     """The backup is paused when it has chosen its position. Under load, some prepare is usually open there."""
     node, stored, said = start(CONFIG), [], ""
+    with node.client() as client:  # a sealed segment that no compaction touches, for the second attempt to link
+        while all(len(paths) < 2 for paths in node.segments().values()):
+            stored.append(transact(client, ["untouched"] * 20))
     people = [f"person-{number}" for number in range(20)]
     words = [node.binary, "backup", str(tmp_path), "-d", node.dir, "--json", "--rate", "512KiB"]
     for _ in range(20):
@@ -190,7 +193,7 @@ def test_a_backup_starts_again_if_compaction_empties_an_open_prepare(start, tmp_
             break
     assert "starting again" in said and not list(tmp_path.glob(".part-*"))
     made = json.loads(printed)
-    assert node.cli("verify", made["path"]).returncode == 0
+    assert made["linked_files"] > 0 and node.cli("verify", made["path"]).returncode == 0
     assert_cuts(start, stored, [(int(made["position"]), (made["path"],))], lambda event: event.stream in people)
 
 
