@@ -11,7 +11,6 @@
 #define SECONDS_END 100000000000u
 
 static bool append_option(struct args *args, struct append_args *event, enum append_option option);
-static bool once(struct args *args, unsigned given, unsigned option, const char *what);
 static bool expected_version(struct args *args, struct append_args *event);
 static bool timestamp(struct args *args, struct append_args *event);
 static bool is_time(struct args *args, const struct append_args *event);
@@ -94,6 +93,13 @@ bool args_take_word(struct args *args, const char *keyword)
 bool args_end(struct args *args)
 {
     return args->left == 0 || args_unexpected(args, "end of input");
+}
+
+bool args_once(struct args *args, bool given, const char *what)
+{
+    if (given)
+        buf_printf(args->error, "%s already specified", what);
+    return !given;
 }
 
 bool args_u64(struct args *args, const char *what, uint64_t *ret_value)
@@ -304,39 +310,31 @@ static bool append_option(struct args *args, struct append_args *event, enum app
 {
     args->at++;
     args->left--;
-    unsigned given = event->given;
+    const bool repeats = (event->given & option) != 0;
     event->given |= option;
     switch (option) {
     case OPTION_EVENT_ID:
-        return once(args, given, option, "event id") &&
+        return args_once(args, repeats, "event id") &&
                args_uuid(args, "event id", &event->event_id);
     case OPTION_PARTITION_KEY:
-        return once(args, given, option, "partition key") &&
+        return args_once(args, repeats, "partition key") &&
                args_uuid(args, "partition key", &event->partition_key);
     case OPTION_EXPECTED_VERSION:
-        return once(args, given, option, "expected version") && expected_version(args, event);
+        return args_once(args, repeats, "expected version") && expected_version(args, event);
     case OPTION_TIMESTAMP:
-        return once(args, given, option, "timestamp") && timestamp(args, event);
+        return args_once(args, repeats, "timestamp") && timestamp(args, event);
     case OPTION_PAYLOAD:
-        return once(args, given, option, "payload") && bytes(args, "payload", &event->payload);
+        return args_once(args, repeats, "payload") && bytes(args, "payload", &event->payload);
     case OPTION_METADATA:
-        return once(args, given, option, "metadata") && bytes(args, "metadata", &event->metadata);
+        return args_once(args, repeats, "metadata") && bytes(args, "metadata", &event->metadata);
     case OPTION_TAGS:
-        return once(args, given, option, "tags") && bytes(args, "tags", &event->tags);
+        return args_once(args, repeats, "tags") && bytes(args, "tags", &event->tags);
     case OPTION_TOKEN:
-        return once(args, given, option, "idempotency key") &&
+        return args_once(args, repeats, "idempotency key") &&
                args_token(args, "idempotency key", 1, &event->token);
     case OPTION_NAME:
         break;
     }
-    return false;
-}
-
-static bool once(struct args *args, unsigned given, unsigned option, const char *what)
-{
-    if ((given & option) == 0)
-        return true;
-    buf_printf(args->error, "%s already specified", what);
     return false;
 }
 

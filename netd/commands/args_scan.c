@@ -128,13 +128,6 @@ bool args_item_tags(struct args *args, struct buf *filter, uint32_t *ret_count)
     return true;
 }
 
-bool args_once(struct args *args, bool given, const char *what)
-{
-    if (given)
-        buf_printf(args->error, "%s already specified", what);
-    return !given;
-}
-
 static uint32_t count_words(const struct buf *filter, bool names)
 {
     struct span list = buf_span(filter);

@@ -7,6 +7,7 @@
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 #include "netd/commands/command.h"
+#include "netd/commands/lookup.h"
 
 #define COUNT_DEFAULT 100U
 #define COUNT_MAX     1000U
@@ -52,10 +53,8 @@ enum handled cmd_etransactions(struct request *request, struct args *args)
     if (!(settles ? parse_settle(args, &task) : parse_list(args, &task)))
         return HANDLED_FAILED;
     struct services *services = request->services;
-    if (!formats_are_known(&services->formats, DATA_FORMAT_TRANSACTIONS, args->error)) {
-        request_error(request, "TRYAGAIN", buf_span(args->error));
+    if (!lookup_nodes_know(request, DATA_FORMAT_TRANSACTIONS))
         return HANDLED_DONE;
-    }
     task.job = coordinator_list_holds(
         services->coordinator, task.count,
         &(struct holds_request){.deadline_ms = deadline_in(request, LIST_WAIT_MS),

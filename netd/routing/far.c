@@ -156,7 +156,7 @@ static bool advance(struct far_reader *reader, const struct msg_events_reply *ch
         condition->after = max_u64(condition->after, chunk->position);
         return !chunk->more;
     }
-    condition->after = position_of(match.position, match.partition, match.sequence) - 1;
+    condition->after = stored_event_position(&match) - 1;
     condition->after += PLANTED(reader->router, PLANT_FAR_SKIPS);
     return true;
 }

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/index/file.h"
 #include "common/assert.h"
 
 /* Of a segment that can't be read. */
@@ -441,10 +442,9 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
 
 static bool file_exists(struct disk *disk, uint64_t number, const char *name)
 {
-    char dir[32], path[64];
+    char path[INDEX_PATH_LEN_MAX];
     struct file *file;
-    snprintf(path, sizeof path, "%s/%s", wal_segment_dir(number, dir), name);
-    if (disk->ops->open(disk, path, OPEN_READ, &file) != ERR_OK)
+    if (disk->ops->open(disk, index_file_path(number, name, path), OPEN_READ, &file) != ERR_OK)
         return false;
     disk->ops->close(disk, file);
     return true;
