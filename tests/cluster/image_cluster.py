@@ -188,6 +188,7 @@ class Composed(Cluster):
 
     def __init__(self, network, project):
         self.network, self.project, self.count = network, project, COUNT
+        self.config = {}  # the compose file leaves what the checks look at to the defaults
         self.bridge = f"{project}_default"
         self.reader = f"{project}_reader"  # a container that reads the stopped nodes' files
         self.nodes = [Container(self, index) for index in range(COUNT)]
