@@ -19,7 +19,12 @@ NAMES = [("t-\\$\\(", "t-$(touch made)"), ("t-\\`", "t-`touch made`"), ("t-\\$H"
 
 @pytest.fixture(params=["bash", "zsh"])
 def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shell]:
-    one = Shell(request.param, tmp_path, WITH_SIERRADB)
+    """The completions give up on a slow node. Here they wait, because a busy machine must not fail a test."""
+    tools = tmp_path / "tools"
+    tools.mkdir()
+    (tools / "timeout").write_text('#!/bin/sh\nshift\nexec "$@"\n')
+    (tools / "timeout").chmod(0o755)
+    one = Shell(request.param, tmp_path, {**WITH_SIERRADB, "PATH": f"{tools}:{WITH_SIERRADB['PATH']}"})
     yield one
     one.close()
 

@@ -76,6 +76,29 @@ def lose_files(node):
         path.unlink()
 
 
+def make_leader(cluster, wanted):
+    """Replicas stand for election in a fixed order, so the two others would take turns for ever. A leader that is
+    paused until its successor has written has too short a log to win."""
+    paused = {}
+
+    def replace_paused():
+        for pid in paused.values():
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        paused.clear()
+
+    def leads():
+        now = cluster.leaders(wanted)[HELD]
+        if now not in (wanted, None, *paused):
+            pid = cluster.nodes[now].kill_child(HELD, signal.SIGSTOP)
+            replace_paused()
+            paused[now] = pid
+        return now == wanted
+
+    wait_for("it leads", leads, every=0.5)
+    replace_paused()
+
+
 class Transfer:
     """Mark 1 goes to `first`, by a prepare; mark 2 to `second`, as the commit."""
 
@@ -177,13 +200,13 @@ def test_a_single_node_names_a_damaged_prepare_and_its_remedy(start):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("harm", ["damaged", "damaged without files", "new disk"])
-def test_a_replica_gets_a_hold_from_the_others_and_knows_it_as_leader(make_cluster, harm):  # noqa: F811
+@pytest.mark.parametrize(("harm", "after_leader"), [("damaged", 1), ("damaged without files", 2), ("new disk", 1)])
+def test_a_replica_gets_a_hold_from_the_others_and_knows_it_as_leader(make_cluster, harm, after_leader):  # noqa: F811
     cluster = make_cluster(SETTINGS)
     cluster.start()
     transfer = Transfer(cluster.nodes)
     leader = cluster.leaders(0)[HELD]
-    harmed = (leader + 1) % 3
+    harmed = (leader + after_leader) % 3
     node = cluster.nodes[harmed]
 
     def do_harm():
@@ -194,18 +217,15 @@ def test_a_replica_gets_a_hold_from_the_others_and_knows_it_as_leader(make_clust
         if harm == "damaged without files":
             lose_files(node)
 
-    def leads():
-        now = cluster.leaders(harmed)[HELD]
-        if now not in (harmed, None):
-            restart_bucket(cluster.nodes[now])
-            transfer.client.cmd(*xadd(transfer.other, 0))
-        return now == harmed
-
     with transfer.open():
         restart_bucket(node, do_harm)
         wait_for("it has the prepare again", lambda: files_with(node, 1), every=0.1)
         assert ("holds.lost" in node.log_text()) == (harm != "new disk")
-        wait_for("it leads", leads, every=0.5)
+        if harm == "new disk":
+            voter = f"proc=bucketd-{HELD} event=members.change node={harmed} voters=3"
+            wait_for("it votes again", lambda: any(voter in each.log_text() for each in cluster.nodes))
+        transfer.client.ok(*xadd(transfer.other, 0))
+        make_leader(cluster, harmed)
         assert transfer.is_held()
     transfer.end()
     for stream in (transfer.first, transfer.other):

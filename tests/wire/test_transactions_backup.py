@@ -4,6 +4,7 @@ TEST_CUTS says how many backups and positions each test tries."""
 
 import itertools
 import json
+import math
 import os
 import random
 import re
@@ -30,6 +31,7 @@ from test_order_backup import ERASING, backup, dumped, restore
 CUTS = int(os.environ.get("TEST_CUTS", "100"))
 CONFIG = ERASING | {"deletion.within_ms": 1000}
 DIVIDED = 8
+TRANSACTIONS_PER_BACKUP = 50
 # A restored node waits a second before it settles its holds, so several run at a time.
 AT_ONCE = 10
 MARKS = itertools.count()
@@ -61,15 +63,16 @@ def accounts(rng):
 
 
 @contextmanager
-def load(node, pause_s=0.005):
-    """The list has all transactions afterwards."""
+def load(node, pause_s=0.005, allowed=lambda: math.inf):
+    """The list has all transactions afterwards. The writers pause while it is as long as is allowed."""
     stored, done = [], threading.Event()
 
     def write(seed):
         rng = random.Random(seed)
         with node.client() as client:
             while not done.wait(pause_s):
-                stored.append(transact(client, accounts(rng)))
+                if len(stored) < allowed():
+                    stored.append(transact(client, accounts(rng)))
 
     with ThreadPoolExecutor(4) as pool:
         writers = [pool.submit(write, seed) for seed in range(4)]
@@ -158,9 +161,11 @@ def prepares(lines):
 
 @pytest.mark.slow
 def test_backups_under_load_have_whole_transactions(start, tmp_path):
-    node = start(CONFIG)
-    with load(node, 0.02) as stored:
-        made = [backup(node, tmp_path) for _ in range(CUTS)]
+    """The load has a limit for each backup: on a busy machine, a slow backup would make the next one larger."""
+    node, made = start(CONFIG), []
+    with load(node, 0.02, lambda: TRANSACTIONS_PER_BACKUP * (len(made) + 1)) as stored:
+        for _ in range(CUTS):
+            made.append(backup(node, tmp_path))
     assert_cuts(start, stored, [(int(one["position"]), (one["path"],)) for one in made])
 
 

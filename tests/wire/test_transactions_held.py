@@ -137,8 +137,9 @@ def test_the_operator_cannot_contradict_the_commit_record(start):
     first, second, last = streams_in(0, 2, DECIDING)
     with node.client() as writer, node.client() as operator:
         transaction(writer, add(first), add(last))
-        node.kill_child(2, signal.SIGSTOP)
-        writer.send_raw(encoded(add(first), add(second), *[("XADD", last, "*", "a", bytes(1 << 19))] * 120))
+        writer.pipeline([("MULTI",), add(first), add(second), *[("XADD", last, "*", "a", bytes(1 << 19))] * 120])
+        node.kill_child(2, signal.SIGSTOP)  # as late as can be: the supervisor soon replaces a process that hangs
+        writer.send("EXEC")
         hold = wait_for("a hold", lambda: as_dict(operator.ok("ETRANSACTIONS"))["transactions"])[0]
         reply = operator.cmd("ETRANSACTIONS", "SETTLE", as_dict(hold)["transaction_id"], "COMMIT")
         assert reply.text == f"ERR bucket {DECIDING} knows that this transaction is aborted: it can't be committed"
