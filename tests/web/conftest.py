@@ -28,7 +28,7 @@ class Console(Node):
         return self
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def start(tmp_path_factory):
     nodes = []
 

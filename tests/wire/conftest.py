@@ -29,9 +29,9 @@ def next_port():
     return free_port
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def started():
-    """All that `start` has made and that may still run; they are killed at the end."""
+    """All that `start` has made and that may still run; they are killed at the end of their file."""
     nodes = []
     yield nodes
     for node in nodes:
@@ -47,7 +47,7 @@ def nodes_end_with_their_test(started):
         started.pop().kill()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def start(tmp_path_factory, next_port, started):
     """start(config, **options) gives a running node."""
 
