@@ -59,20 +59,27 @@ export function open(main) {
   const since = make("input", {type: "datetime-local"}), until = make("input", {type: "datetime-local"});
   const range = [make("label", "From", since), make("label", "To", until)];
   const heading = make("h1"), how = make("div"), results = make("div");
-  let close;
+  let close, written;
   const narrow = () => {
     const isRange = period.value === "range";
     range.forEach(label => (label.hidden = !isRange));
     const times = isRange ? {since: since.value, until: until.value} : {since: period.value};
     location.hash = address({text: asked().text, event: event.value.trim(), tag: typedTags(tag.value), ...times});
+    written = location.hash;
   };
-  restart = () => {
-    const wanted = asked(), isRange = wanted.until !== "" || !(wanted.since in PERIODS);
+  const fill = wanted => {
+    const isRange = wanted.until !== "" || !(wanted.since in PERIODS);
     [event.value, tag.value] = [wanted.event, wanted.tag];
     const isBegun = period.value === "range" && !since.value && !until.value && !wanted.since;  // no time is typed yet
     period.value = isRange || isBegun ? "range" : wanted.since;
     [since.value, until.value] = isRange ? [wanted.since, wanted.until] : ["", ""];
     range.forEach(label => (label.hidden = period.value !== "range"));
+    written = null;
+  };
+  restart = () => {
+    const wanted = asked();
+    // The address that the form wrote arrives a moment later, when the next field may have been typed in.
+    if (location.hash !== written) fill(wanted);
     heading.textContent = visible(wanted.text ? `Find “${wanted.text}”` :
         wanted.tag ? `Tagged “${wanted.tag}”` :
                      title);

@@ -226,8 +226,10 @@ export function open(main) {
     earlier = null;
     const wanted = asked();
     // Where the address comes from the fields, somebody may type on already.
-    if (location.hash !== written)
+    if (location.hash !== written) {
       for (const [name, input] of Object.entries(inputs)) input.value = wanted[name];
+      written = null;
+    }
     choose();
     rows.replaceChildren();
     shown = recent = pausedAt = 0;

@@ -63,6 +63,16 @@ def test_the_node_chooses(shop: Console, open_page: Callable[..., object]) -> No
     page.go_back()
 
 
+def test_the_fields_follow_the_history(shop: Console, open_page: Callable[..., object]) -> None:
+    page = open_page(shop.url)
+    go(page, "live")
+    page.fill("[placeholder=Stream]", "cart-*")
+    page.keyboard.press("Tab")
+    for step, text in (page.go_back, ""), (page.go_forward, "cart-*"):
+        step()
+        wait_for("the field", lambda text=text: page.input_value("[placeholder=Stream]") == text)
+
+
 def test_begins_with_the_newest_of_all_streams(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
     """Events go on coming while the page begins: none is missed, and none is shown twice."""
     node = start()

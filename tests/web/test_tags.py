@@ -54,6 +54,23 @@ def test_a_click_lists_the_events_of_a_tag(node, open_page):
     assert len(done.stdout.splitlines()) == 20
 
 
+def test_what_is_typed_outlasts_the_search_that_the_field_before_began(node, open_page):
+    page = open_page(node.url)
+    go(page, "find/")
+    tags, kind = page.get_by_label("Tags", exact=True), page.get_by_label("Event type")
+    tags.evaluate("""(tags, kind) => {
+        tags.value = "customer:1";
+        tags.dispatchEvent(new Event("change", {bubbles: true}));
+        kind.value = "Pa";
+    }""", kind.element_handle())
+    page.wait_for_selector("h1:text-is('Tagged “customer:1”')")
+    assert kind.input_value() == "Pa"
+    page.go_back()
+    wait_for("the fields follow the address", lambda: tags.input_value() == kind.input_value() == "")
+    page.go_forward()
+    wait_for("also one that the form wrote", lambda: tags.input_value() == "customer:1")
+
+
 def test_the_search_field_finds_a_tag_beside_the_text(node, open_page):
     page = open_page(node.url)
     page.fill("#find", "customer:1")
