@@ -1,6 +1,7 @@
 """Fixtures of the client tests: nodes from SIERRADB_BUILD (default ./build) on loopback ports."""
 
 import itertools
+import shutil
 
 import pytest
 from support.node import Node, first_port, port_free, sanitized
@@ -27,6 +28,17 @@ def next_port():
         raise RuntimeError(f"no free port among {PORT_FIRST} to {PORT_FIRST + PORT_COUNT - 1}")
 
     return free_port
+
+
+@pytest.fixture(scope="module", autouse=True)
+def data_ends_with_its_file(request, tmp_path_factory):
+    """All tests together write over 20 GB. What a file with a failure wrote is kept."""
+    base, failed = tmp_path_factory.getbasetemp(), request.session.testsfailed
+    before = set(base.iterdir())
+    yield
+    if request.session.testsfailed == failed:
+        for path in set(base.iterdir()) - before:
+            shutil.rmtree(path, ignore_errors=True)
 
 
 @pytest.fixture(scope="module")
