@@ -104,7 +104,8 @@ venv() {
     mkdir -p "$root/.venv"
     (
         flock 9
-        [[ -x "$root/.venv/bin/pip" ]] || python3 -m venv "$root/.venv"
+        # Debian's, of [python]. One that comes first in PATH may be older, or built without optimisation.
+        [[ -x "$root/.venv/bin/pip" ]] || /usr/bin/python3 -m venv "$root/.venv"
         say "installing into .venv: $*"
         "$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
         touch "$stamp"

@@ -1,5 +1,6 @@
 """What tests/wire and tests/web add to pytest: short temporary paths, goals, and an end for tests that hang."""
 
+import gc
 import shutil
 import signal
 import tempfile
@@ -24,6 +25,17 @@ def pytest_unconfigure(config):
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if OWN_FOLDER in config.stash and not (reporter and reporter.stats.keys() & {"failed", "error"}):
         shutil.rmtree(config.stash[OWN_FOLDER], ignore_errors=True)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """What is collected lives until the end, so looking for garbage in it only takes time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)
