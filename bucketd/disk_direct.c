@@ -100,7 +100,8 @@ static void read_back(int fd, uint64_t from, uint64_t to)
 
 void direct_end(struct direct *direct, int fd)
 {
-    if (direct->on)
-        ASSERT(fcntl(fd, F_SETFL, 0) == 0);
+    if (!direct->on) /* threads that share a descriptor for reading must write nothing here */
+        return;
+    ASSERT(fcntl(fd, F_SETFL, 0) == 0);
     direct->on = false;
 }
