@@ -122,6 +122,6 @@ def start_old(start: Callable[..., Node], **config: object) -> Node:
         about = archive.extractfile("about.ndjson")
         assert about is not None
         node = start(json.load(about)["config"] | config, wait=None)
-        archive.extractall(Path(node.dir).parent, filter="data")
+        archive.extractall(Path(node.dir).parent)
     Path(node.dir).with_name("n0").rename(node.dir)
     return node.start()

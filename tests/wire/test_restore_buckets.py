@@ -333,7 +333,7 @@ def test_backups_of_several_nodes(start: Start, tmp_path: Path, next_port: Calla
 @pytest.mark.parametrize("name", ["0.1.0/backup", "0.2.0/groups", "0.2.0/deletions", "0.2.0/long-names"])
 def test_data_of_older_versions_keeps_its_format_and_its_answers(start: Start, tmp_path: Path, name: str) -> None:
     with tarfile.open(Path(ROOT, "tests/upgrade", name + ".tar.xz")) as archive:
-        archive.extractall(tmp_path, filter="data")
+        archive.extractall(tmp_path)
     config = json.loads((tmp_path / "about.ndjson").read_text(encoding="utf-8"))["config"]
     if not (tmp_path / "backups").exists():
         Node(tmp_path / "n0", 0, config, wait=None).cli(
