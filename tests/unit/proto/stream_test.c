@@ -2,6 +2,7 @@
 #include "proto/stream.h"
 
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -10,22 +11,25 @@
 
 #define THREADS 4u
 #define DIALS   100u
+/* Below the listener's backlog. nng closes the socket of a refused dial only later, so trying again
+ * at once would use up the descriptors. */
+#define WAITING_MAX 64u
 
 struct dialling {
     char path[64];
     atomic_uint threads; /* that aren't done */
+    sem_t room;          /* for dials that wait to be accepted */
 };
 
 static void *dial_often(void *ctx)
 {
     struct dialling *dialling = ctx;
-    for (unsigned i = 0; i < DIALS;) {
+    for (unsigned i = 0; i < DIALS; i++) {
         struct stream *stream;
         const char *why;
-        if (stream_dial(dialling->path, &stream, &why) != ERR_OK)
-            continue; /* too many wait to be accepted */
+        sem_wait(&dialling->room);
+        ck_assert_int_eq(stream_dial(dialling->path, &stream, &why), ERR_OK);
         stream_close(stream);
-        i++;
     }
     dialling->threads--;
     return NULL;
@@ -39,13 +43,16 @@ START_TEST(several_threads_dial)
     const char *why;
     pthread_t threads[THREADS];
     snprintf(dialling.path, sizeof dialling.path, "/tmp/sierradb-stream-%d.ipc", getpid());
+    ck_assert_int_eq(sem_init(&dialling.room, 0, WAITING_MAX), 0);
     ck_assert_int_eq(stream_listen(dialling.path, &listener, &why), ERR_OK);
     for (unsigned i = 0; i < THREADS; i++)
         ck_assert_int_eq(pthread_create(&threads[i], NULL, dial_often, &dialling), 0);
     while (dialling.threads > 0) {
         struct stream *stream = stream_accept(listener);
-        if (stream != NULL)
+        if (stream != NULL) {
             stream_close(stream);
+            sem_post(&dialling.room);
+        }
     }
     for (unsigned i = 0; i < THREADS; i++)
         pthread_join(threads[i], NULL);
