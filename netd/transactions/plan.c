@@ -12,6 +12,7 @@ static void sort_keys(struct plan *plan, const struct config *config,
                       const struct transaction_request *request);
 static int compare_keys(const void *a, const void *b);
 static void pack_acks(struct buf *out, struct span acks, uint32_t bucket, uint32_t bucket_count);
+static bool only_commits(const struct plan *plan, const struct plan_prepare *prepare);
 static void pack_keys(struct plan *plan, struct plan_prepare *prepare);
 static void read_record(struct span *list, struct rec_prepared_key *ret_record);
 static void shuffle(struct plan *plan, const struct coordinator_config *config);
@@ -35,15 +36,12 @@ void plan_init(struct plan *plan, const struct coordinator_config *config,
         prepare.count = at - prepare.first;
         if (at == plan->key_count || plan->keys[at].bucket != bucket)
             pack_acks(&prepare.acks, request->acks, bucket++, bucket_count);
-        const bool only_commits = prepare.count == 1 && prepare.acks.len == 0 &&
-                                  &plan->keys[prepare.first] == plan->commit_key;
         if ((prepare.count > 0 || prepare.acks.len > 0) &&
-            !(only_commits && PLANTED(config, PLANT_HOLD_COMMIT_KEY)))
+            !(PLANTED(config, PLANT_HOLD_COMMIT_KEY) && only_commits(plan, &prepare)))
             plan->prepares[plan->prepare_count++] = prepare;
     }
     /* If the commit key comes last and alone, its append waits as its prepare would. */
-    const struct plan_prepare *last = &plan->prepares[max_u64(plan->prepare_count, 1) - 1];
-    if (last->count == 1 && last->acks.len == 0 && &plan->keys[last->first] == plan->commit_key)
+    if (plan->prepare_count > 0 && only_commits(plan, &plan->prepares[plan->prepare_count - 1]))
         plan->prepare_count--;
     for (uint32_t i = 0; i < plan->prepare_count; i++)
         pack_keys(plan, &plan->prepares[i]);
@@ -102,7 +100,7 @@ static void sort_keys(struct plan *plan, const struct config *config,
     ASSERT(plan->events_in_all > 0);
     qsort(plan->keys, plan->key_count, sizeof *plan->keys, compare_keys);
     struct plan_key *key = &plan->keys[plan->key_count - 1];
-    while (key->record.count == 0)
+    while (key > plan->keys && key->record.count == 0)
         key--;
     plan->commit_key = key;
     rec_pack_prepared_key(&plan->commit_record, &key->record);
@@ -140,6 +138,12 @@ static void pack_acks(struct buf *out, struct span acks, uint32_t bucket, uint32
             rec_pack_group_acks(out, &group);
     }
     buf_release(&places);
+}
+
+static bool only_commits(const struct plan *plan, const struct plan_prepare *prepare)
+{
+    return prepare->count == 1 && prepare->acks.len == 0 &&
+           &plan->keys[prepare->first] == plan->commit_key;
 }
 
 /* The keys' records point into the prepare from then on. */

@@ -85,6 +85,7 @@ enum err newest_find(struct newest *newest, struct resp_client *client,
     while (err == ERR_OK && first > 0 && merge_first(&merge) != NULL) {
         uint32_t source = merge_first(&merge)->source;
         struct page *page = &search.pages[source];
+        ASSERT(page->entries != NULL);
         events[--first] = (struct newest_event){source, page->entries[page->at++].position};
         if (first > 0 && is_used_up(page))
             err = load_pages(&search);
