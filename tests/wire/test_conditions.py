@@ -230,14 +230,15 @@ def test_the_two_keys_that_a_uuid_can_spell_are_not_confused(either: Client) -> 
     """`{UUID}name` has the key UUID, and `name{UUID}` the key `{UUID}`. On the other one, a condition always holds."""
     bare = str(uuid.uuid4())
     braced = f"{{{bare}}}"
-    cases = (bare, braced, f"{braced}users"), (braced, bare, f"users{braced}"), (braced, bare, bare)
+    keyed = f"{braced}users-{bare}"  # on this node, the name `users` alone may have another key already
+    cases = (bare, braced, keyed), (braced, bare, f"users{braced}"), (braced, bare, bare)
     for right, wrong, stream in cases:
         claim = add(stream, stream)
         assert transaction(either, unless(right, "TAGS", stream), claim) == [b"OK", b"0-1"]
         assert nothing(transaction(either, unless(right, "TAGS", stream), claim))
         reply = transaction(either, unless(wrong, "TAGS", stream), claim)
         refused(reply, f"INVALIDARG EUNLESS {wrong} is not the partition key of the appended events: write {right}")
-    both = add(bare), add(f"{braced}users")
+    both = add(bare), add(keyed)
     assert transaction(either, unless(bare, "TAGS", "a"), unless(braced, "TAGS", "a"), *both)[2:] == [b"1-1"] * 2
 
 
