@@ -103,6 +103,9 @@ def full() -> list[Step]:
         on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
            lane=BACKGROUND),
         on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", lane=BACKGROUND),
+        # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
+        on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
+           " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", lane=BACKGROUND),
         fuzz_replay(),
     ]
 

@@ -48,7 +48,12 @@ void follow_on_entries(struct raft *raft, uint32_t node, const struct msg_entrie
     if (m->probe != 0)
         take_parked(raft); /* when there was room, this replica may have been a candidate */
     /* Beside damage nothing is taken in, and nothing acknowledged. */
-    if (raft->damaged || is_behind_parked(raft, m) || !precede(raft, node, m))
+    if (raft->damaged)
+        return;
+    /* Parked entries may wait for this commit, which lets the log leave a full segment. */
+    if (has_parked(raft))
+        follow_commit(raft, m->commit_idx);
+    if (is_behind_parked(raft, m) || !precede(raft, node, m))
         return;
     struct span entries = m->entries;
     struct buf *raw = &raft->raw;

@@ -23,6 +23,7 @@
 
 static void probe_from(struct peer *peer, uint64_t next);
 static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now);
+static void tell_commit(struct raft *raft, struct peer *peer);
 static uint64_t held_back_until(const struct raft *raft, const struct peer *peer, uint64_t now);
 static bool send_from_memory(struct raft *raft, struct peer *peer, size_t bytes_max, bool probe);
 static bool point_before(struct raft *raft, const struct peer *peer, struct msg_entries *ret);
@@ -132,12 +133,24 @@ static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
         peer->sent_ns = now;
         if (send_from_memory(raft, peer, peer->doubted || until != 0 ? 0 : PROBE_BYTES, true))
             peer->probing = true;
+    } else if (peer->probing) {
+        tell_commit(raft, peer);
     }
     waits = peer->probing || peer->flights_len > 0;
     uint64_t next = waits ? peer->sent_ns + resend_ns : UINT64_MAX;
     if (!waits && peer->progress == PROGRESS_CATCHUP && peer->catchup == NULL)
         next = catchup_due(raft, peer);
     return until != 0 ? min_u64(next, until) : next;
+}
+
+/* A peer that dropped entries gets no others until it has room. If its segment is full, it has room
+ * only when it knows that the entries in it are committed. */
+static void tell_commit(struct raft *raft, struct peer *peer)
+{
+    struct msg_entries m = {.prev_idx = peer->match};
+    if (peer->told_commit < min_u64(peer->match, wal_commit_idx(raft->log)) &&
+        point_before(raft, peer, &m))
+        raft_send_entries(raft, peer, &m);
 }
 
 /* A large entry goes first to as many followers as its commit needs, because copies that leave at
