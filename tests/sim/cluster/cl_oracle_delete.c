@@ -4,6 +4,7 @@
  * that new or repaired. At the end all replicas say so, in time.
  * Where streams begin is judged with the reads (cl_oracle_read.c). */
 #include <stdlib.h>
+#include <string.h>
 
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -14,6 +15,7 @@
 /* Repairs come first. One of the newest segment needs a start, which may wait for a minute. */
 #define REPAIR_NS   (70 * SECOND)
 #define REPAIR_FILE REWRITE_DIR "/data.evts"
+#define QUARANTINED "damaged-"
 
 struct search {
     struct oracle *oracle;
@@ -29,6 +31,8 @@ static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i);
 static void judge_count(struct oracle *oracle, const struct tx *tx);
 static void learn_deletions(struct oracle *oracle);
 static void learn_gone(struct oracle *oracle);
+static bool has_quarantined(const struct cl_node *node);
+static void note_quarantined(void *ctx, const char *path, uint64_t size);
 static struct idx_range idx_of(const struct oracle *oracle, uint32_t partition, uint64_t sequence);
 static uint64_t reported_idx(const struct tx *tx);
 static uint64_t newest_erasure(const struct oracle *oracle, uint64_t idx_max);
@@ -310,8 +314,8 @@ static void learn_deletions(struct oracle *oracle)
     }
 }
 
-/* What `sierradb deletions` calls gone: all that have a log have said so. Old copies of disks bring
- * content back, as backups do. */
+/* What `sierradb deletions` calls gone: all that have a log, even a quarantined one, have said so.
+ * Old copies of disks bring content back, as backups do. */
 static void learn_gone(struct oracle *oracle)
 {
     const struct cluster *cluster = oracle->cluster;
@@ -322,7 +326,8 @@ static void learn_gone(struct oracle *oracle)
         const struct oracle_node *node = &oracle->nodes[i];
         if (cluster->nodes[i].replica && !node->runs)
             idx = 0;
-        else if (node->runs && (node->state.last_idx > 0 || cluster->nodes[i].waiting_count > 0))
+        else if (node->runs && (node->state.last_idx > 0 || cluster->nodes[i].waiting_count > 0 ||
+                                has_quarantined(&cluster->nodes[i])))
             idx = min_u64(idx, node->state.erased_idx);
     }
     idx = idx == UINT64_MAX ? 0 : newest_erasure(oracle, idx);
@@ -332,6 +337,19 @@ static void learn_gone(struct oracle *oracle)
     } else if (!cl_net_carries_from(cluster, oracle->going_ns)) {
         oracle->gone_idx = oracle->going_idx;
     }
+}
+
+static bool has_quarantined(const struct cl_node *node)
+{
+    bool found = false;
+    sim_disk_each_file(node->node.disk, note_quarantined, &found);
+    return found;
+}
+
+static void note_quarantined(void *ctx, const char *path, uint64_t size)
+{
+    (void)size;
+    *(bool *)ctx |= strncmp(path, QUARANTINED, sizeof QUARANTINED - 1) == 0;
 }
 
 /* Of the entry with this deletion, if somebody has read it; else the commit that had it tells. */
