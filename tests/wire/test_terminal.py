@@ -28,6 +28,7 @@ class Terminal:
         self.fd, self.theirs = pty.openpty()
         fcntl.ioctl(self.fd, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
         self.printed = ""
+        self.before = self.settings()
         self.process = subprocess.Popen(
             [node.binary, "-d", node.dir, *args], env=node.environment(), stdin=self.theirs, stdout=self.theirs,
             stderr=self.theirs, start_new_session=True,
@@ -93,24 +94,22 @@ def test_top_cuts_no_line(node: Node) -> None:
 
 def test_top_ends_at_q(node: Node) -> None:
     terminal = Terminal(node, "top", rows=9)
-    before = terminal.settings()
     wait_for("the first table", lambda: "lines more)" in terminal.read())
     # Another key only brings the next table at once.
     os.write(terminal.fd, b"x")
     wait_for("the next table", lambda: terminal.read().count("PROCESS") > 1)
     os.write(terminal.fd, b"q")
-    assert terminal.wait() == 0 and terminal.settings() == before
+    assert terminal.wait() == 0 and terminal.settings() == terminal.before
     terminal.close()
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM])
 def test_top_leaves_the_terminal_as_it_was(node: Node, how: signal.Signals) -> None:
     terminal = Terminal(node, "top")
-    before = terminal.settings()
-    wait_for("keys without Enter", lambda: terminal.settings() != before)
+    wait_for("keys without Enter", lambda: terminal.settings() != terminal.before)
     if how == signal.SIGINT:
         os.write(terminal.fd, b"\x03")
     else:
         terminal.process.send_signal(how)
-    assert terminal.wait() == -how and terminal.settings() == before
+    assert terminal.wait() == -how and terminal.settings() == terminal.before
     terminal.close()
