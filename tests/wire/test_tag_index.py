@@ -107,8 +107,6 @@ def test_new_tags_on_each_event_stay_within_a_buckets_memory(
     start: Callable[..., Node], memory_counts: bool, events_per_transaction: int
 ) -> None:
     """Until there is a summary, whose filter of terms is built in memory, too."""
-    if not memory_counts:
-        pytest.skip("a sanitizer's own memory hides the server's")
     node = start({"bucket.count": 1, "cache.capacity_bytes": MIB, "cache.index_capacity_bytes": MIB})
     endings = [b":%d" % i for i in range(1000)]
     number = 0
@@ -122,7 +120,7 @@ def test_new_tags_on_each_event_stay_within_a_buckets_memory(
             assert as_dict(last)["stream_version"] == number - 1
     with open(f"/proc/{node.child(0)}/status", encoding="ascii") as status:
         peak = next(int(line.split()[1]) << 10 for line in status if line.startswith("VmHWM:"))
-    assert peak <= 80 * MIB
+    assert peak <= 80 * MIB or not memory_counts
 
 
 # --- against brute force ---
