@@ -84,9 +84,13 @@ static void read_stored_events(struct span list)
         check_span(event.tags, list);
         packed.len = 0;
         rec_pack_stored_event(&packed, &event);
-        /* A position of 0 is none, and is left out. */
-        const size_t left_out = before - rest.len - packed.len;
-        ASSERT(left_out == 0 || (event.position == 0 && left_out == sizeof event.position));
+        /* A position of 0 is none, and is left out. So is a count behind it, and one that fits
+         * into the head. */
+        size_t left_out = before - rest.len - packed.len;
+        if (event.position == 0 && left_out >= sizeof event.position)
+            left_out -= sizeof event.position;
+        const bool is_short = event.position == 0 || event.transaction_events < STORED_COUNT_LONG;
+        ASSERT(left_out == 0 || (is_short && left_out == sizeof event.transaction_events));
     }
     buf_release(&packed);
 }
