@@ -12,6 +12,7 @@
 #include "bucketd/report.h"
 #include "common/assert.h"
 #include "common/data_format.h"
+#include "common/heap.h"
 #include "common/placement.h"
 #include "common/priority.h"
 #include "common/sandbox.h"
@@ -229,6 +230,7 @@ int main(int argc, char **argv)
     ASSERT(d != NULL);
     child_init(argc, argv, "bucketd", &d->args, &d->config, &d->log);
     priority_prompt();
+    heap_tune();
     struct child_callbacks callbacks = {.ctx = d,
                                         .on_link_listen = on_link_listen,
                                         .on_link_dial = on_link_dial,

@@ -7,6 +7,7 @@
 
 #include "common/clock.h"
 #include "common/data_format.h"
+#include "common/heap.h"
 #include "common/partition_map.h"
 #include "common/retention.h"
 #include "netd/clients/client.h"
@@ -14,12 +15,8 @@
 #include "netd/commands/sentinel.h"
 
 #define TICK_MS 50u
-/* How often the heap is looked at, and how much memory that it keeps in vain is worth a walk
- * through it. */
-#define TRIM_MS    1000u
-#define TRIM_BYTES (16u << 20)
-/* Smaller buffers come from the heap. Larger ones are mapped, and go back to Linux when freed. */
-#define MAPPED_BYTES_MIN (4u << 20)
+/* How often the heap is looked at. */
+#define TRIM_MS 1000u
 
 static void on_tick(uv_timer_t *timer);
 static void find_faults(struct netd *netd);
@@ -301,9 +298,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
         return err;
     init_formats(netd, args);
     sentinel_tick(services, services->started_ms);
-    /* Else malloc may give back the pages of each large reply, and fetch them for the next. */
-    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
-    (void)mallopt(M_TRIM_THRESHOLD, TRIM_BYTES);
+    heap_tune();
     uv_idle_init(loop, &netd->awake);
     uv_timer_init(loop, &netd->tick);
     netd->tick.data = netd;
@@ -465,7 +460,7 @@ static void give_back_memory(struct netd *netd, uint64_t now_ms)
 {
     uint64_t spare = spare_bytes();
     netd->trim_at_ms = now_ms + TRIM_MS;
-    if (spare >= netd->spare_min + TRIM_BYTES) {
+    if (spare >= netd->spare_min + HEAP_SPARE_BYTES) {
         malloc_trim(0);
         netd->spare_min = spare_bytes();
     }

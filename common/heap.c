@@ -1,0 +1,12 @@
+/* The settings of malloc (heap.h). */
+#include "common/heap.h"
+
+#include <malloc.h>
+
+#define MAPPED_BYTES_MIN (4U << 20)
+
+void heap_tune(void)
+{
+    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
+    (void)mallopt(M_TRIM_THRESHOLD, HEAP_SPARE_BYTES);
+}
