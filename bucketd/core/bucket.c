@@ -332,7 +332,7 @@ uint64_t bucket_turn(struct bucket *bucket)
         pager_turn(&bucket->pager);
     if (segments_are_full(&bucket->segments))
         segments_trim(&bucket->segments, NULL);
-    if (bucket->events.groups.arrived)
+    if (bucket->events.groups.arrived || bucket->events.groups.crowded)
         groups_retry_waiting(&bucket->events);
     if (!TAILQ_EMPTY(&bucket->events.scans.pace.resting))
         next = pace_turn(&bucket->events.scans);

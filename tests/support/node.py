@@ -82,13 +82,18 @@ def process_children(pid):
     return out
 
 
-def process_rss(pid):
+def process_rss(pid, field="VmRSS"):
     """Resident bytes."""
     with open(f"/proc/{pid}/status", encoding="ascii", errors="replace") as file:
         for line in file:
-            if line.startswith("VmRSS:"):
+            if line.startswith(field + ":"):
                 return int(line.split()[1]) * 1024
     return 0
+
+
+def process_peak(pid):
+    """The most resident bytes that it has had."""
+    return process_rss(pid, "VmHWM")
 
 
 class StartError(Exception):

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 from support import ids
-from support.node import Node, wait_for
+from support.node import Node, process_peak, wait_for
 from support.resp import Client, as_dict
 
 pytestmark = pytest.mark.slow
@@ -118,9 +118,7 @@ def test_new_tags_on_each_event_stay_within_a_buckets_memory(
             number += 100
             last = replies[-1] if events_per_transaction == 1 else replies[-1][-1]
             assert as_dict(last)["stream_version"] == number - 1
-    with open(f"/proc/{node.child(0)}/status", encoding="ascii") as status:
-        peak = next(int(line.split()[1]) << 10 for line in status if line.startswith("VmHWM:"))
-    assert peak <= 80 * MIB or not memory_counts
+    assert process_peak(node.child(0)) <= 80 * MIB or not memory_counts
 
 
 # --- against brute force ---

@@ -29,6 +29,10 @@ void answers_end(struct answers *answers);
  * decision is right only if these are the newest entries, so leadership must be proven. */
 void answers_refuse(struct answers *answers, uint32_t link, const struct msg_fail_reply *reply,
                     bool refusal);
+static inline size_t answers_waiting_bytes(const struct answers *answers)
+{
+    return answers->appends.bytes.len + answers->refusals.bytes.len;
+}
 /* Sends the answers, or the refusals, that may leave by now. */
 void answers_send(struct answers *answers, struct answer_queue *queue);
 /* This replica doesn't lead any more: the outcome of all that waits is unknown. */

@@ -157,6 +157,8 @@ struct group_requests {
     TAILQ_HEAD(, group_task) tasks; /* that aren't answered, the oldest first */
     uint32_t task_count;
     bool arrived;         /* some haven't had their first step: the next turn takes them together */
+    bool crowded;         /* a task waits until less is held */
+    uint64_t held_bytes;  /* by tasks with large events */
     struct changes joint; /* decided, and not yet in the log */
     uint64_t joint_room;  /* the log can take so many bytes of them */
     struct decision decision;           /* the last one */
@@ -213,6 +215,8 @@ struct events {
 /* Sent requests that wait for room, or reads that wait for the disk, at most; more get ERR_BUSY. */
 #define WAITING_BYTES_MAX (256ull << 20)
 #define QUERIES_MAX       8192u
+/* A reply is larger only if it has a large event. */
+#define QUERY_USUAL_BYTES_MAX (2ULL * SCAN_CHUNK_BYTES)
 /* Ended queries whose memory is kept for the next ones. */
 #define QUERIES_KEPT_MAX 16u
 /* Sealed segments whose index is still being written, at most; then appends wait. */

@@ -14,6 +14,9 @@
 /* A request reads no more, so that it holds up no append. Its answer says to ask again. */
 #define LOOKED_MAX 10000u
 #define ROUNDS_MAX 8u
+/* Of large events in tasks, and of answers that wait for their commit or to leave. Beyond it, only
+ * tasks that have a large event go on reading. */
+#define UNSENT_BYTES_MAX (8U << 20)
 
 struct group_task {
     TAILQ_ENTRY(group_task) all;
@@ -23,7 +26,8 @@ struct group_task {
     struct buf packed;
     struct key key;
     struct known known;
-    uint64_t watermark; /* of a stream's partition, when `known` was begun */
+    uint64_t watermark;  /* of a stream's partition, when `known` was begun */
+    uint64_t held_bytes; /* its part of the groups' */
 
     struct buf wishes;      /* struct wish, of the last decision */
     size_t wished;          /* so many of them were read */
@@ -44,6 +48,7 @@ static void task_free(struct group_task *task);
 static bool has_stream_pages(struct group_task *task);
 static void on_paged(void *ctx);
 static bool may_read(const struct group_task *task);
+static bool must_give_way(const struct group_task *task);
 static void read_wish(struct group_task *task);
 static void on_read(void *ctx, const struct msg_events_reply *reply);
 static enum err decide(struct group_task *task);
@@ -105,7 +110,7 @@ void groups_answer_count(struct events *events, uint32_t link, const struct msg_
 
 void groups_retry_waiting(struct events *events)
 {
-    events->groups.arrived = false;
+    events->groups.arrived = events->groups.crowded = false;
     for (struct group_task *task = TAILQ_FIRST(&events->groups.tasks), *next; task != NULL;
          task = next) {
         next = TAILQ_NEXT(task, all);
@@ -185,6 +190,8 @@ static void task_free(struct group_task *task)
 {
     TAILQ_REMOVE(&task->events->groups.tasks, task, all);
     task->events->groups.task_count--;
+    task->events->groups.held_bytes -= task->held_bytes;
+    task->events->groups.arrived |= task->held_bytes > 0 && task->events->groups.crowded;
     buf_release(&task->packed);
     buf_release(&task->wishes);
     known_release(&task->known);
@@ -225,8 +232,21 @@ static bool may_read(const struct group_task *task)
            task->known.records.len < task->req.bytes;
 }
 
+static bool must_give_way(const struct group_task *task)
+{
+    const struct events *events = task->events;
+    const struct buf *out = events->env->ops->outbox(events->env, task->link);
+    const uint64_t unsent = events->groups.held_bytes + answers_waiting_bytes(&events->answers) +
+                            (out != NULL ? out->len : 0);
+    return task->held_bytes == 0 && unsent > UNSENT_BYTES_MAX;
+}
+
 static void read_wish(struct group_task *task)
 {
+    if (must_give_way(task)) {
+        task->events->groups.crowded = task->waits = true;
+        return;
+    }
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished;
     struct buf filter = {0};
     if (wish->is_new)
@@ -264,11 +284,10 @@ static void read_wish(struct group_task *task)
     buf_release(&filter);
 }
 
-static void on_read(void *ctx, const struct msg_events_reply *reply)
+/* reply NULL: the query has failed. */
+static void take_events(struct group_task *task, const struct msg_events_reply *reply)
 {
-    struct group_task *task = ctx;
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished++;
-    task->reads = false;
     if (reply != NULL && reply->next <= wish->from.number && !wish->is_new) {
         request_fail(task->events->env, task->link, task->req.req_id, ERR_READ,
                      "a pending event isn't in the log; sierradb verify shows why");
@@ -277,10 +296,23 @@ static void on_read(void *ctx, const struct msg_events_reply *reply)
     task->over |= reply == NULL;
     if (reply != NULL) {
         known_add(&task->known, &task->key, wish->from, reply);
+        if (reply->events.len > QUERY_USUAL_BYTES_MAX) {
+            task->held_bytes += reply->events.len;
+            task->events->groups.held_bytes += reply->events.len;
+        }
         task->spent |= reply->more && reply->count < wish->count;
         if (!reply->more && wish->is_new && task->key.kind == KEY_STREAM)
             *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;
     }
+}
+
+/* A large event that comes while too much is held is read again later. */
+static void on_read(void *ctx, const struct msg_events_reply *reply)
+{
+    struct group_task *task = ctx;
+    task->reads = false;
+    if (reply == NULL || reply->events.len <= QUERY_USUAL_BYTES_MAX || !must_give_way(task))
+        take_events(task, reply);
     if (task->stepping)
         return;
     struct events *events = task->events;

@@ -80,7 +80,8 @@ void query_run(struct events *events, uint32_t link, const struct msg *msg,
     query->reader.filter = query->filter;
     query->reader.skips_erased = receiver != NULL; /* consumer groups get none */
     reader_begin(&events->scans, &query->reader, count, query->bytes, is_gentle(msg));
-    query_step(query);
+    if (pager_admit(events->scans.pager, &query->reader.wait))
+        query_step(query);
 }
 
 enum err query_read(struct events *events, uint32_t partition, const struct uuid *key,
@@ -185,6 +186,8 @@ static void query_step(void *ctx)
         err = run_by_position(events, query);
     else
         err = run_scan(events, query);
+    if (err == ERR_AGAIN && query->records.len > QUERY_USUAL_BYTES_MAX)
+        query->reader.wait.held_bytes = query->records.len;
     reader_leave(&events->scans, &query->reader, err);
     if (err == ERR_AGAIN)
         return;

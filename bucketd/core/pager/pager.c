@@ -6,9 +6,9 @@
 #include "bucketd/core/pager/files.h"
 #include "common/assert.h"
 
-/* Bytes that are being read, unless one job alone has more; and replies that wait to leave, beyond
- * which no job is started and no work goes on. */
-#define READING_BYTES_MAX (16ull << 20)
+/* Bytes that are being read or wait to be used, unless one job alone has more; and replies that are
+ * held or wait to leave, beyond which no job is started and no work goes on. */
+#define READING_BYTES_MAX (8ull << 20)
 #define REPLY_BYTES_MAX   (8ull << 20)
 /* Of one attempt. Its first miss is always read. */
 #define MISSES_MAX       128u
@@ -55,6 +55,7 @@ static void drop_extents(struct pager_wait *wait, bool keep_used);
 static void drop_handle(struct pager *pager, struct extent *extent);
 static void start_jobs(struct pager *pager);
 static void start_job(struct pager *pager, struct pager_wait *wait);
+static bool goes_first(const struct pager_wait *wait);
 static bool may_reply(const struct pager *pager, const struct pager_wait *wait);
 static void job_work(struct job *job, struct disk *disk);
 static void job_done(struct job *job);
@@ -86,6 +87,17 @@ void pager_wait_release(struct pager_wait *wait)
 
 /* --- attempts --- */
 
+bool pager_admit(struct pager *pager, struct pager_wait *wait)
+{
+    if (pager->held_bytes <= REPLY_BYTES_MAX)
+        return true;
+    ASSERT(!wait->pending && wait->held_bytes == 0);
+    wait->pending = true;
+    pager->pending++;
+    STAILQ_INSERT_TAIL(&pager->to_resume, wait, in_queue);
+    return false;
+}
+
 void pager_enter(struct pager *pager, struct pager_wait *wait)
 {
     ASSERT(pager->attempt == NULL && !wait->pending);
@@ -108,7 +120,8 @@ void pager_leave(struct pager *pager, bool waits)
     ASSERT(wait->misses > 0);
     wait->pending = true;
     pager->pending++;
-    if (wait->for_appends)
+    pager->held_bytes += wait->held_bytes;
+    if (goes_first(wait))
         start_job(pager, wait);
     else
         STAILQ_INSERT_TAIL(&pager->to_start, wait, in_queue);
@@ -291,6 +304,9 @@ void pager_turn(struct pager *pager)
         STAILQ_REMOVE_HEAD(&pager->to_resume, in_queue);
         wait->pending = false;
         pager->pending--;
+        pager->reading_bytes -= wait->missed_bytes;
+        pager->held_bytes -= wait->held_bytes;
+        wait->missed_bytes = wait->held_bytes = 0;
         if (wait->resume != NULL)
             wait->resume(wait->ctx);
     }
@@ -324,12 +340,19 @@ static void start_job(struct pager *pager, struct pager_wait *wait)
     pager->env->ops->submit(pager->env, &wait->job);
 }
 
+/* Its job starts at once, and it is resumed before others, who may be waiting for it. */
+static bool goes_first(const struct pager_wait *wait)
+{
+    return wait->for_appends || wait->held_bytes > 0;
+}
+
 /* What was read may be much smaller than the reply: it may be compressed. */
 static bool may_reply(const struct pager *pager, const struct pager_wait *wait)
 {
     const struct buf *out =
         wait->link == PAGER_NO_LINK ? NULL : pager->env->ops->outbox(pager->env, wait->link);
-    return out == NULL || out->len <= REPLY_BYTES_MAX;
+    const uint64_t held = goes_first(wait) ? 0 : pager->held_bytes;
+    return held + (out != NULL ? out->len : 0) <= REPLY_BYTES_MAX;
 }
 
 /* The extent that opens this one's file: the first of them. */
@@ -378,9 +401,8 @@ static void job_done(struct job *job)
         }
         drop_handle(pager, at);
     }
-    pager->reading_bytes -= wait->missed_bytes;
-    wait->missed_bytes = wait->misses = 0;
-    if (wait->for_appends)
+    wait->misses = 0;
+    if (goes_first(wait))
         STAILQ_INSERT_HEAD(&pager->to_resume, wait, in_queue);
     else
         STAILQ_INSERT_TAIL(&pager->to_resume, wait, in_queue);

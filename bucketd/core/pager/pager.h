@@ -23,6 +23,8 @@ struct pager_wait {
     void *ctx;
     uint32_t link;    /* where its reply goes: while much waits to leave there, nothing is read */
     bool for_appends; /* it never queues behind readers */
+    /* A large part of its reply that it keeps while it waits. It then goes before other readers. */
+    uint64_t held_bytes;
 
     struct pager *pager;
     struct buf extents; /* struct extent: what was read for it, then what it has missed */
@@ -50,6 +52,7 @@ struct pager {
     struct buf scratch;
     uint32_t pending;
     uint64_t reading_bytes;
+    uint64_t held_bytes; /* of all pending waits */
     STAILQ_HEAD(, pager_wait) to_start, to_resume;
 };
 
@@ -72,6 +75,9 @@ void pager_init(struct pager *pager, struct env *env);
 void pager_release(struct pager *pager);
 void pager_wait_release(struct pager_wait *wait);
 
+/* Before the first attempt of work that may hold a large reply. False: others hold too much now,
+ * and wait->resume will be called in time. */
+bool pager_admit(struct pager *pager, struct pager_wait *wait);
 /* Begins an attempt. Attempts don't nest. */
 void pager_enter(struct pager *pager, struct pager_wait *wait);
 /* Ends it. waits: it has ended with the ERR_AGAIN of a read, and wait->resume will be called. */

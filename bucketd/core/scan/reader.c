@@ -97,6 +97,8 @@ void reader_leave(struct scans *scans, struct reader *reader, enum err err)
 {
     if (reader->source.kind == SOURCE_ORDER)
         ordered_leave(scans, &reader->source);
+    if (err == ERR_AGAIN) /* many may wait, each with a part of a large event */
+        fetcher_release(&reader->fetcher);
     pager_leave(scans->pager, err == ERR_AGAIN && !reader->resting);
 }
 
