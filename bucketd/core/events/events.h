@@ -157,14 +157,15 @@ struct group_requests {
     TAILQ_HEAD(, group_task) tasks; /* that aren't answered, the oldest first */
     uint32_t task_count;
     bool arrived;         /* some haven't had their first step: the next turn takes them together */
-    bool crowded;         /* a task waits until less is held */
-    uint64_t held_bytes;  /* by tasks with large events */
     struct changes joint; /* decided, and not yet in the log */
     uint64_t joint_room;  /* the log can take so many bytes of them */
     struct decision decision;           /* the last one */
     struct buf seen;                    /* of its answer */
     struct own_scan counting, checking; /* of lag.c, and of parked.c */
     uint64_t check_at_ns;               /* not before */
+    uint64_t held_bytes;                /* by tasks with large events */
+    uint64_t expected_bytes;            /* of the next read, while events are large; else 0 */
+    bool crowded;                       /* a task waits until less is held */
     size_t counted_next;                /* the group whose turn it is where all are counted */
 };
 

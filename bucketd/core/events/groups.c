@@ -15,7 +15,7 @@
 #define LOOKED_MAX 10000u
 #define ROUNDS_MAX 8u
 /* Of large events in tasks, and of answers that wait for their commit or to leave. Beyond it, only
- * tasks that have a large event go on reading. */
+ * tasks that have or expect a large event go on reading. */
 #define UNSENT_BYTES_MAX (8U << 20)
 
 struct group_task {
@@ -43,6 +43,7 @@ struct group_task {
 };
 
 static bool is_valid(const struct events *events, const struct msg_group_req *req);
+static void end_repeated(const struct group_task *repetition);
 static void step(struct group_task *task);
 static void task_free(struct group_task *task);
 static bool has_stream_pages(struct group_task *task);
@@ -92,6 +93,8 @@ void groups_on_request(struct events *events, uint32_t link, const struct msg_gr
     task->wait = (struct pager_wait){.resume = on_paged, .ctx = task, .link = link};
     task->req = copy.u.group_req;
     task->key = key_parse(task->req.key, events->config->partition_count);
+    if (events->groups.crowded)
+        end_repeated(task);
     TAILQ_INSERT_TAIL(&events->groups.tasks, task, all);
     events->groups.task_count++;
     events->groups.arrived = task->waits = true;
@@ -165,6 +168,24 @@ static bool is_valid(const struct events *events, const struct msg_group_req *re
            req->token != 0 && req->token <= UINT32_MAX && places.len == 0 &&
            count <= GROUP_EVENTS_MAX &&
            (!gives || (req->count > 0 && req->count <= GROUP_EVENTS_MAX && req->bytes > 0));
+}
+
+/* netd repeats what takes long, and ignores the first answer. Reading for both would make the next
+ * request take longer still. */
+static void end_repeated(const struct group_task *repetition)
+{
+    const struct msg_group_req *req = &repetition->req;
+    struct group_task *task;
+    TAILQ_FOREACH(task, &repetition->events->groups.tasks, all)
+    {
+        if (task->over || task->link != repetition->link || task->req.token != req->token ||
+            task->req.op != req->op || !span_equal(task->req.key, req->key) ||
+            !span_equal(task->req.group, req->group))
+            continue;
+        task->over = true;
+        request_fail(task->events->env, task->link, task->req.req_id, ERR_BUSY,
+                     "the request was repeated");
+    }
 }
 
 /* Goes on as far as it can. */
@@ -241,12 +262,21 @@ static bool must_give_way(const struct group_task *task)
     return task->held_bytes == 0 && unsent > UNSENT_BYTES_MAX;
 }
 
+/* At least so many bytes count as the task's, until it ends. */
+static void hold(struct group_task *task, uint64_t bytes)
+{
+    const uint64_t more = bytes - min_u64(bytes, task->held_bytes);
+    task->held_bytes += more;
+    task->events->groups.held_bytes += more;
+}
+
 static void read_wish(struct group_task *task)
 {
     if (must_give_way(task)) {
         task->events->groups.crowded = task->waits = true;
         return;
     }
+    hold(task, task->events->groups.expected_bytes);
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished;
     struct buf filter = {0};
     if (wish->is_new)
@@ -296,22 +326,24 @@ static void take_events(struct group_task *task, const struct msg_events_reply *
     task->over |= reply == NULL;
     if (reply != NULL) {
         known_add(&task->known, &task->key, wish->from, reply);
-        if (reply->events.len > QUERY_USUAL_BYTES_MAX) {
-            task->held_bytes += reply->events.len;
-            task->events->groups.held_bytes += reply->events.len;
-        }
+        if (reply->events.len > QUERY_USUAL_BYTES_MAX)
+            hold(task, task->known.records.len);
         task->spent |= reply->more && reply->count < wish->count;
         if (!reply->more && wish->is_new && task->key.kind == KEY_STREAM)
             *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;
     }
 }
 
-/* A large event that comes while too much is held is read again later. */
+/* A large event that comes while too much is held is read again when there is room for it. */
 static void on_read(void *ctx, const struct msg_events_reply *reply)
 {
     struct group_task *task = ctx;
+    struct group_requests *groups = &task->events->groups;
+    const bool is_large = reply != NULL && reply->events.len > QUERY_USUAL_BYTES_MAX;
     task->reads = false;
-    if (reply == NULL || reply->events.len <= QUERY_USUAL_BYTES_MAX || !must_give_way(task))
+    if (is_large || !groups->crowded)
+        groups->expected_bytes = is_large ? reply->events.len : 0;
+    if (!is_large || !must_give_way(task))
         take_events(task, reply);
     if (task->stepping)
         return;
