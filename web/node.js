@@ -16,18 +16,20 @@ addEventListener("pagehide", () => (sessionStorage.samples = JSON.stringify(node
 
 // --- requests ---
 
-let login = null;
+let login = null, logins = 0;
 
 // Who isn't logged in gets the form, and the request goes on when it is done.
 async function request(path, body) {
   const headers = {"Content-Type": "application/json"};
   for (;;) {
+    const loginsBefore = logins;
     const answer = await fetch(path, body === undefined ? {} : {method: "POST", headers, body: JSON.stringify(body)});
     if (answer.ok) return answer;
     if (answer.status !== 401) {
       const {error} = await answer.json().catch(() => ({error: `the console returned ${answer.status}`}));
       throw new Error(error);
     }
+    if (logins !== loginsBefore) continue;  // it was sent before the last login
     await (login ??= logIn().finally(() => (login = null)));
   }
 }
@@ -88,6 +90,7 @@ function logIn() {
     }).catch(() => null);
     button.disabled = false;
     if (answer?.ok) {
+      logins++;
       dialog.remove();
       done();
     } else {

@@ -230,6 +230,24 @@ def test_goes_on_without_gap(start, open_page):
         page.wait_for_selector("dialog")
 
 
+def test_a_late_refusal_does_not_ask_for_the_password_again(start, open_page):
+    node = start({"bucket.count": 1, "network.password": "right"}, password="right")
+    page, held = open_page(node.url), []
+    page.wait_for_selector("dialog")
+    page.route("**/api/run", lambda route: held.append((route, route.fetch())), times=1)
+    page.evaluate("import('./node.js').then(({run}) => { run('EPSEQ', 0).then(reply => (window.reply = reply)); })")
+    wait_for("the refusal", lambda: page.evaluate("true") and held)
+    route, refusal = held[0]
+    assert refusal.status == 401
+    page.fill("input[type=password]", "right")
+    page.keyboard.press("Enter")
+    page.wait_for_selector("dialog", state="detached")
+    route.fulfill(response=refusal)
+    wait_for("a reply or the form", lambda: page.evaluate("'reply' in window") or page.locator("dialog").count())
+    assert page.locator("dialog").count() == 0
+    assert page.evaluate("window.reply") is None  # the partition is empty
+
+
 def test_many_events_stay_usable(start, open_page):
     """They come until the page has paused and gone on: if they kept it busy, it would never do so."""
     node, sent, used = start(), 0, threading.Event()
