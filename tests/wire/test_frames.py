@@ -8,6 +8,7 @@ import pytest
 from support import ids, resp
 from support.node import process_rss, process_stat, wait_for
 from support.resp import EVENT_KEYS, Error, Map, Push, Simple, encode
+from support.timing import DEADLINE_S
 
 UUID = rb"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
 POSITION = rb"\+position\r\n\$19\r\n\d{19}\r\n"
@@ -524,7 +525,7 @@ def test_unread_large_events_are_bounded(start, names, memory_counts):
 @pytest.mark.slow
 def test_many_large_reads(start, names):
     """120 reads of 8 MB from 12 connections at once: every one is answered, and no process ends over it."""
-    node = start({"bucket.count": 1})
+    node = start({"bucket.count": 1, "network.request_timeout_ms": int(DEADLINE_S * 1000)})
     content = b"0123456789abcdef" * 500000
     stream = names()
     with node.client() as client:

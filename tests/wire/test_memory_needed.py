@@ -13,7 +13,7 @@ from support.timing import DEADLINE_S
 MIB = 1 << 20
 CLIENTS = 24  # more than can send at a time
 SMALL = {"cache.capacity_bytes": 16 * MIB, "cache.index_capacity_bytes": 32 * MIB,
-         "network.output_buffer_bytes": 16 * MIB}
+         "network.output_buffer_bytes": 16 * MIB, "network.request_timeout_ms": int(DEADLINE_S * 1000)}
 CACHES = 12 * MIB  # of one bucket
 
 
