@@ -27,6 +27,7 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 FAILURES_SHOWN = 5
+DELETIONS = "$deletions"
 # Fills segments, so that both versions meet indexes of the other.
 FILLING = "." * 20000
 
@@ -164,12 +165,14 @@ class Directory:
         with first.client() as client:
             send(client, [("DEL", f"{{{key}}}{name}") for name, key in streams if name in names])
         wait_gone(first)
-        kept = [(words, old) for words, old in answers if words[0] == "ESCAN" and words[1] not in names]
+        kept = [(words, old) for words, old in answers if words[0] == "ESCAN" and words[1] not in {*names, DELETIONS}]
+        erased = {event["event_id"] for _, page in kept for event in page["events"] if event["event_name"] == "$erased"}
         self.compare(first, kept, "before other streams were deleted")
         self.stop("after deletions")
         for logs in self.cluster.offline().values():
             events = [event for log in logs.values() for events in log.partitions().values() for event in events]
-            wrong = [str(event) for event in events if (event[2] == "$erased") != (event[3] in names)]
+            wrong = [str(event) for event in events
+                     if (event[2] == "$erased") != (event[3] in names or event[1] in erased)]
             self.expect_none(wrong if names and kept else ["nothing to compare"], "events in the files")
 
     def grow(self, answers: list[Answer]) -> None:
@@ -198,9 +201,8 @@ class Directory:
                 words, input=lines, env=copy.environment(), capture_output=True, text=True, check=False
             )
             self.result.expect(done.returncode == 0, f"a copy: {done.stderr}")
-            old = [
-                (words, answer) for words, answer in self.lines("answers") if words[0] in ("EGET", "ESVER", "DBSIZE")
-            ]
+            old = [(words, answer) for words, answer in self.lines("answers")
+                   if words[0] in ("EGET", "ESVER", "DBSIZE") and DELETIONS not in json.dumps([words, answer])]
             for _, event in old:
                 if isinstance(event, dict):  # a copy's events may come in another order in their partition
                     event.pop("partition_sequence")
@@ -267,7 +269,7 @@ class Directory:
         """Each stream takes its next version, each partition its next sequence, at any node."""
         problems, answers = [], self.lines("answers")
         pages = [old["events"] for words, old in answers if words[0] == "EPSCAN" and old["events"]]
-        events = [event for page in pages for event in page if event["stream_id"] != "$deletions"]
+        events = [event for page in pages for event in page if event["stream_id"] != DELETIONS]
         lasts = {(event["stream_id"], event["partition_key"]): event["stream_version"] for event in events}
         sequences = {page[-1]["partition_id"]: page[-1]["partition_sequence"] for page in pages}
         clients = [node.client() for node in self.cluster.nodes]

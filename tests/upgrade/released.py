@@ -47,10 +47,11 @@ class Release(NamedTuple):
 RELEASES = [
     Release("0.1.0", "1933a93c03bb3ad6e63017cb4474828d9bcea3ae"),
     Release("0.2.0", "df75f5ae7b56a4fd6986f26d9d011b8aa056c2c4"),
+    Release("0.3.0", "74b2e0e04362807d747caa19c6f4b0ae6f87f65e"),
 ]
 FIRST, NEWEST = RELEASES[0], RELEASES[-1]
 BY_VERSION = {release.version: release for release in RELEASES}
-# Data formats that no release has yet, with the commit that brought each. Their folders have directories only.
+# Data formats as the commit that brought each wrote them, before any release. Their folders have directories only.
 UNRELEASED = [
     Release("format-9", "35da98193d2f025d1e50612eee3ca0cab05d434a"),
     Release("format-10", "2f7de4fd6e0c1e86eaeab4b4512cd502327b7db0"),

@@ -38,12 +38,13 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
     match part:
         case "interface":
             yield case(part, None, interface.check)
+        case "directories" if options.quick:
+            archives = (archive for release in reversed(RELEASES) for archive in directories.archives(release))
+            for name, path in {directories.about(path)["format"]: (name, path) for name, path in archives}.values():
+                yield case(name, None, directories.open_and_append, path)
         case "directories":
             for release in RELEASES:
                 for name, path in directories.archives(release):
-                    if options.quick:
-                        yield case(name, None, directories.open_and_append, path)
-                        continue
                     yield case(name, release, directories.live_on, path, release)
                     if directories.about(path)["nodes"] > 1:
                         yield case(name + "-mixed", release, directories.live_on_mixed, path, release)
@@ -86,6 +87,7 @@ def main() -> None:
     parser.add_argument("--port", type=int, default=first_port(22000))
     parser.add_argument("--record", metavar="VERSION", help="keep what this build offers and writes as that version's")
     parser.add_argument("--source", default=interface.ROOT, help="with --record: what was built")
+    parser.add_argument("--only", default="", metavar="TEXT", help="only the cases whose names have this in them")
     parser.add_argument("--mixed", nargs="+", choices=mixed.NAMES, metavar="SCENARIO",
                         help="only these of tests/cluster, on nodes of two versions")
     parser.add_argument("--release", choices=BY_VERSION, default=NEWEST.version, help="with --mixed: the older one")
@@ -103,6 +105,8 @@ def main() -> None:
     result = Result()
     for part in ["mixed"] if options.mixed else options.parts or (QUICK_PARTS if options.quick else PARTS):
         for name, release, run in cases(part, options, result):
+            if options.only not in name:
+                continue
             if why := release and release.why_not():
                 result.skip(name, why)
             else:
