@@ -339,6 +339,18 @@ bool filter_list_is_query(struct span list)
     return false;
 }
 
+bool filter_list_key(struct span list, struct uuid *ret_key)
+{
+    struct rec_filter_word word;
+    while (rec_next_filter_word(&list, &word) == ERR_OK) {
+        if (word.kind == FILTER_KEY && word.text.len == sizeof *ret_key) {
+            memcpy(ret_key, word.text.ptr, sizeof *ret_key);
+            return true;
+        }
+    }
+    return false;
+}
+
 uint64_t filter_parts(const struct filter *filter)
 {
     if (filter == NULL)

@@ -88,6 +88,8 @@ static inline bool filter_is_query(const struct filter *filter)
 }
 /* The same for a list as it travels. */
 bool filter_list_is_query(struct span list);
+/* False: it has no partition key. */
+bool filter_list_key(struct span list, struct uuid *ret_key);
 /* The data format that a node must know to apply it. */
 static inline enum data_format filter_list_format(struct span list)
 {

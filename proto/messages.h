@@ -184,7 +184,11 @@ static inline bool msg_waits_for_part(const struct msg *msg)
     if (msg->tag == TAG_scan_stream_req)
         return msg->u.scan_stream_req.mode != READ_FEED &&
                msg->u.scan_stream_req.watermark == UINT64_MAX;
-    return msg->tag == TAG_version_req || msg->tag == TAG_streams_req;
+    if (msg->tag == TAG_scan_partition_req) /* only a query: other such scans are feeds */
+        return msg->u.scan_partition_req.by_position != 0 &&
+               msg->u.scan_partition_req.mode != READ_FEED &&
+               msg->u.scan_partition_req.watermark == UINT64_MAX;
+    return msg->tag == TAG_version_req || msg->tag == TAG_streams_req || msg->tag == TAG_get_req;
 }
 
 /* Name of a message, "unknown" for a tag that isn't in the list. */

@@ -49,6 +49,7 @@ void far_read(struct far_reader *reader, struct router *router, const struct far
                                          .bytes = SCAN_CHUNK_BYTES,
                                          .watermark = UINT64_MAX,
                                          .need = request->watermark,
+                                         .mode = READ_FEED, /* the leader checks the rest */
                                          .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS,
                                          .by_position = 1}}};
     take_condition(reader);

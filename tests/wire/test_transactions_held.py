@@ -4,6 +4,7 @@ import os
 import signal
 
 import pytest
+from support import ids
 from support.groups import Group
 from support.node import wait_for
 from support.resp import Client, as_dict
@@ -71,6 +72,32 @@ def test_reads_of_the_stream_wait_for_its_part(halfway):
     assert halfway.writer.reply() == [b"1-1", b"1-1"]
     length, version, entries, new, page = (reader.reply() for reader in readers)
     assert (length, version, len(entries), len(new[held.encode()]), page[1]) == (2, 1, 2, 1, [held.encode()])
+
+
+def test_a_query_of_the_key_waits_for_its_part(halfway):
+    query = "EQUERY", f"{{{halfway.held}}}"
+    readers = halfway.waiting(query, (*query, "BEFORE", "+"), (*query, "BLOCK", 0))
+    assert as_dict(halfway.other.ok("EQUERY", f"{{{halfway.free}}}"))["events"], "one of another key doesn't"
+    halfway.go_on()
+    assert [len(as_dict(reader.reply())["events"]) for reader in readers] == [2] * 3
+
+
+def test_a_read_of_an_event_waits_for_its_part(node):
+    held, free, last = streams_in(0, 0, DECIDING)
+    wanted = ids.event_id(ids.default_key(held), 1)
+    with node.client() as writer, node.client() as reader, node.client() as other:
+        transaction(writer, add(held), add(last))
+        paused = node.kill_child(DECIDING, signal.SIGSTOP)
+        try:
+            writer.send_raw(encoded(("EAPPEND", held, "Known", "EVENT_ID", wanted), add(last)))
+            assert [writer.reply() for _ in range(3)] == [b"OK", b"QUEUED", b"QUEUED"]
+            other.ok(*add(free))
+            reader.send("EGET", wanted)
+            for _ in range(2):
+                other.ok(*add(free))
+        finally:
+            os.kill(paused, signal.SIGCONT)
+        assert as_dict(reader.reply())["event_name"] == b"Known"
 
 
 def test_many_waiting_reads_hold_up_nothing_else(halfway):

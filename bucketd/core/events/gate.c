@@ -7,6 +7,7 @@
 #include "bucketd/core/events/requests.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
+#include "proto/filter.h"
 
 #define HELD_MAX       8192u
 #define HELD_BYTES_MAX (16u << 20)
@@ -249,6 +250,12 @@ static uint64_t awaited_part(const struct holds *holds, const struct msg *msg)
         return holds_part_of_stream(holds, (uint32_t)version->partition, version->stream);
     if (msg->tag == TAG_scan_stream_req)
         return holds_part_of_stream(holds, (uint32_t)scan->partition, scan->stream);
+    if (msg->tag == TAG_get_req)
+        return holds_part_of_event(holds, &msg->u.get_req.event_id);
+    struct uuid key;
+    if (msg->tag == TAG_scan_partition_req &&
+        filter_list_key(msg->u.scan_partition_req.filter, &key))
+        return holds_part_of_key(holds, &key);
     return holds_oldest_part(holds);
 }
 

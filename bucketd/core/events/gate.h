@@ -5,8 +5,8 @@
  * isn't level, and reads wait for it. Only when no quorum was in sight for long, it answers all the
  * same, and marks the answers as stale.
  *
- * A read of a stream also waits while a transaction has prepared events for it: somebody may have
- * seen that transaction's other parts already. */
+ * A read of a stream or an event, or a query of a key, also waits while a transaction has prepared
+ * events for it: somebody may have seen that transaction's other parts already. */
 #pragma once
 
 #include "bucketd/core/events/commit.h"

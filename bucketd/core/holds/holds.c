@@ -322,6 +322,11 @@ uint64_t holds_part_of_stream(const struct holds *holds, uint32_t partition, str
     return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of(holds, CLAIM_STREAM, partition, name)));
 }
 
+uint64_t holds_part_of_event(const struct holds *holds, const struct uuid *event_id)
+{
+    return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of_id(holds, CLAIM_EVENT, event_id)));
+}
+
 uint64_t holds_oldest_part(const struct holds *holds)
 {
     const struct hold *hold = holds_next(holds, HOLDS_COMMITTED, NULL);

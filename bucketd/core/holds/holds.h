@@ -105,5 +105,8 @@ struct hold *holds_of_place(const struct holds *holds, struct span key, struct s
 uint64_t holds_part_of_key(const struct holds *holds, const struct uuid *partition_key);
 /* The same for a stream's name in a partition. */
 uint64_t holds_part_of_stream(const struct holds *holds, uint32_t partition, struct span name);
+/* The same for an event's id. Nobody can know an id that wasn't given before its event is stored.
+ */
+uint64_t holds_part_of_event(const struct holds *holds, const struct uuid *event_id);
 /* HOLDS_COMMITTED: the idx of the oldest prepare with parts; 0: there is none. */
 uint64_t holds_oldest_part(const struct holds *holds);

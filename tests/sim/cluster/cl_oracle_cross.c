@@ -327,12 +327,13 @@ bool oracle_cross_arrives(struct oracle *oracle, struct oracle_op *op, const str
 
 void oracle_op_waits(struct oracle *oracle, const struct oracle_op *op)
 {
-    const bool of_stream = op->tag == TAG_version_req || op->tag == TAG_streams_req ||
-                           (op->tag == TAG_scan_stream_req && op->mode != READ_FEED);
+    const bool may_wait =
+        op->tag == TAG_version_req || op->tag == TAG_streams_req || op->tag == TAG_get_req ||
+        ((op->tag == TAG_scan_stream_req || op->by_position) && op->mode != READ_FEED);
     oracle->totals.waits++;
     if (op->of_cross && op->tag == TAG_append_req)
         on_waits(oracle, op);
-    else if (op->tag != TAG_append_req && !of_stream)
+    else if (op->tag != TAG_append_req && !may_wait)
         oracle_fail(oracle, "feeds", "node %u lets a %s wait for a transaction", op->node,
                     msg_name(op->tag));
 }

@@ -274,9 +274,14 @@ static bool check_watermark(struct oracle *oracle, const struct oracle_op *op, u
     const bool sees_end = op->tag == TAG_version_req ||
                           (op->tag == TAG_scan_stream_req && op->watermark == UINT64_MAX &&
                            (op->reverse ? op->from : op->to) == UINT64_MAX);
-    if (sees_end && has_transactions(oracle) && op->mode != READ_FEED &&
-        !oracle->cluster->options.outside)
+    const bool is_query = op->by_position && op->watermark == UINT64_MAX && op->filter != NULL &&
+                          op->filter->has_key;
+    const bool waits =
+        has_transactions(oracle) && op->mode != READ_FEED && !oracle->cluster->options.outside;
+    if (waits && sees_end)
         oracle_on_stream_read(oracle, op->stream, watermark, op->arrived_ns, op->commit_idx);
+    if (waits && is_query)
+        oracle_on_key_read(oracle, &op->filter->key, watermark, op->arrived_ns, op->commit_idx);
     struct partition_log *log = &oracle->model.partitions[op->partition];
     log->watermark = max_u64(log->watermark, watermark);
     return !oracle_failed(oracle);

@@ -2,10 +2,11 @@
  * moment when its commit record is committed. The logs are known whole by now. */
 #include "tests/sim/cluster/cl_oracle.h"
 
-/* A read of a stream, from its beginning to the watermark of its answer. */
+/* A read of a stream, or a query of a key, up to the watermark of its answer. */
 struct stream_read {
-    uint32_t stream;
+    uint32_t stream; /* NO_STREAM: a query */
     uint64_t watermark, asked_ns, idx;
+    struct uuid key;
 };
 
 static bool is_committed(struct oracle *oracle, struct cross *cross);
@@ -26,7 +27,14 @@ void oracle_on_stream_read(struct oracle *oracle, uint32_t stream, uint64_t wate
                            uint64_t asked_ns, uint64_t idx)
 {
     BUF_PUSH(struct stream_read, &oracle->cross.reads,
-             ((struct stream_read){stream, watermark, asked_ns, idx}));
+             ((struct stream_read){stream, watermark, asked_ns, idx, {{0}}}));
+}
+
+void oracle_on_key_read(struct oracle *oracle, const struct uuid *key, uint64_t watermark,
+                        uint64_t asked_ns, uint64_t idx)
+{
+    BUF_PUSH(struct stream_read, &oracle->cross.reads,
+             ((struct stream_read){NO_STREAM, watermark, asked_ns, idx, *key}));
 }
 
 void oracle_serial_at_rest(struct oracle *oracle)
@@ -204,13 +212,16 @@ static void judge_reads(struct oracle *oracle, const struct cross *cross, const 
         if (read->asked_ns <= cross->commit_ns || read->idx < cross->commit_idx ||
             read->watermark > part->first_seq)
             continue;
+        const bool is_query = read->stream == NO_STREAM;
         for (uint32_t k = 0; k < part->count; k++) {
-            if (part->events[k].stream == read->stream)
+            if (is_query ? uuid_equal(&part->key, &read->key)
+                         : part->events[k].stream == read->stream)
                 oracle_fail(oracle, "whole reads",
                             "transaction %u was committed at %lu us; a read of %s at %lu us (%s) "
                             "lacks its part at p%u seq %lu",
                             cross->index, cross->commit_ns / US,
-                            oracle->model.streams[read->stream].name, read->asked_ns / US,
+                            is_query ? "its key" : oracle->model.streams[read->stream].name,
+                            read->asked_ns / US,
                             read->idx == UINT64_MAX ? "linearizable" : "of a current replica",
                             part->partition, part->first_seq);
         }

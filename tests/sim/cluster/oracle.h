@@ -141,6 +141,9 @@ void oracle_on_neighbour_part(struct oracle *oracle, const struct uuid *event_id
  * it began, and when the real bucket had committed no more than `idx`. */
 void oracle_on_stream_read(struct oracle *oracle, uint32_t stream, uint64_t watermark,
                            uint64_t asked_ns, uint64_t idx);
+/* The same for a query of a partition key. */
+void oracle_on_key_read(struct oracle *oracle, const struct uuid *key, uint64_t watermark,
+                        uint64_t asked_ns, uint64_t idx);
 /* Until then, transactions have a reason to stand still. */
 void oracle_on_trouble(struct oracle *oracle, uint64_t until_ns);
 /* The run is peaceful, and the real bucket has had the same leader since well before then. */
