@@ -72,3 +72,21 @@ struct arrival *arrivals_silent(const struct arrivals *arrivals, uint64_t now_ms
     return needed && longest != NULL && now_ms >= longest->fed_ms + ARRIVAL_SILENT_MS ? longest
                                                                                       : NULL;
 }
+
+bool arrivals_may_watch(const struct arrivals *arrivals, uint64_t own, uint64_t more)
+{
+    return more == 0 || own + more <= ARRIVAL_WATCHED_SMALL_BYTES ||
+           arrivals->watched_bytes + more <= ARRIVALS_WATCHED_BYTES_MAX;
+}
+
+void arrivals_watch(struct arrivals *arrivals, uint64_t bytes)
+{
+    arrivals->bytes += bytes;
+    arrivals->watched_bytes += bytes;
+}
+
+void arrivals_unwatch(struct arrivals *arrivals, uint64_t bytes)
+{
+    arrivals->bytes -= bytes;
+    arrivals->watched_bytes -= bytes;
+}

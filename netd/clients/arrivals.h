@@ -6,6 +6,9 @@
  * until others are through. One of them goes on all the same, so that there is always progress. Who
  * holds memory and sends nothing, while others wait for it, has to give it back.
  *
+ * Watched streams count, too. They can't be given back, so they may fill only a part of the bound,
+ * and then WATCH is refused. A few of them are always allowed.
+ *
  * Pure. */
 #pragma once
 
@@ -19,6 +22,9 @@
 /* What a client that goes on is expected to send at once. */
 #define ARRIVAL_STEP_BYTES (1u << 20)
 #define ARRIVAL_SILENT_MS  3000u
+/* Of all clients, and what each may have however much the others do. */
+#define ARRIVALS_WATCHED_BYTES_MAX  (96ull << 20)
+#define ARRIVAL_WATCHED_SMALL_BYTES (4u << 10)
 
 /* Embedded in each client. */
 struct arrival {
@@ -31,6 +37,7 @@ TAILQ_HEAD(arrival_list, arrival);
 
 struct arrivals {
     uint64_t bytes;
+    uint64_t watched_bytes;      /* among them */
     struct arrival_list coming;  /* large ones that may go on, the longest silent first */
     struct arrival_list waiting; /* the first one goes on first */
     struct arrival *privileged;  /* goes on though there is no room */
@@ -49,3 +56,8 @@ struct arrival *arrivals_next(struct arrivals *arrivals, uint64_t now_ms);
 /* One that has to give its memory back, or to be told from those that are silent without a fault
  * (arrivals_hold does both); NULL: none. */
 struct arrival *arrivals_silent(const struct arrivals *arrivals, uint64_t now_ms);
+
+/* A client whose watches take `own` bytes may add `more`. */
+bool arrivals_may_watch(const struct arrivals *arrivals, uint64_t own, uint64_t more);
+void arrivals_watch(struct arrivals *arrivals, uint64_t bytes);
+void arrivals_unwatch(struct arrivals *arrivals, uint64_t bytes);

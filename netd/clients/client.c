@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -41,6 +42,7 @@ static void watch(struct client *client);
 static bool may_start(const struct client *client);
 static bool may_read(const struct client *client);
 static uint64_t unsent(const struct client *client);
+static bool is_answered(const struct client *client);
 static void refuse(struct client *client, const char *error, bool close_after);
 static void demand_tls(struct client *client);
 static void on_closed(uv_handle_t *handle);
@@ -139,6 +141,8 @@ bool client_get_output(struct client *client, struct sending *ret_sending)
 {
     if (client->closing || unsent(client) == 0)
         return false;
+    if (client->transaction.unseen != UNSEEN_NONE && is_answered(client))
+        client->transaction.unseen = UNSEEN_NONE;
     *ret_sending = (struct sending){
         .client = client,
         .fd = client->fd,
@@ -258,13 +262,10 @@ void client_trim(struct client *client, uint64_t now_ms)
 void client_give_up(struct client *client)
 {
     if (client->held_args == NULL && client->input_done) {
-        struct transaction *transaction = &client->transaction;
         resp_reader_give_up(client->reader, "TRYAGAIN nothing was stored: the rest of this command "
                                             "didn't arrive, while others waited for its memory");
-        if (transaction->open) {
-            transaction_end(transaction);
-            transaction->open = transaction->refused = true;
-        }
+        if (client->transaction.open)
+            transaction_give_up(&client->transaction);
     }
     hold(client);
 }
@@ -557,6 +558,15 @@ static uint64_t unsent(const struct client *client)
     return client->replies.out.len - client->out_sent;
 }
 
+/* The output answers all that the client has sent. What it sends next may depend on that. */
+static bool is_answered(const struct client *client)
+{
+    int unread = 0;
+    return client->replies.first == NULL && client->held_args == NULL &&
+           resp_reader_buffered(client->reader) == 0 && ioctl(client->fd, FIONREAD, &unread) == 0 &&
+           unread == 0;
+}
+
 static void refuse(struct client *client, const char *error, bool close_after)
 {
     struct request *request = request_new(&client->replies, CLASS_LOCAL, client->proto);
@@ -567,6 +577,8 @@ static void refuse(struct client *client, const char *error, bool close_after)
     replies_count_error(&client->clients->requests, "ERR");
     client->no_more |= close_after;
     client->transaction.refused = client->transaction.open;
+    /* Its streams are unknown, so any next transaction may rely on it. */
+    client->transaction.unguarded |= resp_reader_has_skipped(client->reader, "WATCH");
     request_done(request);
 }
 

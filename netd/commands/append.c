@@ -12,6 +12,7 @@
 #include "common/json_quote.h"
 #include "common/limits.h"
 #include "common/partition_map.h"
+#include "netd/commands/mistakes.h"
 #include "netd/resp/entry.h"
 #include "netd/resp/events.h"
 
@@ -70,6 +71,8 @@ enum handled cmd_emappend(struct request *request, struct args *args)
             return HANDLED_FAILED;
         }
         event.partition_key = key;
+        if (index > 0)
+            mistakes_in_next_stream(request->services, event.stream);
         enum handled handled = add_event(request, &event, index++, args->error);
         if (handled != HANDLED_LATER)
             return handled;

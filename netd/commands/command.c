@@ -2,6 +2,8 @@
 #include "netd/commands/append.h"
 
 #include "netd/clients/login.h"
+#include "netd/commands/exec.h"
+#include "netd/commands/mistakes.h"
 #include "netd/commands/ordered.h"
 #include "netd/resp/resp.h"
 
@@ -9,6 +11,7 @@
 #define STRANGER_COMMANDS_MAX 100u
 
 static bool is_permitted(const struct client *client, const struct command *command);
+static void note_denied(struct transaction *transaction, const struct command *command);
 static bool is_from_browser(const struct command *command, struct span name);
 static int command_proto(const struct client *client, const struct command *command);
 static bool run(struct request *request, const struct resp_arg *arguments, uint32_t count,
@@ -24,12 +27,21 @@ static command_handler *const handlers[] = {
 #include "netd/commands/commands.def"
 };
 
+static bool is(const struct command *command, const char *name)
+{
+    return command != NULL && strcmp(command->name, name) == 0;
+}
+
 bool command_start(struct services *services, struct client *client,
                    const struct resp_arg *arguments, uint32_t count)
 {
     const struct command *command =
         arguments[0].type == RESP_STRING ? command_find(arguments[0].value) : NULL;
     bool permitted = is_permitted(client, command);
+    if (client->transaction.unseen == UNSEEN_MULTI) { /* this was meant to be queued */
+        client->transaction.unseen = UNSEEN_NONE;
+        client->transaction.open = client->transaction.refused = true;
+    }
     bool queued =
         client->transaction.open && command != NULL && (command->flags & COMMAND_AT_ONCE) == 0;
     enum command_class class =
@@ -50,18 +62,18 @@ bool command_start(struct services *services, struct client *client,
         request_fail(request, "ERR", span_str("this is not a web server"));
         return true;
     }
-    if (!permitted) {
-        login_demand(client, request);
-        return true;
-    }
     buf_clear(&services->error, 4096);
-    if (is_refused(request, arguments, count)) {
+    if (!permitted)
+        login_demand(client, request);
+    else if (is_refused(request, arguments, count))
         request_fail(request, "ERR", buf_span(&services->error));
-        return true;
-    }
-    if (client->account != NULL && rights_refuse(request, arguments, count))
-        return true;
-    return run(request, arguments, count, queued);
+    else if (client->account == NULL || !rights_refuse(request, arguments, count))
+        return run(request, arguments, count, queued);
+    else
+        note_denied(&client->transaction, command);
+    if (is(command, "WATCH"))
+        watch_refused(client, (struct args){.at = arguments + 1, .left = count - 1});
+    return true;
 }
 
 struct request *command_request(struct services *services, struct replies *replies,
@@ -109,8 +121,11 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
         queued ? queue(request, arguments, count) : command_handle(command, request, &args);
     /* A deletion has sent its appends itself. */
     if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
-        !request->writing && (handled = append_check(request)) == HANDLED_LATER)
+        !request->writing && (handled = append_check(request)) == HANDLED_LATER) {
+        if (watches_count(&request->replies->client->transaction.watches) > 0)
+            mistakes_in_lone_append(request);
         append_send(request, &(const struct append_demands){0}, NULL);
+    }
     switch (handled) {
     case HANDLED_DONE:
         request_done(request);
@@ -175,6 +190,16 @@ static bool is_permitted(const struct client *client, const struct command *comm
         return handlers[command - commands] == cmd_auth ||
                handlers[command - commands] == cmd_hello;
     return (command->flags & COMMAND_NO_AUTH) != 0;
+}
+
+/* The user lacks the permission. What is pipelined behind such a MULTI must not run one by one,
+ * without its guards. The end of the transaction is then denied as well, and ends it anyway. */
+static void note_denied(struct transaction *transaction, const struct command *command)
+{
+    if (is(command, "MULTI") && !transaction->open)
+        transaction->unseen = UNSEEN_MULTI;
+    else if ((is(command, "EXEC") || is(command, "DISCARD")) && transaction->open)
+        transaction_end(transaction);
 }
 
 /* A web page can make a browser send requests to this machine, with commands in their bodies. The

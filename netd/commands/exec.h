@@ -38,14 +38,20 @@ struct exec_keys {
     struct buf events, guards, conditions, trims; /* key after key */
 };
 
+enum exec_outcome {
+    EXEC_GOES_ON,
+    EXEC_CONFLICT, /* a guard doesn't hold: EXEC answers null */
+    EXEC_FAILED,   /* EXEC's error is written */
+};
+
 struct exec {
     struct replies replies; /* of the queued commands */
     struct request *request;
     struct transaction transaction;
     struct queued *next; /* command whose turn it is */
     bool stepping;       /* a command that ends within its own start must not start the next one */
-    /* The watched streams are checked, or the appends stored. False: EXEC's reply is written. */
-    void (*go_on)(struct exec *exec, bool succeeded);
+    /* The watched streams are checked, or the appends sent and answered. */
+    void (*go_on)(struct exec *exec, enum exec_outcome outcome);
 
     struct exec_append *appends; /* one for each append command, in order */
     uint32_t append_count, next_append;
@@ -61,6 +67,10 @@ struct exec {
 /* --- watch.c --- */
 /* Where nothing is appended, no bucket checks the watched streams. Ends with `go_on`. */
 void watch_check(struct exec *exec);
+/* A WATCH with these arguments has failed before any bucket was asked. */
+void watch_refused(struct client *client, struct args keys);
+/* The transaction appends to a stream that a failed WATCH has named. */
+bool watch_lacks_a_stream(const struct exec *exec);
 
 /* --- exec_appends.c --- */
 /* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
@@ -70,6 +80,13 @@ void exec_appends_send(struct exec *exec);
 /* Writes the reply of the next append command. */
 void exec_appends_answer(struct exec *exec);
 void exec_appends_release(struct exec *exec);
+/* The new_event records of one append command. */
+static inline struct span exec_append_events(const struct exec *exec, uint32_t index)
+{
+    const struct exec_append *append = &exec->appends[index];
+    return span_of(exec->request->bytes.ptr + append->events_at,
+                   append->events_end - append->events_at);
+}
 
 /* --- exec_conditions.c --- */
 /* After the appends are packed. HANDLED_DONE: the transaction is refused. */
@@ -89,11 +106,12 @@ static inline struct exec_condition *exec_condition_at(const struct exec *exec, 
 /* Appends, watched streams and conditions: there are no more partition keys than these. */
 static inline uint32_t exec_member_count(const struct exec *exec)
 {
-    return exec->append_count + exec->transaction.watched_count + exec_condition_count(exec);
+    return exec->append_count + watches_count(&exec->transaction.watches) +
+           exec_condition_count(exec);
 }
 /* All of them have the same partition key. Sharing a partition isn't enough. */
 bool exec_has_one_key(const struct exec *exec);
-void exec_pack_guard(struct buf *out, const struct transaction *transaction, uint32_t watched);
+void exec_pack_guard(struct buf *out, const struct watched *stream);
 /* Fills exec->keys. */
 void exec_keys_pack(struct exec *exec);
 void exec_keys_release(struct exec_keys *keys);

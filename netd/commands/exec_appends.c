@@ -53,8 +53,8 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
         return handled;
     if (!exec_has_one_key(exec) || !group_acks_are_in(&exec->acks, request->append.partition))
         return admit_keys(exec);
-    for (uint32_t i = 0; i < exec->transaction.watched_count; i++)
-        exec_pack_guard(&exec->guards, &exec->transaction, i);
+    for (uint32_t i = 0; i < watches_count(&exec->transaction.watches); i++)
+        exec_pack_guard(&exec->guards, watches_at(&exec->transaction.watches, i));
     return HANDLED_LATER;
 }
 
@@ -168,7 +168,7 @@ static void fall_back(struct request *request)
     else if (handled == HANDLED_STALL)
         request->resume = fall_back;
     else
-        exec->go_on(exec, false);
+        exec->go_on(exec, EXEC_FAILED);
 }
 
 /* --- two phases --- */
@@ -255,7 +255,7 @@ static void succeed(struct exec *exec, bool is_new)
         exec->request->services->stats.conditions_held += exec_condition_count(exec);
     exec->stored = true;
     exec->appended_left = buf_span(&exec->appended);
-    exec->go_on(exec, true);
+    exec->go_on(exec, EXEC_GOES_ON);
 }
 
 static void fail(struct exec *exec, const struct msg *reply)
@@ -268,15 +268,14 @@ static void fail(struct exec *exec, const struct msg *reply)
     const bool changed = reply->tag == TAG_fail_reply && reply->u.fail_reply.error == ERR_CHANGED;
     if (changed && reply->u.fail_reply.watermark != 0)
         exec_conditions_failed(exec, &reply->u.fail_reply);
-    if (changed)
-        resp_null_array(request_out(request), request->proto);
-    else
+    if (!changed)
         append_error(request, exec->appends[refused].command, reply);
-    exec->go_on(exec, false);
+    exec->go_on(exec, changed ? EXEC_CONFLICT : EXEC_FAILED);
 }
 
 void exec_appends_answer(struct exec *exec)
 {
+    const struct span events = exec_append_events(exec, exec->next_append);
     const struct exec_append *append = &exec->appends[exec->next_append++];
     const struct request *request = exec->request;
     struct request *own =
@@ -284,8 +283,7 @@ void exec_appends_answer(struct exec *exec)
     own->append.partition_key = append->partition_key;
     own->append.partition = partition_of_key(exec, &append->partition_key);
     own->append.event_count = append->count;
-    buf_append(&own->bytes, request->bytes.ptr + append->events_at,
-               append->events_end - append->events_at);
+    buf_append_span(&own->bytes, events);
     struct msg_append_reply reply = {.first_sequence = append->first_sequence,
                                      .count = append->count,
                                      .events = exec->appended_left};

@@ -13,11 +13,14 @@ static bool is_spelled_right(struct args *args, const struct query_args *query,
 /* It only checks the arguments, before the command is queued. */
 enum handled cmd_eunless(struct request *request, struct args *args)
 {
-    if (!request->replies->client->transaction.open)
+    struct transaction *transaction = &request->replies->client->transaction;
+    if (!transaction->open) {
+        transaction_lose_guard(transaction);
         return command_refuse(request, "ERR",
                               "EUNLESS without MULTI: send it between MULTI and EXEC, together "
                               "with the appends that it guards. Other appends are stored without "
                               "this condition");
+    }
     struct eunless_args eunless = {0};
     const bool parsed = args_eunless(args, request->services->config->partition.count,
                                      &(struct query_size){0}, &eunless);

@@ -29,10 +29,9 @@ bool exec_has_one_key(const struct exec *exec)
     return true;
 }
 
-void exec_pack_guard(struct buf *out, const struct transaction *transaction, uint32_t watched)
+void exec_pack_guard(struct buf *out, const struct watched *stream)
 {
-    const struct watched *stream = &transaction->watched[watched];
-    rec_pack_guard(out, &(struct rec_guard){.stream = watched_name(transaction, stream),
+    rec_pack_guard(out, &(struct rec_guard){.stream = stream->name,
                                             .length = stream->length,
                                             .gone = stream->gone});
 }
@@ -41,6 +40,7 @@ void exec_pack_guard(struct buf *out, const struct transaction *transaction, uin
 void exec_keys_pack(struct exec *exec)
 {
     struct exec_keys *keys = &exec->keys;
+    const struct watches *watches = &exec->transaction.watches;
     const uint32_t count = exec_member_count(exec);
     const uint32_t first_condition = count - exec_condition_count(exec);
     struct member *members = calloc(count, sizeof *members);
@@ -57,7 +57,7 @@ void exec_keys_pack(struct exec *exec)
             if (number < exec->append_count)
                 add_append(exec, &exec->appends[number], &key);
             else if (number < first_condition)
-                exec_pack_guard(&keys->guards, &exec->transaction, number - exec->append_count);
+                exec_pack_guard(&keys->guards, watches_at(watches, number - exec->append_count));
             else
                 add_condition(exec, exec_condition_at(exec, number - first_condition));
         }
@@ -85,10 +85,11 @@ static struct member member_at(const struct exec *exec, uint32_t number)
 {
     if (number < exec->append_count)
         return (struct member){exec->appends[number].partition_key, number};
+    const struct watches *watches = &exec->transaction.watches;
     const uint32_t watched = number - exec->append_count;
-    if (watched < exec->transaction.watched_count)
-        return (struct member){exec->transaction.watched[watched].key, number};
-    const uint32_t condition = watched - exec->transaction.watched_count;
+    if (watched < watches_count(watches))
+        return (struct member){watches_at(watches, watched)->key, number};
+    const uint32_t condition = watched - watches_count(watches);
     return (struct member){exec_condition_at(exec, condition)->partition_key, number};
 }
 

@@ -7,8 +7,9 @@
 #include "common/assert.h"
 #include "netd/commands/exec.h"
 #include "netd/commands/lookup.h"
+#include "netd/commands/mistakes.h"
 
-static void go_on(struct exec *exec, bool succeeded);
+static void go_on(struct exec *exec, enum exec_outcome outcome);
 static void step(struct exec *exec);
 static void on_done(struct replies *replies, bool moved);
 static void answer_ack(struct exec *exec, const struct command *command);
@@ -25,18 +26,22 @@ enum handled cmd_multi(struct request *request, struct args *args)
     (void)args;
     if (transaction->open)
         return command_refuse(request, "ERR", "MULTI calls can not be nested");
-    transaction->open = true;
+    transaction_open(transaction);
     resp_simple_str(request_out(request), "OK");
     return HANDLED_DONE;
 }
 
+/* Without MULTI it leaves the watches, as in Redis, but nothing that a failure has left. */
 enum handled cmd_discard(struct request *request, struct args *args)
 {
     struct transaction *transaction = &request->replies->client->transaction;
     (void)args;
-    if (!transaction->open)
+    const bool was_open = transaction->open;
+    transaction_watch_anew(transaction);
+    if (was_open || watches_count(&transaction->watches) == 0)
+        transaction_end(transaction);
+    if (!was_open)
         return command_refuse(request, "ERR", "DISCARD without MULTI");
-    transaction_end(transaction);
     resp_simple_str(request_out(request), "OK");
     return HANDLED_DONE;
 }
@@ -47,9 +52,14 @@ enum handled cmd_exec(struct request *request, struct args *args)
     if (!transaction->open)
         return command_refuse(request, "ERR", "EXEC without MULTI");
     if (transaction->refused) {
-        transaction_end(transaction);
+        transaction_abort(transaction);
         return command_refuse(request, "EXECABORT",
                               "Transaction discarded because of previous errors.");
+    }
+    if (!transaction_close(transaction)) {
+        transaction_end(transaction);
+        resp_null_array(request_out(request), request->proto);
+        return HANDLED_DONE;
     }
     struct exec *exec = calloc(1, sizeof *exec);
     ASSERT(exec != NULL);
@@ -71,25 +81,34 @@ enum handled cmd_exec(struct request *request, struct args *args)
     }
     *transaction = (struct transaction){0};
     if (handled != HANDLED_LATER) {
+        transaction_keep_watches(transaction, &exec->transaction);
         release(exec);
         return handled;
     }
     request->exec = exec;
-    const bool only_watches = exec->append_count == 0 && exec->transaction.watched_count > 0;
     request->cancel = cancel;
-    if (only_watches)
+    mistakes_in_transaction(exec);
+    if (watch_lacks_a_stream(exec))
+        go_on(exec, EXEC_CONFLICT);
+    else if (exec->append_count == 0 && watches_count(&exec->transaction.watches) > 0)
         watch_check(exec);
     else
         step(exec);
     return HANDLED_LATER;
 }
 
-static void go_on(struct exec *exec, bool succeeded)
+static void go_on(struct exec *exec, enum exec_outcome outcome)
 {
-    if (succeeded)
+    struct request *request = exec->request;
+    if (outcome == EXEC_GOES_ON) {
         step(exec);
+        return;
+    }
+    if (outcome == EXEC_CONFLICT)
+        resp_null_array(request_out(request), request->proto);
     else
-        end(exec->request);
+        transaction_keep_watches(&request->replies->client->transaction, &exec->transaction);
+    end(request);
 }
 
 static void answer_ack(struct exec *exec, const struct command *command)

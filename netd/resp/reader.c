@@ -15,6 +15,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <strings.h>
 
 #include "common/assert.h"
 #include "common/limits.h"
@@ -49,6 +50,7 @@ struct resp_reader {
     size_t *offsets; /* of each argument's value */
     uint32_t args_count, args_cap;
     char error[160];
+    char skipped[16]; /* the beginning of that request's first argument */
 };
 
 static void shrink_args(struct resp_reader *reader, uint32_t keep);
@@ -73,6 +75,7 @@ static void add_arg(struct resp_reader *reader, enum resp_arg_type type, const c
                     size_t offset, size_t len);
 static enum err too_large(struct resp_reader *reader, const char *what, uint64_t limit,
                           const char *key);
+static void begin_skipping(struct resp_reader *reader);
 static enum err fail(struct resp_reader *reader, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -159,7 +162,7 @@ bool resp_reader_give_up(struct resp_reader *reader, const char *error)
     if (reader->skipping || (reader->state != ELEMENTS && reader->state != BODY))
         return false;
     snprintf(reader->error, sizeof reader->error, "%s", error);
-    reader->skipping = true;
+    begin_skipping(reader);
     reader->scanned = reader->args_count = 0;
     shrink_args(reader, 0);
     size_t here =
@@ -168,6 +171,11 @@ bool resp_reader_give_up(struct resp_reader *reader, const char *error)
     reader->body_len -= here;
     input_shrink(&reader->in, 0);
     return true;
+}
+
+bool resp_reader_has_skipped(const struct resp_reader *reader, const char *command)
+{
+    return reader->skipping && strcasecmp(reader->skipped, command) == 0;
 }
 
 void resp_reader_trim(struct resp_reader *reader)
@@ -582,8 +590,17 @@ static enum err too_large(struct resp_reader *reader, const char *what, uint64_t
     snprintf(reader->error, sizeof reader->error,
              "MAXSIZE %s exceeds the limit of %" PRIu64 " bytes%s%s", what, limit,
              key != NULL ? ", which follows from " : "", key != NULL ? key : "");
-    reader->skipping = true;
+    begin_skipping(reader);
     return ERR_OK;
+}
+
+static void begin_skipping(struct resp_reader *reader)
+{
+    reader->skipping = true;
+    memset(reader->skipped, 0, sizeof reader->skipped);
+    if (reader->args_count > 0)
+        memcpy(reader->skipped, base_of(reader) + reader->offsets[0],
+               min_u64(reader->args[0].value.len, sizeof reader->skipped - 1));
 }
 
 static enum err fail(struct resp_reader *reader, const char *format, ...)

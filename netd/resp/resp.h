@@ -86,6 +86,8 @@ size_t resp_reader_held(const struct resp_reader *reader);
 /* The rest of the request that is being read is skipped, and then it is refused with this error
  * ("CODE text"): its memory goes back now. False: there is no such request. */
 bool resp_reader_give_up(struct resp_reader *reader, const char *error);
+/* After ERR_INVALID: the request was skipped, and had begun with this word, in any case. */
+bool resp_reader_has_skipped(const struct resp_reader *reader, const char *command);
 /* Gives back the memory that what is buffered can do without: for a connection that has gone quiet.
  * Invalidates args. */
 void resp_reader_trim(struct resp_reader *reader);

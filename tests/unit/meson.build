@@ -17,6 +17,7 @@ unit_tests = [
   ['commands', 'netd/commands_test.c', [netd_lib]],
   ['filtered_scan', 'netd/filtered_scan_test.c', [netd_lib]],
   ['arrivals', 'netd/arrivals_test.c', [netd_core_lib, common_lib]],
+  ['transaction', 'netd/transaction_test.c', [netd_core_lib, common_lib]],
   ['tls', 'netd/tls_test.c', [netd_lib]],
   ['senders', 'netd/senders_test.c', [netd_lib]],
   ['strangers', 'netd/strangers_test.c', [netd_core_lib, common_lib]],

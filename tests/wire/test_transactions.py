@@ -124,9 +124,9 @@ def test_a_watched_stream(node, tagged):
 def test_watched_streams_have_a_bound(client, name):
     """Also where further ones are asked for before the first are there."""
     watches = [("WATCH", *(f"{name}-{i}-{number}" for number in range(4000))) for i in range(4)]
-    refusals = [reply for reply in client.pipeline(watches) if reply != b"OK"]
+    refusals = [(watch, reply) for watch, reply in zip(watches, client.pipeline(watches)) if reply != b"OK"]
     assert len(refusals) == 2
-    for reply in (*refusals, client.cmd(*watches[0])):
+    for reply in (*(reply for _, reply in refusals), client.cmd(*refusals[0][0])):
         refused(reply, "MAXSIZE a connection may watch 10000 streams")
     client.ok("UNWATCH")
     client.ok(*watches[3])

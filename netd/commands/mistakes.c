@@ -1,0 +1,163 @@
+/* A client makes its mistakes in every transaction, and at its beginning as much as anywhere. So
+ * only the first few events, watches and conditions are compared, which bounds the cost. */
+#include "netd/commands/mistakes.h"
+
+#include <ctype.h>
+
+#include "common/assert.h"
+#include "common/json_quote.h"
+#include "netd/resp/entry.h"
+#include "proto/filter.h"
+
+#define COMPARED_MAX 16U
+
+enum mistake {
+    CONDITION_ON_OTHER_KEY,
+    ENTRY_UNDER_CONDITION,
+    WATCH_ON_OTHER_KEY,
+    WATCH_WITHOUT_MULTI,
+    TAGS_AS_STREAM,
+    OPTION_AS_STREAM,
+};
+
+static const struct {
+    const char *event, *help;
+} mistakes[] = {
+    [CONDITION_ON_OTHER_KEY] = {"guard.condition_on_other_key",
+                                "this event matches its transaction's EUNLESS, but has another "
+                                "partition key, so that condition can't see such events: append "
+                                "them to streams of the condition's key, as in name{key}"},
+    [ENTRY_UNDER_CONDITION] = {"guard.entry_without_type",
+                               "an XADD without event_name has no tags and no event type, so the "
+                               "EUNLESS of its transaction can't see such events: add event_name"},
+    [WATCH_ON_OTHER_KEY] = {"guard.watch_on_other_key",
+                            "WATCH named this stream with another partition key than the append, "
+                            "so it watches another stream: write {key}name in both"},
+    [WATCH_WITHOUT_MULTI] = {"guard.append_outside_multi",
+                             "this connection watches the stream, but WATCH guards only appends "
+                             "between MULTI and EXEC"},
+    [TAGS_AS_STREAM] = {"guard.tags_as_stream",
+                        "EMAPPEND takes no tags, so this was taken for the stream of a further "
+                        "event: use EAPPEND with TAGS between MULTI and EXEC"},
+    [OPTION_AS_STREAM] = {"guard.option_as_stream",
+                          "EMAPPEND has no such option, so this was taken for the stream of a "
+                          "further event: HELP EMAPPEND lists the options"},
+};
+
+static void check_event(const struct exec *exec, const struct uuid *key,
+                        const struct rec_new_event *event);
+static bool watches_namesake(const struct watches *watches, const struct uuid *key,
+                             struct span stream);
+static bool matches_but_for_key(const struct exec *exec, const struct exec_condition *condition,
+                                const struct rec_new_event *event);
+static bool reads_as(struct span name, const char *word);
+static void tell(struct services *services, enum mistake mistake, struct span stream);
+
+static bool is_told(const struct services *services, enum mistake mistake)
+{
+    return (services->told_mistakes >> mistake & 1U) != 0;
+}
+
+void mistakes_in_transaction(const struct exec *exec)
+{
+    uint32_t left = exec_member_count(exec) > exec->append_count ? COMPARED_MAX : 0;
+    for (uint32_t i = 0; i < exec->append_count && left > 0; i++) {
+        struct span events = exec_append_events(exec, i);
+        struct rec_new_event event;
+        for (; left > 0 && events.len > 0 && rec_next_new_event(&events, &event) == ERR_OK; left--)
+            check_event(exec, &exec->appends[i].partition_key, &event);
+    }
+}
+
+void mistakes_in_lone_append(const struct request *request)
+{
+    const struct transaction *transaction = &request->replies->client->transaction;
+    struct span events = buf_span(&request->bytes);
+    struct rec_new_event event;
+    if (transaction->watches_for == WATCHES_FOR_NEXT &&
+        rec_next_new_event(&events, &event) == ERR_OK && event.expect == EXPECT_ANY &&
+        watches_have(&transaction->watches, &request->append.partition_key, event.stream))
+        tell(request->services, WATCH_WITHOUT_MULTI, event.stream);
+}
+
+void mistakes_in_next_stream(struct services *services, struct span stream)
+{
+    static const char *const options[] = {"EXPECTEDVERSION", "EXPECTED",       "VERSION", "EVENTID",
+                                          "PARTITIONKEY",    "IDEMPOTENCYKEY", "IDMP"};
+    if (reads_as(stream, "TAGS") || reads_as(stream, "TAG"))
+        tell(services, TAGS_AS_STREAM, stream);
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+        if (reads_as(stream, options[i]))
+            tell(services, OPTION_AS_STREAM, stream);
+}
+
+static void check_event(const struct exec *exec, const struct uuid *key,
+                        const struct rec_new_event *event)
+{
+    struct services *services = exec->request->services;
+    if (watches_namesake(&exec->transaction.watches, key, event->stream))
+        tell(services, WATCH_ON_OTHER_KEY, event->stream);
+    if (exec_condition_count(exec) > 0 && span_equal(event->name, span_str(ENTRY_NAME)) &&
+        memmem(event->payload.ptr, event->payload.len, "$4\r\ntags\r\n", 10) != NULL)
+        tell(services, ENTRY_UNDER_CONDITION, event->stream);
+    for (uint32_t i = 0; i < exec_condition_count(exec) && i < COMPARED_MAX; i++) {
+        const struct exec_condition *condition = exec_condition_at(exec, i);
+        if (!uuid_equal(&condition->partition_key, key) &&
+            !is_told(services, CONDITION_ON_OTHER_KEY) &&
+            matches_but_for_key(exec, condition, event))
+            tell(services, CONDITION_ON_OTHER_KEY, event->stream);
+    }
+}
+
+static bool watches_namesake(const struct watches *watches, const struct uuid *key,
+                             struct span stream)
+{
+    for (uint32_t i = 0; i < watches_count(watches) && i < COMPARED_MAX; i++) {
+        const struct watched *watched = watches_at(watches, i);
+        if (!uuid_equal(&watched->key, key) && span_equal(watched->name, stream))
+            return !watches_have(watches, key, stream);
+    }
+    return false;
+}
+
+static bool matches_but_for_key(const struct exec *exec, const struct exec_condition *condition,
+                                const struct rec_new_event *event)
+{
+    struct span packed = span_of(exec->condition_records.ptr + condition->record_at,
+                                 condition->record_end - condition->record_at);
+    struct rec_condition record;
+    struct filter *filter;
+    enum err err = rec_next_condition(&packed, &record);
+    ASSERT(err == ERR_OK);
+    err = filter_new(record.filter, &filter);
+    ASSERT(err == ERR_OK); /* the parser knows the same limits */
+    const bool matches = filter_passes(
+        filter, &(struct filter_event){filter->key, event->stream, event->name, event->tags});
+    filter_free(filter);
+    return matches;
+}
+
+/* In any case, and whatever separates its parts. */
+static bool reads_as(struct span name, const char *word)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        if (name.ptr[i] == '_' || name.ptr[i] == '-')
+            continue;
+        if (*word == '\0' || toupper(name.ptr[i]) != *word)
+            return false;
+        word++;
+    }
+    return *word == '\0';
+}
+
+static void tell(struct services *services, enum mistake mistake, struct span stream)
+{
+    if (is_told(services, mistake))
+        return;
+    services->told_mistakes |= 1U << mistake;
+    struct buf name = {0};
+    json_text_quote_any(stream, &name);
+    log_warn(services->clients->log, mistakes[mistake].event, "stream=%.*s help=\"%s\"",
+             (int)name.len, (const char *)name.ptr, mistakes[mistake].help);
+    buf_release(&name);
+}
