@@ -118,8 +118,11 @@ def test_threads_share_an_application_and_lose_no_update():
     assert bank.repository.get(account.id).balance == sum(range(12))
 
 
-def test_a_deleted_aggregate_is_gone_and_its_id_is_free(store):
+@pytest.mark.parametrize("deposits", [0, 2])
+def test_a_deleted_aggregate_is_gone_and_its_id_is_free(store, deposits):
     bank, account = Bank(), Account()
+    for amount in range(deposits):
+        account.deposit(amount)
     first = bank.save(Account())[0].notification
     events = account.collect_events()
     bank.events.put(events)
@@ -130,6 +133,18 @@ def test_a_deleted_aggregate_is_gone_and_its_id_is_free(store):
     assert bank.recorder.max_notification_id() == first.id
     bank.events.put(events)
     assert bank.repository.get(account.id) == account
+
+
+def test_a_save_begins_several_streams_that_were_emptied(store):
+    recorder = Bank().recorder
+    recorder.insert_events([*stored("a", 1), *stored("b", 1, 2, 3)])
+    store.admin("DEL", recorder.datastore.stream("aggregate", "a"))
+    store.admin("XTRIM", recorder.datastore.stream("aggregate", "b"), "MAXLEN", 0)
+    again = [event for name in "abc" for event in stored(name, 1, 2, 3)]
+    recorder.insert_events(again)
+    assert [versions(recorder.select_events(name)) for name in "abc"] == [[1, 2, 3]] * 3
+    with pytest.raises(IntegrityError):
+        recorder.insert_events(again)
 
 
 def test_a_save_follows_an_erased_event(store):

@@ -5,6 +5,7 @@ always SierraDB's own, which counts a stream's events from 0.
 """
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
@@ -14,6 +15,8 @@ from eventsourcing.persistence import DataError, IntegrityError
 
 from .client import Client, Command, as_map
 from .datastore import ERASED, PAGE_EVENTS, Datastore
+
+WRONG_VERSION = re.compile(r"current stream version is (\d+) but expected \d+ for .*? and stream id (.*)")
 
 
 class NewEvent(NamedTuple):
@@ -70,6 +73,22 @@ def append(datastore: Datastore, events: Sequence[NewEvent]) -> range:
     if not events:
         return range(0)
     ends = find_ends(datastore.client, list({event.stream for event in events}))
+    firsts: dict[str, int] = {}
+    while True:
+        try:
+            return send(datastore, events, dict(ends), firsts)
+        except IntegrityError as error:
+            # Versions go on after DEL, and no read tells from where. The refusal of a stream's second event does.
+            refusal = WRONG_VERSION.search(str(error))
+            if refusal is None or refusal[2] not in ends or ends[refusal[2]].version is not None:
+                raise
+            if int(refusal[1]) <= firsts.get(refusal[2], 0):
+                raise
+            firsts[refusal[2]] = int(refusal[1])
+
+
+def send(datastore: Datastore, events: Sequence[NewEvent], ends: dict[str, End], firsts: dict[str, int]) -> range:
+    """firsts: the version that the first event of an empty stream gets, if that isn't 0."""
     # Random: a key made of stream and number would make the server drop a new aggregate with a deleted one's id.
     token = uuid4().hex
     command: list[str | bytes | int] = ["EMAPPEND", datastore.partition_key]
@@ -80,7 +99,7 @@ def append(datastore: Datastore, events: Sequence[NewEvent]) -> range:
         metadata = {"number": event.number, "text_id": True} if event.text_id else {"number": event.number}
         command += [event.stream, event.name, "PAYLOAD", event.payload, "METADATA", json.dumps(metadata)]
         command += ["EXPECTED_VERSION", "empty" if version is None else version, "IDEMPOTENCY_KEY", f"{token}-{index}"]
-        ends[event.stream] = End(0 if version is None else version + 1, event.number)
+        ends[event.stream] = End(firsts.get(event.stream, 0) if version is None else version + 1, event.number)
     reply = as_map(datastore.client.execute(command)[0])
     return range(reply[b"first_partition_sequence"], reply[b"last_partition_sequence"] + 1)
 
