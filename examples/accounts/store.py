@@ -29,6 +29,11 @@ def event_id(stream: str, cause: str) -> str:
     return str(uuid.UUID(int=uuid.uuid5(key, cause).int & ~KEY_BITS | key.int & KEY_BITS))
 
 
+def append_once(db: redis.Redis, stream: str, name: str, data: dict[str, Any]) -> None:
+    """The library may send it again after a lost reply."""
+    db.execute_command("EAPPEND", stream, name, "PAYLOAD", json.dumps(data), "IDEMPOTENCY_KEY", uuid.uuid4().hex)
+
+
 def version_of(entry_id: str) -> int:
     return int(entry_id.partition("-")[0])
 
@@ -46,7 +51,7 @@ class Customers:
         self.db = db
 
     def register(self, stream: str, name: str) -> None:
-        self.db.xadd(stream, {"event_name": "Registered", "payload": json.dumps({"name": name})})
+        append_once(self.db, stream, "Registered", {"name": name})
 
     def find(self, owner: str) -> str | None:
         """The stream of this customer, or None for a mere name. What is appended through this node afterwards comes
@@ -76,7 +81,7 @@ class Accounts:
             account, version = apply(account, event_of(entry)), version_of(entry_id) + 1
         if len(entries) >= SNAPSHOT_EVERY:
             state = {"form": STATE_FORM, "version": version, "account": asdict(account)}
-            self.db.xadd(f"snapshot-{stream}", {"event_name": "Snapshot", "payload": json.dumps(state)})
+            append_once(self.db, f"snapshot-{stream}", "Snapshot", state)
         return account, version
 
     def snapshot(self, stream: str) -> tuple[Account, int]:

@@ -1,11 +1,12 @@
 """Fixtures of the adapter's tests: one store for the whole run, and in it a restricted tenant for each test."""
 
 import os
+from urllib.parse import urlsplit
 
 import pytest
-from proxy import Proxy
 from store import Store
 from support.node import first_port
+from support.proxy import Proxy
 
 
 def pytest_addoption(parser):
@@ -42,6 +43,7 @@ def dcb_env(env, monkeypatch):
 
 @pytest.fixture
 def proxy(env, monkeypatch):
-    with Proxy(os.environ["SIERRADB_URL"]) as made:
-        monkeypatch.setenv("SIERRADB_URL", made.url)
+    target = urlsplit(os.environ["SIERRADB_URL"].split()[0])
+    with Proxy(target.port) as made:
+        monkeypatch.setenv("SIERRADB_URL", f"redis://{target.username}:{target.password}@127.0.0.1:{made.port}")
         yield made

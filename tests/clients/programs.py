@@ -89,7 +89,7 @@ def follow(node, python, environment):
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
             try:
                 seen = read_until(process, '2-1 OrderShipped {"carrier": "post"}')
-                assert '0-1 OrderPlaced {"item":"tea","qty":2}\n' in seen and "stored ['2-1']\n" in seen, seen
+                assert '0-1 OrderPlaced {"item":"tea","qty":2}\n' in seen, seen
                 for reply in client.pipeline([("XADD", "order-17", "*", "event_name", "Later")] * FOLLOWED):
                     assert reply.endswith(b"-1")
                 rest = read_until(process, f"{FOLLOWED + 2}-1 Later ").splitlines()

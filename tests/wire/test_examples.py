@@ -9,7 +9,7 @@ from pathlib import Path
 import doc_tables
 import pytest
 from support.node import ROOT, Node, wait_for
-from test_documents import Page
+from support.page import Page
 
 ACCOUNTS = Path(ROOT, "examples", "accounts")
 

@@ -1,0 +1,88 @@
+"""Stands between clients and a node: it records the requests, and can lose replies."""
+
+import contextlib
+import select
+import socket
+import threading
+
+from .resp import Parser, encode, is_push
+
+APPENDS = {"XADD", "EAPPEND", "EMAPPEND"}
+
+
+class Proxy:
+    """`commands` has the name of each command that was sent. To lose a reply, it lets the node execute the request, and
+    then breaks the connection."""
+
+    def __init__(self, target_port, port=0):
+        self.target = "127.0.0.1", target_port
+        self.listener = socket.create_server(("127.0.0.1", port))
+        self.port = self.listener.getsockname()[1]
+        self.commands = []
+        self.lose_reply_to = None  # a command's name; once
+        self.appends_to_lose = 0  # so many more appends or transactions lose their reply, unless they are repeats
+        self.lost = []  # those requests
+        self.before_break = lambda: None
+        self.renamed = {}  # to play a server that lacks a command
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def serve(self, near):
+        with near, contextlib.suppress(OSError, EOFError), socket.create_connection(self.target) as far:
+            for sock in near, far:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            requests, replies, unanswered, transaction = Parser(), Parser(), 0, []
+            while True:
+                if far in select.select([near, far], [], [])[0]:
+                    data, frames = receive(far, replies)
+                    unanswered -= sum(not is_push(frame) for frame in frames)
+                    near.sendall(data)
+                    continue
+                for name, *arguments in receive(near, requests)[1]:
+                    name = name.decode()
+                    self.commands.append(name)
+                    far.sendall(encode(self.renamed.get(name, name), *arguments))
+                    unanswered += 1
+                    if self.loses([name.upper(), *arguments], transaction):
+                        while unanswered > 0:
+                            unanswered -= sum(not is_push(frame) for frame in receive(far, replies)[1])
+                        self.before_break()
+                        return
+
+    def loses(self, request, transaction):
+        """transaction: the connection's requests since MULTI."""
+        if request[0] == self.lose_reply_to:
+            self.lose_reply_to = None
+            return True
+        if request[0] not in ("EXEC", "DISCARD") and (transaction or request[0] == "MULTI"):
+            transaction.append(request)
+            return False
+        unit = [*transaction, request] if request[0] != "DISCARD" else []
+        transaction.clear()
+        if self.appends_to_lose == 0 or unit in self.lost or not any(name in APPENDS for name, *_ in unit):
+            return False
+        self.appends_to_lose -= 1
+        self.lost.append(unit)
+        return True
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+
+def receive(sock, parser):
+    """The bytes that have arrived, and the frames that they complete."""
+    if not (data := sock.recv(1 << 20)):
+        raise EOFError
+    parser.feed(data)
+    frames = []
+    while (parsed := parser.next())[0]:
+        frames.append(parsed[1])
+    return data, frames

@@ -1,0 +1,108 @@
+"""The documents' examples that append, through a proxy that loses the first reply to each append. They must leave the
+same events as without it. A program must also print the same, if need be when it is run again; a command that a person
+types shows its error."""
+
+import copy
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import doc_tables
+import pytest
+from support import resp
+from support.node import ROOT, Node
+from support.page import Page
+from support.proxy import Proxy
+from support.timing import DEADLINE_S
+
+APPEND = re.compile(r"xadd|em?append", re.IGNORECASE)
+LOSSES_MAX = 12  # in each example: some append hundreds of times
+# These retry by themselves. A program in another language stops at the error.
+RETRYING = {"python"}
+ACCOUNTS = "examples/accounts/README.md"
+QUICK = {"docs/transactions.md"}
+
+
+def is_played(snippet):
+    """The test's own node stands in for those that a page starts."""
+    return not snippet.why_not and not re.search(r" &$", snippet.body, re.MULTILINE) and "psycopg" not in snippet.body
+
+
+def appends(snippet):
+    """At port 9090. `sierradb -d DIR` finds the node itself, and has tests of its own below."""
+    lines = [line for line in snippet.body.splitlines() if "sierradb " not in line]
+    return is_played(snippet) and any(APPEND.search(line) or "bank.py" in line for line in lines)
+
+
+def events_of(node):
+    with node.client() as client:
+        pages = client.pipeline(("EPSCAN", partition, "-", "+", "COUNT", 10000) for partition in range(32))
+    return sorted((event["stream_id"], event["stream_version"], event["event_name"], event["payload"],
+                   event.get("tags")) for page in pages for event in resp.scan(page)[1]
+                  if not event["stream_id"].startswith(b"$deletions"))
+
+
+def play(document, folder, losses):
+    """Up to the last example that appends. Returns the events that it leaves."""
+    folder.mkdir()
+    page, snippets = Page(folder), doc_tables.snippets(document)
+    page.tool(folder / "tools" / "python3", sys.executable)
+    for program in Path(ROOT, ACCOUNTS).parent.glob("*.py"):
+        (folder / program.name).symlink_to(program)
+    page.environment["ACCOUNTS_URL"] = f"redis://127.0.0.1:{page.ports}"
+    config = {"network.announced_address": f"127.0.0.1:{page.ports}", "deletion.streams": "*"}
+    last = max(index for index, snippet in enumerate(snippets) if appends(snippet))
+    with Node(folder / "data", page.node_ports, config) as node, Proxy(node.port, page.ports) as proxy:
+        try:
+            for snippet in snippets[:last + 1]:
+                if not is_played(snippet) or page.lacks_library(snippet.language):
+                    continue
+                proxy.appends_to_lose = losses
+                proxy.lost.clear()
+                play_one(page, snippet)
+                assert proxy.lost or not losses or not appends(snippet), f"{snippet.place} has lost no reply"
+            return events_of(node)
+        finally:
+            page.end()
+
+
+def play_one(page, snippet):
+    if snippet.language == "console":
+        page.console(snippet, compare=False)
+    elif snippet.language == "sh":
+        tolerant = copy.copy(snippet)
+        tolerant.body, tolerant.output = "set +e\n" + snippet.body + "true\n", None
+        page.run(tolerant)
+    else:
+        runs = 1 if snippet.language in RETRYING else LOSSES_MAX + 1
+        assert any(page.run(snippet, may_fail=left > 1) for left in range(runs, 0, -1))
+
+
+@pytest.mark.parametrize("document", [pytest.param(document, marks=[] if document in QUICK else [pytest.mark.slow])
+                                      for document in [*doc_tables.DOCUMENTS, ACCOUNTS]
+                                      if any(map(appends, doc_tables.snippets(document)))])
+def test_examples(document, tmp_path):
+    whole = play(document, tmp_path / "whole", 0)
+    assert whole and play(document, tmp_path / "lossy", LOSSES_MAX) == whole
+
+
+def test_loops_in_a_shell_have_idempotency_keys():
+    """These run against nodes of their own, some with TLS."""
+    loops = [(snippet.place, line) for document in doc_tables.DOCUMENTS for snippet in doc_tables.snippets(document)
+             for line in re.findall(r"(?:until|while) .*; do", snippet.body) if APPEND.search(line)]
+    assert loops and not [loop for loop in loops if not re.search("IDMP|IDEMPOTENCY_KEY", loop[1])]
+
+
+@pytest.mark.parametrize("words, lines, succeeds", [
+    (["run", "XADD", "{}", "*", "event_name", "Placed"], "", False),
+    (["append", "{}"], json.dumps({"name": "Placed"}) + "\n", True)], ids=["run", "append"])
+def test_the_command_line(node, client, name, words, lines, succeeds):
+    with Proxy(node.port) as proxy:
+        proxy.appends_to_lose = 1
+        done = subprocess.run([node.binary, "--connect", f"127.0.0.1:{proxy.port}",
+                               *(word.format(name) for word in words)], input=lines, env=node.environment(),
+                              capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    assert len(proxy.lost) == 1 and (done.returncode == 0) == succeeds, done.stderr
+    assert client.ok("XLEN", name) == 1
