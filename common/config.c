@@ -40,7 +40,6 @@ struct config_memory {
 
 #define ENV_PREFIX "SIERRADB_"
 
-static const struct config_key *find_env_key(const char *name, size_t len);
 static bool is_service_link(const char *name, size_t len, const char *value);
 static bool is_for_adapter(const char *assignment);
 static bool may_be_empty(const struct config_key *key);
@@ -125,7 +124,7 @@ enum err config_load_env(struct config *config, char *const envp[], struct buf *
             continue;
         const char *name = *var + strlen(ENV_PREFIX);
         size_t name_len = (size_t)(value - name);
-        const struct config_key *key = find_env_key(name, name_len);
+        const struct config_key *key = config_key_find_env(name, name_len);
         if (key == NULL ? is_service_link(name, name_len, value + 1) || is_for_adapter(name)
                         : value[1] == '\0' && !may_be_empty(key))
             continue;
@@ -404,8 +403,7 @@ static const char *type_name(enum config_type type)
 
 /* --- Environment --- */
 
-/* SEGMENT_SIZE_BYTES or SEGMENT__SIZE_BYTES. */
-static const struct config_key *find_env_key(const char *name, size_t len)
+const struct config_key *config_key_find_env(const char *name, size_t len)
 {
     for (size_t i = 0; i < KEY_COUNT; i++) {
         const struct config_key *key = &config_keys[i];

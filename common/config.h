@@ -73,6 +73,7 @@ struct config {
         bool cluster_enabled, mdns;
         char *client_address, *cluster_address;
         char *announced_address, *sentinel_address; /* may be empty */
+        uint32_t announced_sentinel_port;
         struct config_peers peers; /* by node.index */
         char *default_protocol;    /* auto, 2, 3 */
         bool linearizable_reads;
@@ -115,7 +116,7 @@ struct config {
         uint64_t scrub_bytes_per_s;
     } segment;
     struct {
-        uint64_t interval_ms, max_batch_size, min_bytes;
+        uint64_t interval_ms, idle_interval_ms, max_batch_size, min_bytes;
     } sync;
     struct {
         uint32_t read, write;

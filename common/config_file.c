@@ -80,6 +80,8 @@ enum err config_parse(struct config *config, struct span text, const char *sourc
         buf_printf(error, "%s: expected at most %u bytes\n", source, FILE_BYTES_MAX);
         return ERR_CONFIG;
     }
+    if (config_refuse_toml(text, source, error) != ERR_OK)
+        return ERR_CONFIG;
     struct buf joined = {0};
     if (config_join_escapes(text, &joined))
         text = buf_span(&joined);

@@ -418,6 +418,12 @@ static enum err check_sentinel(const struct config *config, struct buf *error)
     const char *sentinel = config->network.sentinel_address;
     struct sockaddr_storage address;
     socklen_t len;
+    const uint32_t mapped = config->network.announced_sentinel_port;
+    if (mapped != 0 && (announced[0] == '\0' || sentinel[0] == '\0'))
+        return config_refuse(config, error, "network", "announced_sentinel_port",
+                             "0 unless network.announced_address and network.sentinel_address are "
+                             "set, got %u",
+                             mapped);
     if (sentinel[0] == '\0')
         return ERR_OK;
     if (!address_parse(sentinel, &address, &len) || address_port(sentinel) == 0)

@@ -38,6 +38,8 @@ extern const unsigned config_key_count;
 
 /* NULL where there is none. */
 const struct config_key *config_key_find(const char *section, const char *name);
+/* By what follows a variable's prefix: SEGMENT_SIZE_BYTES or SEGMENT__SIZE_BYTES. */
+const struct config_key *config_key_find_env(const char *name, size_t len);
 /* "segment.size_bytes", or "dir" at the top level. */
 void config_key_print(const struct config_key *key, struct buf *out);
 /* Sets one key from its text; in an error `where` ("FILE:LINE", "environment variable X") comes
@@ -78,3 +80,5 @@ bool config_text_valid(const char *text);
 /* JSON may write a character beyond U+FFFF as two escapes, \ud83d\udd11. libyaml knows only the one
  * of YAML, \U0001f511. False where the text isn't JSON: there, a backslash may be just that. */
 bool config_join_escapes(struct span json, struct buf *out);
+/* ERR_CONFIG: the text begins as TOML does, and as no valid configuration can. */
+enum err config_refuse_toml(struct span text, const char *source, struct buf *error) MUST_CHECK;

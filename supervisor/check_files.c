@@ -13,6 +13,7 @@
 #include "supervisor/files/unused.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/node/original.h"
 
 static bool check_users(const struct config *config);
 static void warn_of_expiry(const struct config *config);
@@ -23,6 +24,7 @@ bool check_files(struct config *config)
     bool valid = config->network.users_file[0] == '\0' || check_users(config);
     if (certificate_is_configured(config))
         warn_of_expiry(config);
+    original_warn(config);
     return check_data(config) && valid;
 }
 

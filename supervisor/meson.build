@@ -4,7 +4,7 @@ supervisor_core_lib = static_library('supervisor_core',
   'node/introduce.c', 'node/metrics.c', 'node/patience.c', 'node/ready.c', 'node/stats.c', 'node/supervisor.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 supervisor_files_lib = static_library('supervisor_files',
-  'node/datadir.c', 'node/meta.c', 'node/password.c',
+  'node/datadir.c', 'node/meta.c', 'node/original.c', 'node/password.c',
   'files/verify_index.c',
   'files/verify_positions.c',
   'files/aside.c', 'files/escaped.c', 'operator/cluster_status.c', 'operator/encoding.c',

@@ -13,6 +13,7 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "supervisor/node/original.h"
 
 /* Numbers are reserved on disk in steps: one sync for so many. */
 #define NUMBER_STEP 100u
@@ -56,6 +57,8 @@ enum err datadir_open(const struct config *config, struct datadir **ret_datadir,
     ASSERT(datadir != NULL);
     datadir->lock_fd = datadir->run_lock_fd = datadir->number_fd = -1;
     enum err err = check_run_dir(config, error);
+    if (err == ERR_OK)
+        err = original_refuse_data(config->dir, error);
     if (err == ERR_OK)
         err = make_dir(config->dir, 0700, error);
     if (err == ERR_OK)

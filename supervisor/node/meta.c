@@ -13,6 +13,7 @@
 #include "common/data_format.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/datadir.h"
+#include "supervisor/node/original.h"
 
 #define NODE_JSON "{s:I, s:I, s:I, s:s, s:b}"
 #define NEVER     "It can't change afterwards"
@@ -105,6 +106,8 @@ enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error)
 {
     char path[4096];
     json_error_t problem;
+    if (original_refuse_data(dir, error) != ERR_OK)
+        return ERR_CONFIG;
     snprintf(path, sizeof path, "%s/meta.json", dir);
     if (access(path, F_OK) != 0 && errno == ENOENT)
         return ERR_NOTFOUND;

@@ -18,6 +18,7 @@
 #include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/notify.h"
+#include "supervisor/node/original.h"
 #include "supervisor/node/password.h"
 
 #define STATS_MS 1000
@@ -52,6 +53,7 @@ _Noreturn void node_run(struct config *config)
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files is like a full disk */
     raise_open_files(node);
+    original_warn(config);
     struct buf error = {0};
     enum err err = prepare_node(node, config, &error);
     if (err != ERR_OK) {
@@ -189,10 +191,12 @@ static void node_ready(void *ctx)
         recovery_us = max_u64(recovery_us, s->children[i].recovery_us);
         down += s->children[i].reported_down;
     }
+    /* Tests that were written for the original SierraDB wait for the last field's words. */
     log_event(&node->log, down > 0 ? LOG_WARN : LOG_INFO, "node.ready",
-              "address=%s buckets=%u down=%u recovery_ms=%lu start_ms=%lu",
+              "address=%s buckets=%u down=%u recovery_ms=%lu start_ms=%lu "
+              "state=\"ready to receive connections on %s\"",
               node->config->network.client_address, s->count - 1, down, recovery_us / 1000,
-              node_now_ms() - node->started_ms);
+              node_now_ms() - node->started_ms, node->config->network.client_address);
     /* Not readiness as a whole: in a cluster that waits for nodes that may be started later. */
     notify_manager(&node->log, "READY=1");
 }
