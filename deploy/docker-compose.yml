@@ -12,6 +12,9 @@
 # use yours, set SIERRADB_CLUSTER_SECRET (`openssl rand -hex 32`) and SIERRADB_NETWORK_PASSWORD, in the environment or in
 # deploy/.env.
 #
+# Clients in Sentinel mode are given the containers' IPs, which other containers and a Linux host reach. For clients
+# elsewhere, as with Docker Desktop, put SIERRADB_ANNOUNCED0=localhost:9091 and so on into deploy/.env.
+#
 # A further node is one more service like node2, with the next SIERRADB_NODE_INDEX and a volume and ports of its own. It
 # joins by itself; SIERRADB_NETWORK_PEERS stays as it is.
 #
@@ -57,17 +60,26 @@ services:
     volumes: ["secret:/data"]
   node0:
     <<: *node
-    environment: {<<: *environment, SIERRADB_NODE_INDEX: 0}
+    environment:
+      <<: *environment
+      SIERRADB_NODE_INDEX: 0
+      SIERRADB_NETWORK_ANNOUNCED_ADDRESS: ${SIERRADB_ANNOUNCED0:-}
     ports: ["${SIERRADB_PORT0:-9091}:9090", "${SIERRADB_HTTP_PORT0:-9291}:9290"]
     volumes: ["data0:/data", "secret:/secret:ro"]
   node1:
     <<: *node
-    environment: {<<: *environment, SIERRADB_NODE_INDEX: 1}
+    environment:
+      <<: *environment
+      SIERRADB_NODE_INDEX: 1
+      SIERRADB_NETWORK_ANNOUNCED_ADDRESS: ${SIERRADB_ANNOUNCED1:-}
     ports: ["${SIERRADB_PORT1:-9092}:9090", "${SIERRADB_HTTP_PORT1:-9292}:9290"]
     volumes: ["data1:/data", "secret:/secret:ro"]
   node2:
     <<: *node
-    environment: {<<: *environment, SIERRADB_NODE_INDEX: 2}
+    environment:
+      <<: *environment
+      SIERRADB_NODE_INDEX: 2
+      SIERRADB_NETWORK_ANNOUNCED_ADDRESS: ${SIERRADB_ANNOUNCED2:-}
     ports: ["${SIERRADB_PORT2:-9093}:9090", "${SIERRADB_HTTP_PORT2:-9293}:9290"]
     volumes: ["data2:/data", "secret:/secret:ro"]
 

@@ -8,7 +8,7 @@
 #   kubectl exec sierradb-0 -- sierradb status
 #
 # Clients inside the cluster connect to sierradb:9090 and log in with the secret's `password`, which their pods can take
-# as a variable (valueFrom: secretKeyRef).
+# as a variable (valueFrom: secretKeyRef). In Sentinel mode, that address is enough: they are given the pods' IPs.
 #
 # For a new image, other settings or more pods, edit this file, and let the script wait for a healthy cluster before
 # each pod. `kubectl apply` doesn't, and it undoes an earlier `kubectl scale`:

@@ -1,63 +1,78 @@
-/* A small set of names. */
+/* A small set of names and patterns. */
 #include "netd/clients/channels.h"
 
 #include <string.h>
 
-#include "common/assert.h"
+#include "common/glob.h"
 
-static size_t find(const struct channels *channels, struct span name);
-static struct span name_at(const struct channels *channels, size_t offset);
+#define HEAD_LEN 2U
 
-bool channels_add(struct channels *channels, struct span name)
+static size_t find(const struct channels *channels, struct channel_entry entry);
+
+bool channels_add(struct channels *channels, struct channel_entry entry)
 {
-    if (channels_have(channels, name))
+    if (find(channels, entry) < channels->entries.len)
         return true;
-    if (name.len > CHANNEL_LEN_MAX || channels->count == CHANNELS_MAX)
+    if (entry.text.len > CHANNEL_LEN_MAX || channels->count == CHANNELS_MAX)
         return false;
-    BUF_PUSH(uint8_t, &channels->names, (uint8_t)name.len);
-    buf_append_span(&channels->names, name);
+    const uint8_t head[HEAD_LEN] = {(uint8_t)entry.kind, (uint8_t)entry.text.len};
+    buf_append(&channels->entries, head, sizeof head);
+    buf_append_span(&channels->entries, entry.text);
     channels->count++;
+    channels->pattern_count += entry.kind == CHANNEL_PATTERN;
     return true;
 }
 
-void channels_remove(struct channels *channels, struct span name)
+void channels_remove(struct channels *channels, struct channel_entry entry)
 {
-    struct buf *names = &channels->names;
-    size_t offset = find(channels, name);
-    if (offset == names->len)
+    struct buf *entries = &channels->entries;
+    const size_t offset = find(channels, entry);
+    const size_t len = HEAD_LEN + entry.text.len;
+    if (offset == entries->len)
         return;
-    names->len -= 1 + name.len;
-    memmove(names->ptr + offset, names->ptr + offset + 1 + name.len, names->len - offset);
+    entries->len -= len;
+    memmove(entries->ptr + offset, entries->ptr + offset + len, entries->len - offset);
     channels->count--;
+    channels->pattern_count -= entry.kind == CHANNEL_PATTERN;
 }
 
-bool channels_have(const struct channels *channels, struct span name)
+bool channels_next(const struct channels *channels, size_t *offset, struct channel_entry *ret_entry)
 {
-    return find(channels, name) < channels->names.len;
+    if (*offset == channels->entries.len)
+        return false;
+    const uint8_t *head = channels->entries.ptr + *offset;
+    *ret_entry = (struct channel_entry){head[0], span_of(head + HEAD_LEN, head[1])};
+    *offset += HEAD_LEN + head[1];
+    return true;
 }
 
-struct span channels_first(const struct channels *channels)
+bool channel_entry_matches(struct channel_entry entry, struct span channel)
 {
-    ASSERT(channels->count > 0);
-    return name_at(channels, 0);
+    return entry.kind == CHANNEL_PATTERN ? glob_match(entry.text, channel)
+                                         : span_equal(entry.text, channel);
+}
+
+struct channels channels_copy(const struct channels *channels)
+{
+    struct channels copy = {.count = channels->count, .pattern_count = channels->pattern_count};
+    buf_append_span(&copy.entries, buf_span(&channels->entries));
+    return copy;
 }
 
 void channels_release(struct channels *channels)
 {
-    buf_release(&channels->names);
+    buf_release(&channels->entries);
     *channels = (struct channels){0};
 }
 
-/* The name's offset, or the end. */
-static size_t find(const struct channels *channels, struct span name)
+/* The entry's offset, or the end. */
+static size_t find(const struct channels *channels, struct channel_entry entry)
 {
+    struct channel_entry other;
     size_t offset = 0;
-    while (offset < channels->names.len && !span_equal(name_at(channels, offset), name))
-        offset += 1 + name_at(channels, offset).len;
+    for (size_t next = 0; channels_next(channels, &next, &other); offset = next) {
+        if (other.kind == entry.kind && span_equal(other.text, entry.text))
+            break;
+    }
     return offset;
-}
-
-static struct span name_at(const struct channels *channels, size_t offset)
-{
-    return span_of(channels->names.ptr + offset + 1, channels->names.ptr[offset]);
 }

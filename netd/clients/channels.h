@@ -1,23 +1,39 @@
-/* The Sentinel channels that a connection has subscribed to, in that order. Pure. */
+/* The Sentinel channels and patterns that a connection has subscribed to, in that order. Pure. */
 #pragma once
 
 #include "common/buf.h"
 
-/* Libraries take up to three, and Redis Sentinel's longest name has 33 bytes. */
+/* Of both kinds together. Libraries take up to six, and Sentinel's longest name has 33 bytes. */
 #define CHANNELS_MAX    64U
 #define CHANNEL_LEN_MAX 64U
 
-/* Zeroed, it is empty. */
-struct channels {
-    struct buf names; /* each after a byte with its length */
-    uint32_t count;
+enum channel_kind {
+    CHANNEL_NAME,
+    CHANNEL_PATTERN, /* common/glob.h */
 };
 
-/* False: the name is too long, or there are too many. A name that is there stays as it is. */
-bool channels_add(struct channels *channels, struct span name);
-void channels_remove(struct channels *channels, struct span name);
-bool channels_have(const struct channels *channels, struct span name);
-/* There must be one. Valid until the next change. */
-struct span channels_first(const struct channels *channels);
+struct channel_entry {
+    enum channel_kind kind;
+    struct span text;
+};
+
+/* Zeroed, it is empty. */
+struct channels {
+    struct buf entries; /* each text after a byte with its kind and one with its length */
+    uint32_t count;     /* of both kinds */
+    uint32_t pattern_count;
+};
+
+/* False: the text is too long, or there are too many. An entry that is there stays as it is. */
+bool channels_add(struct channels *channels, struct channel_entry entry);
+void channels_remove(struct channels *channels, struct channel_entry entry);
+/* The entry at *offset, which begins at 0 and is moved on. False: there are no more. Its text is
+ * valid until the next change. */
+bool channels_next(const struct channels *channels, size_t *offset,
+                   struct channel_entry *ret_entry);
+/* Messages of this channel are for the entry. */
+bool channel_entry_matches(struct channel_entry entry, struct span channel);
+/* To be released by the caller. */
+struct channels channels_copy(const struct channels *channels);
 /* It is empty afterwards, and can be used again. */
 void channels_release(struct channels *channels);

@@ -1,4 +1,4 @@
-/* The decision "cut off", and the two timers that follow from it. */
+/* The decision "cut off", the two timers that follow from it, and the news of other nodes. */
 #include "netd/cluster/contact.h"
 
 bool census_is_cut_off(const struct census *census)
@@ -24,4 +24,18 @@ enum contact_action contact_update(struct contact *contact, const struct census 
         return CONTACT_NOTHING;
     *due_ms = 0;
     return is_cut_off ? CONTACT_DISMISS : CONTACT_INVITE;
+}
+
+enum contact_news contact_take_news(struct contact *contact, uint32_t node, bool is_heard,
+                                    uint64_t now_ms)
+{
+    const enum contact_news last = contact->news[node];
+    const bool was_heard = last == CONTACT_NEWS_JOINED || last == CONTACT_NEWS_BACK;
+    if (is_heard == was_heard || now_ms < contact->invite_at_ms)
+        return CONTACT_NEWS_NONE;
+    enum contact_news news = CONTACT_NEWS_LOST;
+    if (is_heard)
+        news = last == CONTACT_NEWS_NONE ? CONTACT_NEWS_JOINED : CONTACT_NEWS_BACK;
+    contact->news[node] = (uint8_t)news;
+    return news;
 }

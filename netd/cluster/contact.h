@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/limits.h"
+
 /* A node that loses one connection may be about to lose the others. It invites no client before
  * that has shown. */
 #define CONTACT_SETTLE_MS 1000U
@@ -21,6 +23,9 @@ struct contact {
     bool is_cut_off;
     uint64_t losses;
     uint64_t invite_at_ms, dismiss_at_ms; /* 0: not due */
+    /* By node: the last enum contact_news that clients have got. */
+    uint8_t news[NODE_COUNT_MAX];
+    bool was_misnamed; /* a client has asked for another cluster, and the log has said so */
 };
 
 enum contact_action {
@@ -29,9 +34,21 @@ enum contact_action {
     CONTACT_DISMISS, /* no event will arrive here: clients that wait for one should leave */
 };
 
+/* Of another node. */
+enum contact_news {
+    CONTACT_NEWS_NONE,
+    CONTACT_NEWS_JOINED, /* it is heard for the first time */
+    CONTACT_NEWS_LOST,
+    CONTACT_NEWS_BACK,
+};
+
 /* The node hears no majority and knows no leader. Without a majority, the first of two nodes still
  * leads, and so may any node if buckets have fewer replicas than there are nodes. */
 bool census_is_cut_off(const struct census *census);
 /* Every 100 ms or more often. Dismisses once, after the node was cut off for patience_ms. */
 enum contact_action contact_update(struct contact *contact, const struct census *census,
                                    uint64_t now_ms, uint64_t patience_ms);
+/* What clients haven't been told yet. After a loss, news waits as the invitation does: a node that
+ * is about to be cut off would leave its clients with the few nodes that it still hears. */
+enum contact_news contact_take_news(struct contact *contact, uint32_t node, bool is_heard,
+                                    uint64_t now_ms);

@@ -288,6 +288,11 @@ static enum handled client_setinfo(struct client *client, struct request *reques
         return command_refuse(
             request, "ERR",
             "CLIENT SETINFO values cannot contain spaces, newlines or special characters.");
+    /* Lettuce keeps to the first sentinel that completes its handshake, whatever that says later.
+     * On the clients' port it may be in standalone mode, and want to read here. */
+    if (request->services->contact.is_cut_off && client->at_sentinel_port &&
+        strncmp(client->lib_name, "Lettuce", 7) == 0)
+        client_close(client);
     resp_simple_str(request_out(request), "OK");
     return HANDLED_DONE;
 }
@@ -418,12 +423,13 @@ static void print_client(const struct client *client, struct buf *out)
 {
     uint64_t now = uv_now(client->clients->loop);
     buf_printf(out,
-               "id=%lu addr=%s fd=%d name=%s age=%lu idle=%lu flags=N db=0 sub=%u psub=0 multi=-1 "
+               "id=%lu addr=%s fd=%d name=%s age=%lu idle=%lu flags=N db=0 sub=%u psub=%u multi=-1 "
                "pending=%u omem=%zu "
                "cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d tls=%d\n",
                client->id, client->address, client->fd, client->name,
                (now - client->since_ms) / 1000, (now - client->last_ms) / 1000,
-               client_subscribed(client), client->replies.pending,
+               client_subscribed(client) - client->channels.pattern_count,
+               client->channels.pattern_count, client->replies.pending,
                client->replies.out.len - client->out_sent, client->last_command, client->user,
                client->lib_name, client->lib_version, client->proto, client->tls != NULL);
 }

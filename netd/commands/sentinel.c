@@ -1,31 +1,50 @@
-/* SENTINEL, ROLE, and the subscriptions to Sentinel's channels. */
+/* SENTINEL and ROLE, and what the node publishes on Sentinel's channels. */
 #include "netd/commands/sentinel.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
 
 #include "common/address.h"
+#include "common/json_quote.h"
 #include "netd/commands/command.h"
+#include "netd/commands/pubsub.h"
 
-#define SWITCH_CHANNEL "+switch-master"
-#define HOST_LEN       256U
+#define NUMBER_TEXT_LEN    sizeof "4294967295"
+#define NAME_SHOWN_LEN_MAX 100U
 
-/* Where a client is told to connect. */
-struct endpoint {
-    char host[HOST_LEN]; /* without brackets */
-    char port[sizeof "65535"];
+/* What a client can reach, as far as this node knows. */
+struct asker {
+    const struct client *client;
+    char dialled_ip[INET6_ADDRSTRLEN]; /* where its connection has arrived */
+    struct endpoint master;            /* this node's port for clients */
+    struct endpoint sentinel;          /* this node's port that it is connected to */
 };
 
-static void invite(struct services *services);
+/* Another node, as a sentinel of one client. */
+struct other {
+    struct endpoint at;
+    bool is_alive;
+};
+
+static void invite(const struct services *services);
+static void publish_changes(struct services *services, uint64_t now_ms);
+static void publish_node(const struct services *services, uint32_t node, const char *channel);
+static void dismiss(struct clients *clients);
 static bool would_be_misled(const struct client *client);
+static bool is_stack_exchange(const struct client *client);
 static bool take_master(struct request *request, struct args *args, bool *ret_is_known);
+static void warn_of_name(struct request *request, struct span name);
 static void write_address(struct request *request, bool is_known);
 static void write_master(struct request *request);
+static void write_sentinels(struct request *request);
+static enum handled write_replicas(struct request *request);
+static void write_fields(struct request *request, const char *const fields[][2], size_t count);
 static enum handled refuse_master(struct request *request);
-static bool are_sentinel_channels(const struct args *args);
-static void confirm(struct request *request, const char *kind, struct span channel, uint32_t count);
-static struct endpoint endpoint_for(const struct client *client);
-static struct endpoint endpoint_of(const char *address);
+static struct asker asker_of(const struct client *client);
+static uint32_t count_others(const struct services *services, const struct asker *asker);
+static uint32_t nodes_end(const struct services *services);
+static bool find_other(const struct services *services, const struct asker *asker, uint32_t node,
+                       struct other *ret_other);
 
 void sentinel_tick(struct services *services, uint64_t now_ms)
 {
@@ -34,12 +53,9 @@ void sentinel_tick(struct services *services, uint64_t now_ms)
     enum contact_action action = contact_update(&services->contact, &census, now_ms, patience_ms);
     if (action == CONTACT_INVITE)
         invite(services);
-    uint64_t dismissed = action == CONTACT_DISMISS ? clients_dismiss_waiting(services->clients) : 0;
-    if (dismissed > 0)
-        log_warn(services->clients->log, "clients.dismissed",
-                 "clients=%lu reason=\"this node is cut off from the majority, so blocked reads "
-                 "and subscriptions get no events here\"",
-                 dismissed);
+    publish_changes(services, now_ms);
+    if (action == CONTACT_DISMISS)
+        dismiss(services->clients);
 }
 
 enum handled cmd_sentinel(struct request *request, struct args *args)
@@ -60,8 +76,9 @@ enum handled cmd_sentinel(struct request *request, struct args *args)
     }
     bool wants_address = args_take_word(args, "GET-MASTER-ADDR-BY-NAME");
     bool wants_master = !wants_address && args_take_word(args, "MASTER");
-    if (!wants_address && !wants_master && !args_take_word(args, "SENTINELS") &&
-        !args_take_word(args, "REPLICAS") && !args_take_word(args, "SLAVES")) {
+    bool wants_sentinels = !wants_address && !wants_master && args_take_word(args, "SENTINELS");
+    if (!wants_address && !wants_master && !wants_sentinels && !args_take_word(args, "REPLICAS") &&
+        !args_take_word(args, "SLAVES")) {
         args_unexpected(args, "GET-MASTER-ADDR-BY-NAME, MASTER, MASTERS, SENTINELS, REPLICAS or "
                               "SLAVES (every node is a master, and failover is automatic)");
         return HANDLED_FAILED;
@@ -74,8 +91,10 @@ enum handled cmd_sentinel(struct request *request, struct args *args)
         return refuse_master(request);
     else if (wants_master)
         write_master(request);
+    else if (wants_sentinels)
+        write_sentinels(request);
     else
-        resp_array(request_out(request), 0);
+        return write_replicas(request);
     return HANDLED_DONE;
 }
 
@@ -97,75 +116,85 @@ enum handled cmd_role(struct request *request, struct args *args)
     return HANDLED_DONE;
 }
 
-enum handled cmd_subscribe(struct request *request, struct args *args)
-{
-    struct channels *channels = &request->replies->client->channels;
-    if (!are_sentinel_channels(args))
-        return HANDLED_FAILED;
-    /* A refused command subscribes to nothing, so it is tried on a copy. */
-    struct channels trial = {.count = channels->count};
-    buf_append_span(&trial.names, buf_span(&channels->names));
-    bool fits = true;
-    for (uint32_t i = 0; i < args->left && fits; i++)
-        fits = channels_add(&trial, args->at[i].value);
-    channels_release(&trial);
-    if (!fits) {
-        buf_printf(args->error, "a connection may subscribe to %u channels of up to %u bytes each",
-                   CHANNELS_MAX, CHANNEL_LEN_MAX);
-        return HANDLED_FAILED;
-    }
-    for (uint32_t i = 0; i < args->left; i++) {
-        channels_add(channels, args->at[i].value);
-        confirm(request, "subscribe", args->at[i].value, channels->count);
-    }
-    return HANDLED_DONE;
-}
-
-enum handled cmd_unsubscribe(struct request *request, struct args *args)
-{
-    struct channels *channels = &request->replies->client->channels;
-    if (!are_sentinel_channels(args))
-        return HANDLED_FAILED;
-    if (args->left == 0 && channels->count == 0)
-        confirm(request, "unsubscribe", (struct span){0}, 0);
-    while (args->left == 0 && channels->count > 0) {
-        confirm(request, "unsubscribe", channels_first(channels), channels->count - 1);
-        channels_remove(channels, channels_first(channels));
-    }
-    for (uint32_t i = 0; i < args->left; i++) {
-        channels_remove(channels, args->at[i].value);
-        confirm(request, "unsubscribe", args->at[i].value, channels->count);
-    }
-    return HANDLED_DONE;
-}
-
 /* Jedis asks for the master once, and then goes wherever this channel last pointed. The message
  * names the old master and the new one; libraries read only the latter. */
-static void invite(struct services *services)
+static void invite(const struct services *services)
 {
     struct buf text = {0};
     for (struct client *client = services->clients->first; client != NULL; client = client->next) {
-        bool listens = channels_have(&client->channels, span_str(SWITCH_CHANNEL));
-        struct buf *out = listens ? client_push_room(client) : NULL;
-        if (out == NULL)
+        if (client->channels.count == 0)
             continue;
-        struct endpoint here = endpoint_for(client);
+        const struct endpoint here = asker_of(client).master;
         text.len = 0;
-        buf_printf(&text, "%s %s %s %s %s", services->config->cluster.name, here.host, here.port,
+        buf_printf(&text, "%s %s %u %s %u", services->config->cluster.name, here.host, here.port,
                    here.host, here.port);
-        resp_push(out, client->proto, 3);
-        resp_bulk_str(out, "message");
-        resp_bulk_str(out, SWITCH_CHANNEL);
-        resp_bulk(out, buf_span(&text));
+        pubsub_publish(client, PUBSUB_SWITCH_MASTER, buf_span(&text));
     }
     buf_release(&text);
+}
+
+/* On these, node-redis and Lettuce ask for the master again, and update their sentinels. */
+static void publish_changes(struct services *services, uint64_t now_ms)
+{
+    static const char *const channels[] = {
+        [CONTACT_NEWS_JOINED] = PUBSUB_NODE_NEW,
+        [CONTACT_NEWS_LOST] = PUBSUB_NODE_DOWN,
+        [CONTACT_NEWS_BACK] = PUBSUB_NODE_UP,
+    };
+    struct peer_info info;
+    for (uint32_t node = 0; node < nodes_end(services); node++) {
+        if (!peers_get_node(cluster_peers(services->cluster), node, &info))
+            continue;
+        const enum contact_news news =
+            contact_take_news(&services->contact, node, info.alive && info.has_told, now_ms);
+        if (news != CONTACT_NEWS_NONE)
+            publish_node(services, node, channels[news]);
+    }
+}
+
+static void publish_node(const struct services *services, uint32_t node, const char *channel)
+{
+    struct buf text = {0};
+    struct other other;
+    for (struct client *client = services->clients->first; client != NULL; client = client->next) {
+        if (client->channels.count == 0)
+            continue;
+        const struct asker asker = asker_of(client);
+        if (!find_other(services, &asker, node, &other))
+            continue;
+        text.len = 0;
+        buf_printf(&text, "sentinel node-%u %s %u @ %s %s %u", node, other.at.host, other.at.port,
+                   services->config->cluster.name, asker.master.host, asker.master.port);
+        pubsub_publish(client, channel, buf_span(&text));
+    }
+    buf_release(&text);
+}
+
+/* StackExchange.Redis goes, too: it asks for the master again only when it loses a connection. */
+static void dismiss(struct clients *clients)
+{
+    const uint64_t waiting = clients_dismiss_waiting(clients);
+    if (waiting > 0)
+        log_warn(clients->log, "clients.dismissed",
+                 "clients=%lu reason=\"this node is cut off from the majority, so blocked reads "
+                 "and subscriptions get no events here\"",
+                 waiting);
+    for (struct client *client = clients->first; client != NULL; client = client->next) {
+        if (!client->closing && is_stack_exchange(client))
+            client_dismiss(client);
+    }
 }
 
 /* StackExchange.Redis sends SENTINEL MASTERS on each connection, also in standalone mode. Any
  * answer makes it take the node for a sentinel, unless its user may also run INFO. */
 static bool would_be_misled(const struct client *client)
 {
-    return !client->at_sentinel_port && strncmp(client->lib_name, "SE.Redis", 8) == 0;
+    return !client->at_sentinel_port && is_stack_exchange(client);
+}
+
+static bool is_stack_exchange(const struct client *client)
+{
+    return strncmp(client->lib_name, "SE.Redis", 8) == 0;
 }
 
 /* The last argument. */
@@ -175,35 +204,99 @@ static bool take_master(struct request *request, struct args *args, bool *ret_is
     if (!args_text(args, "the master's name (cluster.name)", &name) || !args_end(args))
         return false;
     *ret_is_known = span_equal(name, span_str(request->services->config->cluster.name));
+    /* StackExchange.Redis mistakes the first word of a +sentinel message for the name. */
+    if (!*ret_is_known && !span_equal(name, span_str("sentinel")))
+        warn_of_name(request, name);
     return true;
+}
+
+/* Libraries only report that they have found no master, as they do when all nodes are down. */
+static void warn_of_name(struct request *request, struct span name)
+{
+    struct services *services = request->services;
+    struct buf quoted = {0};
+    if (services->contact.was_misnamed)
+        return;
+    services->contact.was_misnamed = true;
+    json_text_quote_any(span_of(name.ptr, min_u64(name.len, NAME_SHOWN_LEN_MAX)), &quoted);
+    log_warn(services->clients->log, "sentinel.unknown_master",
+             "client=%s asked=%.*s name=\"%s\" reason=\"a client in Sentinel mode finds no master "
+             "by that name: give it the name in cluster.name. This is logged once\"",
+             request->replies->client->address, (int)quoted.len, (const char *)quoted.ptr,
+             services->config->cluster.name);
+    buf_release(&quoted);
 }
 
 static void write_address(struct request *request, bool is_known)
 {
     struct buf *out = request_out(request);
+    char port[NUMBER_TEXT_LEN];
     if (!is_known || request->services->contact.is_cut_off) {
         resp_null_array(out, request->proto);
         return;
     }
-    struct endpoint here = endpoint_for(request->replies->client);
+    const struct endpoint here = asker_of(request->replies->client).master;
+    snprintf(port, sizeof port, "%u", here.port);
     resp_array(out, 2);
     resp_bulk_str(out, here.host);
-    resp_bulk_str(out, here.port);
+    resp_bulk_str(out, port);
 }
 
 static void write_master(struct request *request)
 {
     const struct services *services = request->services;
-    struct endpoint here = endpoint_for(request->replies->client);
+    const struct asker asker = asker_of(request->replies->client);
+    char port[NUMBER_TEXT_LEN];
+    char others[NUMBER_TEXT_LEN];
+    snprintf(port, sizeof port, "%u", asker.master.port);
+    snprintf(others, sizeof others, "%u", count_others(services, &asker));
     const char *const fields[][2] = {
         {"name", services->config->cluster.name},
-        {"ip", here.host},
-        {"port", here.port},
+        {"ip", asker.master.host},
+        {"port", port},
         {"flags", services->contact.is_cut_off ? "s_down,master" : "master"},
         {"num-slaves", "0"},
-        {"num-other-sentinels", "0"},
+        {"num-other-sentinels", others},
     };
-    const size_t count = sizeof fields / sizeof fields[0];
+    write_fields(request, fields, sizeof fields / sizeof *fields);
+}
+
+static void write_sentinels(struct request *request)
+{
+    const struct services *services = request->services;
+    const struct asker asker = asker_of(request->replies->client);
+    struct other other;
+    char name[sizeof "node-" + NUMBER_TEXT_LEN];
+    char port[NUMBER_TEXT_LEN];
+    resp_array(request_out(request), count_others(services, &asker));
+    for (uint32_t node = 0; node < nodes_end(services); node++) {
+        if (!find_other(services, &asker, node, &other))
+            continue;
+        snprintf(name, sizeof name, "node-%u", node);
+        snprintf(port, sizeof port, "%u", other.at.port);
+        const char *const fields[][2] = {
+            {"name", name},
+            {"ip", other.at.host},
+            {"port", port},
+            {"flags", other.is_alive ? "sentinel" : "s_down,sentinel,disconnected"},
+        };
+        write_fields(request, fields, sizeof fields / sizeof *fields);
+    }
+}
+
+/* node-redis keeps to the first sentinel that answers all its questions, even if that one calls the
+ * master down. Of those questions, this is the one whose answer no client needs. */
+static enum handled write_replicas(struct request *request)
+{
+    if (request->services->contact.is_cut_off)
+        return command_refuse(request, "READONLY",
+                              "this node is cut off from the majority: ask another one");
+    resp_array(request_out(request), 0);
+    return HANDLED_DONE;
+}
+
+static void write_fields(struct request *request, const char *const fields[][2], size_t count)
+{
     struct buf *out = request_out(request);
     resp_map(out, request->proto, count);
     for (size_t i = 0; i < count; i++) {
@@ -221,60 +314,62 @@ static enum handled refuse_master(struct request *request)
     return HANDLED_FAILED;
 }
 
-/* Clients must go on learning that there is no Pub/Sub, so other channels get the error of an
- * unknown command. */
-static bool are_sentinel_channels(const struct args *args)
-{
-    for (uint32_t i = 0; i < args->left; i++) {
-        const struct resp_arg *channel = &args->at[i];
-        if (channel->type != RESP_STRING || channel->value.len == 0 ||
-            channel->value.ptr[0] != '+') {
-            command_print_unknown(args->error, args->at - 1, args->left + 1);
-            return false;
-        }
-    }
-    return true;
-}
-
-/* channel: empty if there is none. */
-static void confirm(struct request *request, const char *kind, struct span channel, uint32_t count)
-{
-    struct buf *out = request_out(request);
-    resp_push(out, request->proto, 3);
-    resp_bulk_str(out, kind);
-    if (channel.len > 0)
-        resp_bulk(out, channel);
-    else
-        resp_null(out, request->proto);
-    resp_number(out, count);
-}
-
-/* Without network.announced_address, it is the IP by which the client has reached this node. */
-static struct endpoint endpoint_for(const struct client *client)
+/* Without network.announced_address, this node is at the IP by which the client has reached it. */
+static struct asker asker_of(const struct client *client)
 {
     const struct config *config = client->clients->config;
-    if (config->network.announced_address[0] != '\0')
-        return endpoint_of(config->network.announced_address);
-    struct endpoint endpoint = endpoint_of(config->network.client_address);
-    struct sockaddr_storage own = {0};
-    socklen_t len = sizeof own;
+    const struct endpoints own = endpoints_of_config(config);
+    struct asker asker = {
+        .client = client,
+        .master = own.client,
+        .sentinel = client->at_sentinel_port ? own.sentinel : own.client,
+    };
+    struct sockaddr_storage dialled = {0};
+    socklen_t len = sizeof dialled;
+    if (getsockname(client->fd, (struct sockaddr *)&dialled, &len) != 0)
+        return asker;
+    const struct span ip = address_ip((const struct sockaddr *)&dialled);
+    inet_ntop(ip.len == sizeof(struct in_addr) ? AF_INET : AF_INET6, ip.ptr, asker.dialled_ip,
+              sizeof asker.dialled_ip);
+    if (own.is_announced)
+        return asker;
+    asker.sentinel = endpoint_of(span_str(asker.dialled_ip), asker.sentinel.port);
     /* The sentinel port may listen on IPs that the clients' port doesn't. */
-    if ((client->at_sentinel_port && !address_is_any(config->network.client_address)) ||
-        getsockname(client->fd, (struct sockaddr *)&own, &len) != 0)
-        return endpoint;
-    struct span ip = address_ip((const struct sockaddr *)&own);
-    inet_ntop(ip.len == sizeof(struct in_addr) ? AF_INET : AF_INET6, ip.ptr, endpoint.host,
-              sizeof endpoint.host);
-    return endpoint;
+    if (!client->at_sentinel_port || address_is_any(config->network.client_address))
+        asker.master = endpoint_of(span_str(asker.dialled_ip), own.client.port);
+    return asker;
 }
 
-/* Of a HOST:PORT that the configuration has accepted. */
-static struct endpoint endpoint_of(const char *address)
+static uint32_t count_others(const struct services *services, const struct asker *asker)
 {
-    struct endpoint endpoint;
-    int brackets = address[0] == '[';
-    int len = (int)(strrchr(address, ':') - address) - (2 * brackets);
-    snprintf(endpoint.host, sizeof endpoint.host, "%.*s", len, address + brackets);
-    snprintf(endpoint.port, sizeof endpoint.port, "%u", address_port(address));
-    return endpoint;
+    struct other other;
+    uint32_t count = 0;
+    for (uint32_t node = 0; node < nodes_end(services); node++)
+        count += find_other(services, asker, node, &other);
+    return count;
+}
+
+/* The highest index of a node + 1; 0: this is a single node. */
+static uint32_t nodes_end(const struct services *services)
+{
+    const struct peers *peers = cluster_peers(services->cluster);
+    return peers != NULL ? peers_count(peers) : 0;
+}
+
+/* False: no such node is to be named. Its address isn't guessed if it has told none. Nor is it of
+ * use if it is this node's own, as where all announce one load balancer. */
+static bool find_other(const struct services *services, const struct asker *asker, uint32_t node,
+                       struct other *ret_other)
+{
+    struct peer_info info;
+    if (!peers_get_node(cluster_peers(services->cluster), node, &info) || info.removed)
+        return false;
+    const struct endpoints *its = info.endpoints;
+    struct endpoint at = asker->client->at_sentinel_port ? its->sentinel : its->client;
+    if (!its->is_announced)
+        at = endpoint_for_client(&at, info.last_ip, asker->dialled_ip);
+    if (at.port == 0 || endpoint_equal(&at, &asker->sentinel))
+        return false;
+    *ret_other = (struct other){.at = at, .is_alive = info.alive};
+    return true;
 }

@@ -78,6 +78,7 @@ void peers_set_clock(struct peers *peers, uint64_t clock)
 
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 {
+    const struct endpoints *own = &peers->endpoints;
     uint64_t now = now_us();
     peers->body.len = 0;
     msg_pack_gossip(&peers->body, &(struct msg_gossip){
@@ -98,6 +99,11 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .faults = peers->faults,
                                       .wall_ns = clock_wall_ns(),
                                       .clock = peers->clock,
+                                      .client_host = span_str(own->client.host),
+                                      .client_port = own->client.port,
+                                      .sentinel_host = span_str(own->sentinel.host),
+                                      .sentinel_port = own->sentinel.port,
+                                      .announced = own->is_announced,
                                   });
     return buf_span(&peers->body);
 }
@@ -117,6 +123,19 @@ static void measure_rtt(struct peer_node *node, const struct msg_gossip *gossip)
     node->rtt_us = node->rtt_us == 0
                        ? rtt
                        : (node->rtt_us * (RTT_SHARE - 1) + rtt + RTT_SHARE / 2) / RTT_SHARE;
+}
+
+static void take_endpoints(struct peer_node *node, const struct msg_gossip *gossip)
+{
+    const struct endpoint dialled =
+        endpoint_parse(peer_wire_address(node->peers->wire, node->node));
+    if (dialled.port != 0)
+        node->dialled = dialled;
+    node->endpoints = (struct endpoints){
+        .client = endpoint_of(gossip->client_host, gossip->client_port),
+        .sentinel = endpoint_of(gossip->sentinel_host, gossip->sentinel_port),
+        .is_announced = gossip->announced != 0,
+    };
 }
 
 enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *gossip)
@@ -146,6 +165,7 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->has_told = true;
     node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
     peers_take_format(node, gossip->format, gossip->sends);
+    take_endpoints(node, gossip);
     measure_rtt(node, gossip);
     return ERR_OK;
 }
@@ -243,6 +263,8 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .stats = at->stats,
         .health = at->health,
         .load = at->load,
+        .endpoints = &at->endpoints,
+        .last_ip = at->dialled.host,
         .buckets = at->buckets,
         .bucket_count = at->bucket_count,
     };

@@ -50,6 +50,8 @@ struct peer_node {
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
     uint64_t users, rules, faults, list;
+    struct endpoints endpoints;
+    struct endpoint dialled; /* where our connection went when it told them */
     bool has_told; /* a gossip has come in this session */
     struct rec_gossip_bucket *buckets;
     unsigned bucket_count;
@@ -81,6 +83,7 @@ struct peers {
     uint64_t load;
     uint64_t sends; /* the newest format of what leaves */
     uint64_t users, rules, faults, clock;
+    struct endpoints endpoints;
     struct buf buckets, silences;
     uint64_t format_heard;
 };

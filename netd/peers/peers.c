@@ -67,6 +67,7 @@ enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
                 .settings = peer_settings_own(c, config->has_data, config->format),
                 .directory = config->directory},
         .sends = config->format,
+        .endpoints = endpoints_of_config(c),
         .roster = config->roster != NULL ? config->roster : &none,
         .ticked_ms = uv_now(loop),
     };

@@ -21,6 +21,7 @@
 #include <uv.h>
 
 #include "common/roster.h"
+#include "netd/peers/endpoints.h"
 #include "proto/messages.h"
 
 struct peers;
@@ -96,6 +97,8 @@ struct peer_info {
     struct peer_stats stats;
     /* Its last gossip; kept when it dies. */
     uint64_t health, load;
+    const struct endpoints *endpoints;
+    const char *last_ip; /* at which this node reached it then; empty: never */
     const struct rec_gossip_bucket *buckets;
     unsigned bucket_count;
 };

@@ -36,6 +36,7 @@ class Library(NamedTuple):
     command: list[str]  # {} is the program's file
     environment: dict[str, str] = {}  # noqa: RUF012
     probe: list[str] = []  # noqa: RUF012; succeeds if the library is installed, where `run` can't install it
+    appender: str = ""  # its file in appenders/, if that isn't named after the language
 
 
 LIBRARIES = {
@@ -46,6 +47,9 @@ LIBRARIES = {
     "ioredis": Library("ioredis", ["node", "{}"], probe=["node", "-e", "require('ioredis')"]),
     "go-redis": Library("go-redis", ["go", "run", "{}"], probe=["go", "list", "github.com/redis/go-redis/v9"]),
     "Jedis": Library("Jedis", ["java", "{}"], probe=["javap", "redis.clients.jedis.JedisSentineled"]),
+    "node-redis": Library("node-redis", ["node", "{}"], probe=["node", "-e", "require('redis').createSentinel.name"],
+                          appender="node-redis"),
+    "Lettuce": Library("Lettuce", ["java", "{}"], probe=["javap", "io.lettuce.core.RedisClient"], appender="lettuce"),
     "HAProxy": Library("HAProxy", [sys.executable, "{}"]),
 }
 CARGO = ["cargo", "run", "--quiet", "--manifest-path", str(HERE / "rust" / "Cargo.toml"), "--example", "failover"]
@@ -141,7 +145,7 @@ def appender(library: Library, cluster: LoopbackCluster, folder: Path) -> Iterat
             lines = (f"import redis\ndb = redis.Redis('{BALANCER}', {cluster.ports.client}, password='secret', "
                      "socket_timeout=2, retry=None)")
         program = folder / f"append.{language}"
-        template = (HERE / "appenders" / f"{language}.in").read_text(encoding="utf-8")
+        template = (HERE / "appenders" / f"{library.appender or language}.in").read_text(encoding="utf-8")
         program.write_text(re.sub(r"(#|//) CONNECT", lambda _: lines, template))
         yield stack.enter_context(
             running([word.format(program) for word in library.command], folder / "append.log",

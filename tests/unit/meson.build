@@ -46,6 +46,7 @@ unit_tests = [
   ['router_nodes', ['netd/router_nodes_test.c', 'netd/router_world.c'], [netd_core_lib, proto_lib, common_lib]],
   ['cluster_moves', 'netd/cluster_moves_test.c', [cluster_view_lib, proto_lib, common_lib]],
   ['contact', 'netd/contact_test.c', [netd_core_lib]],
+  ['endpoints', 'netd/endpoints_test.c', [netd_core_lib, common_lib]],
   ['zone_notes', 'netd/zone_notes_test.c', [cluster_view_lib, proto_lib, common_lib]],
   ['ranks', 'netd/ranks_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['formats', 'netd/formats_test.c', [netd_lib]],

@@ -3,14 +3,17 @@ with other libraries, and with HAProxy."""
 
 import contextlib
 import http.client
+import itertools
 import signal
+import subprocess
 import time
 
 import pytest
 import redis
+from support import sentinel
 from support.loopback import LoopbackCluster, Ports
 from support.node import wait_for
-from support.resp import Closed, as_dict
+from support.resp import Client, Closed, as_dict
 from support.timing import DEADLINE_S, seconds_for
 from test_growth import machines  # noqa: F401
 from test_sentinel import ADDRESS, told
@@ -18,6 +21,7 @@ from test_web import Web
 
 pytestmark = pytest.mark.slow
 CHANNEL = b"+switch-master"
+UP, DOWN = "sentinel", "s_down,sentinel,disconnected"
 
 
 @pytest.fixture(scope="module")
@@ -77,17 +81,110 @@ def frames_until_closed(client):
     return frames
 
 
+def connect(node, port, library="Jedis", proto=3):
+    client = Client(port, None, host=node.listen)
+    sentinel.log_in(client, sentinel.LIBRARIES[library], proto, (node.config["network.password"],))
+    return client
+
+
+def wait_for_others(client, expected, name="sierradb"):
+    wait_for(f"the other sentinels are {expected}", lambda: sentinel.others(client, name) == expected, every=0.05)
+
+
+def read_until(client, *ending):
+    """A slow machine may have earlier messages."""
+    while (frame := client.read())[-len(ending):] != list(ending):
+        pass
+    return frame
+
+
+def news_of(other, port, node):
+    return (f"sentinel node-{other.config['node.index']} {other.listen} {port} "
+            f"@ sierradb {node.listen} {node.port}").encode()
+
+
 def test_each_node_names_itself(cluster):
     for node in cluster.nodes:
         with node.client() as client:
             assert client.ok(*ADDRESS) == own_address(node)
-            assert client.ok("SENTINEL", "SENTINELS", "sierradb") == client.ok("SENTINEL", "REPLICAS", "sierradb") == []
+            assert client.ok("SENTINEL", "REPLICAS", "sierradb") == []
+
+
+def test_each_node_names_the_others_at_the_port_that_was_asked(cluster):
+    for node in cluster.nodes:
+        for port in cluster.ports.client, cluster.ports.sentinel:
+            with connect(node, port) as client:
+                wait_for_others(client, {(other.listen, port): UP for other in cluster.nodes if other is not node})
+    first = cluster.nodes[0]
+    finder = redis.Sentinel([(first.listen, first.port)], 2, {"password": cluster.PASSWORD, "protocol": 2})
+    assert finder.discover_master("sierradb") == (first.listen, first.port), "with min_other_sentinels"
+    assert [entry["ip"] for entry in finder.sentinels[0].sentinel_sentinels("sierradb")] == ["127.0.0.12", "127.0.0.13"]
+
+
+def test_libraries_hear_of_a_lost_node_and_of_its_return(cluster):
+    lost, node, third = cluster.nodes
+    ports = cluster.ports.client, cluster.ports.sentinel
+    with contextlib.ExitStack() as stack:
+        listeners = {}
+        for key in itertools.product(ports, ("node-redis", "Lettuce"), (2, 3)):
+            listeners[key] = stack.enter_context(connect(node, *key))
+            sentinel.replay(listeners[key], sentinel.LIBRARIES[key[1]].listens[:1])
+        lost.kill()
+        for (port, library, _), listener in listeners.items():
+            pattern = b"*" if library == "Lettuce" else b"[-+]sdown"
+            if library == "Lettuce":
+                assert read_until(listener, *invitation(node)[1:])[:2] == [b"pmessage", pattern]
+            assert read_until(listener, b"+sdown", news_of(lost, port, node))[:2] == [b"pmessage", pattern]
+        with node.client() as client:
+            wait_for_others(client, {(lost.listen, lost.port): DOWN, (third.listen, third.port): UP})
+        cluster.start()
+        for (port, _, _), listener in listeners.items():
+            read_until(listener, b"-sdown", news_of(lost, port, node))
+
+
+def test_announced_addresses_are_named(make):
+    with make(3) as made:
+        first, second, third = made.nodes
+        second.config |= {"network.announced_address": "db2.example:7002", "network.announced_sentinel_port": 7102}
+        third.config |= {"network.announced_address": "[fd00::3]:7003"}
+        made.start()
+        with first.client() as client, connect(first, made.ports.sentinel) as at_sentinel_port:
+            wait_for_others(client, {("db2.example", 7002): UP, ("fd00::3", 7003): UP})
+            wait_for_others(at_sentinel_port, {("db2.example", 7102): UP, ("fd00::3", made.ports.sentinel): UP})
+            # An address that leads back here is of no use, and a port that isn't there has no substitute.
+            third.kill()
+            third.config["network.announced_address"] = f"{first.listen}:{first.port}"
+            third.config["network.sentinel_address"] = ""
+            made.start()
+            wait_for_others(client, {("db2.example", 7002): UP})
+            wait_for_others(at_sentinel_port, {("db2.example", 7102): UP})
+
+
+def test_a_node_that_joins_is_named_until_it_is_removed(machines):  # noqa: F811
+    """It listens everywhere, as in a container."""
+    first = machines.first
+    first.cli("cluster", "add", "-d", first.dir)
+    second = machines.make(1)
+    second.listen = "0.0.0.0"
+    with first.client() as client, first.client() as listener:
+        sentinel.replay(listener, ["SUBSCRIBE +sentinel"])
+        second.start()
+        news = f"sentinel node-1 127.0.0.1 {second.port} @ the shop 127.0.0.1 {first.port}"
+        assert listener.read() == [b"message", b"+sentinel", news.encode()]
+        wait_for_others(client, {("127.0.0.1", second.port): UP}, "the shop")
+        # The command would wait for another node to take the replicas.
+        with subprocess.Popen([first.binary, "cluster", "remove", "1", "-d", first.dir],
+                              env=first.environment(), stdout=subprocess.DEVNULL) as remove:
+            try:
+                wait_for_others(client, {}, "the shop")
+            finally:
+                remove.kill()
 
 
 def test_survivors_invite_to_themselves(cluster, goal):
     first, second, third = cluster.nodes
     with listen(second, 2) as old, listen(third) as new, second.client() as other:
-        other.send("SUBSCRIBE", "+sdown")
+        other.send("SUBSCRIBE", "+odown")
         assert other.read()[0] == b"subscribe"
         first.kill()
         begin = time.monotonic()
@@ -103,8 +200,8 @@ def test_redis_py_goes_on(cluster, name, goal, protocol, fault, seconds_max):
     """The options are those of docs/connecting.md."""
     options = {"password": cluster.PASSWORD, "socket_timeout": 2, "socket_connect_timeout": 2, "protocol": protocol,
                "retry": None}
-    sentinel = redis.Sentinel([(node.listen, node.port) for node in cluster.nodes], sentinel_kwargs=options)
-    db, tokens = sentinel.master_for("sierradb", **options), []
+    finder = redis.Sentinel([(node.listen, node.port) for node in cluster.nodes], sentinel_kwargs=options)
+    db, tokens = finder.master_for("sierradb", **options), []
 
     def is_stored(token):
         with contextlib.suppress(redis.RedisError):
@@ -116,7 +213,7 @@ def test_redis_py_goes_on(cluster, name, goal, protocol, fault, seconds_max):
 
     for _ in range(20):
         append()
-    lost = next(node for node in cluster.nodes if node.listen == sentinel.discover_master("sierradb")[0])
+    lost = next(node for node in cluster.nodes if node.listen == finder.discover_master("sierradb")[0])
     with lost.frozen() if fault == "SIGSTOP" else contextlib.nullcontext(lost.kill()):
         goal(f"redis-py goes on after {fault}", seconds_for(append), seconds_max)
         for _ in range(20):
@@ -135,6 +232,10 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
         plain.ok("XADD", name, "*", "event_name", "Placed")
         plain.ok("XGROUP", "CREATE", name, "g", "$")
         subscriber.ok("ESUB", name)
+        stack_exchange = stack.enter_context(alone.client())
+        stack_exchange.ok("CLIENT", "SETINFO", "lib-name", "SE.Redis")
+        lettuce = stack.enter_context(connect(alone, cluster.ports.sentinel, "Lettuce"))
+        sentinel.replay(lettuce, ["PSUBSCRIBE *"])
         blocked.send("XREAD", "BLOCK", 0, "STREAMS", name, "0-1")
         ordered.send("XREAD", "BLOCK", 0, "STREAMS", "$ce-nothing", "0")
         consumer.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", name, ">")
@@ -147,11 +248,20 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
             listener = stack.enter_context(listen(alone))
             assert as_dict(plain.ok("SENTINEL", "MASTER", "sierradb"))["flags"] == b"s_down,master"
             assert plain.ok("ROLE")[0] == b"master"
+            # These libraries ask the next node only if this one fails them.
+            assert plain.cmd("SENTINEL", "REPLICAS", "sierradb").code == "READONLY"
+            with pytest.raises(Closed):
+                connect(alone, cluster.ports.sentinel, "Lettuce")
+            connect(alone, cluster.ports.client, "Lettuce").close()
+            assert sentinel.others(plain) == {(other.listen, other.port): DOWN for other in others}
             wait_for("/writez fails", lambda: status(alone, "/writez")[0] == 503)
             assert "cut off" in status(alone, "/writez")[1]
             assert status(alone, "/readyz") == (200, "ready\n")
 
             assert frames_until_closed(blocked) == frames_until_closed(ordered) == []
+            assert frames_until_closed(stack_exchange) == []
+            news = news_of(others[0], cluster.ports.sentinel, alone)
+            assert [b"pmessage", b"*", b"+sdown", news] in frames_until_closed(lettuce)
             # A consumer asks the leader now and then, and so may learn it earlier.
             with contextlib.suppress(Closed):
                 assert consumer.read().code == "READONLY"

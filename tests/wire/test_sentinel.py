@@ -39,7 +39,11 @@ def test_a_node_names_itself(node, proto):
     ("SUBSCRIBE news", "ERR unknown command 'SUBSCRIBE', with args beginning with: 'news' (there are no channels"),
     ("SUBSCRIBE +switch-master news", "there are no channels"),
     ("UNSUBSCRIBE news", "ERR unknown command 'UNSUBSCRIBE'"),
-    ("PSUBSCRIBE +*", "there are no channels"),
+    ("PSUBSCRIBE news.*", "there are no channels"),
+    ("PSUBSCRIBE +* *:news", "there are no channels"),
+    ("PUNSUBSCRIBE news.*", "ERR unknown command 'PUNSUBSCRIBE'"),
+    ("PSUBSCRIBE +* +" + "*" * 64, "64 channels of up to 64 bytes"),
+    ("PSUBSCRIBE", "wrong number of arguments"),
     ("SUBSCRIBE +a +" + "b" * 64, "64 channels of up to 64 bytes"),
     pytest.param("SUBSCRIBE " + " ".join(f"+{i}" for i in range(65)), "64 channels", id="65 channels"),
     ("SUBSCRIBE", "wrong number of arguments"),
@@ -55,7 +59,7 @@ def test_a_node_names_itself(node, proto):
 def test_refusals(client, command, text):
     reply = client.cmd(*command.split())
     assert isinstance(reply, Error) and text in reply.text, reply
-    assert b" sub=0 " in client.ok("CLIENT", "INFO") and not client.pushes
+    assert b" sub=0 psub=0 " in client.ok("CLIENT", "INFO") and not client.pushes
 
 
 @pytest.mark.parametrize("proto", [2, 3])
@@ -77,9 +81,30 @@ def test_channels_are_counted_as_in_redis(node, proto):
             assert b" sub=2 " in other.ok("CLIENT", "LIST", "TYPE", "pubsub")
         answers("UNSUBSCRIBE", [b"unsubscribe", b"+a", 1], [b"unsubscribe", b"+ccc", 0])
         answers("UNSUBSCRIBE", [b"unsubscribe", None, 0])
-        answers("SUBSCRIBE +a", [b"subscribe", b"+a", 1])
+        answers("PSUBSCRIBE +* -sdown", [b"psubscribe", b"+*", 1], [b"psubscribe", b"-sdown", 2])
+        answers("PING", b"PONG" if proto == 3 else [b"pong", b""])
+        answers("SUBSCRIBE -sdown", [b"subscribe", b"-sdown", 3])
+        with node.client() as other:
+            assert b" sub=1 psub=2 " in other.ok("CLIENT", "LIST", "TYPE", "pubsub")
+        answers("UNSUBSCRIBE", [b"unsubscribe", b"-sdown", 2])
+        answers("UNSUBSCRIBE", [b"unsubscribe", None, 2])
+        answers("SUBSCRIBE +a", [b"subscribe", b"+a", 3])
+        answers("PUNSUBSCRIBE", [b"punsubscribe", b"+*", 2], [b"punsubscribe", b"-sdown", 1])
+        answers("PUNSUBSCRIBE", [b"punsubscribe", None, 1])
+        answers("PSUBSCRIBE *down", [b"psubscribe", b"*down", 2])
         answers("RESET", b"RESET")
         answers("PING", b"PONG")
+
+
+@pytest.mark.parametrize("subcommand", ["GET-MASTER-ADDR-BY-NAME", "MASTER", "SENTINELS"])
+def test_another_name_is_logged_once(start, subcommand):
+    node = start({"bucket.count": 1, "cluster.name": "shop"})
+    with node.client() as client:
+        # The second is what StackExchange.Redis makes of a message on +sentinel.
+        for name in "shop", "sentinel", "mymaster", "mymaster", "third":
+            client.cmd("SENTINEL", subcommand, name)
+    [line] = [line for line in node.log_text().splitlines() if "sentinel.unknown_master" in line]
+    assert 'asked="mymaster" name="shop"' in line and "cluster.name" in line
 
 
 def test_a_node_that_listens_everywhere_names_the_ip_that_was_dialled(start, next_port):
@@ -106,7 +131,7 @@ def test_the_announced_address_is_told_after_a_login(start, announced, host):
     node = start({"bucket.count": 1, "cluster.name": "shop", "network.announced_address": announced,
                   "network.password": "secret"}, password="secret")
     with node.client(None) as client:
-        for command in "SENTINEL MASTERS", "ROLE", "SUBSCRIBE +switch-master", "UNSUBSCRIBE":
+        for command in "SENTINEL MASTERS", "ROLE", "SUBSCRIBE +switch-master", "UNSUBSCRIBE", "PSUBSCRIBE *":
             assert client.cmd(*command.split()).code == "NOAUTH"
         client.ok("AUTH", "secret")
         assert client.ok("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "shop") == told(host, 7001)
@@ -136,6 +161,7 @@ def test_the_further_port_is_a_sentinel(start, next_port):
       for value in ("db1", "db1:0", "0.0.0.0:9090", "[::]:9090", "db1:9090,db2:9090", "two words:9090")),
     *(("sentinel_address", value, "IP:PORT") for value in ("26379", "db1:26379", "127.0.0.1:0")),
     ("sentinel_address", "127.0.0.7:{port}", "a port other than that of network.client_address"),
+    ("announced_sentinel_port", "26380", "0 unless network.announced_address and network.sentinel_address are set"),
 ])
 def test_wrong_addresses_are_refused(start, key, value, text):
     node = start(wait=None)

@@ -189,7 +189,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
     plain = [
         "PING", "ECHO", "HELLO", "AUTH", "SELECT", "MULTI", "DISCARD", "UNWATCH", "EXEC", "CLIENT", "COMMAND",
         "HELP", "INFO", "ECLUSTER", "DBSIZE", "TIME", "CONFIG", "ACL", "RESET", "QUIT", "EPOSITION",
-        "SENTINEL", "ROLE", "SUBSCRIBE", "UNSUBSCRIBE", "ECONSISTENCY",
+        "SENTINEL", "ROLE", "SUBSCRIBE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "ECONSISTENCY",
     ]
     ways.update({name: [""] for name in plain})
     ways.update({"CLIENT": ["LIST", "INFO"], "CONFIG": ["GET *"], "ACL": ["LIST", "USERS", "WHOAMI", "CAT"],

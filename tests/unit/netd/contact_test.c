@@ -103,6 +103,28 @@ START_TEST(short_cuts_do_not_add_up)
 }
 END_TEST
 
+static enum contact_news news(struct world *world, bool is_heard)
+{
+    return contact_take_news(&world->contact, 2, is_heard, world->now_ms);
+}
+
+START_TEST(each_change_of_a_node_is_news_once_and_a_loss_only_when_it_has_settled)
+{
+    struct world world = {0};
+    pass(&world, TICK_MS, 2, 0);
+    ck_assert_int_eq(news(&world, false), CONTACT_NEWS_NONE);
+    ck_assert_int_eq(news(&world, true), CONTACT_NEWS_JOINED);
+    ck_assert_int_eq(news(&world, true), CONTACT_NEWS_NONE);
+    pass(&world, CONTACT_SETTLE_MS - TICK_MS, 1, 1);
+    ck_assert_int_eq(news(&world, false), CONTACT_NEWS_NONE);
+    pass(&world, TICK_MS, 1, 1);
+    ck_assert_int_eq(news(&world, false), CONTACT_NEWS_LOST);
+    ck_assert_int_eq(news(&world, false), CONTACT_NEWS_NONE);
+    ck_assert_int_eq(news(&world, true), CONTACT_NEWS_BACK);
+    ck_assert_int_eq(news(&world, true), CONTACT_NEWS_NONE);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("contact");
@@ -112,5 +134,6 @@ int main(void)
     tcase_add_test(tcase, a_node_that_is_cut_off_invites_only_once_a_majority_is_back);
     tcase_add_test(tcase, waiting_clients_are_dismissed_once_for_each_long_cut);
     tcase_add_test(tcase, short_cuts_do_not_add_up);
+    tcase_add_test(tcase, each_change_of_a_node_is_news_once_and_a_loss_only_when_it_has_settled);
     return run_case(tcase);
 }
