@@ -58,6 +58,7 @@ struct config {
     } cluster;
     struct {
         char *streams, *rules; /* common/retention.h */
+        bool in_subscriptions;
         uint64_t within_ms, bytes_per_s;
     } deletion;
     struct {

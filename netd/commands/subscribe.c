@@ -10,6 +10,7 @@
 
 static enum handled subscribe(struct client *client, struct request *request, struct args *args,
                               struct subscribe_args *parsed);
+static bool takes_everything(const struct subscribe_args *parsed);
 static bool has_room(const struct client *client, uint32_t sources, struct buf *error);
 static bool node_has_room(const struct hubs *hubs, const struct subscribe_args *parsed,
                           struct buf *error);
@@ -109,6 +110,8 @@ static enum handled subscribe(struct client *client, struct request *request, st
 {
     struct services *services = request->services;
     parsed->consistency = client_consistency(client);
+    parsed->form.skips_deletions =
+        !services->config->deletion.in_subscriptions && takes_everything(parsed);
     if (!has_room(client, parsed->count, args->error) ||
         !node_has_room(services->hubs, parsed, args->error))
         return HANDLED_TOO_BIG;
@@ -135,6 +138,13 @@ static enum handled subscribe(struct client *client, struct request *request, st
         return HANDLED_LATER;
     answer(request, subscription);
     return HANDLED_DONE;
+}
+
+/* Of some partitions, or of $all. */
+static bool takes_everything(const struct subscribe_args *parsed)
+{
+    return parsed->filter.len == 0 &&
+           (parsed->count > 0 ? parsed->partitions != NULL : parsed->key.name.len == 0);
 }
 
 static bool has_room(const struct client *client, uint32_t sources, struct buf *error)

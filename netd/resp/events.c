@@ -96,6 +96,8 @@ uint64_t reply_omits(const struct event_form *form)
             omits |= parts[i];
         for (unsigned i = 0; i < form->count; i++)
             omits &= ~(uint64_t)parts[form->fields[i]];
+        if (form->skips_deletions)
+            omits &= ~(uint64_t)(PART_PARTITION_KEY | PART_STREAM);
         return omits;
     }
     return omits;

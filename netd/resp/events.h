@@ -27,6 +27,7 @@ struct event_form {
     uint8_t proto;
     uint8_t count; /* FORM_FIELDS: how many, and which in which order */
     uint8_t fields[EVENT_FIELD_COUNT];
+    bool skips_deletions; /* events of `$deletions` aren't pushed */
 };
 
 /* False: there is no such field. */

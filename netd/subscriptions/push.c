@@ -5,6 +5,7 @@
 #include "netd/resp/events.h"
 #include "netd/resp/resp.h"
 #include "netd/subscriptions/tail.h"
+#include "proto/deletion.h"
 
 void subscription_set_proto(struct subscription *s, int proto)
 {
@@ -69,6 +70,9 @@ bool push_position(const struct subscription *s, const struct span *stream, uint
 
 bool push_event(struct subscription *s, struct live_event *event)
 {
+    /* It takes no cursor, and so no place in the window. */
+    if (s->form.skips_deletions && is_deletions(&event->record.partition_key, event->record.stream))
+        return true;
     if (!s->active || s->cursor - s->acknowledged >= s->window)
         return false;
     struct buf *out = s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner);
