@@ -93,7 +93,9 @@ def process_rss(pid, field="VmRSS"):
 
 def process_peak(pid):
     """The most resident bytes that it has had."""
-    return process_rss(pid, "VmHWM")
+    peak = process_rss(pid, "VmHWM")
+    assert peak > 0, f"process {pid} has ended"
+    return peak
 
 
 class StartError(Exception):

@@ -19,6 +19,13 @@ def memory_counts():
 
 
 @pytest.fixture(scope="session")
+def slowness():
+    """For bounds of CPU time, which a busy machine changes little: how many times slower than an optimised build this
+    one may be."""
+    return 5.0 if sanitized() else 1.0
+
+
+@pytest.fixture(scope="session")
 def next_port():
     def free_port():
         for _ in range(PORT_COUNT):

@@ -453,15 +453,15 @@ def test_stream_under_another_key(client, name):
     assert client.cmd("ESVER", name, "PARTITION_KEY", same) is None
 
 
-def test_emappend_50000(lax, free, name, goal):
+def test_emappend_50000(lax, free, name, slowness):
     """A quarter of this node's small segments can't hold it; the refusal must cost little, too."""
     before = lax.processor_s()
     refused(free.cmd("EMAPPEND", ids.default_key(name), *[name, "E"] * 50000), "MAXSIZE")
-    goal("CPU time of the refusal", lax.processor_s() - before, 3.0)
+    assert lax.processor_s() - before < 3.0 * slowness
 
 
 @pytest.mark.slow
-def test_emappend_50000_stored(start, name, goal):
+def test_emappend_50000_stored(start, name, slowness):
     """The original takes 21 s."""
     node = start({"bucket.count": 1})
     count = 50000
@@ -472,7 +472,7 @@ def test_emappend_50000_stored(start, name, goal):
         assert not isinstance(made, Error), made
         assert len(made["events"]) == count and made["events"][-1]["stream_version"] == count - 1
         assert made["last_partition_sequence"] - made["first_partition_sequence"] == count - 1
-        goal("CPU time of the transaction", took, 3.0)
+        assert took < 3.0 * slowness
         at, seen = 0, 0
         while True:
             more, events = resp.scan(client.ok("ESCAN", name, at, "+", "COUNT", 20000))

@@ -74,7 +74,7 @@ def test_other_questions(node, ask):
 
 
 @pytest.mark.slow
-def test_who_connects_does_no_harm(node, goal):
+def test_who_connects_does_no_harm(node, slowness):
     """Connections that say nothing, or anything, or leave at any moment; many, and they stay."""
     inputs = [b"", GREETING[:5], GREETING, b"GET / HTTP/1.1\r\n\r\n", GREETING + STATUS[:4],
               GREETING + b"\x01" + b"\xff" * 8, GREETING + STATUS, GREETING + STATUS * 500,
@@ -99,5 +99,5 @@ def test_who_connects_does_no_harm(node, goal):
     for stranger in staying:
         stranger.close()
     wait_for("their descriptors are closed", lambda: descriptors(node.pid) <= before + 1)
-    goal("CPU time of the supervisor", process_stat(node.pid)[2] - cpu, 3.0)
+    assert process_stat(node.pid)[2] - cpu < 3.0 * slowness
     assert node.status()["ready"] and node.cli("cluster", "status", "-d", node.dir)

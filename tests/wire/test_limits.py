@@ -33,16 +33,16 @@ def one_stream_of_many_keys(count):
     ["COMMAND", "INFO", *["EAPPEND"] * 1_000_000], ["CONFIG", "GET", *["*a*e*i*o*u*x*"] * 1_000_000],
 ], ids=lambda args: " ".join(args[:2]))
 @pytest.mark.slow
-def test_large_commands_are_refused_soon(node, goal, args):
+def test_large_commands_are_refused_soon(node, slowness, args):
     with node.client() as client:
         reply, seconds = seconds_of(node, client, *args)
         assert isinstance(reply, Error) and reply.code == "MAXSIZE", reply
-        goal("CPU time of the refusal", seconds, 1.0)
+        assert seconds < 1.0 * slowness
         assert client.ok("PING") == b"PONG"
 
 
 @pytest.mark.slow
-def test_event_ids_that_a_simple_hash_takes_for_one(node, name, goal):
+def test_event_ids_that_a_simple_hash_takes_for_one(node, name, slowness):
     """Ids whose halves differ by the same bits: a table of them could become one long list."""
     key = ids.default_key(name)
     args = ["EMAPPEND", str(key)]
@@ -53,7 +53,7 @@ def test_event_ids_that_a_simple_hash_takes_for_one(node, name, goal):
         reply, seconds = seconds_of(node, client, *args)
         assert not isinstance(reply, Error), reply
         assert reply["last_partition_sequence"] - reply["first_partition_sequence"] == 49_999
-        goal("CPU time of the transaction", seconds, 0.7)
+        assert seconds < 0.7 * slowness
         reply, _ = seconds_of(node, client, *args, name, "E", "EVENT_ID", args[5])
         assert reply.text == f"INVALIDARG event id {uuid.UUID(args[5])} is given twice"
 

@@ -24,7 +24,7 @@ def large_events(node: Node, number: int, all_asked: threading.Barrier) -> None:
         client.send("ESCAN", f"large-{number}", "-", "+")
         client.send("PING")
         all_asked.wait(DEADLINE_S)
-        client.reply()
+        assert len(as_dict(as_dict(client.reply())["events"][0])["payload"]) == 7 * MIB
         assert client.reply() == b"PONG"
 
 
@@ -32,18 +32,16 @@ def large_events(node: Node, number: int, all_asked: threading.Barrier) -> None:
 def test_a_node_with_small_caches_needs_less_than_1_gib(start) -> None:
     node = start(SMALL)
     all_asked = threading.Barrier(CLIENTS)
-    threads = [threading.Thread(target=large_events, args=(node, number, all_asked)) for number in range(CLIENTS)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        list(pool.map(lambda number: large_events(node, number, all_asked), range(CLIENTS)))
     # Each begins a stream: nothing costs more memory for its size.
     with node.client() as client:
         key = uuid.uuid4()  # one bucket gets them all
         for batch in range(20):
             transactions = [[part for number in range(100) for part in (f"t-{batch}-{transaction}-{number}", "E")]
                             for transaction in range(100)]
-            client.pipeline([("EMAPPEND", key, *events) for events in transactions])
+            replies = client.pipeline([("EMAPPEND", key, *events) for events in transactions])
+            assert [len(reply["events"]) for reply in replies] == [100] * 100
     peaks = {name: process_peak(pid) for name, pid in node.children().items()}
     assert sum(peaks.values()) + process_peak(node.pid) < 1024 * MIB, peaks
     assert all(size < 80 * MIB + CACHES for name, size in peaks.items() if isinstance(name, int)), peaks
