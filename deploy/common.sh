@@ -70,7 +70,7 @@ targets_outside() {
 }
 
 # build [--without FOLDER] DIR MESON-OPTION...: configures where needed and builds. A folder whose configuration was
-# interrupted is configured anew. One at a time for each folder.
+# interrupted is configured anew. One at a time for each folder. JOBS, if set, limits the compilers that run at once.
 build() {
     local without='' targets=()
     [[ $1 != --without ]] || { without=$2; shift 2; }
@@ -84,7 +84,7 @@ build() {
             meson setup "$dir" "$root" "$@" || exit 1
         fi
         [[ -z $without ]] || mapfile -t targets < <(targets_outside "$dir" "$without")
-        ninja -C "$dir" "${targets[@]}"
+        ninja -C "$dir" ${JOBS:+-j "$JOBS"} "${targets[@]}"
     ) 9>"$dir/.lock"
 }
 

@@ -1,11 +1,13 @@
 """What tests/lint does with its tools: which files are new, and which checks each of them gets."""
 
 import argparse
+import collections
 import os
+import re
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -21,6 +23,9 @@ FIRST_RELEASE = "1933a93"
 # other checks, so without --full it looks only at files that are named.
 ANALYSER_STEPS = 40_000
 ANALYSER_STEPS_FULL = 225_000
+# A tool takes about as long to start as to check a file.
+BATCH_FILES = 20
+PROGRESS = re.compile(r"^\[\d+/\d+\] Processing file .*\n", re.MULTILINE)
 
 Command = list[str | Path]
 
@@ -52,31 +57,39 @@ def kind(name: str) -> str:
     return {"sh": "shell", "bash": "shell", "dash": "shell", "python3": "python"}.get(program, "")
 
 
-def tidy(name: str, steps: int) -> Command:
-    # The analyser follows every way through a function, which takes a second a file: tests do without.
-    checks = ["--checks=-clang-analyzer-*"] if name.startswith("tests/") or steps == 0 else []
-    return [CLANG_TIDY, "--quiet", *checks, name, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
+def tidy(names: list[str], steps: int) -> Command:
+    checks = ["--checks=-clang-analyzer-*"] if steps == 0 else []
+    return [CLANG_TIDY, "--quiet", *checks, *names, "--", "-std=gnu17", "-D_GNU_SOURCE", "-I.",
             '-DSIERRADB_VERSION=""', '-DSIERRADB_LIBEXEC_DIR=""',
             "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
-def commands(name: str, fix: bool, steps: int) -> list[Command]:
-    """The checks of one file."""
-    layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), name]
+def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
+    """The checks of some files of one kind."""
+    layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), *names]
     ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
                      "--line-length=120", "--target-version=py311", "--select=E,F,W,I,B", "--ignore=B905",
-                     *(["--fix"] if fix else []), name]
-    match kind(name):
+                     *(["--fix"] if fix else []), *names]
+    match kind(names[0]):
         case "c":
-            return [layout, tidy(name, steps)]
+            return [layout, tidy(names, steps)]
         case "h" | "js":
             return [layout]
         case "python":
             return [ruff]
         case "shell":
             return [[TOOLS / "shellcheck", "--external-sources", f"--source-path={ROOT}",
-                     "--source-path=SCRIPTDIR", "--format=gcc", name]]
+                     "--source-path=SCRIPTDIR", "--format=gcc", *names]]
     return []
+
+
+def batches(names: list[str]) -> Iterator[list[str]]:
+    """Of one kind, and either all tests or none."""
+    groups = collections.defaultdict(list)
+    for name in names:
+        groups[kind(name), name.startswith("tests/")].append(name)
+    for group in groups.values():
+        yield from (group[at:at + BATCH_FILES] for at in range(0, len(group), BATCH_FILES))
 
 
 def problems(name: str, checks: Iterable[Command]) -> str:
@@ -86,7 +99,7 @@ def problems(name: str, checks: Iterable[Command]) -> str:
         done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                               errors="replace", check=False)
         if done.returncode != 0:
-            said += done.stdout or f"{name}: {Path(command[0]).name} ended with {done.returncode}\n"
+            said += PROGRESS.sub("", done.stdout) or f"{name}: {Path(command[0]).name} ended with {done.returncode}\n"
     return said
 
 
@@ -114,20 +127,22 @@ def main() -> int:
 
     steps = ANALYSER_STEPS_FULL if options.full else ANALYSER_STEPS if options.files else 0
     work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
-    for name in names:
-        if (ROOT / name).is_file() and (checks := commands(name, options.fix, steps)):
-            work.append((problems, (name, checks)))
+    names = [name for name in names if (ROOT / name).is_file() and kind(name)]
+    for batch in batches(names):
+        # The analyser follows every way through a function, which takes a second a file: tests do without.
+        checks = commands(batch, options.fix, 0 if batch[0].startswith("tests/") else steps)
+        work.append((problems, (" ".join(batch), checks)))
     typed = [name for name in names if not name.startswith("tests/") and kind(name) == "python"]
     if typed:
         work.append((types, (typed,)))
-    with ThreadPoolExecutor(os.cpu_count()) as pool:
+    with ThreadPoolExecutor(int(os.environ.get("JOBS", os.cpu_count() or 1))) as pool:
         results = [pool.submit(check, *given) for check, given in work]
     said = [result.result() for result in results]
     print("".join(said), end="")
-    failed = sum(1 for text in said if text)
+    failed = any(said)
     if failed and not options.fix:
         print("tests/lint --fix corrects the layout of C and JavaScript, and the imports of Python.")
-    print(f"{len(work) - bool(typed)} files checked, {failed} with problems")
+    print(f"{len(names)} files checked, {'some' if failed else 'none'} with problems")
     return 1 if failed else 0
 
 

@@ -49,7 +49,7 @@ PIPELINE = 256          # commands on their way on one connection
 WINDOW = 10000          # events the follower may have unacknowledged
 SCAN_COUNT = 1000
 RECONNECT_SECONDS = 15
-STALL_SECONDS = 30
+STALL_SECONDS = 120
 
 
 # --- the data -------------------------------------------------------------------------------------

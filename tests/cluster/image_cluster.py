@@ -9,6 +9,7 @@ import time
 import hiredis
 
 from nodes import Cluster, wait_for
+from support.timing import DEADLINE_S, RUN_DEADLINE_S
 from trial import Direct
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -19,7 +20,7 @@ STOP_SECONDS = 30
 ANSWER_SECONDS = 2.0
 
 
-def run(*command, check=True, timeout=120, env=None, apart=False):
+def run(*command, check=True, timeout=DEADLINE_S, env=None, apart=False):
     """Output of a command as text; with check=False the finished process. apart: what it says on standard error isn't
     part of its output."""
     done = subprocess.run(command, cwd=ROOT, env={**os.environ, **(env or {})}, timeout=timeout, text=True,
@@ -94,10 +95,10 @@ class Container:
     def check_runs(self):
         """A container that ended by itself is seen by its restarts, not here."""
 
-    def wait_answers(self, timeout=20.0):
+    def wait_answers(self, timeout=DEADLINE_S):
         return wait_for(f"node {self.index} answers", lambda: self.report() is not None, timeout, 0.05)
 
-    def wait_healthy(self, timeout=60.0):
+    def wait_healthy(self, timeout=DEADLINE_S):
         container = self.id
         try:
             wait_for("healthy", lambda: inspect(container, ".State.Health.Status") == "healthy", timeout, 0.2)
@@ -156,7 +157,7 @@ class Container:
 
     # --- of a stopped node ---
 
-    def cli(self, *words, check=True, timeout=60.0):
+    def cli(self, *words, check=True, timeout=DEADLINE_S):
         return run("docker", "exec", self.cluster.reader, "sierradb", *words, check=check, timeout=timeout, apart=True)
 
     def segments(self):
@@ -168,7 +169,7 @@ class Container:
         return out
 
     def verify(self):
-        done = self.cli("verify", f"/node{self.index}", check=False, timeout=120.0)
+        done = self.cli("verify", f"/node{self.index}", check=False, timeout=DEADLINE_S)
         return done.returncode == 0, done.stdout + done.stderr
 
 
@@ -196,9 +197,9 @@ class Composed(Cluster):
     def compose(self, *words, check=True, env=None):
         ports = {f"SIERRADB_PORT{node.index}": f"{node.host}:{node.port}" for node in self.nodes}
         return run(*compose_tool(), "-p", self.project, "-f", FILE, *words, check=check, env={**ports, **(env or {})},
-                   timeout=180)
+                   timeout=RUN_DEADLINE_S)
 
-    def start(self, timeout=60.0):
+    def start(self, timeout=DEADLINE_S):
         """Seconds until all three are healthy, as a user waits for it; then all replicas are level too."""
         begin = time.monotonic()
         self.compose("up", "-d", "--no-build")

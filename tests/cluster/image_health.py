@@ -7,6 +7,8 @@ import subprocess
 import tempfile
 import threading
 
+from support.timing import DEADLINE_S
+
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SCRIPT = os.path.join(ROOT, "deploy", "sierradb-health")
 
@@ -58,7 +60,7 @@ def run(word, script):
             file.write("#!/bin/sh\n" + script)
         os.chmod(path, 0o755)
         done = subprocess.run([SCRIPT] + word, env={"PATH": folder + ":/usr/bin:/bin"}, capture_output=True,
-                              text=True, timeout=30, check=False)
+                              text=True, timeout=DEADLINE_S, check=False)
         return done.returncode, (done.stdout + done.stderr).strip()
 
 

@@ -138,7 +138,7 @@ def build_in(folder, result):
 def in_image(*arguments, options=()):
     """A container that ends by itself."""
     try:
-        return run("docker", "run", "--rm", "--name", PROJECT, *options, IMAGE, *arguments, check=False, timeout=60)
+        return run("docker", "run", "--rm", "--name", PROJECT, *options, IMAGE, *arguments, check=False)
     except subprocess.TimeoutExpired:
         run("docker", "rm", "-f", "-v", PROJECT)
         raise

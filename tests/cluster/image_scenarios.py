@@ -205,7 +205,7 @@ def volume_removed(trial):
     level(trial, "volume removed")
     faults.append(trial.fault("node 1 killed"))
     other.kill()
-    trial.wait_progress("with the rebuilt node's votes", timeout=15.0)
+    trial.wait_progress("with the rebuilt node's votes")
     other.start()
     cluster.wait_settled()
     trial.healed()

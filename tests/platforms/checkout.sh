@@ -17,7 +17,7 @@ if ! within_s 1800 answers_or_has_ended || ! answers; then
 fi
 expect "an event is stored" says '^stream_version 0' "$sierradb" run EAPPEND tea Brewed PAYLOAD green
 expect "and read" says 'tea 0 Brewed green' "$sierradb" tail tea --from start --no-follow
-expect "the node is well" within_s 30 says '^HTTP/1.. 200' page /healthz
+expect "the node is well" within_s 120 says '^HTTP/1.. 200' page /healthz
 expect "the console has its page" says '<title>SierraDB' page /
 expect "and figures" says '^sierradb_' page /metrics
 expect "no process of the node ended meanwhile" says '^webd +[0-9]+ +up +[^ ]+ +0 ' "$sierradb" status

@@ -20,7 +20,7 @@ within_s() {
     local until=$((SECONDS + $1)) said
     shift
     until said=$("$@" 2>&1); do
-        [[ $SECONDS -lt $until ]] || { printf '%s\n' "$said"; return 1; }
+        [[ $SECONDS -lt $until ]] || { printf 'timed out: %s\n' "$said"; return 1; }
         sleep 0.1
     done
 }

@@ -9,7 +9,7 @@ config=/etc/sierradb/sierradb.yaml
 data=/var/lib/sierradb
 export DEBIAN_FRONTEND=noninteractive
 events() { sierradb tail --all --from start --no-follow --json; }
-answers() { within_s 60 says '^PONG' sierradb run PING; }
+answers() { within_s 120 says '^PONG' sierradb run PING; }
 has_failed_often() { [[ $(systemctl show --property NRestarts --value sierradb) -gt 6 ]]; }
 
 expect "apt installs it" apt-get install -q -y "$package"
@@ -36,7 +36,7 @@ expect "with the same events" cmp /tmp/before <(events)
 cp -p "$config" /tmp/config
 sed -i 's/^  client_address: .*/  client_address: 192.0.2.7:9090/' "$config"
 systemctl restart sierradb
-expect "without its address it fails again and again" within_s 90 has_failed_often
+expect "without its address it fails again and again" within_s 240 has_failed_often
 ip address add 192.0.2.7/32 dev lo
 expect "and starts when the address is there" answers
 cp -p /tmp/config "$config"

@@ -14,7 +14,7 @@ sys.path.insert(0, os.path.dirname(HERE))
 
 import proxy  # noqa: E402
 from support.node import Node, first_port  # noqa: E402
-from support.timing import DEADLINE_S  # noqa: E402
+from support.timing import RUN_DEADLINE_S  # noqa: E402
 
 # All others expect deleted events to vanish, choose ids freely, use other types, or need the server's files.
 TESTS = {
@@ -83,8 +83,15 @@ def run_suite(folder, port):
         command += ["--single", unit]
         for name in names:
             command += ["--only", name]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=RUN_DEADLINE_S, check=False)
     return re.sub(r"\x1b\[[\d;]*m", "", done.stdout + done.stderr)
+
+
+def why_failed(name, printed):
+    """The suite has deadlines of its own, of a few seconds. A test that didn't run has failed for the first reason."""
+    reason = re.search(rf"(?m)^\[err\]: {re.escape(name)}.*\n(.*)", printed)
+    reason = reason or re.search(r"(?m)^\[(?:exception|TIMEOUT)\]: (.*)", printed)
+    return reason[1] if reason else "it didn't run"
 
 
 def main(folder, server=None):
@@ -99,7 +106,7 @@ def main(folder, server=None):
     if failed:
         print(re.sub(r"(?m)^\[(skip|ignore)\].*\n", "", printed))
     for name in wanted:
-        print("FAILED" if name in failed else "PASSED", name)
+        print(f"FAILED {name} - {why_failed(name, printed)}" if name in failed else f"PASSED {name}")
     print(f"{len(wanted) - len(failed)} passed, {len(failed)} failed")
     return 1 if failed else 0
 

@@ -1,6 +1,7 @@
 """Runs steps side by side, each in a session of its own, with its output in build-logs/STEP.log."""
 
 import contextlib
+import math
 import os
 import select
 import shlex
@@ -9,90 +10,93 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Collection
 from dataclasses import replace
 
 from . import results
-from .step import ASAN, ROOT, Lane, Step, Test
+from .step import ASAN, ROOT, Load, Step, Test
 
 BACKGROUND_NICE = 10  # against a busy CPU, such a step gets a tenth of it
-BACKGROUND_PATIENCE = 3
+BACKGROUND_PATIENCE = 5
 TAIL_LINES = 40
 
 
 class Lanes:
-    """Each worker takes the first step of its lanes that may run now."""
+    """Starts each step, in their order, as soon as what it needs has passed and the CPUs can carry it."""
 
-    def __init__(self, steps: list[Step]) -> None:
-        self.steps = steps
+    def __init__(self, steps: list[Step], cpus: int, one_by_one: bool = False) -> None:
+        self.steps, self.cpus, self.one_by_one = steps, cpus, one_by_one
         self.changed = threading.Condition()
         self.sessions: set[int] = set()  # of the steps that run
-        self.stopping = False
 
-    def run(self, width: int) -> None:
-        """width: so many steps of real processes at a time, and as many in the background; 1: one step at a time."""
-        workers = [set(Lane)]
-        if width > 1:
-            workers = [{Lane.PROCESSES, Lane.WAITING}, {Lane.BACKGROUND}] * width + [{Lane.WAITING}]
-        threads = [threading.Thread(target=self.work, args=[lanes], daemon=True) for lanes in workers]
+    def run(self) -> None:
         try:
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join()
-            for step in filter(results.only_timed_out, self.steps):
-                self.retry(step)
+            retried: set[str] = set()
+            self.run_waiting()
+            while late := [step for step in self.steps if results.only_timed_out(step) and step.name not in retried]:
+                for step in late:
+                    retried.add(step.name)
+                    self.retry(step)
+                self.run_waiting()
+            for step in self.steps:
+                if step.state == "waiting":
+                    step.state, step.problem = "failed", "not run: what it needs has failed"
         finally:
             self.stop()
 
     def stop(self) -> None:
         """After Ctrl-C: the steps aren't in the terminal's session, so they haven't seen it."""
         with self.changed:
-            self.stopping = True
             for session in self.sessions:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(session, signal.SIGINT)
 
-    def work(self, lanes: Collection[Lane]) -> None:
-        while step := self.take(lanes):
-            try:
-                self.run_step(step)
-            except Exception as error:  # a fault of the runner must be a failure, not a hang
-                step.problem = repr(error)
-            with self.changed:
-                step.state = "failed" if step.failed else "passed"
-                self.changed.notify_all()
-
-    def take(self, lanes: Collection[Lane]) -> Step | None:
-        """Waits until a step may run; None when none is left."""
-        by_name = {step.name: step for step in self.steps}
+    def run_waiting(self) -> None:
+        """Until no step runs, and none can begin."""
         with self.changed:
-            while waiting := [step for step in self.steps if step.state == "waiting" and step.lane in lanes]:
-                if self.stopping:
-                    break
-                for step in waiting:
-                    states = {by_name[name].state for name in step.needs}
-                    if "failed" in states:
-                        step.state, step.problem = "failed", "not run: what it needs has failed"
-                        self.changed.notify_all()
-                        break
-                    if states <= {"passed"}:
+            while True:
+                passed = {step.name for step in self.steps if step.state == "passed"}
+                for step in self.steps:
+                    if step.state == "waiting" and passed.issuperset(step.needs) and self.has_room(step):
                         step.state = "running"
-                        return step
-                else:
-                    self.changed.wait()
-        return None
+                        threading.Thread(target=self.work, args=[step], daemon=True).start()
+                if not any(step.state == "running" for step in self.steps):
+                    return
+                self.changed.wait()
+
+    def has_room(self, step: Step) -> bool:
+        running = [each.load for each in self.steps if each.state == "running"]
+        if self.one_by_one:
+            return not running
+        busy = sum(min(load.value, self.cpus) for load in running)
+        if step.load is Load.BACKGROUND:
+            return running.count(Load.BACKGROUND) + 1 <= max(1.0, self.cpus - busy)
+        return busy + min(step.load.value, self.cpus) <= self.cpus + Load.WAITING.value
+
+    def work(self, step: Step) -> None:
+        try:
+            self.run_step(step)
+        except Exception as error:  # a fault of the runner must be a failure, not a hang
+            step.problem = repr(error)
+        with self.changed:
+            step.state = "failed" if step.failed else "passed"
+            self.changed.notify_all()
 
     def retry(self, step: Step) -> None:
-        """Tests that only timed out run once more, alone. If they pass then, they are reported as flaky."""
+        """What only met a deadline runs once more, alone. If it passes then, it is reported as flaky."""
         late = {test.name: test.why for test in step.tests if test.outcome == "failed"}
-        again = replace(step, name=step.name + "-again", tests=[], command=step.command.split(" --shard")[0],
-                        selection=None if step.selection is None else list(late))
+        again = replace(step, name=step.name + "-again", tests=[], problem="", is_late=False)
+        is_whole = bool(step.problem) or step.selection is None
+        if not is_whole:
+            again.command, again.selection = step.command.split(" --shard")[0], list(late)
         self.run_step(again)
+        step.seconds, step.cpu_s = step.seconds + again.seconds, step.cpu_s + again.cpu_s
+        if again.failed:
+            return
         passed = {test.name for test in again.tests if test.outcome == "passed"}
-        if not again.failed:
-            step.tests = [Test("flaky", test.name, test.why) if test.name in late.keys() & passed else test
-                          for test in step.tests]
+        step.tests = [Test("flaky", test.name, late[test.name]) if test.name in late.keys() & passed else test
+                      for test in (again.tests if is_whole else step.tests)]
+        step.problem, step.was_late = "", True
+        step.state = "failed" if step.failed else "passed"
 
     def run_step(self, step: Step) -> None:
         words = shlex.split(step.command.format(port=step.port)) + (step.selection or [])
@@ -108,11 +112,11 @@ class Lanes:
 
     def execute(self, step: Step, words: list[str]) -> int | None:
         """The exit code; None if it took too long."""
-        in_background = step.lane is Lane.BACKGROUND
+        in_background = step.load is Load.BACKGROUND
         nice = ["nice", "-n", str(BACKGROUND_NICE)] if in_background else []
         with open(step.log, "wb") as log, self.changed:
-            process = subprocess.Popen([*nice, *words], cwd=ROOT, env=environment(step), stdin=subprocess.DEVNULL,
-                                       stdout=log, stderr=log, start_new_session=True)
+            process = subprocess.Popen([*nice, *words], cwd=ROOT, env=environment(step, self.cpus),
+                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
             self.sessions.add(process.pid)
         if in_background:
             lower_session(process.pid)
@@ -133,8 +137,20 @@ def say(*lines: str) -> None:
     print("".join(line + "\n" for line in lines), end="", flush=True)
 
 
-def environment(step: Step) -> dict[str, str]:
+def usable_cpus() -> int:
+    """A container may see all CPUs of its host, and have a quota of a few."""
+    count = len(os.sched_getaffinity(0))
+    for paths in ["cpu.max"], ["cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"]:
+        with contextlib.suppress(OSError, ValueError):
+            quota, period = map(int, " ".join(results.read("/sys/fs/cgroup/" + path) for path in paths).split())
+            if quota > 0:
+                count = min(count, math.ceil(quota / period))
+    return count
+
+
+def environment(step: Step, cpus: int) -> dict[str, str]:
     env = dict(os.environ)
+    env["JOBS"] = env["MESON_TESTTHREADS"] = str(cpus if step.load is Load.PARALLEL else 1)
     env["SIERRADB_TEST_LOGS"] = step.folder
     env["SIERRADB_TEST_PORT"] = str(step.port)
     env["COLUMNS"] = "240"  # pytest cuts the reason of a failure at the end of the line

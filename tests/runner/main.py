@@ -10,7 +10,7 @@ import time
 import support  # noqa: F401 (it gives all steps a short TMPDIR)
 
 from . import changes, results, steps
-from .lanes import Lanes
+from .lanes import Lanes, usable_cpus
 from .step import LOGS, Step
 
 # Steps run side by side, each with ports of its own. Several runs on one machine need another first port each.
@@ -27,9 +27,8 @@ def parser() -> argparse.ArgumentParser:
     made.add_argument("--only", action="append", metavar="STEP",
                       help="this step, or all whose names begin with STEP-; may be repeated")
     made.add_argument("--list", action="store_true", help="show the steps instead of running them")
-    made.add_argument("--lanes", type=int, default=2, metavar="N",
-                      help="N steps at a time, N more in the background and one that mostly waits; 1: one step at a "
-                           "time (default: 2)")
+    made.add_argument("--lanes", type=int, default=0, metavar="N",
+                      help="as many steps at a time as N CPUs can carry; 1: one step at a time (default: all CPUs)")
     return made
 
 
@@ -72,10 +71,10 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     begin = time.monotonic()
     try:
-        Lanes(chosen).run(options.lanes)
+        Lanes(chosen, options.lanes if options.lanes > 1 else usable_cpus(), options.lanes == 1).run()
     except KeyboardInterrupt:
         return 130
-    return 0 if results.summarise(chosen, time.monotonic() - begin) else 1
+    return 0 if results.summarise(chosen, time.monotonic() - begin, not (options.full or options.goals)) else 1
 
 
 if __name__ == "__main__":

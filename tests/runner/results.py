@@ -12,7 +12,12 @@ OUTCOMES = {"PASSED": "passed", "FAILED": "failed", "ERROR": "failed", "SKIPPED"
 NAMED = re.compile(rf"^({'|'.join(OUTCOMES)}) (.+?)(?: - (.*))?$")
 TAP = re.compile(r"^(ok|not ok) \d+ - (?:\.\./)*(\S+): (.*)$")
 SANITIZER_REPORT = re.compile(r"ERROR: (Address|Leak)Sanitizer|SUMMARY: \w+Sanitizer|: runtime error: ")
-TIMED_OUT = re.compile(r"TimeoutError|TimeoutExpired|has not ended within|Test timeout expired")
+# The words of Python, Check, Meson, Tcl, client libraries, the tests' own deadlines, and a node whose request expires.
+TIMED_OUT = re.compile(r"Timeout(Error|Expired)|Test timeout expired|\bTIMEOUT\b|Timeout waiting|[Tt]imed out"
+                       r"|not (ended )?within \d|partition unavailable")
+LAST_LINES = 5
+# What the short run may take on a 2.0 GHz Xeon, with its installation.
+SHORT_CPU_S_MAX = 1000
 
 
 def read(path: str) -> str:
@@ -37,24 +42,26 @@ def sanitizer_reports(step: Step) -> int:
 
 def judge(step: Step, code: int | None, under_ci: bool) -> None:
     """code: of its command; None if it was killed."""
-    step.tests = [] if step.kind is Kind.CHECK else tests_in(read(step.log))
+    log = read(step.log)
+    step.tests = [] if step.kind is Kind.CHECK else tests_in(log)
     if under_ci:
         step.tests = [Test("failed", test.name, f"under CI every test must run: {test.why}")
                       if test.outcome == "skipped" else test for test in step.tests]
     if reports := sanitizer_reports(step):
         step.problem = f"{reports} sanitizer reports"
     elif code is None:
-        step.problem = f"killed after {step.minutes} min"
+        step.problem, step.is_late = "killed, as it didn't end in time", True
     elif code != 0 and not step.count("failed"):
         step.problem = f"exit code {code}"
+        step.is_late = any(map(TIMED_OUT.search, log.splitlines()[-LAST_LINES:]))
     elif step.kind is not Kind.CHECK and not step.tests:
         step.problem = "ran no test"
 
 
 def only_timed_out(step: Step) -> bool:
-    """Nothing was wrong but that some of its tests met a deadline."""
+    """Nothing was wrong but that it, or some of its tests, met a deadline."""
     failed = [test for test in step.tests if test.outcome == "failed"]
-    return bool(failed) and not step.problem and all(TIMED_OUT.search(test.why) for test in failed)
+    return bool(step.is_late if step.problem else failed) and all(TIMED_OUT.search(test.why) for test in failed)
 
 
 def counts(step: Step) -> str:
@@ -64,15 +71,18 @@ def counts(step: Step) -> str:
     return ", ".join([f"{step.passed} {step.kind.value} passed", *numbers])
 
 
-def summarise(steps: list[Step], seconds: float) -> bool:
+def summarise(steps: list[Step], seconds: float, is_short: bool) -> bool:
     """Prints the table, and writes the name of each test into a file. True: nothing has failed."""
     with open(os.path.join(LOGS, "tests.txt"), "w", encoding="utf-8") as file:
         file.writelines(f"{test.outcome}\t{step.name}\t{test.name}\n" for step in steps for test in step.tests)
     print(f"\n{'step':24} {'seconds':>7} {'CPU':>6}  result")
     for step in steps:
         print(f"{step.name:24} {step.seconds:7.0f} {step.cpu_s:6.0f}  {counts(step)}"
-              + (f": {step.problem}" if step.problem else ""))
-    print()
+              + (f": {step.problem}" if step.problem else "") + (" (run again after a timeout)" * step.was_late))
+    cpu_s = sum(step.cpu_s for step in steps)
+    print(f"{'all':24} {seconds:7.0f} {cpu_s:6.0f}\n")
+    if is_short and cpu_s > SHORT_CPU_S_MAX:
+        print(f"note: the short run should take at most {SHORT_CPU_S_MAX} s of CPU; see CONTRIBUTING.md")
     for step in steps:
         for test in step.tests:
             if test.outcome != "passed":

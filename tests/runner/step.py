@@ -1,6 +1,7 @@
 """One step of tests/run: a command, and what came of it."""
 
 import enum
+import math
 import os
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -20,12 +21,14 @@ class Kind(enum.Enum):
     CHECK = "check"
 
 
-class Lane(enum.Enum):
-    """Tests of real processes wait about half of their time, but need a CPU at once when they want one."""
+class Load(enum.Enum):
+    """How many CPUs a step keeps busy."""
 
-    PROCESSES = enum.auto()
-    WAITING = enum.auto()  # it mostly waits, so one of these runs on top
-    BACKGROUND = enum.auto()  # it only computes, and gets the CPU time that the others leave
+    BACKGROUND = 0.0  # it only computes, with one job, and gets the CPU time that the others leave
+    WAITING = 0.5
+    PROCESSES = 1.0  # real processes wait about half of their time, but need a CPU at once when they want one
+    WORKERS = 2.0  # several tests of real processes at a time
+    PARALLEL = math.inf  # it has a job for each CPU
 
 
 class Test(NamedTuple):
@@ -44,7 +47,7 @@ class Step:
     command: str
     build: str | None = None
     needs: tuple[str, ...] = ()
-    lane: Lane = Lane.PROCESSES
+    load: Load = Load.PROCESSES
     selection: list[str] | None = None
     ports: int = 100
     minutes: int = 60
@@ -53,6 +56,8 @@ class Step:
     state: str = "waiting"  # then running, and passed or failed
     tests: list[Test] = field(default_factory=list)
     problem: str = ""  # what went wrong beside its tests
+    is_late: bool = False  # that problem is a deadline
+    was_late: bool = False  # it has passed only when it ran again
     seconds: float = 0.0
     cpu_s: float = 0.0
 

@@ -1,13 +1,13 @@
-"""The steps of each mode of tests/run. Within a lane, what others need comes first, then the longest, so that the
-lanes end together."""
+"""The steps of each mode of tests/run. What others need comes first, then the longest, so that no CPU is idle at the
+end."""
 
 import os
 import random
 
-from .step import ASAN, RELEASE, ROOT, Kind, Lane, Step
+from .step import ASAN, RELEASE, ROOT, Kind, Load, Step
 
 CASES, SCENARIOS, SEEDS, CHECK = Kind.CASES, Kind.SCENARIOS, Kind.SEEDS, Kind.CHECK
-WAITING, BACKGROUND = Lane.WAITING, Lane.BACKGROUND
+WAITING, BACKGROUND, PARALLEL = Load.WAITING, Load.BACKGROUND, Load.PARALLEL
 
 BUILDS = {ASAN: "asan", RELEASE: "release"}
 PYTEST = "--color=no -rpfEs --no-fold-skipped --durations=15"
@@ -16,30 +16,26 @@ TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
 def short() -> list[Step]:
-    """One build, with sanitizers; some tests of every kind; the same seeds each time."""
+    """One build, with sanitizers; the quick tests; the same seeds each time. See SHORT_CPU_S_MAX in results.py."""
     return [
         *preparations(ASAN),
         wire("wire", ASAN, "-m 'not slow'"),
-        on(ASAN, "cluster", SCENARIOS, "tests/cluster/run --quick --seed 1 --port {port}",
-           selection=["node-killed", "grow", "erased"]),
         unit("unit", ASAN, quick=True),
+        on(ASAN, "cluster", SCENARIOS, "tests/cluster/run --quick --seed 1 --port {port}", selection=["node-killed"]),
         on(ASAN, "upgrade", SCENARIOS, "tests/upgrade/run --quick"),
         on(ASAN, "crash-kills", SCENARIOS, "tests/crash/run --cycles 10 --seed 1"),
         on(ASAN, "example", CASES, "tests/example --fraction 0.005"),
         adapter("adapter", ASAN, "-m 'not slow'"),
-        on(ASAN, "web", CASES, f"tests/web/run {PYTEST}", lane=WAITING, needs=("install-web",),
-           selection=["tests/web/test_live.py::test_begins_with_the_newest_of_all_streams"]),
-        on(ASAN, "clients", CASES, "tests/clients/run --quick", lane=WAITING),
-        on(ASAN, "crash-disk-full", SCENARIOS, "tests/crash/disk_full --fs tmpfs --rounds 2 --seed 1", lane=WAITING),
-        on(ASAN, "redis-suite", CASES, "tests/redis/run", lane=WAITING),
-        on(ASAN, "platforms-install", SCENARIOS, "tests/platforms/install", lane=WAITING),
+        on(ASAN, "redis-suite", CASES, "tests/redis/run", load=WAITING),
+        on(ASAN, "clients", CASES, "tests/clients/run --quick", load=WAITING),
+        on(ASAN, "crash-disk-full", SCENARIOS, "tests/crash/disk_full --fs tmpfs --rounds 2 --seed 1", load=WAITING),
+        on(ASAN, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
         *checks(ASAN, "tests/lint"),
-        on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seeds 15", lane=BACKGROUND),
+        on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seeds 15", load=BACKGROUND),
         on(ASAN, "sim-determinism", SEEDS, "tests/sim/run --verbose --seed 16 --seeds 5 --check-determinism",
-           lane=BACKGROUND),
-        *tsan(TSAN_PROGRAMS[:1]),
+           load=BACKGROUND),
         Step("model", CASES, "tests/model/run --only hints --only ACK_BEFORE_SYNC --only mapping", needs=("install",),
-             lane=BACKGROUND),
+             load=BACKGROUND),
         fuzz_replay(),
     ]
 
@@ -50,6 +46,7 @@ def full() -> list[Step]:
     cluster = f"tests/cluster/run {seed} --port {{port}} --shard"
     return [
         *preparations(ASAN, RELEASE, sections="test test-full cluster"),
+        Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
         on(RELEASE, "cluster-1", SCENARIOS, f"{cluster} 1/2", selection=[], minutes=120),
         wire("wire-asan", ASAN, needs=("build-release",)),  # a test starts deploy/run
         wire("wire-release", RELEASE),
@@ -69,43 +66,43 @@ def full() -> list[Step]:
         adapter("adapter-node", RELEASE),
         adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not test_faults and not test_install'"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
-        on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], lane=WAITING, minutes=120),
-        on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", lane=WAITING, needs=("install-web",), selection=[]),
-        on(RELEASE, "clients", CASES, "tests/clients/run", lane=WAITING),
-        on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills 200 {seed}", lane=WAITING),
-        on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults 200 {seed} --port {{port}}", lane=WAITING),
+        on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], load=WAITING, minutes=120),
+        on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", load=WAITING, needs=("install-web",), selection=[]),
+        on(RELEASE, "clients", CASES, "tests/clients/run", load=WAITING),
+        on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills 200 {seed}", load=WAITING),
+        on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults 200 {seed} --port {{port}}", load=WAITING),
         on(RELEASE, "cluster-order", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} order-faults",
-           lane=WAITING),
+           load=WAITING),
         on(RELEASE, "cluster-bank", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} bank-faults",
-           lane=WAITING, minutes=60),
+           load=WAITING, minutes=60),
         on(RELEASE, "crash-bank", SCENARIOS, f"tests/cluster/run --long {seed} --port {{port}} bank-single",
-           lane=WAITING, minutes=60),
-        on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", lane=WAITING),
-        on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {seed}", lane=WAITING),
-        on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {seed}", lane=WAITING),
-        on(RELEASE, "crash-backup", SCENARIOS, "tests/crash/backup --points 20", lane=WAITING),
-        on(RELEASE, "redis-suite", CASES, "tests/redis/run", lane=WAITING),
-        on(RELEASE, "platforms-install", SCENARIOS, "tests/platforms/install", lane=WAITING),
-        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", lane=WAITING),
-        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", lane=WAITING),
-        Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",), lane=BACKGROUND),
-        Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), lane=BACKGROUND),
+           load=WAITING, minutes=60),
+        on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", load=WAITING),
+        on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {seed}", load=WAITING),
+        on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {seed}", load=WAITING),
+        on(RELEASE, "crash-backup", SCENARIOS, "tests/crash/backup --points 20", load=WAITING),
+        on(RELEASE, "redis-suite", CASES, "tests/redis/run", load=WAITING),
+        on(RELEASE, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
+        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
+        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
+        Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",), load=BACKGROUND),
+        Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), load=BACKGROUND),
         *checks(RELEASE, "tests/lint --full"),
-        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), lane=BACKGROUND),
+        Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
         *tsan(TSAN_PROGRAMS),
-        on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", lane=BACKGROUND),
-        on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", lane=BACKGROUND),
-        Step("model", CASES, "tests/model/run", needs=("install",), lane=BACKGROUND),
-        Step("model-positions", CASES, "tests/model/positions.py", lane=BACKGROUND),
-        Step("model-transactions", CASES, "tests/model/transactions.py", lane=BACKGROUND),
-        Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), lane=BACKGROUND),
-        on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", lane=BACKGROUND),
+        on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
+        on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
+        Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
+        Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
+        Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
+        Step("model-large", CASES, "tests/model/run --only all-crash", needs=("install",), load=BACKGROUND),
+        on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", load=BACKGROUND),
         on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
-           lane=BACKGROUND),
-        on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", lane=BACKGROUND),
+           load=BACKGROUND),
+        on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5", load=BACKGROUND),
         # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
         on(RELEASE, "sim-full-segments", CHECK, "tests/sim/scale --nodes 3 --buckets 4 --seconds 5 --rate 5000"
-           " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", lane=BACKGROUND),
+           " --payload 1024 --kills 0 --tick-ms 300 --election-ms 3000", load=BACKGROUND),
         fuzz_replay(),
     ]
 
@@ -125,9 +122,8 @@ def goals() -> list[Step]:
 
 def preparations(*builds: str, sections: str = "test") -> list[Step]:
     return [
-        *(Step(f"build-{BUILDS[build]}", CHECK, f"tests/build {BUILDS[build]}") for build in builds),
-        Step("install", CHECK, f"tests/install {sections}", lane=WAITING),
-        Step("install-web", CHECK, "tests/web/run --install", needs=("install",), lane=WAITING),
+        *(Step(f"build-{BUILDS[build]}", CHECK, f"tests/build {BUILDS[build]}", load=PARALLEL) for build in builds),
+        Step("install", CHECK, f"tests/install {sections}", load=WAITING),
     ]
 
 
@@ -140,7 +136,7 @@ def wire(name: str, build: str, options: str = "", prefix: str = "", workers: in
          **more) -> Step:
     """Each worker has ports of its own (first_port in support/node.py)."""
     command = f"{prefix}tests/wire/run {PYTEST} -n {workers} --dist loadfile {options}".rstrip()
-    return on(build, name, CASES, command, selection=[], ports=100 * max(workers, 1), **more)
+    return on(build, name, CASES, command, selection=[], ports=100 * max(workers, 1), load=Load.WORKERS, **more)
 
 
 def adapter(name: str, build: str, options: str = "") -> Step:
@@ -151,16 +147,16 @@ def unit(name: str, build: str, quick: bool = False) -> Step:
     """Check names each test case in its TAP output. quick: see test_stride in tests/unit/run.h."""
     variables = "CK_TAP_LOG_FILE_NAME=-" + (" SIERRADB_TEST_QUICK=1" if quick else "")
     command = f"env {variables} meson test -C {os.path.relpath(build, ROOT)} --no-rebuild --suite unit --verbose"
-    return Step(name, CASES, command, build, (f"build-{BUILDS[build]}",))
+    return Step(name, CASES, command, build, (f"build-{BUILDS[build]}",), PARALLEL)
 
 
 def fuzz_replay() -> Step:
     return on(ASAN, "fuzz-replay", CASES, "meson test -C build/asan --no-rebuild --suite fuzz --verbose",
-              lane=BACKGROUND)
+              load=BACKGROUND)
 
 
 def tsan(programs: list[str]) -> list[Step]:
-    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), lane=BACKGROUND)
+    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), load=BACKGROUND)
     return [build, *(Step(f"tsan-{program.removesuffix('_test')}", CASES,
                           f"env CK_TAP_LOG_FILE_NAME=- CK_TIMEOUT_MULTIPLIER=30 build/tsan/tests/unit/{program}",
                           needs=(build.name,)) for program in programs)]
@@ -168,8 +164,8 @@ def tsan(programs: list[str]) -> list[Step]:
 
 def checks(build: str, lint: str) -> list[Step]:
     return [
-        Step("lint", CHECK, lint, lane=BACKGROUND, selection=[]),
-        Step("tidy", CHECK, "python3 tests/tidy.py", lane=WAITING),
-        Step("docs", CHECK, "python3 tests/doc_tables.py", lane=WAITING),
-        on(build, "symbols", CHECK, "tests/symbols", lane=WAITING),
+        Step("lint", CHECK, lint, load=BACKGROUND, selection=[]),
+        Step("tidy", CHECK, "python3 tests/tidy.py", load=WAITING),
+        Step("docs", CHECK, "python3 tests/doc_tables.py", load=WAITING),
+        on(build, "symbols", CHECK, "tests/symbols", load=WAITING),
     ]

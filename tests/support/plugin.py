@@ -8,9 +8,9 @@ import tempfile
 import pytest
 
 from .node import sanitized
-from .timing import DEADLINE_S, Goal
+from .timing import RUN_DEADLINE_S, Goal
 
-TEST_S_MAX = int(10 * DEADLINE_S)
+TEST_S_MAX = int(RUN_DEADLINE_S)
 OWN_FOLDER = pytest.StashKey[str]()
 
 

@@ -8,7 +8,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-DEADLINE_S = 120.0
+DEADLINE_S = 120.0  # for one thing to happen
+RUN_DEADLINE_S = 10 * DEADLINE_S  # for a whole test, or a program that does many things
 
 
 class Goal(NamedTuple):

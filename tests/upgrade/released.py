@@ -37,7 +37,7 @@ class Release(NamedTuple):
                 options = [f"--buildtype={kind}", "-Dtests=disabled", "-Dwerror=false"]
                 is_set_up = os.path.exists(os.path.join(target, "build.ninja"))
                 setup = [] if is_set_up else [["meson", "setup", target, source, *options]]
-                for command in [*setup, ["ninja", "-C", target]]:
+                for command in [*setup, ["ninja", "-C", target, "-j", os.environ.get("JOBS", str(os.cpu_count()))]]:
                     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
                 open(done, "w", encoding="utf-8").close()
         return target

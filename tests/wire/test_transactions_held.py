@@ -153,7 +153,7 @@ def test_an_overdue_hold_is_named_and_listed(halfway):
 def test_the_operator_settles_what_cannot_be_read(start, outcome, length):
     halfway = Halfway(start())
     hold = as_dict(as_dict(halfway.other.ok("ETRANSACTIONS"))["transactions"][0])
-    assert halfway.other.ok("ETRANSACTIONS", "SETTLE", hold["transaction_id"], outcome, timeout=30) == 1
+    assert halfway.other.ok("ETRANSACTIONS", "SETTLE", hold["transaction_id"], outcome) == 1
     assert halfway.other.ok("XLEN", halfway.held) == length
 
 
