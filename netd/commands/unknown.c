@@ -2,6 +2,8 @@
  * commands one sentence more that says what to do here. */
 #include "netd/commands/command.h"
 
+#include "netd/users/redis_names.h"
+
 /* Of the command's name, and of its arguments. */
 #define SHOWN_BYTES_MAX 128u
 
@@ -41,21 +43,19 @@ static const struct {
     {"SLOWLOG", operators},   {"LATENCY", operators},    {"CLUSTER", cluster},
     {"REPLICAOF", cluster},   {"SLAVEOF", cluster},      {"FAILOVER", cluster},
     {"WAIT", cluster},        {"WAITAOF", cluster},      {"XIDMPRECORD", tokens},
-    {"READONLY", cluster},    {"SET", values},           {"GET", values},
-    {"SETEX", values},        {"SETNX", values},         {"MGET", values},
-    {"MSET", values},         {"INCR", values},          {"DECR", values},
-    {"APPEND", values},       {"HSET", values},          {"HGET", values},
-    {"HGETALL", values},      {"LPUSH", values},         {"RPUSH", values},
-    {"LPOP", values},         {"RPOP", values},          {"BLPOP", values},
-    {"BRPOP", values},        {"LRANGE", values},        {"SADD", values},
-    {"SMEMBERS", values},     {"ZADD", values},          {"ZRANGE", values},
+    {"READONLY", cluster},    {"HOTKEYS", operators},    {"COMMANDLOG", operators},
+    {"LOLWUT", operators},    {"MODULE", operators},     {"REPLCONF", cluster},
+    {"SFLUSH", deletes},      {"SWAPDB", stays},         {"MOVE", stays},
+    {"TOUCH", expires},       {"PUNSUBSCRIBE", channels}, {"SUNSUBSCRIBE", channels},
     {"DEBUG", operators},     {"READWRITE", cluster},    {"ASKING", cluster},
     {"SYNC", copies},         {"PSYNC", copies},         {"DUMP", copies},
     {"RESTORE", copies},      {"MIGRATE", copies},       {"COPY", copies},
     {"PERSIST", expires},     {"EXPIRETIME", expires},   {"PEXPIRETIME", expires},
     {"XCFGSET", tokens},      {"EVAL_RO", scripts},      {"EVALSHA_RO", scripts},
-    {"FCALL_RO", scripts},    {"UNSUBSCRIBE", channels},
+    {"FCALL_RO", scripts},    {"UNSUBSCRIBE", channels}, {"RESTORE-ASKING", copies},
 };
+
+static const char *advice_for(struct span name);
 
 void command_print_unknown(struct buf *error, const struct resp_arg *arguments, uint32_t count)
 {
@@ -70,7 +70,16 @@ void command_print_unknown(struct buf *error, const struct resp_arg *arguments, 
         buf_append(error, "' ", 2);
         shown += len + 3;
     }
+    const char *advice = advice_for(name);
+    if (advice != NULL)
+        buf_printf(error, "(%s)", advice);
+}
+
+/* All further commands of Redis and its modules are for other data types. */
+static const char *advice_for(struct span name)
+{
     for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++)
         if (text_is(name, known[i].name))
-            buf_printf(error, "(%s)", known[i].advice);
+            return known[i].advice;
+    return redis_has_command(name) ? values : NULL;
 }
