@@ -38,6 +38,7 @@ struct services {
     struct buf error;                /* of the command being started */
     struct buf entry;                /* the payload that its XADD builds from fields */
     struct command_stats stats;
+    uint32_t told_of_doubts; /* netd/commands/doubts.h */
     struct blocked blocked;
     struct contact contact; /* as of the last tick */
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */

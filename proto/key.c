@@ -4,6 +4,7 @@
 #include "common/stream_name.h"
 #include "proto/deletion.h"
 #include "proto/filter.h"
+#include "proto/pattern.h"
 
 #define PARTITION_PREFIX "$partition-"
 #define DELETIONS_PREFIX DELETIONS_STREAM "-"
@@ -109,12 +110,7 @@ void key_pack_filter(const struct key *key, struct buf *out)
         return;
     }
     struct buf pattern = {0};
-    for (size_t i = 0; i < key->name.len; i++) {
-        if (strchr("*?[\\", key->name.ptr[i]) != NULL)
-            buf_append(&pattern, "\\", 1);
-        buf_append(&pattern, &key->name.ptr[i], 1);
-    }
-    buf_printf(&pattern, "[-:]*");
+    pattern_of_category(key->name, &pattern);
     rec_pack_filter_word(out, &(struct rec_filter_word){.text = buf_span(&pattern)});
     buf_release(&pattern);
 }

@@ -1,5 +1,5 @@
 proto_lib = static_library('proto', 'cursor.c', 'faults.c', 'filter.c', 'groups.c', 'key.c', 'messages.c', 'names.c',
-  'pair.c', 'resp_reply.c', 'shelf.c',
+  'pair.c', 'pattern.c', 'resp_reply.c', 'shelf.c',
   include_directories: root, dependencies: [msgpack], link_with: common_lib)
 link_lib = static_library('link', 'link.c', 'child.c', 'shelf_map.c', 'stream.c', 'turns.c',
   include_directories: root, dependencies: [uv, nng], link_with: [proto_lib, common_lib])

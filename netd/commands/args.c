@@ -4,12 +4,14 @@
 
 #include "common/limits.h"
 #include "common/stream_name.h"
+#include "common/time_unit.h"
 
 /* Of a quoted text. */
 #define QUOTED_LEN_MAX 100u
 /* Of the year 5138. */
 #define SECONDS_END 100000000000u
 
+static bool is_deletion_log(struct span text, struct uuid *ret_key, struct span *ret_name);
 static bool append_option(struct args *args, struct append_args *event, enum append_option option);
 static bool expected_version(struct args *args, struct append_args *event);
 static bool timestamp(struct args *args, struct append_args *event);
@@ -95,6 +97,12 @@ bool args_end(struct args *args)
     return args->left == 0 || args_unexpected(args, "end of input");
 }
 
+void args_doubt(struct args *args, enum doubt doubt)
+{
+    if (args->doubts != NULL)
+        args->doubts->found = doubt;
+}
+
 bool args_once(struct args *args, bool given, const char *what)
 {
     if (given)
@@ -138,6 +146,8 @@ bool args_stream(struct args *args, struct uuid *ret_key, struct span *ret_name)
     struct span text;
     if (!args_text(args, "stream id", &text))
         return false;
+    if (text.len > 0 && text.ptr[0] == '$' && is_deletion_log(text, ret_key, ret_name))
+        return true;
     stream_name_parse(text, ret_key, &text);
     if (text.len == 0 || text.len > STREAM_ID_LEN_MAX) {
         buf_printf(args->error,
@@ -151,6 +161,16 @@ bool args_stream(struct args *args, struct uuid *ret_key, struct span *ret_name)
         return false;
     }
     *ret_name = text;
+    return true;
+}
+
+static bool is_deletion_log(struct span text, struct uuid *ret_key, struct span *ret_name)
+{
+    const struct key key = key_parse(text, PARTITION_COUNT_MAX);
+    if (key.kind != KEY_STREAM)
+        return false;
+    *ret_key = key.partition_key;
+    *ret_name = key.name;
     return true;
 }
 
@@ -191,11 +211,22 @@ bool args_partition(struct args *args, uint32_t partition_count, uint32_t *ret_p
     return true;
 }
 
-/* Milliseconds of 2001 to 2096: no stream or partition has so many events. */
+/* Milliseconds of 2001 to 2096, and finer units: no stream or partition has so many events. As
+ * many as there are seconds it may have. */
 bool args_position_is_sound(struct args *args, uint64_t position)
 {
-    if (position < 1000000000000 || position >= 4000000000000)
+    const enum time_unit unit = time_unit_of(position);
+    if (unit == TIME_S)
+        args_doubt(args, DOUBT_SECONDS);
+    if (unit <= TIME_S && (position < 1000000000000 || position >= 4000000000000))
         return true;
+    if (unit == TIME_NS) {
+        buf_printf(args->error,
+                   "%lu is a position, which only $all, $ce-, $et-, $tag- and EQUERY take: events "
+                   "are numbered here (0-1 is the first one, 1-1 the next)",
+                   position);
+        return false;
+    }
     buf_printf(args->error,
                "%lu is a time: events are numbered here (0-1 is the first one, 1-1 the next), and "
                "have their time in the field timestamp",

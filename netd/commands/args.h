@@ -5,6 +5,7 @@
 #pragma once
 
 #include "common/utf8.h"
+#include "netd/commands/doubts.h"
 #include "netd/resp/events.h"
 #include "netd/resp/resp.h"
 #include "netd/subscriptions/start.h"
@@ -15,7 +16,8 @@
 struct args {
     const struct resp_arg *at;
     uint32_t left;
-    struct buf *error; /* borrowed */
+    struct buf *error;     /* borrowed */
+    struct doubts *doubts; /* borrowed; may be NULL */
 };
 
 enum append_option {
@@ -116,19 +118,22 @@ bool args_unexpected(struct args *args, const char *what);
 /* The next argument is this keyword: takes it. Never an error. */
 bool args_take_word(struct args *args, const char *keyword);
 bool args_end(struct args *args);
+/* Notes a doubt about an argument that is accepted. */
+void args_doubt(struct args *args, enum doubt doubt);
 /* Refuses an option that was given before. */
 bool args_once(struct args *args, bool given, const char *what);
 bool args_u64(struct args *args, const char *what, uint64_t *ret_value);
 /* A string of valid UTF-8. */
 bool args_text(struct args *args, const char *what, struct span *ret_text);
 bool args_event_name(struct args *args, struct span *ret_name);
-/* A stream's name, without the partition key that may stand before it. */
+/* A stream's name, without the partition key that may stand before it; or $deletions-N. */
 bool args_stream(struct args *args, struct uuid *ret_key, struct span *ret_name);
 /* what: "event id" etc., for the error's text. */
 bool args_uuid(struct args *args, const char *what, struct uuid *ret_uuid);
 /* An id or a key's UUID; partition.count bounds it. */
 bool args_partition(struct args *args, uint32_t partition_count, uint32_t *ret_partition);
-/* A version or a sequence. False where the number can only be a time, as Redis has them in ids. */
+/* A version or a sequence. False where the number can only be a time, as Redis has them in ids,
+ * or a position. */
 bool args_position_is_sound(struct args *args, uint64_t position);
 /* noun: "version" or "sequence", for the error texts. */
 bool args_range(struct args *args, const char *noun, struct range_args *ret_range);

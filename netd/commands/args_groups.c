@@ -75,8 +75,10 @@ bool args_place(struct args *args, const struct key *key, struct group_place *re
     if (!args_entry_id(args, &id))
         return false;
     *ret_place = place_from(key, id);
-    if (key->kind == KEY_OF_GROUPS ? id.sub == 0 : id.sub != 1)
+    if (key->kind == KEY_OF_GROUPS ? id.sub == 0 : id.sub != 1) {
         ret_place->number = NO_EVENT;
+        args_doubt(args, DOUBT_NO_EVENT);
+    }
     return true;
 }
 

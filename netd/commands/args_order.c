@@ -3,11 +3,14 @@
 #include "netd/commands/args_order.h"
 
 #include "common/limits.h"
+#include "common/time_unit.h"
 #include "netd/commands/args_groups.h"
 
 static const struct order_range no_events = {.from = POSITION_MAX, .to = 0};
 
 static bool is_order_id(struct args *args, uint64_t first_part);
+static bool refuse_time(struct args *args, enum time_unit unit, uint64_t number);
+static bool ends_with_star(const struct args *args);
 static uint64_t first_from(struct entry_id id);
 static uint64_t last_up_to(struct entry_id id);
 
@@ -19,18 +22,46 @@ bool args_is_ordered_key(const struct args *args)
 
 bool args_ordered_key(struct args *args, struct key *ret_key)
 {
+    if (ends_with_star(args))
+        args_doubt(args, DOUBT_PATTERN);
     return args_group_key(args, 1, ret_key);
 }
 
 bool args_lack_partition(struct args *args, const char *instead)
 {
+    const bool subscribes = strcmp(instead, "EPSUB") == 0;
+    if (subscribes && ends_with_star(args))
+        args_doubt(args, DOUBT_PATTERN);
     if (args->left == 0 || args->at->value.len == 0 || args->at->value.ptr[0] != '$')
         return true;
     const struct key key = key_parse(args->at->value, PARTITION_COUNT_MAX);
-    if (key.kind == KEY_PARTITION)
+    if (key.kind == KEY_PARTITION) {
         buf_printf(args->error, "$partition-%u is not a stream: read it with %s %u", key.partition,
                    instead, key.partition);
-    return key.kind != KEY_PARTITION;
+        return false;
+    }
+    if (subscribes && key.kind == KEY_STREAM) {
+        buf_printf(args->error,
+                   "$deletions-%u is read by XREAD and ESCAN: subscribe with EPSUB %u MATCH "
+                   "$deletions",
+                   key.partition, key.partition);
+        return false;
+    }
+    if (subscribes)
+        args_doubt(args, DOUBT_RESERVED);
+    return true;
+}
+
+bool args_position_is_no_time(struct args *args, uint64_t position)
+{
+    const enum time_unit unit = time_unit_of(position);
+    if (unit == TIME_NONE || unit == TIME_NS)
+        return true;
+    if (unit != TIME_MS ||
+        (args->doubts != NULL && !position_may_be_old(position, args->doubts->partition_count)))
+        return refuse_time(args, unit, position);
+    args_doubt(args, DOUBT_MILLISECONDS);
+    return true;
 }
 
 bool args_event_position(struct args *args, const char *what, uint64_t *ret_position)
@@ -39,7 +70,7 @@ bool args_event_position(struct args *args, const char *what, uint64_t *ret_posi
     if (args->left == 0 || !text_parse_id(args->at->value, 0, &id))
         return args_unexpected(args, what);
     const bool is_id = memchr(args->at->value.ptr, '-', args->at->value.len) != NULL;
-    if (is_id && !is_order_id(args, id.number))
+    if (is_id ? !is_order_id(args, id.number) : !args_position_is_no_time(args, id.number))
         return false;
     *ret_position = is_id ? first_from(id) : min_u64(id.number, POSITION_MAX);
     args->at++;
@@ -106,6 +137,9 @@ static bool is_order_id(struct args *args, uint64_t first_part)
                    first_part / POSITIONS_PER_MS, first_part % POSITIONS_PER_MS);
         return false;
     }
+    const enum time_unit unit = time_unit_of(first_part);
+    if (unit == TIME_S || unit == TIME_US)
+        return refuse_time(args, unit, first_part);
     if (first_part == 0 || first_part > PARTITION_COUNT_MAX)
         return true;
     buf_printf(args->error,
@@ -113,6 +147,19 @@ static bool is_order_id(struct args *args, uint64_t first_part)
                "milliseconds, or an ID from XRANGE or XREAD of this key",
                first_part);
     return false;
+}
+
+static bool refuse_time(struct args *args, enum time_unit unit, uint64_t number)
+{
+    buf_printf(args->error, "%lu is a time in %s: write a time as the ID <ms>-0, here %lu-0", number,
+               time_unit_name(unit), time_unit_to_ms(unit, number));
+    return false;
+}
+
+static bool ends_with_star(const struct args *args)
+{
+    return args->left > 0 && args->at->value.len > 0 &&
+           args->at->value.ptr[args->at->value.len - 1] == '*';
 }
 
 static uint64_t first_from(struct entry_id id)

@@ -9,9 +9,12 @@
 bool args_is_ordered_key(const struct args *args);
 /* Takes such a key. */
 bool args_ordered_key(struct args *args, struct key *ret_key);
-/* For ESCAN and ESUB, which read streams: refuses $partition-N and names `instead`. */
+/* For commands that read streams: refuses $partition-N and names `instead`. Where that is EPSUB, it
+ * also refuses $deletions-N. */
 bool args_lack_partition(struct args *args, const char *instead);
 
+/* False where a number that is given as a position is a time. */
+bool args_position_is_no_time(struct args *args, uint64_t position);
 /* An event's position, or its id. what: for the error's text. */
 bool args_event_position(struct args *args, const char *what, uint64_t *ret_position);
 /* ESCAN's start and end. */

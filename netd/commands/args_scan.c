@@ -3,6 +3,7 @@
 #include "common/limits.h"
 #include "netd/commands/args.h"
 #include "proto/filter.h"
+#include "proto/pattern.h"
 
 static uint32_t count_words(const struct buf *filter, bool names);
 
@@ -79,6 +80,8 @@ bool args_match(struct args *args, struct buf *filter)
                    STREAM_PATTERN_LEN_MAX, pattern.len);
         return false;
     }
+    if (!pattern_check(pattern, args->error))
+        return false;
     if (count_words(filter, false) >= FILTER_WORDS_MAX) {
         buf_printf(args->error, "MATCH is given too often: expected at most %u patterns",
                    FILTER_WORDS_MAX);

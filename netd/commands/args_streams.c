@@ -559,6 +559,8 @@ bool args_versions(struct args *args, struct buf *versions)
             return false;
         if (id.sub == 1)
             store_u64(buf_extend(versions, sizeof(uint64_t)), id.number);
+        else
+            args_doubt(args, DOUBT_NO_EVENT);
     }
     uint64_t *list = BUF_ITEMS(uint64_t, versions);
     size_t count = BUF_COUNT(uint64_t, versions), kept = 0;

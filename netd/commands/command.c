@@ -17,7 +17,7 @@ static int command_proto(const struct client *client, const struct command *comm
 static bool run(struct request *request, const struct resp_arg *arguments, uint32_t count,
                 bool queued);
 static enum handled queue(struct request *request, const struct resp_arg *arguments,
-                          uint32_t count);
+                          struct args args);
 static bool is_refused(struct request *request, const struct resp_arg *arguments, uint32_t count);
 
 static command_handler *const handlers[] = {
@@ -116,9 +116,13 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
 {
     struct services *services = request->services;
     const struct command *command = request->command;
-    struct args args = {.at = arguments + 1, .left = count - 1, .error = &services->error};
+    struct doubts doubts = {.partition_count = services->config->partition.count};
+    struct args args = {
+        .at = arguments + 1, .left = count - 1, .error = &services->error, .doubts = &doubts};
     enum handled handled =
-        queued ? queue(request, arguments, count) : command_handle(command, request, &args);
+        queued ? queue(request, arguments, args) : command_handle(command, request, &args);
+    if (doubts.found != DOUBT_NONE && handled != HANDLED_FAILED)
+        doubts_tell(&doubts, command->name, services->clients->log, &services->told_of_doubts);
     /* A deletion has sent its appends itself. */
     if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
         !request->writing && (handled = append_check(request)) == HANDLED_LATER) {
@@ -149,12 +153,13 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
 
 /* Between MULTI and EXEC: checks the command and keeps it. An error refuses the whole transaction.
  */
-static enum handled queue(struct request *request, const struct resp_arg *arguments, uint32_t count)
+static enum handled queue(struct request *request, const struct resp_arg *arguments,
+                          struct args args)
 {
     struct transaction *transaction = &request->replies->client->transaction;
     const struct command *command = request->command;
     uint64_t bytes_max = request->services->config->append.max_transaction_bytes;
-    struct args args = {.at = arguments + 1, .left = count - 1, .error = &request->services->error};
+    const uint32_t count = args.left + 1;
     bool refused = transaction->refused;
     transaction->refused = true; /* until it is kept */
     const bool is_ordered = ordered_is_asked(command, args);

@@ -9,10 +9,15 @@
 static void on_event(struct call *call, const struct msg *reply);
 static bool may_see(const struct request *request, const struct msg_events_reply *reply);
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key);
+static bool is_reserved(const struct request *request, const struct key *key);
+static void refuse_reserved(struct request *request);
+static void write_reserved_head(struct request *request, struct buf *out,
+                                const struct lookup *lookup, uint64_t count);
 static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
                        uint64_t count);
 static void write_position(struct request *request, struct buf *out, const struct lookup *lookup);
 static enum handled ask_last(struct request *request, const struct key *key);
+static void on_reserved_last(struct request *request);
 static void on_last(struct request *request);
 
 enum handled cmd_eget(struct request *request, struct args *args)
@@ -106,10 +111,37 @@ static enum handled scan(struct request *request, struct scan_args *scan, const 
         return HANDLED_DONE;
     }
     request->lookup.form = scan->form;
-    request->blocks = scan->block && !range->reverse;
+    const bool must_exist =
+        is_reserved(request, key) && (range->reverse ? range->to : range->from) == 0;
+    request->blocks = scan->block && !range->reverse && !must_exist;
     request->expires_ms = block_until(request->services, scan->block_ms);
-    range_read(request, NULL, write_head);
+    range_read(request, NULL, must_exist ? write_reserved_head : write_head);
     return HANDLED_LATER;
+}
+
+/* Nobody can append to a stream of this name. Older versions allowed that, so it may have events. */
+static bool is_reserved(const struct request *request, const struct key *key)
+{
+    return key->kind == KEY_STREAM && key->name.ptr[0] == '$' &&
+           !(is_deletions(&key->partition_key, key->name) &&
+             uuid_hash(&key->partition_key) < request->services->config->partition.count);
+}
+
+static void refuse_reserved(struct request *request)
+{
+    struct args args = {.error = &request->services->error};
+    buf_clear(args.error, 4096);
+    args_no_virtual_key(&args, request->services->config->partition.count);
+    request_error(request, "INVALIDARG", buf_span(args.error));
+}
+
+static void write_reserved_head(struct request *request, struct buf *out,
+                                const struct lookup *lookup, uint64_t count)
+{
+    if (count > 0 || lookup->more || lookup->first > 0)
+        write_head(request, out, lookup, count);
+    else
+        refuse_reserved(request);
 }
 
 static void write_head(struct request *request, struct buf *out, const struct lookup *lookup,
@@ -142,7 +174,11 @@ static void write_position(struct request *request, struct buf *out, const struc
 enum handled cmd_esver(struct request *request, struct args *args)
 {
     struct key key = {.kind = KEY_STREAM};
-    if (!args_stream(args, &key.partition_key, &key.name))
+    if (args_is_ordered_key(args))
+        return args_fail(args, "$all, $ce-, $et- and $tag- have no version: ESCAN key + - COUNT 1 "
+                               "returns the last event, with its position"),
+               HANDLED_FAILED;
+    if (!args_lack_partition(args, "EPSEQ") || !args_stream(args, &key.partition_key, &key.name))
         return HANDLED_FAILED;
     if (args_take_word(args, "PARTITION_KEY")) {
         if (!args_uuid(args, "partition key", &key.partition_key))
@@ -168,8 +204,18 @@ enum handled cmd_epseq(struct request *request, struct args *args)
 static enum handled ask_last(struct request *request, const struct key *key)
 {
     lookup_last(lookups_new(request, 1), key);
-    lookups_send(request, NULL, on_last);
+    lookups_send(request, NULL, is_reserved(request, key) ? on_reserved_last : on_last);
     return HANDLED_LATER;
+}
+
+static void on_reserved_last(struct request *request)
+{
+    if (request->lookup.answer.tag != TAG_number_reply || lookup_next(&request->lookup) > 0) {
+        on_last(request);
+        return;
+    }
+    refuse_reserved(request);
+    lookups_done(request);
 }
 
 static void on_last(struct request *request)

@@ -123,7 +123,8 @@ enum handled cmd_xread(struct request *request, struct args *args)
 static bool take_sources(struct request *request, struct args *args, uint64_t count)
 {
     uint32_t keys = args->left / 2;
-    struct args ids = {.at = args->at + keys, .left = keys, .error = args->error};
+    struct args ids = {
+        .at = args->at + keys, .left = keys, .error = args->error, .doubts = args->doubts};
     struct lookup *lookups = lookups_new(request, keys);
     for (uint32_t i = 0; i < keys; i++) {
         struct key key;

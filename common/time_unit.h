@@ -1,0 +1,40 @@
+/* Tells Unix times from the numbers that count events, and their units from each other. Pure. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum time_unit { TIME_NONE, TIME_S, TIME_MS, TIME_US, TIME_NS };
+
+/* The unit in which this number is a time of the years 2008 to 2096. Numbers that clients write for
+ * "no limit", such as 2^31 - 1 and 2 * 10^18, are none. */
+static inline enum time_unit time_unit_of(uint64_t number)
+{
+    uint64_t scale = UINT64_C(1000000000);
+    if (number < scale || (number & (number - 1)) == 0 || (number & (number + 1)) == 0)
+        return TIME_NONE;
+    for (enum time_unit unit = TIME_S; unit <= TIME_NS; unit++, scale *= 1000) {
+        if (number >= scale + (scale / 5) && number < 4 * scale)
+            return number % scale == 0 ? TIME_NONE : unit;
+    }
+    return TIME_NONE;
+}
+
+/* unit: not TIME_NONE, here and below. */
+static inline const char *time_unit_name(enum time_unit unit)
+{
+    static const char *const names[] = {[TIME_S] = "seconds",
+                                        [TIME_MS] = "milliseconds",
+                                        [TIME_US] = "microseconds",
+                                        [TIME_NS] = "nanoseconds"};
+    return names[unit];
+}
+
+static inline uint64_t time_unit_to_ms(enum time_unit unit, uint64_t number)
+{
+    if (unit == TIME_S)
+        return number * 1000;
+    for (; unit > TIME_MS; unit--)
+        number /= 1000;
+    return number;
+}
