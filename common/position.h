@@ -75,7 +75,8 @@ static inline uint32_t position_old_partition(uint64_t position)
 }
 
 /* In a partition with millions of such events, their positions look like Unix milliseconds, but few
- * times end in the number of a partition. A checkpoint may lie one below a position, or two above. */
+ * times end in the number of a partition. A checkpoint may lie one below a position, or two above.
+ */
 static inline bool position_may_be_old(uint64_t number, uint32_t partition_count)
 {
     return position_old_partition(number + 1) <= partition_count + 2;

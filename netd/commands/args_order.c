@@ -151,8 +151,8 @@ static bool is_order_id(struct args *args, uint64_t first_part)
 
 static bool refuse_time(struct args *args, enum time_unit unit, uint64_t number)
 {
-    buf_printf(args->error, "%lu is a time in %s: write a time as the ID <ms>-0, here %lu-0", number,
-               time_unit_name(unit), time_unit_to_ms(unit, number));
+    buf_printf(args->error, "%lu is a time in %s: write a time as the ID <ms>-0, here %lu-0",
+               number, time_unit_name(unit), time_unit_to_ms(unit, number));
     return false;
 }
 

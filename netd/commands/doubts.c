@@ -17,6 +17,8 @@ static const struct {
                         "to $all with MATCH $deletions"},
     [DOUBT_PATTERN] = {"a key ends with *, but keys aren't patterns",
                        "read $all with MATCH and the pattern"},
+    [DOUBT_EXISTENCE] = {"$ce-, $et- and $tag- keys count as missing, even if they have events",
+                         "ask with XRANGE key - + COUNT 1"},
 };
 
 void doubts_tell(const struct doubts *doubts, const char *command, const struct log *log,

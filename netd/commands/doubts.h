@@ -11,6 +11,7 @@ enum doubt {
     DOUBT_NO_EVENT,     /* an id that no event can have */
     DOUBT_RESERVED,     /* a subscription to a name with $, to which nobody can append */
     DOUBT_PATTERN,      /* a key that looks like a pattern */
+    DOUBT_EXISTENCE,    /* whether a category, an event type or a tag exists */
 };
 
 /* What the grammar knows of the store while it reads one command, and what it has noticed. */

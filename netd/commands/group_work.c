@@ -35,11 +35,10 @@ enum handled group_start(struct request *request, struct args *args, group_start
     request->group = work;
     request->cancel = cancel;
     request->read_ns = 0; /* it is neither an append nor a read */
-    enum handled handled = start(
-        work, &(struct args){.at = work->arguments,
-                             .left = args->left,
-                             .error = args->error,
-                             .doubts = args->doubts});
+    enum handled handled = start(work, &(struct args){.at = work->arguments,
+                                                      .left = args->left,
+                                                      .error = args->error,
+                                                      .doubts = args->doubts});
     if (handled != HANDLED_LATER)
         group_free(work);
     return handled;

@@ -75,9 +75,10 @@ static enum handled ask_keys(struct request *request, struct args *args, uint32_
         }
         if (key.kind == KEY_STREAM)
             lookup_last(&lookups[asked++], &key);
-        else
-            request->virtual_keys +=
-                key.kind == KEY_PARTITION || span_equal(key.text, span_str("$all"));
+        else if (key.kind == KEY_PARTITION || span_equal(key.text, span_str("$all")))
+            request->virtual_keys++;
+        else if (key.kind == KEY_OF_GROUPS)
+            args_doubt(args, DOUBT_EXISTENCE);
     }
     request->lookup_count = asked;
     if (asked > 0)

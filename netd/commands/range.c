@@ -2,6 +2,7 @@
 #include "netd/commands/range.h"
 
 #include "common/assert.h"
+#include "common/time_unit.h"
 #include "netd/commands/block.h"
 #include "proto/filter.h"
 
@@ -33,6 +34,7 @@ static void send_scan(struct lookup *lookup);
 static uint64_t bytes_max(const struct request *request);
 static void finish(struct lookup *lookup);
 static void on_all(struct request *request);
+static bool refuse_seconds(struct request *request);
 static bool is_over(const struct request *request);
 static bool is_cut(const struct lookup *lookup);
 static void answer(struct request *request);
@@ -333,6 +335,8 @@ static void on_all(struct request *request)
         cut |= is_cut(&request->lookups[i]);
         found |= request->lookups[i].found > 0 || request->lookups[i].more;
     }
+    if (!found && refuse_seconds(request))
+        return;
     if (!found && request->blocks && !is_over(request)) {
         block_wait(request, start, answer);
     } else if (!cut || !request->range.whole) {
@@ -345,6 +349,26 @@ static void on_all(struct request *request)
                      span_str("the reply is too long for a transaction: expected a COUNT, or "
                               "the command outside of MULTI (network.output_buffer_bytes)"));
     }
+}
+
+/* Only the partition's length tells a time in seconds from a version or a sequence. */
+static bool refuse_seconds(struct request *request)
+{
+    for (uint32_t i = 0; i < request->lookup_count; i++) {
+        const struct lookup *lookup = &request->lookups[i];
+        const struct scan_cursor *scan = &lookup->scan;
+        if (scan->reverse || scan->by_position || lookup->seen >= scan->from / 2 ||
+            time_unit_of(scan->from) != TIME_S)
+            continue;
+        const bool is_own = (request->command->flags & COMMAND_EVENTS) != 0;
+        lookups_cancel(request);
+        request_fail(request, is_own ? "INVALIDARG" : "ERR",
+                     span_str("the start is a time in seconds: events are numbered here (0-1 is "
+                              "the first one, 1-1 the next), and have their time in the field "
+                              "timestamp"));
+        return true;
+    }
+    return false;
 }
 
 /* All events of ESCAN's range are trimmed. Or all of EPSCAN's are there, and a filter has let none

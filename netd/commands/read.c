@@ -119,7 +119,8 @@ static enum handled scan(struct request *request, struct scan_args *scan, const 
     return HANDLED_LATER;
 }
 
-/* Nobody can append to a stream of this name. Older versions allowed that, so it may have events. */
+/* Nobody can append to a stream of this name. Older versions allowed that, so it may have events.
+ */
 static bool is_reserved(const struct request *request, const struct key *key)
 {
     return key->kind == KEY_STREAM && key->name.ptr[0] == '$' &&
