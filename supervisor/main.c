@@ -30,6 +30,7 @@
 
 static bool takes(struct options *options, const char *name);
 static int run_command(const struct options *options, bool help);
+static void warn_of_node_options(const struct options *options);
 static int refuse_unknown(const char *word);
 static int dump_run(const struct options *options);
 static void warn_of_readers(const struct options *options, const struct config *config);
@@ -101,7 +102,27 @@ static int run_command(const struct options *options, bool help)
                 options->words[own], command->name);
         return 2;
     }
+    if (options_get(options, "check-config") != NULL) {
+        fprintf(stderr, "sierradb: --check-config is no trial run of `%s`: give it alone\n",
+                command->name);
+        return 2;
+    }
+    if (strcmp(command->name, "config show") != 0)
+        warn_of_node_options(options);
     return functions[command - operator_commands](options);
+}
+
+/* They look as if they chose the node. Scripts may give a node's own options to every command. */
+static void warn_of_node_options(const struct options *options)
+{
+    static const char *const names[] = {"client-address", "cluster-address", "peers", "node-index"};
+    for (unsigned i = 0; i < sizeof names / sizeof *names; i++) {
+        if (options_get(options, names[i]) != NULL)
+            fprintf(stderr,
+                    "sierradb: warning: --%s is for starting a node, and selects none: a command "
+                    "goes to the node of --dir, or of --connect where it takes that\n",
+                    names[i]);
+    }
 }
 
 static int refuse_unknown(const char *word)

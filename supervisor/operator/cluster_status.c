@@ -249,7 +249,7 @@ static void print_erasures(const json_t *buckets, unsigned columns, struct buf *
     }
     if (count > 0)
         text_print(out, columns, "erasures pending in %lld bucket%s, on node %lld since %s", count,
-                   count == 1 ? "" : "s", node, time_text_print((uint64_t)oldest_ms, since));
+                   count == 1 ? "" : "s", node, time_text_print_zoned((uint64_t)oldest_ms, since));
 }
 
 /* No problem yet: positions follow the majority of the clocks. */

@@ -55,7 +55,8 @@ static bool is_named(const json_t *stream, const char *pattern)
     struct span name;
     stream_name_parse(text, &key, &name);
     return span_equal(text, span_str(pattern)) || span_equal(name, span_str(pattern)) ||
-           glob_match(span_str(pattern), name);
+           glob_match(span_str(pattern), name) ||
+           (pattern[0] == '{' && glob_match(span_str(pattern), text));
 }
 
 void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, uint64_t bucket_count)

@@ -35,10 +35,12 @@ static void print_cell(const json_t *row, unsigned cell, struct buf *out);
 int deletions_run(const struct options *options)
 {
     struct search search;
+    const char *pattern = options_get(options, "stream");
+    if (pattern != NULL && pattern[0] != '{' && !search_check_pattern(pattern))
+        return 2;
     int status = search_open(&search, options);
     if (status != EXIT_SUCCESS)
         return status;
-    const char *pattern = options_get(options, "stream");
     struct table table = {.search = &search, .rows = json_array()};
     const bool done = ask_replicas(&table) && list(&table, pattern);
     if (done && search.rows == 0 && !search.json)

@@ -29,6 +29,8 @@ int events_run(const struct options *options)
 {
     struct search search;
     struct buf all = {0};
+    if (!search_check_pattern(options_get(options, "stream")))
+        return 2;
     int status = search_open(&search, options);
     if (status != EXIT_SUCCESS)
         return status;

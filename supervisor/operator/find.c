@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/limits.h"
+#include "proto/pattern.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/search.h"
@@ -21,6 +22,7 @@ static const char *const fields[FIELDS] = {"partition_key", "stream_id", "stream
 static bool find_id(struct search *search, const char *text);
 static void tell_of_stream(struct search *search, const char *text);
 static void tell_of_tag(struct search *search, const char *text);
+static void tell_command(const char *begin, struct span word);
 static bool find_events(struct search *search, const char *text, const char *pattern);
 static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX]);
 
@@ -34,6 +36,8 @@ int find_run(const struct options *options)
                 FIND_TEXT_LEN_MAX);
         return 2;
     }
+    if (!search_check_pattern(pattern))
+        return 2;
     struct search search;
     int status = search_open(&search, options);
     if (status != EXIT_SUCCESS)
@@ -89,10 +93,19 @@ static void tell_of_stream(struct search *search, const char *text)
     resp_command(&command, (struct span[]){span_str("ESVER"), span_str(text)}, 2);
     if (resp_client_send(client, buf_span(&command)) &&
         resp_client_read(client, &reply) == ERR_OK && reply.ptr[0] == ':') {
-        command.len = 0;
-        utf8_put_visible(&command, span_str(text));
-        fprintf(stderr, "A stream has this name. Its events: sierradb find --stream '%.*s'\n",
-                (int)command.len, (const char *)command.ptr);
+        struct buf pattern = {0};
+        struct buf why = {0};
+        /* A pattern can't name a partition key. */
+        const bool is_name = pattern_check(span_str(text), &why);
+        pattern_escape(span_str(text), &pattern);
+        if (is_name)
+            tell_command("A stream has this name. Its events: sierradb find --stream",
+                         buf_span(&pattern));
+        else
+            tell_command("A stream has this name. Its events: sierradb tail --from start",
+                         strpbrk(text, "*?[") != NULL ? buf_span(&pattern) : span_str(text));
+        buf_release(&pattern);
+        buf_release(&why);
     }
     buf_release(&command);
 }
@@ -111,9 +124,21 @@ static void tell_of_tag(struct search *search, const char *text)
         resp_client_send(client, buf_span(&command)) && resp_client_read(client, &reply) == ERR_OK;
     while (more && rows.type != '*')
         more = resp_item_next(&reply, &rows) == ERR_OK;
-    if (more && rows.parts > 0) /* a valid tag has no control characters */
-        fprintf(stderr, "This is also a tag. Its events: sierradb find --tag '%s'\n", text);
+    if (more && rows.parts > 0)
+        tell_command("This is also a tag. Its events: sierradb find --tag", span_str(text));
     buf_release(&command);
+}
+
+/* Its last word is quoted for a shell. */
+static void tell_command(const char *begin, struct span word)
+{
+    struct buf visible = {0};
+    utf8_put_visible(&visible, word);
+    fprintf(stderr, "%s '", begin);
+    for (size_t i = 0; i < visible.len; i++)
+        fprintf(stderr, visible.ptr[i] == '\'' ? "'\\%c'" : "%c", visible.ptr[i]);
+    fprintf(stderr, "'\n");
+    buf_release(&visible);
 }
 
 static bool find_events(struct search *search, const char *text, const char *pattern)

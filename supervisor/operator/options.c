@@ -10,6 +10,7 @@
 #include "common/config_keys.h"
 #include "common/event_tags.h"
 #include "supervisor/operator/commands.h"
+#include "supervisor/operator/paths.h"
 
 /* getopt_long returns these: a word that is no option, and the first of the options' numbers. */
 #define WORD         1
@@ -22,6 +23,9 @@ static bool take_letters(struct options *options, const char *const by_letter[])
 static bool take_option(struct options *options, unsigned i, const char *value);
 static bool check_options(const struct options *options);
 static bool check_tags(const struct options *options);
+static bool check_paths(const struct options *options);
+static bool check_connect(const char *address);
+static bool check_config_paths(const struct config *config);
 static enum err load(const struct options *options, bool find, struct config *ret_config);
 
 bool options_parse(int argc, char **argv, struct options *ret_options)
@@ -56,7 +60,8 @@ bool options_parse(int argc, char **argv, struct options *ret_options)
     for (; optind < argc; optind++)
         ret_options->words[ret_options->words_count++] = argv[optind];
     return take_letters(ret_options, by_letter) && check_options(ret_options) &&
-           check_tags(ret_options);
+           check_tags(ret_options) && check_paths(ret_options) &&
+           check_connect(options_get(ret_options, "connect"));
 }
 
 static bool take_letter(const char *by_letter[], int letter, const char *value)
@@ -160,6 +165,49 @@ static bool check_tags(const struct options *options)
     return ok;
 }
 
+/* Those that set a key of the configuration are checked with it. */
+static bool check_paths(const struct options *options)
+{
+    static const char *const readers[] = {"restore", "verify", "dump"};
+    for (unsigned i = 0; i < command_options_count; i++) {
+        const struct command_option *option = &command_options[i];
+        char name[48];
+        snprintf(name, sizeof name, "--%s", option->name);
+        if (options->values[i] != NULL && option->key[0] == '\0' &&
+            strcmp(option->value, "FILE") == 0 && !paths_check(name, options->values[i]))
+            return false;
+    }
+    for (unsigned i = 1; i < options->words_count; i++) {
+        const char *command = options->words[0];
+        if (strcmp(command, "backup") == 0 && !paths_check_target(command, options->words[i]))
+            return false;
+        for (unsigned k = 0; k < sizeof readers / sizeof *readers; k++) {
+            if (strcmp(command, readers[k]) == 0 && !paths_check(command, options->words[i]))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* It isn't repeated, since it may hold a password. getaddrinfo takes only 16 bits of a port. */
+static bool check_connect(const char *address)
+{
+    if (address == NULL)
+        return true;
+    const char *colon = strrchr(address, ':');
+    const bool has_digits =
+        colon != NULL && colon[1] != '\0' && colon[1 + strspn(colon + 1, "0123456789")] == '\0';
+    uint64_t port = 0;
+    if (paths_is_url(address) || strchr(address, '@') != NULL)
+        fprintf(stderr, "sierradb: --connect: expected HOST:PORT, such as db.example.com:9090, and "
+                        "no URL. Give the rest with --user, --password-file and --tls\n");
+    else if (has_digits && (!config_parse_u64(colon + 1, &port) || port > UINT16_MAX))
+        fprintf(stderr, "sierradb: --connect: expected HOST:PORT, with a port up to 65535\n");
+    else
+        return true;
+    return false;
+}
+
 const char *options_get(const struct options *options, const char *name)
 {
     unsigned i = 0;
@@ -213,10 +261,32 @@ static enum err load(const struct options *options, bool find, struct config *re
     if (err == ERR_OK && find && config_where_of(ret_config, "", "dir") == NULL &&
         !is_node_dir(ret_config->dir) && access(INSTALLED_DIR, F_OK) == 0)
         err = config_set(ret_config, "dir", INSTALLED_DIR, "found", &error);
+    if (err == ERR_OK && !check_config_paths(ret_config))
+        return ERR_CONFIG;
     if (err == ERR_OK)
         err = config_finish(ret_config, &error);
     if (err != ERR_OK)
         fprintf(stderr, "sierradb: configuration: %.*s", (int)error.len, (char *)error.ptr);
     buf_release(&error);
     return err;
+}
+
+static bool check_config_paths(const struct config *config)
+{
+    bool are_paths = true;
+    for (unsigned i = 0; i < config_key_count && are_paths; i++) {
+        const struct config_key *key = &config_keys[i];
+        const char *where = config_where_of(config, key->section, key->name);
+        if (key->type != CONFIG_path || where == NULL)
+            continue;
+        struct buf what = {0};
+        const char *path;
+        memcpy((void *)&path, (const char *)config + key->offset, sizeof path);
+        buf_printf(&what, "%s: ", where);
+        config_key_print(key, &what);
+        buf_append_zeros(&what, 1);
+        are_paths = paths_check((const char *)what.ptr, path);
+        buf_release(&what);
+    }
+    return are_paths;
 }

@@ -36,6 +36,25 @@ static void print(const struct options *options, struct span reply)
     buf_release(&out);
 }
 
+/* What these begin ends with the connection. */
+static void warn_of_session(const char *command)
+{
+    static const char *const subscribing[] = {"ESUB", "EPSUB", "SUBSCRIBE"};
+    static const char *const lasting[] = {"MULTI", "WATCH", "ECONSISTENCY"};
+    for (unsigned i = 0; i < sizeof subscribing / sizeof *subscribing; i++) {
+        if (strcasecmp(command, subscribing[i]) == 0)
+            fprintf(stderr, "sierradb: warning: `run` prints one reply, and the subscription ends "
+                            "with it. `sierradb tail` follows events\n");
+    }
+    for (unsigned i = 0; i < sizeof lasting / sizeof *lasting; i++) {
+        if (strcasecmp(command, lasting[i]) == 0)
+            fprintf(stderr,
+                    "sierradb: warning: each `run` has a connection of its own, so %s has no "
+                    "effect on the next one. Use redis-cli\n",
+                    lasting[i]);
+    }
+}
+
 int run_run(const struct options *options)
 {
     struct connection connection;
@@ -60,6 +79,8 @@ int run_run(const struct options *options)
         print(options, reply);
     else
         fprintf(stderr, "sierradb: the connection ended before the reply came\n");
+    if (done)
+        warn_of_session(options->words[1]);
     free(args);
     buf_release(&command);
     connection_close(&connection);

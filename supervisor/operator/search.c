@@ -9,6 +9,7 @@
 
 #include "common/clock.h"
 #include "common/config_keys.h"
+#include "proto/pattern.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/time_text.h"
 
@@ -16,8 +17,7 @@
 #define QUIET_MS 500u
 
 static void add_tags(struct search *search, const struct options *options);
-static bool add_time(struct search *search, const char *option, const char *keyword,
-                     const char *text);
+static bool add_times(struct search *search, const struct options *options);
 static void add_word(struct search *search, const char *word);
 static uint64_t take_head(struct span *reply, struct buf *cursor, uint64_t *ret_percent);
 static struct resp_item next_item(struct span *reply);
@@ -47,8 +47,7 @@ int search_open(struct search *search, const struct options *options)
     if (options->tags.count > 0)
         add_tags(search, options);
     int status = 2;
-    if (add_time(search, "since", "SINCE", options_get(options, "since")) &&
-        add_time(search, "until", "UNTIL", options_get(options, "until")))
+    if (add_times(search, options))
         status = connection_open(options, &search->connection) ? EXIT_SUCCESS : EXIT_FAILURE;
     if (status != EXIT_SUCCESS)
         buf_release(&search->words);
@@ -64,19 +63,33 @@ static void add_tags(struct search *search, const struct options *options)
     buf_release(&tags);
 }
 
-/* text: NULL where the option isn't given. */
-static bool add_time(struct search *search, const char *option, const char *keyword,
-                     const char *text)
+static bool add_times(struct search *search, const struct options *options)
 {
-    uint64_t ms = 0;
-    char digits[24];
-    if (text == NULL)
-        return true;
-    if (!time_text_parse_option(option, text, search->begun_ms, &ms))
-        return false;
-    snprintf(digits, sizeof digits, "%lu", ms);
-    search_add(search, keyword, digits);
-    return true;
+    static const char *const names[] = {"since", "until"}, *const keywords[] = {"SINCE", "UNTIL"};
+    uint64_t ms[] = {0, UINT64_MAX};
+    for (unsigned i = 0; i < 2; i++) {
+        const char *text = options_get(options, names[i]);
+        char digits[24];
+        if (text == NULL)
+            continue;
+        if (!time_text_parse_option(names[i], text, search->begun_ms, &ms[i]))
+            return false;
+        snprintf(digits, sizeof digits, "%lu", ms[i]);
+        search_add(search, keywords[i], digits);
+    }
+    if (ms[0] > ms[1])
+        fprintf(stderr, "sierradb: --since is later than --until: exchange them\n");
+    return ms[0] <= ms[1];
+}
+
+bool search_check_pattern(const char *pattern)
+{
+    struct buf why = {0};
+    const bool is_pattern = pattern == NULL || pattern_check(span_str(pattern), &why);
+    if (!is_pattern)
+        fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
+    buf_release(&why);
+    return is_pattern;
 }
 
 void search_close(struct search *search)

@@ -22,6 +22,8 @@ struct search {
 /* Takes --event, --tag, --since, --until, -n and --json, and connects. Returns 0, or the exit
  * status after a message; search_close follows only after 0. */
 int search_open(struct search *search, const struct options *options);
+/* It may be NULL. False: it is a key, and a message went to stderr. */
+bool search_check_pattern(const char *pattern);
 void search_close(struct search *search);
 void search_add(struct search *search, const char *keyword, const char *value);
 /* FIELDS with these names. */

@@ -7,16 +7,23 @@
 #include "common/assert.h"
 #include "common/event_tags.h"
 #include "common/glob.h"
+#include "common/limits.h"
 #include "common/stream_name.h"
 #include "proto/deletion.h"
+#include "proto/key.h"
+#include "proto/pattern.h"
 #include "proto/resp_client.h"
 #include "supervisor/operator/encoding.h"
 
 static const char wildcards[] = "*?[";
 
 static bool is_pattern(const char *text);
+static bool is_ordered_key(const char *text);
 static char *name_of(const char *text);
+static bool add_stream(struct selection *selection, const char *text);
+static bool add_key(struct selection *selection, const char *text);
 static bool add_match(struct selection *selection, const char *text);
+static bool refuse(const char *text, const char *why);
 static void add_word(struct selection *selection, struct span word);
 
 bool selection_make(const struct options *options, struct selection *ret_selection)
@@ -32,17 +39,17 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
                 "sierradb: expected names of streams, patterns such as 'cart-*', or --all\n");
         return false;
     }
-    for (uint32_t i = 1; i <= named; i++)
+    for (uint32_t i = 1; i <= named; i++) {
+        const char *word = options->words[i];
         ret_selection->of_all |=
-            is_pattern(options->words[i]) || strcmp(options->words[i], DELETIONS_STREAM) == 0;
-    if (!ret_selection->of_all) {
-        ret_selection->streams = (char **)calloc(named, sizeof *ret_selection->streams);
-        ASSERT(ret_selection->streams != NULL);
-        for (uint32_t i = 1; i <= named; i++)
-            ret_selection->streams[ret_selection->streams_count++] = name_of(options->words[i]);
+            is_pattern(word) || is_ordered_key(word) || strcmp(word, DELETIONS_STREAM) == 0;
     }
-    for (uint32_t i = 1; ret_selection->of_all && i <= named; i++) {
-        if (!add_match(ret_selection, options->words[i]))
+    options_join_tags(options, &ret_selection->tags);
+    for (uint32_t i = 1; i <= named; i++) {
+        const char *word = options->words[i];
+        if (!(is_ordered_key(word)    ? add_key(ret_selection, word)
+              : ret_selection->of_all ? add_match(ret_selection, word)
+                                      : add_stream(ret_selection, word)))
             return false;
     }
     if (options->events.count > 0) {
@@ -53,7 +60,6 @@ bool selection_make(const struct options *options, struct selection *ret_selecti
     }
     for (unsigned i = 0; i < options->events.count; i++)
         add_word(ret_selection, span_str(options->events.values[i]));
-    options_join_tags(options, &ret_selection->tags);
     if (ret_selection->of_all && ret_selection->tags.len > 0) {
         add_word(ret_selection, span_str("TAGS"));
         add_word(ret_selection, buf_span(&ret_selection->tags));
@@ -90,8 +96,7 @@ bool selection_misses(const char *name)
 
 void selection_escape(const char *name, struct buf *out)
 {
-    for (; *name != '\0'; name++)
-        buf_printf(out, "%s%c", strchr("*?[\\", *name) != NULL ? "\\" : "", *name);
+    pattern_escape(span_str(name), out);
 }
 
 void selection_print(const struct selection *selection, struct buf *out)
@@ -125,6 +130,11 @@ static bool is_pattern(const char *text)
     return false;
 }
 
+static bool is_ordered_key(const char *text)
+{
+    return text[0] == '$' && key_parse(span_str(text), 1).kind == KEY_OF_GROUPS;
+}
+
 /* Backslashes stand for themselves where there is nothing that would need one: DOMAIN\ann. */
 static char *name_of(const char *text)
 {
@@ -138,6 +148,59 @@ static char *name_of(const char *text)
     }
     *to = '\0';
     return name;
+}
+
+/* Subscriptions know $deletions-N only by its partition key. */
+static bool add_stream(struct selection *selection, const char *text)
+{
+    const struct key key = key_parse(span_str(text), PARTITION_COUNT_MAX);
+    struct buf name = {0};
+    if (key.kind == KEY_PARTITION)
+        return refuse(text,
+                      "is no stream: follow --all, or read it with `sierradb run EPSCAN N - +`");
+    if (selection->streams == NULL)
+        selection->streams = (char **)calloc(selection->options->words_count, sizeof(char *));
+    ASSERT(selection->streams != NULL);
+    if (text[0] == '$' && key.kind == KEY_STREAM)
+        stream_name_print(&name, &key.partition_key, key.name);
+    buf_append_zeros(&name, 1);
+    selection->streams[selection->streams_count++] =
+        name_of(name.len > 1 ? (char *)name.ptr : text);
+    buf_release(&name);
+    return true;
+}
+
+/* It becomes a filter, which also works on partitions, where positions are off. */
+static bool add_key(struct selection *selection, const char *text)
+{
+    const struct options *options = selection->options;
+    const struct key key = key_parse(span_str(text), 1);
+    const bool is_alone = options->words_count == 2;
+    if (is_pattern(text))
+        return refuse(text,
+                      "is a key, and no pattern: write a pattern for names, such as 'cart-*'");
+    if (is_alone)
+        selection->key = text;
+    if (key_is_category(&key)) {
+        struct buf pattern = {0};
+        pattern_of_category(key.name, &pattern);
+        add_word(selection, span_str("MATCH"));
+        add_word(selection, buf_span(&pattern));
+        buf_release(&pattern);
+    } else if (!is_alone) {
+        return refuse(text,
+                      "stands alone: name the streams, and narrow them with --event and --tag");
+    } else if (key_is_tag(&key)) {
+        buf_printf(&selection->tags, "%s%s", selection->tags.len > 0 ? "," : "",
+                   (const char *)key.name.ptr);
+    } else if (key.name.len > 0 && options->events.count > 0) {
+        return refuse(text, "names the event type already: for several, use --all and --event");
+    } else if (key.name.len > 0) {
+        add_word(selection, span_str("EVENT"));
+        add_word(selection, span_str("1"));
+        add_word(selection, key.name);
+    }
+    return true;
 }
 
 /* The server compares patterns with names, without the partition keys that may stand before them.
@@ -155,6 +218,10 @@ static bool add_match(struct selection *selection, const char *text)
                 text);
         return false;
     }
+    if (text[0] == '$' && !is_pattern(text) && strcmp(text, DELETIONS_STREAM) != 0)
+        return refuse(text,
+                      "can't be followed with patterns, --after or --since. Of the names with "
+                      "$, these can: $all, $ce-CATEGORY, $et-EVENT, $tag-TAG and $deletions");
     if (is_pattern(text)) {
         buf_append_span(&pattern, rest);
     } else {
@@ -166,6 +233,12 @@ static bool add_match(struct selection *selection, const char *text)
     add_word(selection, buf_span(&pattern));
     buf_release(&pattern);
     return true;
+}
+
+static bool refuse(const char *text, const char *why)
+{
+    fprintf(stderr, "sierradb: '%s' %s\n", text, why);
+    return false;
 }
 
 static void add_word(struct selection *selection, struct span word)

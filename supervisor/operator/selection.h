@@ -1,6 +1,6 @@
 /* What `sierradb tail` is to print: streams that are named, or that a pattern matches, and events
  * of certain names or with certain tags. A name with * ? or [ in it is a pattern (common/glob.h),
- * unless each of these has a backslash before it. */
+ * unless each of these has a backslash before it. $all, $ce-, $et- and $tag- are filters. */
 #pragma once
 
 #include "common/buf.h"
@@ -10,6 +10,7 @@ struct selection {
     /* No pattern is given: the streams, as commands name them. Else the filter names them. */
     char **streams;
     uint32_t streams_count;
+    const char *key;  /* such a key, if it stands alone: a user may have permission only for it */
     bool of_all;      /* all events are looked at */
     bool needs_order; /* it begins at a position: --after, --since */
     struct buf tags;  /* an event must have all of them */

@@ -36,7 +36,7 @@ void sources_init(struct sources *sources, const struct selection *selection, en
         .numbers = calloc(max_u64(partitions, 1), sizeof *sources->numbers)};
     ASSERT(sources->list != NULL && sources->numbers != NULL);
     if (kind == SOURCE_ORDER)
-        sources->list[sources->count++].text = "$all";
+        sources->list[sources->count++].text = selection->key != NULL ? selection->key : "$all";
     for (uint32_t i = 0; i < partitions; i++) {
         snprintf(sources->numbers[i], sizeof sources->numbers[i], "%u", i);
         sources->list[sources->count++].text = sources->numbers[i];
@@ -88,21 +88,24 @@ enum err sources_begin(struct sources *sources, struct resp_client *client, stru
 /* Unlike EPOSITION, this names an event that will come, also where none stores its position. */
 static enum err ask_newest(struct source *source, struct resp_client *client, struct buf *why)
 {
-    const char *const words[] = {"ESCAN", source->text, "+", "-",       "COUNT",
-                                 "1",     "FIELDS",     "1", "position"};
+    char from[24] = "+";
+    const char *const words[] = {"ESCAN", source->text, from, "-",       "COUNT",
+                                 "1",     "FIELDS",     "1",  "position"};
     const size_t count = sizeof words / sizeof *words;
     struct buf command = {0};
     struct span reply, position = {0};
     struct scan_reply scan = {.more = true};
     enum err err = ERR_OK;
-    resp_command_head(&command, count);
-    for (size_t i = 0; i < count; i++)
-        resp_command_add(&command, span_str(words[i]));
     while (err == ERR_OK && scan.count == 0 && scan.more) { /* a slow scan answers in between */
+        command.len = 0;
+        resp_command_head(&command, count);
+        for (size_t i = 0; i < count; i++)
+            resp_command_add(&command, span_str(words[i]));
         err = resp_client_send(client, buf_span(&command)) ? resp_client_read(client, &reply)
                                                            : ERR_DOWN;
         if (err == ERR_OK)
             err = scan_reply_begin(reply, &scan, why);
+        snprintf(from, sizeof from, "%lu", scan.next);
     }
     buf_release(&command);
     if (err == ERR_OK && scan.count > 0)

@@ -9,7 +9,7 @@
 enum source_kind {
     SOURCE_STREAM,    /* its events are numbered by their versions */
     SOURCE_PARTITION, /* by their sequences */
-    SOURCE_ORDER      /* by their positions: `$all`, which is the only source then */
+    SOURCE_ORDER      /* by their positions: `$all` or another ordered key, the only source then */
 };
 
 /* What commands call things, for a kind of source. */

@@ -110,7 +110,7 @@ static void print_erasures(const json_t *process, unsigned columns, struct buf *
         text_print(out, columns, "%s%s: %lld %s since %s%s", late ? "! " : "",
                    text_of(process, "name"), (long long)count,
                    count == 1 ? "erasure pending" : "erasures pending",
-                   time_text_print((uint64_t)since_ms, since),
+                   time_text_print_zoned((uint64_t)since_ms, since),
                    late ? ", longer than deletion.within_ms" : "");
     if (json_integer_value(json_object_get(stats, "erasing_lacks_room")) != 0)
         text_print(out, columns,

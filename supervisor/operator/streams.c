@@ -6,7 +6,9 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/glob.h"
 #include "common/limits.h"
+#include "common/stream_name.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/scan_reply.h"
@@ -22,6 +24,7 @@ enum { STREAM, VERSION, NAME, TIMESTAMP };
 
 struct streams {
     struct search search;
+    const char *pattern; /* NULL: all */
     /* The names that were met, each a struct span of copy_name. */
     struct buf names; /* pointers to them */
     void *seen;       /* with --latest: a tree, by tsearch */
@@ -30,6 +33,8 @@ struct streams {
 static bool list_latest(struct streams *streams);
 static void take_latest(void *ctx, const struct span row[SEARCH_VALUES_MAX]);
 static bool list_by_name(struct streams *streams);
+static void add_any_key(struct search *search, const char *pattern);
+static void take_matching(void *ctx, const struct span row[SEARCH_VALUES_MAX]);
 static void take_name(void *ctx, const struct span row[SEARCH_VALUES_MAX]);
 static struct span *copy_name(struct span name);
 static int compare_names(const void *a, const void *b);
@@ -44,13 +49,17 @@ int streams_run(const struct options *options)
         fprintf(stderr, "sierradb: expected one pattern; quote it, as in 'order-*'\n");
         return 2;
     }
+    /* Only SCAN can match a partition key. */
+    if (options->words_count == 2 &&
+        (options->words[1][0] != '{' || options_get(options, "latest") != NULL) &&
+        !search_check_pattern(options->words[1]))
+        return 2;
     struct streams streams = {0};
     struct search *search = &streams.search;
     int status = search_open(search, options);
     if (status != EXIT_SUCCESS)
         return status;
-    if (options->words_count == 2)
-        search_add(search, "MATCH", options->words[1]);
+    streams.pattern = options->words_count == 2 ? options->words[1] : NULL;
     bool done = options_get(options, "latest") ? list_latest(&streams) : list_by_name(&streams);
     if (done && search->rows == 0 && !search->json)
         fprintf(stderr, options->words_count == 2
@@ -63,6 +72,8 @@ int streams_run(const struct options *options)
 static bool list_latest(struct streams *streams)
 {
     struct search *search = &streams->search;
+    if (streams->pattern != NULL)
+        search_add(search, "MATCH", streams->pattern);
     if (search->rows_max == UINT64_MAX)
         search->rows_max = LATEST_USUAL;
     search_add(search, "COUNT", search->rows_max <= 100 ? "100" : "1000");
@@ -91,7 +102,9 @@ static bool list_by_name(struct streams *streams)
     const uint64_t wanted = search->rows_max;
     search->rows_max = UINT64_MAX; /* which are the first ones is known only at the end */
     search_add(search, "COUNT", "10000");
-    bool done = search_run(search, "SCAN", take_name, streams);
+    if (streams->pattern != NULL)
+        add_any_key(search, streams->pattern);
+    bool done = search_run(search, "SCAN", take_matching, streams);
     struct span **names = (struct span **)streams->names.ptr;
     const size_t count = search->rows;
     const size_t shown = min_u64(count, wanted);
@@ -102,6 +115,28 @@ static bool list_by_name(struct streams *streams)
         free(names[i]);
     buf_release(&streams->names);
     return done;
+}
+
+/* SCAN compares a name together with the partition key that may stand before it. */
+static void add_any_key(struct search *search, const char *pattern)
+{
+    struct buf wider = {0};
+    const bool widens = pattern[0] != '*' && strlen(pattern) < STREAM_PATTERN_LEN_MAX;
+    buf_printf(&wider, "%s%s", widens ? "*" : "", pattern);
+    buf_append_zeros(&wider, 1);
+    search_add(search, "MATCH", (const char *)wider.ptr);
+    buf_release(&wider);
+}
+
+static void take_matching(void *ctx, const struct span row[SEARCH_VALUES_MAX])
+{
+    const char *pattern = ((const struct streams *)ctx)->pattern;
+    struct uuid key;
+    struct span name;
+    stream_name_parse(row[0], &key, &name);
+    if (pattern == NULL || glob_match(span_str(pattern), row[0]) ||
+        glob_match(span_str(pattern), name))
+        take_name(ctx, row);
 }
 
 static void take_name(void *ctx, const struct span row[SEARCH_VALUES_MAX])

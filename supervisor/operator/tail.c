@@ -12,6 +12,7 @@
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/position.h"
+#include "common/time_unit.h"
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
@@ -58,10 +59,12 @@ static bool parse_from(const char *from, struct start *ret_start);
 static bool parse_after(const char *after, struct start *ret_start);
 static bool parse_since(const char *since, struct start *ret_start);
 static enum err print_selection(struct tail *tail);
+static bool check_after(const struct tail *tail);
 static enum err print_sources(struct tail *tail, enum source_kind kind);
 static enum err print_all(struct tail *tail);
 static unsigned fields_count(const struct tail *tail);
 static enum err begin(struct tail *tail);
+static void tell_of_missing(const struct sources *sources);
 static enum err explain_names(struct tail *tail);
 static bool needs_search(const struct tail *tail);
 static enum err find_last(struct tail *tail);
@@ -130,6 +133,14 @@ static bool choose_start(struct tail *tail, const struct options *options)
                 from);
         return false;
     }
+    if (tail->start.count > 0 && tail->selection.key != NULL) {
+        fprintf(stderr, "sierradb: --from: this key has no versions: use --from start, -n N, "
+                        "--after POSITION or --since TIME\n");
+        return false;
+    }
+    if (given == NULL && !tail->follow && !tail->in_terminal)
+        fprintf(stderr, "sierradb: warning: --no-follow prints nothing unless you say where to "
+                        "begin: --from start, -n N, --after POSITION or --since TIME\n");
     if (last != NULL && (!config_parse_u64(last, &tail->last) || tail->last > LAST_MAX)) {
         fprintf(stderr, "sierradb: -n: expected a number of events, 0 to %u, got '%s'\n", LAST_MAX,
                 last);
@@ -156,10 +167,11 @@ static bool parse_from(const char *from, struct start *ret_start)
 static bool parse_after(const char *after, struct start *ret_start)
 {
     uint64_t position;
-    if (!config_parse_u64(after, &position) || position >= POSITION_MAX) {
+    if (!time_text_parse_position(after, &position) || position >= POSITION_MAX ||
+        (position > 0 && position < POSITION_OLD_FIRST - 1)) {
         fprintf(stderr,
                 "sierradb: --after: expected a position such as 1797501025919000123, or 0 for all "
-                "events, got '%s'\n",
+                "events, got '%s'. A version goes with --from, and a time with --since\n",
                 after);
         return false;
     }
@@ -186,6 +198,8 @@ static enum err print_selection(struct tail *tail)
     bool counts_in_partitions = !selection->needs_order && tail->start.count > 0; /* --from N */
     if (!selection->of_all)
         return print_sources(tail, SOURCE_STREAM);
+    if (!check_after(tail))
+        return ERR_INVALID;
     if (tail->connection.has_positions && !counts_in_partitions) {
         enum err err = print_sources(tail, SOURCE_ORDER);
         if (err != ERR_DENIED || !may_fall_back(tail))
@@ -198,6 +212,20 @@ static enum err print_selection(struct tail *tail)
         return ERR_INVALID;
     }
     return print_sources(tail, SOURCE_PARTITION);
+}
+
+/* The node would refuse the number after it, and an older one would print all history. */
+static bool check_after(const struct tail *tail)
+{
+    const uint64_t after = tail->start.count - 1;
+    const enum time_unit unit = time_unit_of(after);
+    if (options_get(tail->selection.options, "after") == NULL || unit == TIME_NONE ||
+        unit == TIME_NS ||
+        (unit == TIME_MS && position_may_be_old(after, tail->connection.partition_count)))
+        return true;
+    fprintf(stderr, "sierradb: --after: %lu is a time in %s: use --since, or --after %lu-0\n",
+            after, time_unit_name(unit), time_unit_to_ms(unit, after));
+    return false;
 }
 
 static enum err print_sources(struct tail *tail, enum source_kind kind)
@@ -247,7 +275,31 @@ static enum err begin(struct tail *tail)
     struct start start = tail->start;
     start.count += needs_search(tail) ? 0 : tail->last;
     enum err err = sources_begin(&tail->sources, &tail->connection.client, start, &why);
+    if (err == ERR_OK && tail->sources.kind != SOURCE_ORDER && !start.from_end &&
+        tail->sources.unfinished == 0 && time_unit_of(start.count) != TIME_NONE) {
+        buf_printf(&why,
+                   "--from: %lu is no version: a time goes with --since, and a position with "
+                   "--after",
+                   start.count);
+        err = ERR_INVALID;
+    }
+    if (err == ERR_OK && !tail->follow && tail->sources.kind == SOURCE_STREAM)
+        tell_of_missing(&tail->sources);
     return report(tail, err, &why);
+}
+
+/* An export of a misspelt name would be an empty file. */
+static void tell_of_missing(const struct sources *sources)
+{
+    for (uint32_t i = 0; i < sources->count; i++) {
+        struct buf name = {0};
+        if (sources->list[i].end > 0)
+            continue;
+        utf8_put_visible(&name, span_str(sources->list[i].text));
+        fprintf(stderr, "sierradb: %.*s has no events; `sierradb streams` lists the names\n",
+                (int)name.len, (const char *)name.ptr);
+        buf_release(&name);
+    }
 }
 
 static bool needs_search(const struct tail *tail)

@@ -2,13 +2,18 @@
 #include "supervisor/operator/time_text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
+
+#include "common/config_keys.h"
+#include "common/position.h"
 
 static const char shape[] = "0000-00-00T00:00:00";
 #define SHAPE_LEN (sizeof shape - 1)
 
 static bool has_shape(struct span text);
 static int number_at(struct span text, size_t at, unsigned digits);
+static size_t parse_fraction(struct span text, unsigned *ret_ms);
 static bool parse_zone(struct span text, int *ret_minutes);
 
 bool time_text_parse(struct span text, uint64_t *ret_ms)
@@ -26,12 +31,9 @@ bool time_text_parse(struct span text, uint64_t *ret_ms)
     bool exists = tm.tm_mon == given.tm_mon && tm.tm_mday == given.tm_mday &&
                   tm.tm_hour == given.tm_hour && tm.tm_min == given.tm_min &&
                   tm.tm_sec == given.tm_sec;
-    size_t at = SHAPE_LEN;
-    unsigned ms = 0, digit = 100;
-    if (at < text.len && text.ptr[at] == '.') {
-        for (at++; at < text.len && text.ptr[at] >= '0' && text.ptr[at] <= '9'; at++, digit /= 10)
-            ms += digit * (unsigned)(text.ptr[at] - '0');
-    }
+    unsigned ms;
+    const size_t at =
+        SHAPE_LEN + parse_fraction(span_of(text.ptr + SHAPE_LEN, text.len - SHAPE_LEN), &ms);
     int minutes;
     if (!exists || !parse_zone(span_of(text.ptr + at, text.len - at), &minutes))
         return false;
@@ -55,11 +57,14 @@ bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms)
     for (unsigned i = 0; digits == 4 && i < sizeof formats / sizeof *formats; i++) {
         struct tm tm = {.tm_isdst = -1};
         const char *end = strptime(text, formats[i], &tm);
+        unsigned ms = 0;
+        if (end != NULL && strchr(formats[i], 'T') != NULL && strchr(formats[i], 'R') == NULL)
+            end += parse_fraction(span_str(end), &ms);
         if (end == NULL || *end != '\0')
             continue;
         int day = tm.tm_mday;
         time_t seconds = mktime(&tm); /* makes March of February 30 */
-        *ret_ms = seconds > 0 ? (uint64_t)seconds * 1000 : 0;
+        *ret_ms = seconds > 0 ? (uint64_t)seconds * 1000 + ms : 0;
         return tm.tm_mday == day;
     }
     return time_text_parse(span_str(text), ret_ms);
@@ -67,13 +72,36 @@ bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms)
 
 bool time_text_parse_option(const char *option, const char *text, uint64_t now_ms, uint64_t *ret_ms)
 {
-    if (time_text_parse_moment(text, now_ms, ret_ms))
+    char understood[TIME_TEXT_LEN];
+    uint64_t zoned_ms;
+    if (time_text_parse_moment(text, now_ms, ret_ms)) {
+        const bool is_local =
+            strchr(text, '-') != NULL && !time_text_parse(span_str(text), &zoned_ms);
+        if (is_local && strchr(time_text_print_zoned(*ret_ms, understood), 'Z') == NULL)
+            fprintf(stderr, "sierradb: --%s is in local time: %s\n", option, understood);
         return true;
+    }
     fprintf(stderr,
             "sierradb: --%s: expected how long ago (30s, 10m, 2h, 7d, 1w) or a time\n"
             "(2026-12-24, '2026-12-24 18:30', 2026-12-24T18:30:00Z), got '%s'\n",
             option, text);
     return false;
+}
+
+bool time_text_parse_position(const char *text, uint64_t *ret_position)
+{
+    const char *dash = strchr(text, '-');
+    if (dash == NULL)
+        return config_parse_u64(text, ret_position) && *ret_position <= POSITION_MAX;
+    char first[sizeof "9223372036854"];
+    uint64_t ms;
+    uint64_t rest;
+    if (snprintf(first, sizeof first, "%.*s", (int)(dash - text), text) >= (int)sizeof first ||
+        !config_parse_u64(first, &ms) || !config_parse_u64(dash + 1, &rest) ||
+        rest >= POSITIONS_PER_MS)
+        return false;
+    *ret_position = ms * POSITIONS_PER_MS + rest;
+    return *ret_position <= POSITION_MAX;
 }
 
 static bool has_shape(struct span text)
@@ -99,6 +127,19 @@ static int number_at(struct span text, size_t at, unsigned digits)
     return number;
 }
 
+/* .678 and finer digits. Returns their length, which may be 0. */
+static size_t parse_fraction(struct span text, unsigned *ret_ms)
+{
+    size_t at = 1;
+    *ret_ms = 0;
+    if (text.len == 0 || text.ptr[0] != '.')
+        return 0;
+    for (unsigned digit = 100; at < text.len && text.ptr[at] >= '0' && text.ptr[at] <= '9';
+         at++, digit /= 10)
+        *ret_ms += digit * (unsigned)(text.ptr[at] - '0');
+    return at;
+}
+
 /* Z, +01, +0100 or +01:00 */
 static bool parse_zone(struct span text, int *ret_minutes)
 {
@@ -122,5 +163,23 @@ const char *time_text_print(uint64_t ms, char text[static TIME_TEXT_LEN])
     if (localtime_r(&seconds, &local) == NULL ||
         strftime(text, TIME_TEXT_LEN, "%F %T", &local) == 0)
         snprintf(text, TIME_TEXT_LEN, "%19lu", ms);
+    return text;
+}
+
+const char *time_text_print_zoned(uint64_t ms, char text[static TIME_TEXT_LEN])
+{
+    const time_t seconds = (time_t)(ms / 1000);
+    struct tm local;
+    size_t len = 0;
+    if (localtime_r(&seconds, &local) != NULL)
+        len = strftime(text, TIME_TEXT_LEN, "%FT%T", &local);
+    if (len == 0)
+        return time_text_print(ms, text);
+    const long minutes = labs(local.tm_gmtoff) / 60;
+    if (minutes == 0)
+        snprintf(text + len, TIME_TEXT_LEN - len, ".%03luZ", ms % 1000);
+    else
+        snprintf(text + len, TIME_TEXT_LEN - len, ".%03lu%c%02ld:%02ld", ms % 1000,
+                 local.tm_gmtoff < 0 ? '-' : '+', minutes / 60, minutes % 60);
     return text;
 }

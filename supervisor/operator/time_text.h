@@ -1,4 +1,4 @@
-/* Points in time as other programs write them. Pure, but for the time zone and one message. */
+/* Points in time as other programs write them. Pure, but for the time zone and messages. */
 #pragma once
 
 #include <stdbool.h>
@@ -13,9 +13,14 @@ bool time_text_parse(struct span text, uint64_t *ret_ms);
 /* "2026-12-24 18:30:05" in this machine's zone. */
 #define TIME_TEXT_LEN 48u
 const char *time_text_print(uint64_t ms, char text[static TIME_TEXT_LEN]);
+/* "2026-12-24T18:30:05.678+01:00": the same with the zone, as every option reads it. */
+const char *time_text_print_zoned(uint64_t ms, char text[static TIME_TEXT_LEN]);
 /* A moment as people type it: the same, or so long before now (90s, 10m, 2h, 7d, 1w), or a day,
  * with or without a time, in this machine's zone (2024-01-02 03:04). */
 bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms);
-/* The same for the value of an option. False: a message went to stderr. */
+/* The same for the value of an option. It says on stderr how it has read a time without a zone,
+ * unless that is UTC here. False: a message went to stderr. */
 bool time_text_parse_option(const char *option, const char *text, uint64_t now_ms,
                             uint64_t *ret_ms);
+/* A position, or its id as XRANGE shows it: <ms>-<n>. */
+bool time_text_parse_position(const char *text, uint64_t *ret_position);

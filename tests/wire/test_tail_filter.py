@@ -91,7 +91,7 @@ def test_a_name_that_is_a_pattern_of_others(node: Node, client: Client, name: st
                            f"follow that, write '{name}\\[3]'\n")
     done = operate(node, "tail", f"{name}\\[3]", "--from", "start", "--no-follow")
     assert (done.stdout.count("\n"), done.stderr) == (1, "")
-    assert operate(node, "tail", f"{name}[4]", "--no-follow").stderr == ""
+    assert operate(node, "tail", f"{name}[4]", "-n", "1", "--no-follow").stderr == ""
 
 
 def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> None:
