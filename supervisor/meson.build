@@ -19,6 +19,7 @@ operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'opera
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_direct.c', '../bucketd/disk_posix.c',
   'backup/align.c', 'backup/cut.c', 'backup/divide.c', 'backup/horizon.c', 'backup/offline.c', 'backup/prefix.c',
+  'backup/history.c',
   'backup/lifetimes.c', 'backup/source.c', 'backup/target.c', 'backup/unsettled.c', 'backup/until.c',
   'backup/adopt.c', 'backup/backup.c', 'backup/copy.c', 'backup/names.c', 'backup/points.c', 'backup/restore.c',
   'files/disk_read.c', 'files/dump.c', 'files/dump_groups.c', 'files/dump_json.c', 'files/running.c',

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/data_format.h"
 #include "supervisor/backup/align.h"
@@ -36,6 +37,7 @@ struct backup {
     const char *target;
     uint64_t keep; /* 0: all */
     uint64_t bytes_per_s;
+    uint64_t begun_ms; /* just before its points were taken */
     char name[NAMES_NAME_MAX];
     struct meta *meta;
     struct points points;
@@ -173,6 +175,7 @@ static void forget_attempt(struct backup *backup)
 static bool find_points(struct backup *backup)
 {
     bool guessed = false;
+    backup->begun_ms = clock_wall_ms();
     if (backup->offline
             ? !offline_open(backup->config.dir, &backup->meta, &guessed, &backup->points)
             : !ask_node(backup))
@@ -348,6 +351,7 @@ static bool write_facts(struct backup *backup, const char *part, json_t *buckets
     json_t *facts =
         json_pack("{s:i, s:s, s:s, s:i, s:O}", "format", 1, "version", SIERRADB_VERSION, "name",
                   backup->name, "node", (int)backup->meta->node_index, "buckets", buckets);
+    json_object_set_new(facts, "begun_ms", json_integer((json_int_t)backup->begun_ms));
     if (backup->incomplete)
         json_object_set_new(facts, "incomplete", json_true());
     if (backup->alignment.position != 0)

@@ -15,6 +15,7 @@
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/cut.h"
 #include "supervisor/backup/divide.h"
+#include "supervisor/backup/history.h"
 #include "supervisor/backup/source.h"
 #include "supervisor/backup/target.h"
 #include "supervisor/backup/until.h"
@@ -22,6 +23,7 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/operator/json_text.h"
+#include "supervisor/operator/time_text.h"
 
 struct restore {
     struct config config;
@@ -97,7 +99,8 @@ int restore_run(const struct options *options)
     bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
     for (size_t i = 0; i < restore.count && good; i++)
         good = source_open(&restore.sources[i]);
-    good = good && choose(&restore) && check_buckets(&restore) &&
+    good = good && choose(&restore) && history_check(restore.sources, restore.count) &&
+           check_buckets(&restore) &&
            check_count(&restore, options_get(options, "buckets") != NULL) &&
            check_until(&restore) && check_sources(&restore) && fill_dir(&restore);
     if (good) {
@@ -188,15 +191,10 @@ static bool choose(struct restore *restore)
                     restore->sources[0].dir, source->dir);
             return false;
         }
-        const json_t *buckets = json_object_get(source->facts, "buckets");
-        for (size_t k = 0; k < json_array_size(buckets); k++) {
-            const json_t *bucket = json_array_get(buckets, k);
-            json_int_t number = json_integer_value(json_object_get(bucket, "bucket"));
-            if (number < 0 || number >= first->bucket_count)
-                continue;
-            struct choice choice = choice_read(source, bucket, (uint32_t)number);
-            if (choice.idx > 0 && !choice_is_behind(&choice, &restore->buckets[number]))
-                restore->buckets[number] = choice;
+        for (uint32_t bucket = 0; bucket < first->bucket_count; bucket++) {
+            const struct choice choice = choice_of(source, bucket);
+            if (choice.idx > 0 && !choice_is_behind(&choice, &restore->buckets[bucket]))
+                restore->buckets[bucket] = choice;
         }
     }
     return true;
@@ -369,14 +367,8 @@ static bool is_copied(const struct restore *restore, uint32_t bucket)
 static struct place place_of(const struct restore *restore, const char *root, uint32_t bucket)
 {
     const uint32_t parent = bucket_of(bucket, restore->sources[0].meta->bucket_count);
-    const struct meta *meta = restore->buckets[parent].source->meta;
-    struct place place = {.wal = {.cluster_id = meta->cluster_id,
-                                  .node = meta->node_index,
-                                  .bucket = bucket,
-                                  .bucket_count = meta->bucket_count,
-                                  .partition_count = meta->partition_count,
-                                  .segment_bytes = restore->config.segment.size_bytes,
-                                  .replica_count = 1}};
+    struct place place = {.wal = source_log(restore->buckets[parent].source, bucket)};
+    place.wal.segment_bytes = restore->config.segment.size_bytes;
     snprintf(place.dir, sizeof place.dir, "%s/buckets/%05" PRIu32, root, bucket);
     return place;
 }
@@ -562,10 +554,7 @@ static void print_result(const struct restore *restore, bool json)
                " for this node: in its "
                "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
                meta->bucket_count, restore->bucket_count);
-    if (restore->until.position != 0)
-        printf("They are the events up to position %" PRIu64 ". Consumer groups and erasures are "
-               "as they were at the cut: at each bucket's last restored event.\n",
-               restore->until.position);
+    until_print(&restore->until, events);
     if (restore->sequences.len > 0)
         printf("The last sequence of each partition:%.*s\n"
                "Subscribers with a later checkpoint are ahead of this data.\n",
@@ -591,9 +580,12 @@ static void print_json(const struct restore *restore, uint64_t events)
             buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
     }
     buf_printf(&out, "}");
+    char asked[TIME_TEXT_LEN];
     if (restore->until.position != 0)
-        buf_printf(&out, ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64,
-                   restore->until.position, restore->until.erasure_count);
+        buf_printf(&out,
+                   ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64 ",\"until\":\"%s\"",
+                   restore->until.position, restore->until.erasure_count,
+                   time_text_print_zoned(restore->until.asked / POSITIONS_PER_MS, asked));
     printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,
            restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
     buf_release(&out);

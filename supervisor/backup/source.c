@@ -2,6 +2,7 @@
 #include "supervisor/backup/source.h"
 
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "common/config_keys.h"
@@ -9,6 +10,9 @@
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/operator/explain.h"
+
+static uint64_t read_begun_ms(const json_t *facts);
+static struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket);
 
 bool source_open(struct source *source)
 {
@@ -33,12 +37,24 @@ bool source_open(struct source *source)
     const char *position = json_string_value(json_object_get(source->facts, "position"));
     if (position == NULL || !config_parse_u64(position, &source->position))
         source->position = 0;
+    source->begun_ms = read_begun_ms(source->facts);
     bool good = source->meta != NULL && source->facts != NULL;
     if (!good)
         source_refuse(&error);
     buf_release(&error);
     buf_release(&lines);
     return good;
+}
+
+/* Older versions tell only the time in the name, which they take a moment later. */
+static uint64_t read_begun_ms(const json_t *facts)
+{
+    const json_t *begun_ms = json_object_get(facts, "begun_ms");
+    const char *name = json_string_value(json_object_get(facts, "name"));
+    struct tm utc = {0};
+    if (begun_ms != NULL || name == NULL || strptime(name, "%Y%m%d-%H%M%S", &utc) == NULL)
+        return (uint64_t)json_integer_value(begun_ms);
+    return (uint64_t)timegm(&utc) * 1000;
 }
 
 void source_close(struct source *source)
@@ -55,8 +71,30 @@ void source_refuse(const struct buf *error)
             error->len > 0 ? (char *)error->ptr : "");
 }
 
+struct wal_config source_log(const struct source *source, uint32_t bucket)
+{
+    const struct meta *meta = source->meta;
+    return (struct wal_config){.cluster_id = meta->cluster_id,
+                               .node = meta->node_index,
+                               .bucket = bucket,
+                               .bucket_count = meta->bucket_count,
+                               .partition_count = meta->partition_count,
+                               .replica_count = 1};
+}
+
+struct choice choice_of(const struct source *source, uint32_t bucket)
+{
+    const json_t *buckets = json_object_get(source->facts, "buckets");
+    for (size_t i = 0; i < json_array_size(buckets); i++) {
+        const json_t *facts = json_array_get(buckets, i);
+        if (json_integer_value(json_object_get(facts, "bucket")) == bucket)
+            return choice_read(source, facts, bucket);
+    }
+    return (struct choice){0};
+}
+
 /* Backups of older versions tell no term, and have only committed entries. */
-struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket)
+static struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket)
 {
     const struct span sums = buf_span(&source->sums);
     const json_t *idx = json_object_get(facts, "idx");

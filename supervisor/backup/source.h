@@ -1,6 +1,7 @@
 /* A backup as `sierradb restore` reads it, and what it has of each bucket. */
 #pragma once
 
+#include "bucketd/core/log/log.h"
 #include "supervisor/node/meta.h"
 
 struct source {
@@ -9,6 +10,7 @@ struct source {
     json_t *facts; /* backup.json */
     struct buf sums;
     uint64_t position; /* its events are `$all` up to here; 0: it is no consistent cut */
+    uint64_t begun_ms; /* it has what was acknowledged before this time; 0: unknown */
 };
 
 /* Where a bucket is taken from. */
@@ -26,7 +28,9 @@ bool source_open(struct source *source);
 void source_close(struct source *source);
 /* Says on stderr what is wrong with a backup. */
 void source_refuse(const struct buf *error);
-/* facts: the bucket's part of backup.json. */
-struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket);
+/* Whose files those of this bucket are. It has no segment_bytes. */
+struct wal_config source_log(const struct source *source, uint32_t bucket);
+/* What it has of the bucket; zeroed if nothing. */
+struct choice choice_of(const struct source *source, uint32_t bucket);
 /* Both are of the same bucket; `other` may be zeroed. */
 bool choice_is_behind(const struct choice *one, const struct choice *other);

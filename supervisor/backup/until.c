@@ -3,13 +3,14 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
-#include "common/config_keys.h"
+#include "common/clock.h"
 #include "common/data_format.h"
+#include "common/stream_name.h"
+#include "common/time_unit.h"
 #include "supervisor/backup/horizon.h"
 #include "supervisor/backup/prefix.h"
 #include "supervisor/files/disk_read.h"
@@ -18,9 +19,8 @@
 
 /* A number of so many digits is a position. The first part of an id has as many. */
 #define POSITION_DIGITS_MIN 13u
-#define MS_PER_S            1000u
 
-static bool parse_position(const char *text, uint64_t *ret_position);
+static bool covers(const struct until *until, const struct source *source);
 static bool parse_time(const char *text, uint64_t *ret_position);
 static enum err cut_segments(struct until *until, struct disk *disk, const struct wal_config *wal,
                              struct choice *choice);
@@ -33,7 +33,7 @@ bool until_parse(struct until *until, const char *text)
     if (text == NULL)
         return true;
     const bool is_number = strspn(text, "0123456789") >= POSITION_DIGITS_MIN;
-    if (!(is_number ? parse_position(text, &until->position)
+    if (!(is_number ? time_text_parse_position(text, &until->position)
                     : parse_time(text, &until->position))) {
         fprintf(stderr,
                 "sierradb: expected a position or a time after --until, as 1797501025919000123, "
@@ -47,6 +47,12 @@ bool until_parse(struct until *until, const char *text)
                 "nanoseconds since 1970. Events from before positions were on can only be restored "
                 "all together\n",
                 text);
+    const enum time_unit unit = time_unit_of(until->position);
+    if (unit == TIME_MS || unit == TIME_US)
+        fprintf(stderr, "If it is a time in %s, write --until %" PRIu64 "-0\n",
+                time_unit_name(unit), time_unit_to_ms(unit, until->position));
+    until->asked = until->position;
+    until->is_time = !is_number || strcmp(text + strcspn(text, "-"), "-0") == 0;
     return until->position >= POSITION_FLOOR;
 }
 
@@ -58,31 +64,36 @@ void until_add_backup(struct until *until, const struct source *source)
         buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", source->dir, position);
     else
         buf_printf(&until->ends, "  %s: no consistent cut\n", source->dir);
-    if (until->backups++ == 0 || position < until->lowest) {
+    if (until->backups++ == 0 || position < until->lowest)
         until->lowest = position;
-        until->lowest_dir = source->dir;
-    }
+    if (!covers(until, source) &&
+        (until->too_short == NULL || position < until->too_short->position))
+        until->too_short = source;
     until->highest = max_u64(until->highest, position);
 }
 
-bool until_check(const struct until *until)
+bool until_check(struct until *until)
 {
     char asked[TIME_TEXT_LEN];
     char end[TIME_TEXT_LEN];
-    if (until->position <= until->lowest || until->backups == 0)
+    const struct source *source = until->too_short;
+    if (source == NULL) {
+        if (until->backups > 0)
+            until->position = min_u64(until->position, until->highest);
         return true;
-    if (until->lowest < POSITION_FLOOR)
+    }
+    if (source->position < POSITION_FLOOR)
         fprintf(stderr,
                 "sierradb: --until needs backups that are consistent cuts of events with "
                 "positions, and %s is none. Name other backups, or leave out --until\n",
-                until->lowest_dir);
+                source->dir);
     else
         fprintf(stderr,
                 "sierradb: --until is position %" PRIu64 " (%s), but %s ends at position %" PRIu64
                 " (%s). Name a later backup, or go back to its end with --until %" PRIu64 "\n",
-                until->position, time_text_print(until->position / POSITIONS_PER_MS, asked),
-                until->lowest_dir, until->lowest,
-                time_text_print(until->lowest / POSITIONS_PER_MS, end), until->lowest);
+                until->position, time_text_print_zoned(until->position / POSITIONS_PER_MS, asked),
+                source->dir, source->position,
+                time_text_print_zoned(source->position / POSITIONS_PER_MS, end), source->position);
     fprintf(stderr, "Nothing was restored.\n");
     return false;
 }
@@ -100,7 +111,7 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
 {
     /* A complete backup is the cut at its position, with all that groups had done by then. */
     if (choice->warnings == NULL &&
-        (until->position == 0 || until->position == choice->source->position))
+        (until->position == 0 || until->position >= choice->source->position))
         return true;
     if (until->position == 0) {
         const struct unsettled_log whole = {disk_read_open(dir), wal, choice->segments};
@@ -166,6 +177,20 @@ bool until_settle(const struct until *until, const char *dir, const struct wal_c
     return true;
 }
 
+void until_print(const struct until *until, uint64_t events)
+{
+    char asked[TIME_TEXT_LEN];
+    if (until->position == 0)
+        return;
+    printf("They are the events up to position %" PRIu64 ". Consumer groups and erasures are as "
+           "they were at the cut: at each bucket's last restored event.\n",
+           until->position);
+    printf("--until is %s%s.\n", time_text_print_zoned(until->asked / POSITIONS_PER_MS, asked),
+           events == 0                      ? ", which is before the first event"
+           : until->asked > until->position ? ", which is after the last event"
+                                            : "");
+}
+
 void until_warn(const struct until *until)
 {
     if (until->erasure_count > 0)
@@ -201,28 +226,19 @@ void until_release(struct until *until)
     lifetimes_release(&until->lifetimes);
 }
 
-/* Or its id, as XRANGE shows it. */
-static bool parse_position(const char *text, uint64_t *ret_position)
+/* Nothing was stored between a backup's last event and the time at which it was begun. */
+static bool covers(const struct until *until, const struct source *source)
 {
-    const char *dash = strchr(text, '-');
-    if (dash == NULL)
-        return config_parse_u64(text, ret_position) && *ret_position <= POSITION_MAX;
-    char first[POSITION_DIGITS_MIN + 1];
-    uint64_t ms;
-    uint64_t rest;
-    if (snprintf(first, sizeof first, "%.*s", (int)(dash - text), text) >= (int)sizeof first ||
-        !config_parse_u64(first, &ms) || !config_parse_u64(dash + 1, &rest) ||
-        rest >= POSITIONS_PER_MS)
-        return false;
-    *ret_position = ms * POSITIONS_PER_MS + rest;
-    return *ret_position <= POSITION_MAX;
+    return until->position <= source->position ||
+           (until->is_time && source->position >= POSITION_FLOOR &&
+            until->position / POSITIONS_PER_MS <= source->begun_ms);
 }
 
 /* The last position of that millisecond. */
 static bool parse_time(const char *text, uint64_t *ret_position)
 {
     uint64_t ms;
-    if (!time_text_parse_moment(text, (uint64_t)time(NULL) * MS_PER_S, &ms))
+    if (!time_text_parse_moment(text, clock_wall_ms(), &ms))
         return false;
     *ret_position = min_u64(ms + 1, POSITION_MAX / POSITIONS_PER_MS) * POSITIONS_PER_MS - 1;
     return true;
@@ -303,8 +319,11 @@ static void note_erasure(struct until *until, const struct deletion *deletion)
 {
     struct buf *out = &until->erasures;
     until->erasure_count++;
+    struct buf stream = {0};
+    stream_name_print(&stream, &deletion->partition_key, deletion->stream);
     buf_printf(out, "  stream ");
-    escaped_print(out, deletion->stream);
+    escaped_print(out, buf_span(&stream));
+    buf_release(&stream);
     buf_printf(out, ": versions");
     if (deletion->erased_below > 0)
         buf_printf(out, " below %" PRIu64, deletion->erased_below);

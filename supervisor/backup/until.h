@@ -9,12 +9,14 @@
 /* Starts zeroed. */
 struct until {
     uint64_t position; /* 0: there is no --until */
+    uint64_t asked;    /* what it says; `position` is lower where no backup has a later event */
+    bool is_time;
     /* Of the backups that are used: */
     size_t backups;
-    uint64_t lowest, highest; /* of their positions; 0 for one that has none */
-    const char *lowest_dir;
-    struct buf ends;   /* a line for each */
-    bool has_prepares; /* their format allows that */
+    uint64_t lowest, highest;       /* of their positions; 0 for one that has none */
+    const struct source *too_short; /* the earliest that may lack events up to there, or NULL */
+    struct buf ends;                /* a line for each */
+    bool has_prepares;              /* their format allows that */
     /* Those behind the cut; a line for each. */
     struct buf erasures;
     uint64_t erasure_count;
@@ -27,7 +29,7 @@ bool until_parse(struct until *until, const char *text);
 /* One that a bucket is taken from. */
 void until_add_backup(struct until *until, const struct source *source);
 /* All of them have every event up to the position. */
-bool until_check(const struct until *until);
+bool until_check(struct until *until);
 /* Each log of the backups, before the first is cut. dir: the bucket's in its backup. */
 void until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
                    const struct choice *choice, struct progress *progress);
@@ -40,6 +42,8 @@ bool until_decide(struct until *until, const char *dir, const struct wal_config 
 /* After that, for each: settles its emptied prepares. Lost parts are told in `warnings`. */
 bool until_settle(const struct until *until, const char *dir, const struct wal_config *wal,
                   const struct log *log, struct choice *choice, struct buf *warnings);
+/* Says on stdout where the cut is, if there is one. events: how many were restored. */
+void until_print(const struct until *until, uint64_t events);
 /* Says on stderr which erasures were undone, or that the buckets are of different times. */
 void until_warn(const struct until *until);
 void until_release(struct until *until);
