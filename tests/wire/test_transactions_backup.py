@@ -8,6 +8,7 @@ import math
 import os
 import random
 import re
+import shutil
 import signal
 import subprocess
 import threading
@@ -196,6 +197,7 @@ def test_a_backup_starts_again_if_compaction_empties_an_open_prepare(start, tmp_
         assert process.returncode == 0, said
         if "starting again" in said:
             break
+        shutil.rmtree(json.loads(printed)["path"])  # so that links can only come from the first attempt
     assert "starting again" in said and not list(tmp_path.glob(".part-*"))
     made = json.loads(printed)
     assert made["linked_files"] > 0 and node.cli("verify", made["path"]).returncode == 0
