@@ -9,7 +9,9 @@
  *   {"entry":814,"streams":[{"stream":"order-17","first":100}]}
  *
  * `entry` is the event's idx in the bucket's log: a replica whose erased_idx has reached it has
- * none of the erased content on its disk. */
+ * none of the erased content on its disk.
+ *
+ * In a copy, a placeholder stands for each such event: an ordinary append of ERASED_NAME. */
 #pragma once
 
 #include "common/uuid.h"
@@ -21,6 +23,9 @@
 #define DELETION_NAME_ERASED  "Erased"  /* XDEL */
 #define DELETION_NAME_DELETED "Deleted" /* DEL */
 #define DELETION_NAME_TRIMMED "Trimmed" /* XTRIM, and rules by age */
+
+/* Of a placeholder. It reads as a deletion in no stream, also to older versions. */
+#define DELETION_PLACEHOLDER_METADATA "{\"entry\":1,\"streams\":[]}"
 
 /* Of one XDEL. */
 #define DELETION_VERSIONS_MAX 10000U

@@ -11,7 +11,7 @@ supervisor_files_lib = static_library('supervisor_files',
   'operator/event_line.c', 'operator/json_text.c', 'operator/progress.c', 'operator/reply_text.c',
   'operator/status.c', 'operator/table.c', 'operator/terminal.c', 'operator/text.c',
   'operator/time_text.c', 'operator/deletion_row.c', 'operator/leaving.c',
-  'operator/paths.c',
+  'operator/event_fields.c', 'operator/paths.c', 'operator/placeholders.c',
   include_directories: root, dependencies: [jansson], link_with: [proto_lib, common_lib])
 # Asks a running node, and writes its answers as JSON.
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',

@@ -90,6 +90,7 @@ def with_id(metadata: bytes, event_id: str) -> bytes:
 def lines(source: KurrentDBClient) -> Iterator[dict[str, object]]:
     streams, now = survey(source), time.time()
     whole = set()  # streams that are there from their first event on: their events can say their version
+    renumbered = set()
     for event in source.read_all(filter_exclude=[r"\$.*"], filter_by_stream_name=True):
         if not streams[event.stream_name].shows(event, now):
             continue
@@ -98,6 +99,10 @@ def lines(source: KurrentDBClient) -> Iterator[dict[str, object]]:
         line: dict[str, object] = {"stream": event.stream_name, "name": event.type, "id": str(event.id)}
         if event.stream_name in whole:
             line["version"] = event.stream_position
+        elif event.stream_name not in renumbered:
+            renumbered.add(event.stream_name)
+            print(f"# {event.stream_name!r} begins at number {event.stream_position}, and at version 0 in a new "
+                  "import: lower its readers' checkpoints by as much", file=sys.stderr)
         if event.recorded_at is not None:
             line["timestamp"] = round(event.recorded_at.timestamp() * 1000)
         yield line | content("payload", event.data) | content("metadata", with_id(event.metadata, str(event.id)))

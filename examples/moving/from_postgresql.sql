@@ -4,7 +4,8 @@
 --
 -- Run it again whenever you like: what is stored already is recognised by its id. Put in the names of your own table
 -- and columns. A version counts from 0 here: leave out "- 1" if yours does, too, or the line if there is none. A time
--- needs its zone: a column without one is "created_at AT TIME ZONE 'UTC'".
+-- needs its zone: a column without one is "created_at AT TIME ZONE 'UTC'". Choose the tags before the first run: a
+-- later one can't add them, and stops at the first event that differs.
 --
 -- Content travels as text, so a json, jsonb or text column arrives as PostgreSQL prints it. For a bytea column, write
 -- "'payload_hex', encode(data, 'hex')".
@@ -18,6 +19,7 @@ SELECT json_build_object(
     'name', type,
     'id', id,
     'timestamp', created_at,
+    'tags', NULL,  -- a text[] column, or an expression: ARRAY['customer:' || (data ->> 'customer')]
     'payload', data::text,
     -- The old id becomes the member event_id, unless the metadata has one or isn't an object.
     'metadata', CASE

@@ -22,6 +22,7 @@
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error);
 static enum handled add_tags(struct request *request, struct span tags, struct buf *error);
+static void take_placeholder(struct request *request, struct append_args *event);
 static void add_trim(struct request *request, const struct trim_args *trim);
 static void tell_untrimmed(struct request *request, struct span stream, bool is_time);
 static enum handled check_event(struct services *services, const struct append_args *event,
@@ -46,6 +47,8 @@ enum handled cmd_eappend(struct request *request, struct args *args)
     struct append_args event;
     if (!args_append(args, &event) || !check_expectation(request->services, &event, args->error))
         return HANDLED_FAILED;
+    if (event.stream.ptr[0] == '$')
+        take_placeholder(request, &event);
     request->append.write = answer_event;
     request->append.partition_key = event.partition_key;
     return add_event(request, &event, 0, args->error);
@@ -99,6 +102,20 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     enum handled handled = add_event(request, &xadd.event, 0, args->error);
     buf_clear(&request->services->entry, ENTRY_KEEP_BYTES);
     return handled;
+}
+
+/* All that a client can append to a deletion log. It has no content, so it forges no record. */
+static void take_placeholder(struct request *request, struct append_args *event)
+{
+    if (!is_deletions(&event->partition_key, event->stream) ||
+        uuid_hash(&event->partition_key) >= request->services->config->partition.count ||
+        !span_equal(event->name, span_str(ERASED_NAME)) ||
+        (event->given & (OPTION_PARTITION_KEY | OPTION_PAYLOAD | OPTION_METADATA | OPTION_TAGS)) !=
+            0)
+        return;
+    event->is_placeholder = true;
+    event->metadata = span_str(DELETION_PLACEHOLDER_METADATA);
+    append_need_format(request, DATA_FORMAT_DELETION);
 }
 
 /* For the event that is added next. */
@@ -186,7 +203,7 @@ static enum handled add_tags(struct request *request, struct span tags, struct b
 static enum handled check_event(struct services *services, const struct append_args *event,
                                 struct buf *error)
 {
-    if (event->stream.ptr[0] == '$') {
+    if (event->stream.ptr[0] == '$' && !event->is_placeholder) {
         buf_printf(error, "names that begin with $ are reserved: events are appended to "
                           "streams");
         return HANDLED_FAILED;

@@ -44,6 +44,7 @@ struct append_args {
     uint64_t timestamp_ms;
     unsigned given; /* enum append_option bits */
     bool must_exist; /* NOMKSTREAM beside a version */
+    bool is_placeholder; /* of `$deletions`: proto/deletion.h */
 };
 
 /* A range as written: `-`, `+` or a number on either side. */

@@ -325,6 +325,7 @@ bool event_line_parse(struct span line, struct event_memory *memory, struct even
     if (memory->fields.len > 0) {
         if (ret_event->name.len > 0 && !span_equal(ret_event->name, span_str(EVENT_OF_FIELDS)))
             return expected(span_str("fields"), "no name beside them", error);
+        ret_event->has_only_fields = ret_event->name.len == 0;
         ret_event->name = span_str(EVENT_OF_FIELDS);
     }
     return true;

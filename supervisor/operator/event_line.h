@@ -20,6 +20,7 @@ struct event_line {
     struct span tags;               /* common/event_tags.h */
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
     uint64_t position;              /* only printed; 0: the line has none */
+    bool has_only_fields;           /* only read: they stand in the line without a name */
 };
 
 /* Appends a stream's name as lines have it. The deletions of a partition are $deletions-7. */

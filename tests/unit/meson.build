@@ -73,6 +73,7 @@ unit_tests = [
   ['metrics', 'supervisor/metrics_test.c', [supervisor_core_lib, common_lib]],
   ['datadir', 'supervisor/datadir_test.c', [supervisor_files_lib, common_lib]],
   ['deletion_row', 'supervisor/deletion_row_test.c', [supervisor_files_lib, proto_lib, common_lib]],
+  ['placeholders', 'supervisor/placeholders_test.c', [supervisor_files_lib, proto_lib, common_lib]],
   ['leaving', 'supervisor/leaving_test.c', [supervisor_files_lib, proto_lib, common_lib]],
   ['event_line', 'supervisor/event_line_test.c', [supervisor_files_lib, common_lib]],
   ['status', 'supervisor/status_test.c', [supervisor_files_lib, common_lib]],

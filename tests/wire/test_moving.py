@@ -28,10 +28,11 @@ PROGRAMS = Path(ROOT, "examples", "moving")
 EVENT = ("event_name", "payload", "metadata", "timestamp")
 
 
-def move(node: Node, *program: str) -> str:
-    """What `program | sierradb append` prints."""
+def move(node: Node, *program: str, renumbered: tuple[str, ...] = ()) -> str:
+    """What `program | sierradb append` prints. renumbered: the streams that the program must warn of."""
     printed = run(*program, text=False)
-    assert (printed.returncode, printed.stderr) == (0, b""), program
+    notes = [line.partition(" begins at number ")[0] for line in printed.stderr.decode().splitlines()]
+    assert (printed.returncode, notes) == (0, [f"# {stream!r}" for stream in renumbered]), printed.stderr
     done = run(BINARY, "-d", node.dir, "append", input=printed.stdout, text=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.decode()
@@ -76,6 +77,15 @@ def old_redis(next_port: Callable[[], int], tmp_path: Path) -> Iterator[tuple[re
             yield redis, [sys.executable, str(PROGRAMS / "from_redis.py"), f"redis://127.0.0.1:{source.port}"]
     finally:
         source.stop()
+
+
+def test_redis_entries_keep_their_type_and_tags(node: Node, client: resp.Client, name: str,
+                                                old_redis: tuple[resp.Client, list[str]]) -> None:
+    redis, program = old_redis
+    redis.ok("XADD", name, "*", "event_name", name, "payload", "tea", "tags", f"{name},b")
+    for _ in range(2):
+        assert move(node, *program) == "1 event stored\n"
+        assert [len(client.ok("XRANGE", key, "-", "+")) for key in (f"$et-{name}", f"$tag-{name}")] == [1, 1]
 
 
 @pytest.mark.slow
@@ -227,6 +237,19 @@ def test_postgresql_content_arrives_as_it_was(node: Node, client: resp.Client, n
                                                               for data, _, metadata in rows]
 
 
+@pytest.mark.slow
+def test_postgresql_tags(node: Node, client: resp.Client, name: str, postgresql: list[str], tmp_path: Path) -> None:
+    script = tmp_path / "with_tags.sql"
+    original = (PROGRAMS / "from_postgresql.sql").read_text()
+    script.write_text(re.sub(r"'tags', NULL,.*: (ARRAY.*)", r"'tags', \1,", original))
+    made = run(*postgresql, "-c", f"""CREATE TABLE events AS SELECT 1 AS position, 1 AS id, '{name}' AS stream,
+        1 AS version, 'Made' AS type, '{{"customer":"{name}"}}'::jsonb AS data, NULL::jsonb AS metadata,
+        now() AS created_at""")
+    assert made.returncode == 0, made.stderr
+    assert move(node, *postgresql, "-f", str(script)) == "1 event stored\n"
+    assert len(client.ok("XRANGE", f"$tag-customer:{name}", "-", "+")) == 1
+
+
 @contextlib.contextmanager
 def kurrentdb(stored: list[tuple[int, str, int, str, bytes, bytes]], began_ms: int) -> Iterator[list[str]]:
     """The exporter's command, with its client's library, and a server that answers one call as the real one does: the
@@ -281,7 +304,8 @@ def test_kurrentdb_as_its_readers_see_it(node: Node, client: resp.Client, name: 
     stored = [(position, *row) for position, row in enumerate(rows)]
     stored.append((2 * day_ms + 99, *written("age", "B", first=1)[0]))
     with kurrentdb(stored, int(time.time() * 1000) - 2 * day_ms) as program:
-        assert move(node, *program) == "11 events stored\n"
+        renumbered = tuple(f"{name}-{stream}" for stream in ("again", "count", "age"))
+        assert move(node, *program, renumbered=renumbered) == "11 events stored\n"
     seen = {"soft": b"", "hard": b"", "again": b"B", "count": b"B C", "lifted": b"A B", "age": b"B",
             "odd": b"Result $> PersistentConfig1"}
     assert {stream: b" ".join(event[0] for event in events(client, f"{name}-{stream}")) for stream in seen} == seen
@@ -294,10 +318,10 @@ def test_from_kurrentdb(node: Node, client: resp.Client, name: str) -> None:
     stored = [(0, name, 0, "Placed", b'{"total": 12.50}', b""), (1, f"{name}-b", 5, "Fifth", b"\xff\x00", b"{}"),
               (2, name, 1, "Paid", b"", b'{"$causationId":"x"}'), (3, f"{name}-b", 6, "Sixth", b"text", b"no JSON")]
     with kurrentdb(stored, 1_700_000_000_123) as program:
-        assert move(node, *program) == "4 events stored\n"
+        assert move(node, *program, renumbered=(f"{name}-b",)) == "4 events stored\n"
         stored[1:2] = []  # this one has expired now, too
         stored += [(4, name, 2, "Sent", b"", b""), (5, f"{name}-b", 7, "Seventh", b"", b"")]
-        assert move(node, *program) == "5 events stored\n"
+        assert move(node, *program, renumbered=(f"{name}-b",)) == "5 events stored\n"
     assert events(client, name) == [
         (b"Placed", b'{"total": 12.50}', b'{"event_id":"316ebe66-1c90-4ac1-8eac-3794480bce00"}', 1_700_000_000_123),
         (b"Paid", b"", b'{"event_id":"316ebe66-1c90-4ac1-8eac-3794480bce02","$causationId":"x"}', 1_700_000_000_125),

@@ -1,0 +1,36 @@
+/* Which replies to a placeholder let `sierradb append` go on. */
+#include "supervisor/operator/placeholders.h"
+#include "tests/unit/run.h"
+
+static const struct {
+    const char *reply;
+    bool goes_on;
+    uint64_t kept, left_out;
+} cases[] = {
+    {"%2\r\n+partition_id\r\n:3\r\n+partition_sequence\r\n:7\r\n", true, 1, 0},
+    /* an older node, and an older leader */
+    {"-INVALIDARG names that begin with $ are reserved: events are appended to streams\r\n", true,
+     0, 1},
+    {"-INVALIDARG only deletions write to $deletions: choose another name\r\n", true, 0, 1},
+    {"-TIMEOUT outcome unknown\r\n", false, 0, 0},
+    {"-CLUSTERDOWN partition unavailable\r\n", false, 0, 0},
+};
+
+START_TEST(only_a_lasting_refusal_leaves_it_out)
+{
+    struct placeholders placeholders;
+    placeholders_init(&placeholders, 4);
+    ck_assert(placeholders_on_reply(&placeholders, span_str(cases[_i].reply)) == cases[_i].goes_on);
+    ck_assert_uint_eq(placeholders.kept, cases[_i].kept);
+    ck_assert_uint_eq(placeholders.left_out, cases[_i].left_out);
+    placeholders_release(&placeholders);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("placeholders");
+    tcase_add_loop_test(tcase, only_a_lasting_refusal_leaves_it_out, 0,
+                        sizeof cases / sizeof *cases);
+    return run_case(tcase);
+}
