@@ -76,7 +76,8 @@ def test_a_backup_of_an_older_version_has_its_time_in_its_name(idle, tmp_path):
     assert restore(node, tmp_path / "after", path, "--until", "2099-12-24T18:30:01Z").returncode == 1
 
 
-@pytest.mark.parametrize("partitions", [(0, 0), pytest.param((0, 1), marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("partitions", [(0, 0), (0, 1)])
 def test_backups_of_different_histories_are_refused(idle, start, tmp_path, partitions):
     node, *_, origin = idle
     paths = []

@@ -60,6 +60,7 @@ def test_tail_needs_permission_only_for_the_key(shop):
     assert [line.split()[1] for line in done.stdout.splitlines()] == ["order-17", "order:2"], done.stderr
 
 
+@pytest.mark.slow
 def test_tail_of_an_ordered_key_leaves_positions_off(start):
     node = start_old(start)
     before, everything = node.data_format(), json_lines(node, "tail", "--all", "--from", "start", "--no-follow")
@@ -150,6 +151,7 @@ def test_a_path_in_the_configuration_is_checked_unless_it_exists(shop, tmp_path)
     assert done.returncode == 0 and "warning: node.yaml:1: dir looks like a ~" in done.stderr
 
 
+@pytest.mark.slow
 def test_local_names_with_a_colon(node, tmp_path):
     (tmp_path / "s3:" / "company").mkdir(parents=True)  # as an older version has left it
     assert "a URL" in refusal(node, "backup", "s3://company", cwd=tmp_path)
