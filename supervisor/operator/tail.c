@@ -73,7 +73,7 @@ static enum err report(const struct tail *tail, enum err err, struct buf *why);
 static bool may_fall_back(const struct tail *tail);
 static enum err announce(struct tail *tail);
 static enum err follow(struct tail *tail);
-static enum err subscribe(struct tail *tail);
+static enum err subscribe(struct tail *tail, bool asks_for_deletions);
 static void wait_for_events(struct tail *tail);
 static void ask_version(struct tail *tail);
 static void take_version(struct tail *tail, struct span reply);
@@ -405,7 +405,8 @@ static enum err follow(struct tail *tail)
 {
     struct resp_client *client = &tail->connection.client;
     struct span reply;
-    enum err err = subscribe(tail);
+    /* A node may be set to leave the deletion log out where there is no filter. */
+    enum err err = subscribe(tail, tail->selection.of_all && tail->selection.filter_words == 0);
     tail->asked = NULL;
     while (err == ERR_OK && (tail->follow || tail->sources.unfinished > 0)) {
         if (!resp_client_has_reply(client)) {
@@ -422,7 +423,7 @@ static enum err follow(struct tail *tail)
     return err;
 }
 
-static enum err subscribe(struct tail *tail)
+static enum err subscribe(struct tail *tail, bool asks_for_deletions)
 {
     const struct selection *selection = &tail->selection;
     struct resp_client *client = &tail->connection.client;
@@ -450,13 +451,19 @@ static enum err subscribe(struct tail *tail)
         resp_command_add(&arguments, span_str(tail->fields[i]));
     if (filter_words > 0)
         buf_append_span(&arguments, buf_span(&selection->filter));
-    resp_command_head(&command, count);
+    if (asks_for_deletions) {
+        resp_command_add(&arguments, span_str("MATCH"));
+        resp_command_add(&arguments, span_str("*"));
+    }
+    resp_command_head(&command, count + (asks_for_deletions ? 2 : 0));
     buf_append_span(&command, buf_span(&arguments));
     enum err err = resp_client_send(client, buf_span(&command)) ? ERR_OK : ERR_DOWN;
     buf_release(&arguments);
     buf_release(&command);
     if (err == ERR_OK)
         err = resp_client_read(client, &reply);
+    if (err == ERR_OK && reply.ptr[0] == '-' && asks_for_deletions)
+        return subscribe(tail, false); /* older nodes have no filters */
     if (err == ERR_OK && reply.ptr[0] == '-')
         err = scan_reply_refusal(reply, &why);
     tail->has_subscribed |= err == ERR_OK;
