@@ -155,6 +155,14 @@ uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next)
     return ask->kind == DELETION_STREAM ? next : 0;
 }
 
+/* What a copy has in the place of a deletion (proto/deletion.h). */
+static bool is_placeholder(const struct events *events, const struct msg_append_req *req)
+{
+    const struct uuid key = deletions_key((uint32_t)req->partition);
+    return req->count == 1 && req->deletes.len == 0 && uuid_equal(&req->partition_key, &key) &&
+           span_equal(events->append.records[0].name, span_str(ERASED_NAME));
+}
+
 /* A stream has one partition key. `$deletions` is the bucket's, unless version 0.1.0 has let a
  * client begin it. */
 static bool may_own(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -171,7 +179,7 @@ static bool may_own(struct events *events, uint32_t link, const struct msg_appen
             "partition key must be the same for all events in a stream: expected %s, got %s",
             expected, got);
     } else if (span_equal(stream->stream, span_str(DELETIONS_STREAM)) &&
-               (req->flags & APPEND_DELETES) == 0 &&
+               (req->flags & APPEND_DELETES) == 0 && !is_placeholder(events, req) &&
                (stream->ends.next == 0 || is_deletions(&stream->owner, stream->stream))) {
         len = snprintf(text, sizeof text, "only deletions write to %s: choose another name",
                        DELETIONS_STREAM);
@@ -195,7 +203,7 @@ static bool trim(struct events *events, uint32_t link, const struct msg_append_r
         events->rules_apply ? retention_find(events->rules, event->stream) : NULL;
     struct rec_deletion_ask ask;
     event->first_before = ends->first;
-    if (rule != NULL && rule->count > 0)
+    if (rule != NULL && rule->count > 0 && !is_deletions(&req->partition_key, event->stream))
         ends->first = max_u64(ends->first, ends->next - min_u64(ends->next, rule->count));
     for (struct span rest = *asks; rec_next_deletion_ask(&rest, &ask) == ERR_OK && ask.event == i;
          *asks = rest) {
