@@ -28,7 +28,7 @@ static bool parse_map(struct args *args, struct tail_args *tail, const char *map
 static bool map_entry(const struct resp_arg *arg, struct span *ret_name, uint64_t *ret_position);
 static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint32_t *cap);
 static void collapse_streams(struct subscribe_args *subscribe);
-static void apply_map(struct subscribe_args *subscribe, const struct tail_args *tail);
+static bool apply_map(struct subscribe_args *subscribe, const struct tail_args *tail);
 /* Chosen partitions are stored as the edges of their ranges: +1 where a range begins, -1 behind its
  * end. So a range costs the same however long it is. */
 static bool parse_selector(struct args *args, uint32_t partition_count, int32_t *edges);
@@ -75,7 +75,8 @@ bool args_esub(struct args *args, struct subscribe_args *ret_subscribe)
     for (uint32_t i = 0; i < ret_subscribe->count; i++)
         ret_subscribe->streams[i].start = tail.start;
     collapse_streams(ret_subscribe);
-    apply_map(ret_subscribe, &tail);
+    if (!apply_map(ret_subscribe, &tail))
+        args_doubt(args, DOUBT_UNUSED_START);
     return true;
 }
 
@@ -100,6 +101,8 @@ bool args_epsub(struct args *args, uint32_t partition_count, struct subscribe_ar
             ok = args_unexpected(&entry, "partition id=sequence");
         } else if (partition < partition_count) {
             starts[partition] = (struct start_args){.position = position, .is_checkpoint = true};
+        } else {
+            args_doubt(args, DOUBT_UNUSED_START);
         }
     }
     if (ok) {
@@ -200,11 +203,12 @@ static int compare_starts(const void *left, const void *right)
 }
 
 /* Streams and entries are in the same order, so that one walk over both finds each stream's start.
- */
-static void apply_map(struct subscribe_args *subscribe, const struct tail_args *tail)
+ * False: a stream has no entry, while an entry has no stream. */
+static bool apply_map(struct subscribe_args *subscribe, const struct tail_args *tail)
 {
+    uint32_t applied = 0;
     if (tail->map_count == 0)
-        return;
+        return true;
     struct map_start *starts = calloc(tail->map_count, sizeof *starts);
     ASSERT(starts != NULL);
     for (uint32_t m = 0; m < tail->map_count; m++) {
@@ -219,10 +223,13 @@ static void apply_map(struct subscribe_args *subscribe, const struct tail_args *
         struct stream_source_args *stream = &subscribe->streams[i];
         while (m < tail->map_count && compare_names(starts[m].name, stream->stream) < 0)
             m++;
-        if (m < tail->map_count && compare_names(starts[m].name, stream->stream) == 0)
+        if (m < tail->map_count && compare_names(starts[m].name, stream->stream) == 0) {
             stream->start = (struct start_args){.position = starts[m].position};
+            applied++;
+        }
     }
     free(starts);
+    return applied >= min_u64(subscribe->count, tail->map_count);
 }
 
 /* An option that may stand where a stream or a MAP's entry could. */
@@ -295,6 +302,8 @@ static bool parse_from_position(struct args *args, struct tail_args *tail)
     if (args->left == 0 || !map_entry(args->at, &name, &position) ||
         !span_equal(name, tail->ordered->text))
         return args_unexpected(args, "the subscription's key=position");
+    if (!args_position_is_no_time(args, position))
+        return false;
     tail->start.position = min_u64(position, POSITION_MAX);
     args->at++;
     args->left--;

@@ -19,6 +19,8 @@ static const struct {
                        "read $all with MATCH and the pattern"},
     [DOUBT_EXISTENCE] = {"$ce-, $et- and $tag- keys count as missing, even if they have events",
                          "ask with XRANGE key - + COUNT 1"},
+    [DOUBT_UNUSED_START] = {"an entry of FROM MAP names no stream or partition of the subscription",
+                            "one without an entry starts at DEFAULT, or with new events"},
 };
 
 void doubts_tell(const struct doubts *doubts, const char *command, const struct log *log,

@@ -12,6 +12,7 @@ enum doubt {
     DOUBT_RESERVED,     /* a subscription to a name with $, to which nobody can append */
     DOUBT_PATTERN,      /* a key that looks like a pattern */
     DOUBT_EXISTENCE,    /* whether a category, an event type or a tag exists */
+    DOUBT_UNUSED_START, /* an entry of FROM MAP for something that isn't subscribed to */
 };
 
 /* What the grammar knows of the store while it reads one command, and what it has noticed. */

@@ -128,3 +128,14 @@ def test_other_data_types_are_told_that_there_are_only_streams(client, name):
     assert error(client, f"{name} a b") == (f"ERR unknown command '{name}', with args beginning with: 'a' 'b' (only "
                                             "streams are kept here: XADD appends an event, XRANGE and XREAD read them)")
     assert error(client, f"{name.replace('.', '')}X a").endswith("'a' ")
+
+
+@pytest.mark.parametrize("command", ["ESUB order-1 FROM MAP order1=0", "EPSUB * FROM MAP 32=0"])
+def test_a_map_is_checked_too(start, command):
+    node = start()
+    with node.client() as client:
+        assert "<ms>-0" in error(client, f"ESUB $all FROM MAP $all={MS}")
+        client.ok("ESUB", "order-1", "order-2", "FROM", "MAP", "order-1=0")
+        assert "FROM MAP" not in node.log_text()
+        client.ok(*command.split())
+    assert "an entry of FROM MAP names no stream" in node.log_text()
