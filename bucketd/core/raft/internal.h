@@ -349,6 +349,8 @@ const struct peer *pair_lost_partner(const struct raft *raft);
 void pair_put_writer_first(const struct raft *raft, struct wal_voters *voters);
 /* Leading: members_sendable_idx, or less where the rules for two voters hold entries back. */
 uint64_t pair_sendable_idx(const struct raft *raft, const struct peer *peer);
+/* Leading: acknowledgements from this disk don't count, because no tick has named it yet. */
+bool pair_ignores_disk(const struct raft *raft, const struct peer *peer, uint64_t disk_id);
 
 /* --- members.c --- */
 uint32_t members_quorum(const struct raft *raft);

@@ -235,7 +235,8 @@ static bool point_before(struct raft *raft, const struct peer *peer, struct msg_
 void lead_on_ack(struct raft *raft, uint32_t node, const struct msg_entries_ack *ack)
 {
     struct peer *peer = raft_peer(raft, node);
-    if (!raft_leads(raft) || ack->term < wal_term(raft->log))
+    if (!raft_leads(raft) || ack->term < wal_term(raft->log) ||
+        pair_ignores_disk(raft, peer, ack->disk_id))
         return;
     if (ack->disk_id != peer->match_disk_id) {
         peer->match = 0;

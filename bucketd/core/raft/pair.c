@@ -52,6 +52,13 @@ uint64_t pair_sendable_idx(const struct raft *raft, const struct peer *peer)
     return third_waits(raft, peer) ? min_u64(idx, wal_commit_idx(wal)) : idx;
 }
 
+/* An emptied partner may answer entries before its first tick arrives. A leader that filled it
+ * would step down at that tick, and could never elect itself again. */
+bool pair_ignores_disk(const struct raft *raft, const struct peer *peer, uint64_t disk_id)
+{
+    return is_of_two(raft) && disk_id != peer->disk_id;
+}
+
 uint64_t raft_sendable_idx(const struct raft *raft, uint32_t node)
 {
     const struct peer *peer = peer_of(raft, node);

@@ -189,6 +189,8 @@ static void send_all(struct group_node *node)
             struct span at = rest;
             struct msg msg;
             ASSERT(msg_unpack(&rest, &msg) == ERR_OK);
+            if (msg.tag == TAG_tick && node->loses_ticks)
+                continue;
             launch(node, to, span_of(at.ptr, at.len - rest.len),
                    msg.tag == TAG_entries || msg.tag == TAG_chunk);
         }

@@ -29,6 +29,7 @@ struct group_node {
     uint64_t starts;
     uint64_t segment_bytes; /* from its next start on; 0: the default */
     bool listed; /* from its next start on */
+    bool loses_ticks; /* its heartbeats don't arrive, but its other messages do */
     bool ended;  /* its process, to begin again; group_run starts it */
 };
 

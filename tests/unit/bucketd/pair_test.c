@@ -71,6 +71,26 @@ START_TEST(the_survivor_of_two_fills_an_empty_partner)
 }
 END_TEST
 
+/* The partner is back so soon that the leader hasn't missed it, and its ticks come late. */
+START_TEST(a_leader_does_not_fill_a_partner_that_still_votes)
+{
+    struct group_world *group = group_new_of(2, MS);
+    append(group, 1);
+    const uint32_t survivor = group_leader(group), lost = 1 - survivor;
+    group_restart(group, lost, mem_disk_new());
+    group->nodes[lost].loses_ticks = true;
+    group_append(group, survivor, 2, 100);
+    run(group, 3);
+    ck_assert_uint_eq(group_leader(group), GROUP_NOBODY);
+    group->nodes[lost].loses_ticks = false;
+    run(group, 5);
+    append(group, 3);
+    ck_assert(group_state(group, lost).voter);
+    ck_assert_uint_eq(events(group, lost), 3);
+    group_free(group);
+}
+END_TEST
+
 START_TEST(the_survivor_of_two_replaces_an_old_copy)
 {
     struct group_world *group = group_new_of(2, MS);
@@ -196,6 +216,7 @@ int main(void)
     TCase *tc = tcase_create("pair");
     tcase_set_timeout(tc, 60);
     tcase_add_loop_test(tc, the_survivor_of_two_fills_an_empty_partner, 0, 4);
+    tcase_add_test(tc, a_leader_does_not_fill_a_partner_that_still_votes);
     tcase_add_test(tc, the_survivor_of_two_replaces_an_old_copy);
     tcase_add_test(tc, a_partner_with_entries_is_never_given_up);
     tcase_add_loop_test(tc, a_third_voter_commits_nothing_before_both_know_of_it, 0, 4);
