@@ -38,6 +38,7 @@ void bloom_set(uint8_t *line, uint64_t hash)
 bool bloom_has(const uint8_t *line, uint64_t hash)
 {
     uint64_t probes = probes_of(hash);
+#pragma GCC unroll 6
     for (uint32_t i = 0; i < BLOOM_PROBES; i++, probes >>= PROBE_BITS) {
         uint32_t bit = probes % BLOOM_LINE_BITS;
         if ((line[bit / 8] >> bit % 8 & 1) == 0)

@@ -177,8 +177,8 @@ enum err index_next_stream(struct index *index, struct stream_cursor *cursor)
         name = found.name;
         cursor->at = found.slot + 1;
         cursor->partition = found.partition;
-        cursor->stream = (struct index_stream){found.partition_key, found.first_version,
-                                               found.count, found.slot, found.first};
+        cursor->stream = (struct index_stream){
+            found.partition_key, found.first_version, found.count, found.slot, found.first, {0}};
     }
     cursor->name_len = (uint8_t)name.len;
     memcpy(cursor->name, name.ptr, name.len);

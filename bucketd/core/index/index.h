@@ -36,18 +36,25 @@ struct index_event {
     uint32_t position;
 };
 
+/* Where an index file has the positions of a stream or partition, as its entry says. */
+struct index_list {
+    uint32_t at, count;
+};
+
 struct index_stream {
     struct uuid partition_key;
     uint64_t first_version;
     uint32_t count;
     uint32_t slot;  /* for index_stream_position */
     uint64_t first; /* the versions below it are trimmed, as of the segment's end */
+    struct index_list list;
 };
 
 struct index_partition {
     uint64_t first_seq;
     uint32_t count;
     uint32_t slot; /* for index_partition_position */
+    struct index_list list;
 };
 
 /* --- in memory --- */

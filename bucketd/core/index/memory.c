@@ -284,8 +284,8 @@ enum err index_memory_find_stream(const struct index_memory *memory, uint32_t pa
     if (slot == NO_SLOT)
         return ERR_NOTFOUND;
     const struct stream_record *found = stream_at(memory, slot);
-    *ret_stream = (struct index_stream){found->partition_key, found->first_version, found->count,
-                                        slot, found->first};
+    *ret_stream = (struct index_stream){
+        found->partition_key, found->first_version, found->count, slot, found->first, {0}};
     return ERR_OK;
 }
 
@@ -296,7 +296,7 @@ enum err index_memory_find_partition(const struct index_memory *memory, uint32_t
     if (slot == NO_SLOT)
         return ERR_NOTFOUND;
     const struct partition_record *found = &memory->partitions[slot];
-    *ret_partition = (struct index_partition){found->first_seq, found->count, slot};
+    *ret_partition = (struct index_partition){found->first_seq, found->count, slot, {0}};
     return ERR_OK;
 }
 

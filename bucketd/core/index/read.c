@@ -206,8 +206,12 @@ enum err index_files_find_stream(struct index_files *files, uint32_t partition, 
             return ERR_CORRUPT;
         if (entry.partition != partition || !span_equal(name, stream))
             continue;
-        *ret_stream = (struct index_stream){entry.partition_key, entry.first_version, entry.count,
-                                            i, index_file_first(&entry, name)};
+        *ret_stream = (struct index_stream){entry.partition_key,
+                                            entry.first_version,
+                                            entry.count,
+                                            i,
+                                            index_file_first(&entry, name),
+                                            {entry.list, entry.count}};
         return ERR_OK;
     }
     return ERR_NOTFOUND;
@@ -249,8 +253,12 @@ enum err index_files_next_stream(struct index_files *files, struct stream_cursor
     if (ret_name->ptr == NULL)
         return ERR_CORRUPT;
     cursor->partition = entry.partition;
-    cursor->stream = (struct index_stream){entry.partition_key, entry.first_version, entry.count,
-                                           cursor->at++, index_file_first(&entry, *ret_name)};
+    cursor->stream = (struct index_stream){entry.partition_key,
+                                           entry.first_version,
+                                           entry.count,
+                                           cursor->at++,
+                                           index_file_first(&entry, *ret_name),
+                                           {entry.list, entry.count}};
     return ERR_OK;
 }
 
@@ -265,7 +273,8 @@ enum err index_files_find_partition(struct index_files *files, uint32_t partitio
         if (index_file_partition(file, middle, &entry) != ERR_OK)
             return ERR_CORRUPT;
         if (entry.partition == partition) {
-            *ret_partition = (struct index_partition){entry.first_seq, entry.count, middle};
+            *ret_partition = (struct index_partition){
+                entry.first_seq, entry.count, middle, {entry.list, entry.count}};
             return ERR_OK;
         }
         if (entry.partition < partition)
@@ -279,22 +288,16 @@ enum err index_files_find_partition(struct index_files *files, uint32_t partitio
 enum err index_files_stream_position(struct index_files *files, const struct index_stream *stream,
                                      uint32_t i, uint32_t *ret_position)
 {
-    struct index_file *file = &files->file[INDEX_STREAMS];
-    struct sidx_entry entry;
-    if (index_file_stream(file, stream->slot, &entry) != ERR_OK)
-        return ERR_CORRUPT;
-    return index_file_position(file, entry.list, entry.count, i, ret_position);
+    return index_file_position(&files->file[INDEX_STREAMS], stream->list.at, stream->list.count, i,
+                               ret_position);
 }
 
 enum err index_files_partition_position(struct index_files *files,
                                         const struct index_partition *partition, uint32_t i,
                                         uint32_t *ret_position)
 {
-    struct index_file *file = &files->file[INDEX_PARTITIONS];
-    struct pidx_entry entry;
-    if (index_file_partition(file, partition->slot, &entry) != ERR_OK)
-        return ERR_CORRUPT;
-    return index_file_position(file, entry.list, entry.count, i, ret_position);
+    return index_file_position(&files->file[INDEX_PARTITIONS], partition->list.at,
+                               partition->list.count, i, ret_position);
 }
 
 /* --- one file

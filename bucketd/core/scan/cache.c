@@ -3,7 +3,6 @@
 #include "bucketd/core/scan/cache.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
 
@@ -185,8 +184,9 @@ static void mark(struct frame *frame, uint32_t from, uint32_t len)
 
 static uint32_t home(const struct cache *cache, uint64_t segment, uint64_t block)
 {
-    const uint64_t key[2] = {segment, block};
-    return (uint32_t)XXH3_64bits_withSeed(key, sizeof key, cache->seed) & cache->table_mask;
+    uint64_t hash = ((segment << 32 | block) ^ cache->seed) * 0x9e3779b97f4a7c15u;
+    hash = (hash ^ hash >> 32) * 0x9e3779b97f4a7c15u;
+    return (uint32_t)(hash >> 32) & cache->table_mask;
 }
 
 /* The cell that holds this key, or the empty one where it would go. */
