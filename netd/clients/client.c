@@ -134,6 +134,7 @@ void client_process(struct client *client)
         client->held_args = NULL;
     }
     hold(client);
+    count_unread(client);
     watch(client);
 }
 
@@ -399,10 +400,17 @@ uint64_t client_share(const struct client *client, uint64_t wanted)
     return max_u64(wanted * left / 1024, min_u64(wanted, SHARE_BYTES_MIN));
 }
 
+/* Requests that wait behind the first one take memory, however short their replies are. */
+static uint64_t reply_bytes(const struct replies *replies)
+{
+    const uint64_t behind = replies->pending - (replies->pending > 0);
+    return replies->out.len + replies->waiting_bytes + behind * sizeof(struct request);
+}
+
 static void count_unread(struct client *client)
 {
     struct clients *clients = client->clients;
-    uint64_t unread = client->closing ? 0 : client->replies.out.len + client->replies.waiting_bytes;
+    uint64_t unread = client->closing ? 0 : reply_bytes(&client->replies);
     clients->unread += unread - client->unread;
     client->unread = unread;
 }
@@ -515,7 +523,8 @@ static void watch(struct client *client)
         events &= ~UV_READABLE;
     /* Where further commands are held, its input isn't read: its end must be noticed all the same.
      */
-    if (client->replies.blocked > 0 && client->held_args != NULL)
+    const bool holds = client->held_args != NULL || (!client->input_done && !client->no_more);
+    if (client->replies.blocked > 0 && holds)
         events |= UV_DISCONNECT;
     else
         events &= ~UV_DISCONNECT;
@@ -540,7 +549,7 @@ static bool may_start(const struct client *client)
     return !client->closing && !client->no_more && !client->clients->stopping &&
            !client->stranger.waits && client->replies.pending < PENDING_MAX &&
            client->replies.in_flight[CLASS_READ] < READS_MAX &&
-           client->replies.out.len + client->replies.waiting_bytes +
+           reply_bytes(&client->replies) +
                    client->replies.in_flight[CLASS_READ] * client->replies.read_bytes <
                most;
 }
