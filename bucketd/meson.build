@@ -6,7 +6,7 @@ bucket_core_sources = [
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c',
   'core/events/gate.c', 'core/events/order.c',
   'core/events/joint.c', 'core/events/checks.c', 'core/events/duplicates.c',
-  'core/events/conditions.c',
+  'core/events/conditions.c', 'core/events/skips.c',
   'core/events/claims.c', 'core/events/line.c', 'core/events/outcome.c', 'core/events/overdue.c',
   'core/events/prepare.c', 'core/events/settle.c', 'core/events/transactions.c',
   'core/events/errands.c', 'core/events/store.c',

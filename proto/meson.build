@@ -1,6 +1,6 @@
-proto_lib = static_library('proto', 'cursor.c', 'faults.c', 'filter.c', 'groups.c', 'key.c', 'messages.c', 'names.c',
-  'pair.c', 'pattern.c', 'resp_reply.c', 'shelf.c',
-  include_directories: root, dependencies: [msgpack], link_with: common_lib)
+proto_lib = static_library('proto', 'clues.c', 'cursor.c', 'faults.c', 'filter.c', 'gaps.c', 'groups.c',
+  'key.c', 'pattern.c', 'messages.c', 'names.c', 'pair.c', 'resp_reply.c', 'shelf.c',
+  include_directories: root, dependencies: [msgpack, xxhash], link_with: common_lib)
 link_lib = static_library('link', 'link.c', 'child.c', 'shelf_map.c', 'stream.c', 'turns.c',
   include_directories: root, dependencies: [uv, nng], link_with: [proto_lib, common_lib])
 # A Redis client, for the operator's commands.

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "bucketd/core/events/skips.h"
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/repair/aside.h"
 #include "bucketd/core/repair/staged.h"
@@ -184,6 +185,8 @@ static void init_events(struct bucket *bucket)
     };
     if (config->condition_cost != 0)
         events->condition_budget.cost = config->condition_cost;
+    events->partitions.skips_cost = config->skips_cost != 0 ? config->skips_cost : SKIPS_COST_USUAL;
+    gaps_init(&events->partitions.gaps, bucket->hash_seed);
     events->partitions.list = calloc(events->partitions.count, sizeof *events->partitions.list);
     ASSERT(events->partitions.list != NULL);
     TAILQ_INIT(&events->scans.pace.resting);

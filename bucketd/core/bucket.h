@@ -30,6 +30,8 @@ struct bucket_config {
     uint64_t index_open_bytes;
     /* What the conditions of a request may take, in the unit of filter_cost; 0: the usual. */
     uint64_t condition_cost;
+    /* From which cost on a scan's gap is remembered, in the same unit; 0: the usual. */
+    uint64_t skips_cost;
     /* Consumer groups: the keys groups.* of the configuration. */
     uint64_t lease_ns, deliveries_max, pending_max;
     bool may_have_groups; /* the data's format allows that the log has some */

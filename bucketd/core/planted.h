@@ -157,6 +157,9 @@ enum planted {
     PLANT_TERM_BELIEVED, /* a hit of the index isn't compared with the event */
     PLANT_KEY_IGNORED, /* other keys of the partition match an item without tags */
     PLANT_DELETED_MATCHES, /* an event whose erasure is pending still matches */
+    /* Of what filtered scans remember. */
+    PLANT_GAP_STAYS_OPEN, /* a new event that passes doesn't end the gap before it */
+    PLANT_GAP_TOO_LONG,   /* the event that ends a gap is skipped with it */
     /* Of disks, and of what a bucket answers. */
     PLANT_SYNC_LIES,        /* a sync does nothing */
     PLANT_CUT_TAKES_SYNCED, /* a power cut takes what is durable, too */

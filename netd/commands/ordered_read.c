@@ -253,7 +253,7 @@ static void write_scan_head(const struct ordered_read *read, struct buf *out, bo
     if (left->reverse && !has_more)
         resp_null(out, proto);
     else
-        reply_position(out, left->from);
+        reply_position(out, reader_from(&read->reader));
     reply_scan_events(out, proto, read->found);
 }
 

@@ -2,6 +2,7 @@
 #include "netd/order/filters.h"
 
 #include "common/assert.h"
+#include "proto/clues.h"
 
 struct order_filters order_filters_new(const struct key *key, struct span words)
 {
@@ -27,5 +28,6 @@ void order_filters_release(struct order_filters *filters)
 
 size_t order_filters_bytes(const struct order_filters *filters)
 {
-    return filter_bytes(filters->list[0]) + filter_bytes(filters->list[1]);
+    return filter_bytes(filters->list[0]) + filter_bytes(filters->list[1]) +
+           max_u64(clues_bytes(filters->list[0]), clues_bytes(filters->list[1]));
 }

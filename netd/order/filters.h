@@ -13,4 +13,5 @@ struct order_filters {
 /* The key and the words are within the limits of filters. */
 struct order_filters order_filters_new(const struct key *key, struct span words);
 void order_filters_release(struct order_filters *filters);
+/* With their clues. */
 size_t order_filters_bytes(const struct order_filters *filters);

@@ -20,6 +20,9 @@
 #define CLOSES_PER_MS 4U
 /* With so few buckets, the round after one for a single event begins at once. */
 #define UNSPACED_BUCKETS_MAX 8U
+/* Events that nobody waits for get a round after this time, or when there are so many. */
+#define UNAWAITED_MS    100U
+#define UNAWAITED_BYTES (1U << 20)
 
 enum feed_state {
     FEED_IDLE,
@@ -52,7 +55,8 @@ struct live {
     uint64_t retry_at_ms;
     bool is_following;
     bool has_news;                /* for live_run */
-    struct order_waiters waiters; /* readers that have all merged events */
+    struct order_waiters waiters; /* readers that have all merged events, and don't sleep */
+    struct sleepers sleepers;
 
     uint64_t first, next;
     uint64_t deleted; /* the position of the newest event of `$deletions` */
@@ -167,6 +171,18 @@ void live_wait(struct live *live, struct order_waiter *waiter)
     order_waiter_join(waiter, &live->waiters);
 }
 
+void live_sleep(struct live *live, struct sleeper *sleeper,
+                const struct filter *const filters[static 2])
+{
+    if (!sleeper_lie_down(&live->sleepers, sleeper, filters, live->next, live->newest))
+        live_wait(live, sleeper->waiter);
+}
+
+void live_forget(struct live *live, struct sleeper *sleeper)
+{
+    sleeper_leave(&live->sleepers, sleeper, live->next);
+}
+
 bool live_is_current(const struct live *live)
 {
     bool is_current = live->queued_bytes == 0;
@@ -196,6 +212,7 @@ void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tai
         live->stalled_ms = live->base->now_ms;
     struct rec_stored_event event;
     struct span rest = tail->events;
+    clues_begin(&live->sleepers.clues);
     for (const uint8_t *at = rest.ptr; rec_next_stored_event(&rest, &event) == ERR_OK;
          at = rest.ptr) {
         if (event.position <= feed->reached)
@@ -205,7 +222,10 @@ void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tai
         live->newest = max_u64(live->newest, event.position);
         if (span_equal(event.stream, span_str(DELETIONS_STREAM)))
             live->deleted = max_u64(live->deleted, event.position);
+        clues_look(&live->sleepers.clues, 0, (uint32_t)event.partition, FILTER_EVENT(&event));
     }
+    sleepers_wake_found(&live->sleepers, live->next, min_u64(live->newest, tail->reached),
+                        &live->waiters);
     feed->reached = tail->reached;
     live->has_news = true;
     if (live->queued_bytes > QUEUED_BYTES_MAX) {
@@ -266,6 +286,7 @@ static void skip_to(struct live *live, uint64_t position)
     live->has_news = true;
     if (position <= live->next)
         return;
+    sleepers_wake_all(&live->sleepers, live->next, &live->waiters);
     live->first = live->next = position;
     live->merged.len = live->index.len = 0;
     order_waiters_move(&live->waiters, &live->base->ready, NULL);
@@ -310,6 +331,8 @@ void live_run(struct live *live)
     const uint64_t covered = find_covered(live);
     if (live->queued_bytes > 0)
         merge_up_to(live, max_u64(covered, live->next - 1));
+    if (sleepers_may_end(&live->sleepers, max_u64(live->newest, live->next - 1)))
+        sleepers_wake_all(&live->sleepers, live->next, &live->base->ready);
     run_round(live);
 }
 
@@ -317,6 +340,8 @@ uint64_t live_due_ms(const struct live *live)
 {
     if (live->readers == 0 || live->round.target != 0 || live->newest < live->next)
         return 0;
+    if (LIST_EMPTY(&live->waiters) && live->queued_bytes < UNAWAITED_BYTES)
+        return max_u64(live->round.due_ms, live->stalled_ms + UNAWAITED_MS);
     const bool is_light = live->round.events <= 1 &&
                           live->base->bucket_count <= UNSPACED_BUCKETS_MAX &&
                           live->round.waiter.failure.err == ERR_OK;

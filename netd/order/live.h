@@ -1,5 +1,6 @@
 /* The live hub: follows all buckets while it has readers, and merges their new events once for all
- * of them. It asks the buckets that lag to close the newest event, in rounds. Pure.
+ * of them. It asks the buckets that lag to close the newest event, in rounds: at once if a
+ * reader waits for that, and otherwise now and then. Pure.
  *
  * It keeps the last few MiB of merged events: all those from live_first up to live_next. A reader
  * that is further back reads history up to live_first, so the seam has no gap. Where the hub misses
@@ -7,6 +8,7 @@
 #pragma once
 
 #include "netd/order/promises.h"
+#include "netd/order/sleepers.h"
 
 struct live;
 
@@ -27,6 +29,11 @@ bool live_find(const struct live *live, uint64_t position, size_t *place,
                struct rec_stored_event *ret_event);
 /* Until live_next moves. */
 void live_wait(struct live *live, struct order_waiter *waiter);
+/* Until it has moved over an event that passes the filters, or over the end of the range. */
+void live_sleep(struct live *live, struct sleeper *sleeper,
+                const struct filter *const filters[static 2]);
+/* Before a reader that may have slept changes its range, ends, or stops taking events. */
+void live_forget(struct live *live, struct sleeper *sleeper);
 /* It follows all buckets, and has no event that it can't merge yet. */
 bool live_is_current(const struct live *live);
 /* For how long readers have been kept from an event that has arrived. */

@@ -8,6 +8,7 @@ void order_init(struct order *order, struct router *router, const struct config 
                                      .bucket_count = config->bucket.count,
                                      .timeout_ms = config->network.request_timeout_ms,
                                      .now_ms = now_ms}};
+    gaps_init(&order->gaps, now_ms);
     order->promises = promises_new(&order->base);
     order->live = live_new(&order->base, order->promises);
 }
@@ -16,6 +17,7 @@ void order_release(struct order *order)
 {
     live_free(order->live);
     promises_free(order->promises);
+    gaps_release(&order->gaps);
 }
 
 void order_wake(struct order *order, struct order_waiter *waiter)

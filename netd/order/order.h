@@ -3,12 +3,14 @@
 #pragma once
 
 #include "netd/order/live.h"
+#include "proto/gaps.h"
 
 /* It must not move. */
 struct order {
     struct order_base base;
     struct promises *promises;
     struct live *live;
+    struct gaps gaps;             /* that readers with filters have found */
     struct order_waiters ticking; /* the next order_tick wakes them */
 };
 

@@ -9,6 +9,9 @@ static enum order_step peek_any(struct order_reader *reader, uint64_t wanted,
                                 const struct rec_stored_event **ret_event);
 static enum order_step peek_live(struct order_reader *reader,
                                  const struct rec_stored_event **ret_event);
+static void begin_gap(struct order_reader *reader);
+static void end_gap(struct order_reader *reader);
+static void leave_hub(struct order_reader *reader);
 static void open_history(struct order_reader *reader);
 static void close_history(struct order_reader *reader);
 
@@ -18,11 +21,15 @@ void reader_init(struct order_reader *reader, struct order *order,
     const struct order_waiter waiter = {.wake = config->wake, .ctx = config->ctx};
     *reader =
         (struct order_reader){.order = order, .config = *config, .waiter = waiter, .alarm = waiter};
+    reader->sleeper = (struct sleeper){.range = &reader->config.range, .waiter = &reader->waiter};
+    begin_gap(reader);
 }
 
 void reader_release(struct order_reader *reader)
 {
     close_history(reader);
+    leave_hub(reader);
+    end_gap(reader);
     order_waiter_leave(&reader->waiter);
     order_waiter_leave(&reader->alarm);
     if (reader->follows)
@@ -47,8 +54,10 @@ bool reader_could_follow(const struct order_reader *reader)
 void reader_seek(struct order_reader *reader, struct order_range range)
 {
     close_history(reader);
+    leave_hub(reader);
+    end_gap(reader);
     reader->config.range = range;
-    reader->has_kept_up = false;
+    begin_gap(reader);
     reader->waiter.failure.err = ERR_OK;
 }
 
@@ -63,12 +72,15 @@ enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,
     const struct filter *const *filters = reader->config.filters;
     enum order_step step;
     reader->paused_ms = 0;
+    sleeper_get_up(&reader->sleeper, live_next(reader->order->live));
     while ((step = peek_any(reader, wanted, ret_event)) == ORDER_READY) {
         if ((reader->history != NULL || passes(filters[0], *ret_event)) &&
             passes(filters[1], *ret_event))
             break;
         reader_pop(reader);
     }
+    if (step == ORDER_READY)
+        reader->gap_from = UINT64_MAX;
     return step;
 }
 
@@ -90,8 +102,8 @@ void reader_pause(struct order_reader *reader)
         return;
     }
     close_history(reader);
+    leave_hub(reader);
     order_waiter_leave(&reader->waiter);
-    reader->has_kept_up = false;
 }
 
 void reader_alarm(struct order_reader *reader)
@@ -132,9 +144,41 @@ static enum order_step peek_live(struct order_reader *reader,
     if (range->from > range->to)
         return ORDER_END;
     *ret_event = &reader->event;
-    if (!found)
+    if (!found && reader->config.filters[0] != NULL)
+        live_sleep(live, &reader->sleeper, reader->config.filters);
+    else if (!found)
         live_wait(live, &reader->waiter);
     return found ? ORDER_READY : ORDER_PENDING;
+}
+
+static struct gap_reader gap_reader_of(const struct order_reader *reader)
+{
+    return (struct gap_reader){.filters = {reader->config.filters[0], reader->config.filters[1]}};
+}
+
+/* Backwards, only the buckets remember gaps. */
+static void begin_gap(struct order_reader *reader)
+{
+    struct order_range *range = &reader->config.range;
+    const struct gap_reader whose = gap_reader_of(reader);
+    const bool has_gaps = whose.filters[0] != NULL && !range->reverse && range->from <= range->to;
+    struct gap gap;
+    reader->gap_from = has_gaps ? range->from : UINT64_MAX;
+    if (has_gaps && gaps_find(&reader->order->gaps, &whose, GAP_OF_ORDER, range->from, &gap))
+        range->from = min_u64(gap.to, range->to + 1);
+}
+
+static void end_gap(struct order_reader *reader)
+{
+    const struct gap_reader whose = gap_reader_of(reader);
+    gaps_add(&reader->order->gaps, &whose,
+             (struct gap){GAP_OF_ORDER, reader->gap_from, reader->config.range.from}, true);
+}
+
+static void leave_hub(struct order_reader *reader)
+{
+    live_forget(reader->order->live, &reader->sleeper);
+    reader->has_kept_up = false;
 }
 
 static void open_history(struct order_reader *reader)
@@ -144,7 +188,7 @@ static void open_history(struct order_reader *reader)
     struct order_range range = config->range;
     if (reader->follows)
         range.to = min_u64(range.to, live_first(order->live, false) - 1);
-    reader->has_kept_up = false;
+    leave_hub(reader);
     reader->history = history_new(
         &order->base, order->promises, range,
         config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},

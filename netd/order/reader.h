@@ -2,7 +2,8 @@
  * next position, is all that it needs to go on. Pure.
  *
  * A reader that follows takes its events from the live hub if that still has them, and otherwise
- * from history up to where the hub begins. */
+ * from history up to where the hub begins. Where a reader with filters has found nothing, the next
+ * one with the same filters doesn't look again. */
 #pragma once
 
 #include "netd/order/history.h"
@@ -25,11 +26,13 @@ struct order_reader {
     struct order *order;
     struct reader_config config; /* its range: what is left */
     struct order_waiter waiter, alarm;
+    struct sleeper sleeper; /* with filters */
     struct history *history;
     bool follows;
     bool has_kept_up; /* with the hub */
     size_t place;     /* in the hub */
     struct rec_stored_event event;
+    uint64_t gap_from;  /* it began there, and has found nothing; UINT64_MAX: it keeps no gap */
     uint64_t paused_ms; /* since then its user has no room; 0: it has */
 };
 
@@ -49,6 +52,11 @@ void reader_seek(struct order_reader *reader, struct order_range range);
 enum order_step reader_peek(struct order_reader *reader, uint64_t wanted,
                             const struct rec_stored_event **ret_event);
 void reader_pop(struct order_reader *reader);
+/* Where it goes on. Events that its filters skip move this, but may not wake its user. */
+static inline uint64_t reader_from(const struct order_reader *reader)
+{
+    return sleeper_from(&reader->sleeper, live_next(reader->order->live));
+}
 /* After ORDER_PENDING: it has all that there is, and waits for new events. */
 static inline bool reader_is_caught_up(const struct order_reader *reader)
 {

@@ -6,10 +6,15 @@
  * events from the hub; one that is behind (it starts in the past, its window or its client's buffer
  * was full, the bucket was restarted) reads HISTORY by scans until it meets hub.next again. A live
  * event is delivered only if it is exactly the source's next one, so the seam can neither lose nor
- * repeat an event. */
+ * repeat an event.
+ *
+ * An event costs nothing for those that it doesn't concern: the hub finds its followers by the
+ * event's stream, and by the clues of their filters. The others catch up when they are next
+ * used. */
 #pragma once
 
 #include "netd/routing/call.h"
+#include "proto/clues.h"
 
 /* The memory of all subscriptions and blocked reads of a node, with their filters. */
 #define HUBS_MIB_MAX 256u
@@ -18,6 +23,14 @@ struct hub;
 struct hubs;
 struct order;
 struct subscription;
+
+/* Followers of partitions that share a filter (tail.h). They stand in an array of their owner, by
+ * ascending partitions. */
+struct interest {
+    struct clue_set clues; /* first: the index leads here */
+    struct follower *first;
+    uint32_t stride, count;
+};
 
 /* What tails need from the daemon, or from a test. */
 struct tail_ops {
@@ -46,7 +59,7 @@ void hubs_on_tail(struct hubs *hubs, const struct msg_tail *tail);
 /* The bucket of these partitions (p % bucket_count == bucket) lost its link, or has a new one. */
 void hubs_on_bucket_lost(struct hubs *hubs, uint32_t bucket, uint32_t bucket_count);
 void hubs_on_bucket_up(struct hubs *hubs, uint32_t bucket, uint32_t bucket_count);
-/* Every 100 ms or so: tries again once a second what has failed. */
+/* Every 100 ms or more often: tries again once a second what has failed, and tells positions. */
 void hubs_tick(struct hubs *hubs, uint64_t now_ms);
 /* Pushes sent since the start. */
 uint64_t hubs_pushed(const struct hubs *hubs);

@@ -16,6 +16,9 @@
 #define ASK_AGAIN_MS 1000u
 /* ... and if none are: another node may have moved or destroyed the group. */
 #define ASK_ANYWAY_MS 10000u
+/* In one look, about so many lines are checked for events that were passed over. Each of them then
+ * asks all buckets: without a bound, every group would cost that while others' events arrive. */
+#define PASSED_OVER_CHECKS 10u
 /* A line outlives its last waiter, who will probably be back: following is much work. */
 #define KEPT_MS 2000u
 
@@ -30,7 +33,7 @@ struct line {
     LIST_ENTRY(line) all;
     struct key key;
     struct filter *filter;
-    struct wait *wait; /* NULL until somebody sleeps */
+    struct wait *wait; /* NULL until somebody sleeps; or there is no room: then it polls */
     TAILQ_HEAD(, waiter) sleepers;
     uint32_t members, asking;
     bool due;     /* somebody is to ask, though no event is new */
@@ -53,6 +56,12 @@ static void wake_first(struct line *line);
 static uint32_t partition_of(const struct line *line, uint32_t source)
 {
     return line->count > 1 ? source : line->key.partition;
+}
+
+/* Without its wait. */
+static int64_t bytes_of(const struct line *line)
+{
+    return (int64_t)(sizeof *line + line->count * sizeof *line->seen + line->texts.cap);
 }
 
 void lines_join(struct lines *lines, struct span key, struct span group, struct waiter *waiter)
@@ -78,13 +87,16 @@ void lines_tick(struct lines *lines, uint64_t now_ms, bool others)
     if (now_ms < lines->next_look_ms)
         return;
     lines->next_look_ms = now_ms + LOOK_MS;
+    const uint64_t checked_every = lines->count / PASSED_OVER_CHECKS + 1;
+    uint64_t turn = lines->looks++;
     for (struct line *line = LIST_FIRST(&lines->all), *next; line != NULL; line = next) {
         next = LIST_NEXT(line, all);
+        const bool is_checked = turn++ % checked_every == 0;
         uint64_t quiet_ms = now_ms - line->asked_ms;
         if (line->members == 0 && quiet_ms >= KEPT_MS) {
             line_free(line);
         } else if (quiet_ms + LOOK_MS > ASK_AGAIN_MS && !TAILQ_EMPTY(&line->sleepers) &&
-                   (line->pending || has_passed_over(line) ||
+                   (line->pending || line->wait == NULL || (is_checked && has_passed_over(line)) ||
                     (others && quiet_ms >= ASK_ANYWAY_MS))) {
             line->pending = false;
             line->due = true;
@@ -141,7 +153,7 @@ void waiter_has_asked(struct waiter *waiter, bool more)
 void waiter_sleep(struct waiter *waiter)
 {
     struct line *line = waiter->line;
-    if (line->wait == NULL)
+    if (line->wait == NULL && hubs_have_room(line->lines->hubs, wait_bytes(line->count)))
         begin_wait(line);
     if (TAILQ_EMPTY(&line->sleepers))
         line->asked_ms = line->lines->now_ms;
@@ -202,6 +214,8 @@ static struct line *line_new(struct lines *lines, struct span key, struct span g
                           .count = count};
     TAILQ_INIT(&line->sleepers);
     LIST_INSERT_HEAD(&lines->all, line, all);
+    lines->count++;
+    hubs_charge(lines->hubs, bytes_of(line));
     void *added = tsearch(line, &lines->by_name, compare_names);
     ASSERT(added != NULL);
     return line;
@@ -211,6 +225,8 @@ static void line_free(struct line *line)
 {
     (void)tdelete(line, &line->lines->by_name, compare_names);
     LIST_REMOVE(line, all);
+    line->lines->count--;
+    hubs_charge(line->lines->hubs, -bytes_of(line));
     if (line->wait != NULL)
         wait_free(line->wait);
     filter_free(line->filter);
@@ -260,7 +276,8 @@ static void saw(struct line *line, uint32_t source, uint64_t seen)
 static void dispatch(void *ctx)
 {
     struct line *line = ctx;
-    if (line->asking > 0 || TAILQ_EMPTY(&line->sleepers) || (!line->due && wait_begin(line->wait)))
+    if (line->asking > 0 || TAILQ_EMPTY(&line->sleepers) ||
+        (!line->due && (line->wait == NULL || wait_begin(line->wait))))
         return;
     if (line->due)
         line->asked_ms = line->lines->now_ms;

@@ -30,6 +30,7 @@ struct lines {
     uint32_t bucket_count;
     void *by_name; /* tsearch(3) */
     LIST_HEAD(, line) all;
+    uint64_t count, looks;
     uint64_t now_ms, next_look_ms;
 };
 

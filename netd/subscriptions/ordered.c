@@ -9,8 +9,7 @@
 #include "netd/subscriptions/push.h"
 #include "netd/subscriptions/tail.h"
 
-#define POSITION_INTERVAL_MS 1000U
-#define RETRY_MS             250U
+#define RETRY_MS 250U
 
 struct ordered_source {
     struct subscription *subscription;
@@ -25,6 +24,7 @@ struct ordered_source {
 };
 
 static void on_wake(void *ctx);
+static uint32_t on_reminder(void *ctx);
 static void find_start(struct ordered_source *source);
 static enum order_step push_events(struct ordered_source *source);
 static void tell_position(struct ordered_source *source);
@@ -59,6 +59,10 @@ struct ordered_source *ordered_source_new(struct subscription *subscription,
                     .ctx = source,
                 });
     reader_follow(&source->reader);
+    subscription->reminder = (struct reminder){.ring = on_reminder, .ctx = source};
+    if (source->filters.list[0] != NULL)
+        reminder_set(&subscription->hubs->reminders, &subscription->reminder,
+                     order->base.now_ms + REMINDER_MS);
     subscription->waiting = args->start.latest;
     order_wake(order, &source->reader.waiter);
     return source;
@@ -89,12 +93,9 @@ void ordered_source_pump(struct ordered_source *source)
     }
     if (now_ms < source->retry_at_ms)
         reader_alarm(reader);
-    if (source->filters.list[0] == NULL || reader->config.range.from == source->told)
-        return;
-    if (now_ms >= source->tell_at_ms)
+    if (source->filters.list[0] != NULL && reader->config.range.from != source->told &&
+        now_ms >= source->tell_at_ms)
         tell_position(source);
-    else
-        reader_alarm(reader);
 }
 
 static void on_wake(void *ctx)
@@ -104,6 +105,19 @@ static void on_wake(void *ctx)
         find_start(source);
     else
         ordered_source_pump(source);
+}
+
+/* Events that its filters skip don't wake it. */
+static uint32_t on_reminder(void *ctx)
+{
+    struct ordered_source *source = ctx;
+    struct order_reader *reader = &source->reader;
+    struct subscription *subscription = source->subscription;
+    struct reminders *reminders = &subscription->hubs->reminders;
+    reminder_set(reminders, &subscription->reminder, reminders->now_ms + REMINDER_MS);
+    if (subscription->active && reader_from(reader) != source->told)
+        order_wake(reader->order, &reader->alarm);
+    return 1;
 }
 
 /* LATEST begins behind the end of the store. */
@@ -118,8 +132,9 @@ static void find_start(struct ordered_source *source)
         return;
     subscription->waiting = 0;
     subscription->refusal = reader->waiter.failure.text;
-    reader->config.range.from = source->end.position + 1;
-    ops->created(ops->ctx, subscription, reader->waiter.failure.err);
+    const enum err err = reader->waiter.failure.err;
+    reader_seek(reader, (struct order_range){.from = source->end.position + 1, .to = POSITION_MAX});
+    ops->created(ops->ctx, subscription, err);
 }
 
 /* ORDER_READY: there is no room for the next event. */
@@ -148,10 +163,13 @@ static enum order_step push_events(struct ordered_source *source)
 
 static void tell_position(struct ordered_source *source)
 {
+    struct subscription *subscription = source->subscription;
     const uint64_t next = source->reader.config.range.from;
-    if (!push_ordered_position(source->subscription, span_of(source->key, source->key_len), next))
+    if (!push_ordered_position(subscription, span_of(source->key, source->key_len), next))
         return;
     source->told = next;
     source->owes_start = false;
-    source->tell_at_ms = source->reader.order->base.now_ms + POSITION_INTERVAL_MS;
+    source->tell_at_ms = source->reader.order->base.now_ms + REMINDER_MS;
+    if (source->filters.list[0] != NULL)
+        reminder_set(&subscription->hubs->reminders, &subscription->reminder, source->tell_at_ms);
 }

@@ -21,9 +21,8 @@ enum source_state {
 };
 
 struct source {
-    struct follower follower; /* of `hub` */
+    struct follower follower;
     struct subscription *subscription;
-    struct hub *hub;
     enum source_state state;
     bool waiting;      /* counted in subscription->waiting */
     bool busy;         /* `call` is on its way */
@@ -41,7 +40,8 @@ struct source {
 
 static void on_followed(struct follower *follower);
 static void on_live(struct follower *follower, struct live_event *events, uint64_t count);
-static void on_retry(struct follower *follower);
+static void catch_up(struct source *source);
+static uint32_t on_reminder(void *ctx);
 static size_t sources_bytes(const struct subscribe_args *args);
 static bool is_hopeless(const struct subscription *subscription, uint64_t now_ms);
 static bool give_up_checks(struct subscription *subscription);
@@ -65,6 +65,8 @@ static bool wants(const struct source *source, const struct rec_stored_event *ev
 static void fail_read(struct source *source, const struct msg *reply);
 static void leave_creating(struct subscription *subscription);
 static void submit(struct source *source);
+
+static const struct follower_ops source_ops = {.on_followed = on_followed, .on_live = on_live};
 
 uint64_t subscription_bytes(const struct subscribe_args *args)
 {
@@ -106,17 +108,15 @@ struct subscription *subscription_new(struct hubs *hubs, void *owner, const stru
     s->source_count = s->waiting = args->count;
     s->sources = calloc(1, sources_bytes(args));
     ASSERT(s->sources != NULL);
-    clues_add(&hubs->clues, &s->clues, s->filter);
+    s->interest = (struct interest){
+        .first = &s->sources->follower, .stride = sizeof *s->sources, .count = args->count};
+    s->reminder = (struct reminder){.ring = on_reminder, .ctx = s};
     uint8_t *names = (uint8_t *)(s->sources + args->count);
     for (uint32_t i = 0; i < args->count; i++)
         init_source(s, args, i, partition_count, &names);
-    if (s->waiting > 0) {
-        s->creating = true;
-        s->creating_next = hubs->creating;
-        if (hubs->creating != NULL)
-            hubs->creating->creating_prev = s;
-        hubs->creating = s;
-    }
+    s->creating = s->waiting > 0;
+    if (s->creating)
+        LIST_INSERT_HEAD(&hubs->creating, s, of_creating);
     return s;
 }
 
@@ -126,11 +126,12 @@ void subscription_free(struct subscription *s)
     for (uint32_t i = 0; i < s->source_count; i++) {
         if (s->sources[i].busy)
             s->hubs->ops.cancel(s->hubs->ops.ctx, &s->sources[i].call);
-        hub_detach(s->sources[i].hub, &s->sources[i].follower);
+        hub_detach(&s->sources[i].follower);
     }
     s->hubs->subscriptions--;
     s->hubs->bytes -= s->bytes;
-    clues_remove(&s->hubs->clues, &s->clues);
+    hubs_remove_interest(s->hubs, &s->interest);
+    reminder_cancel(&s->reminder);
     filter_free(s->filter);
     ordered_source_free(s->ordered);
     free(s->sources);
@@ -142,6 +143,8 @@ void subscription_activate(struct subscription *s, struct buf *out, uint64_t cou
     ASSERT(!s->active && s->waiting == 0);
     push_subscribed(s, out, count);
     s->active = true;
+    if (s->filter != NULL)
+        reminder_set_punctual(&s->hubs->reminders, &s->reminder);
     pump(s);
 }
 
@@ -159,8 +162,8 @@ void subscription_resume(struct subscription *s)
 
 void subscriptions_tick(struct hubs *hubs, uint64_t now_ms)
 {
-    for (struct subscription *s = hubs->creating, *next; s != NULL; s = next) {
-        next = s->creating_next;
+    for (struct subscription *s = LIST_FIRST(&hubs->creating), *next; s != NULL; s = next) {
+        next = LIST_NEXT(s, of_creating);
         if (!is_hopeless(s, now_ms))
             continue;
         leave_creating(s);
@@ -185,7 +188,7 @@ static bool is_hopeless(const struct subscription *subscription, uint64_t now_ms
         return true;
     for (uint32_t i = 0; i < subscription->source_count; i++) {
         const struct source *source = &subscription->sources[i];
-        if (source->waiting && ops->partition_is_down(ops->ctx, source->hub->partition))
+        if (source->waiting && ops->partition_is_down(ops->ctx, source->follower.hub->partition))
             return true;
     }
     return false;
@@ -211,8 +214,8 @@ static bool give_up_checks(struct subscription *s)
 static void ask_end(struct source *source)
 {
     source->call = (struct call){.done = on_end, .msg.tag = TAG_sequence_req};
-    source->call.msg.u.sequence_req =
-        (struct msg_sequence_req){.partition = source->hub->partition, .mode = READ_STRONG};
+    source->call.msg.u.sequence_req = (struct msg_sequence_req){
+        .partition = source->follower.hub->partition, .mode = READ_STRONG};
     submit(source);
 }
 
@@ -226,7 +229,7 @@ static void on_end(struct call *call, const struct msg *reply)
         pump(s);
         return;
     }
-    s->ahead.partition = source->hub->partition;
+    s->ahead.partition = source->follower.hub->partition;
     s->ahead.position = source->next;
     s->ahead.end = reply->u.number_reply.watermark;
     leave_creating(s);
@@ -237,7 +240,7 @@ static void on_end(struct call *call, const struct msg *reply)
 static void on_followed(struct follower *follower)
 {
     struct source *source = (struct source *)follower;
-    struct hub *hub = source->hub;
+    struct hub *hub = source->follower.hub;
     switch (source->state) {
     case SOURCE_UNKNOWN:
         if (source->busy)
@@ -276,12 +279,13 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
     const struct subscription *s = source->subscription;
     if (source->state != SOURCE_LIVE)
         return;
+    catch_up(source);
     for (uint64_t i = 0; i < count; i++) {
         const struct rec_stored_event *event = &events[i].record;
         if (!wants(source, event))
             continue;
         uint64_t position = source->is_stream ? event->version : event->sequence;
-        if (position == source->next && !clues_allow(&s->hubs->clues, &s->clues, i)) {
+        if (position == source->next && !clues_allow(&s->hubs->clues, &s->interest.clues, i)) {
             source->moved = true;
         } else if (position != source->next || !take(source, &events[i])) {
             set_state(source, SOURCE_HISTORY);
@@ -290,21 +294,40 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
         }
         source->next = position + 1;
     }
-    source->complete_below = max_u64(source->complete_below, source->hub->next);
+    source->complete_below = max_u64(source->complete_below, source->follower.hub->next);
 }
 
-static void on_retry(struct follower *follower)
+/* A live source moves over the events that haven't concerned it. */
+static void catch_up(struct source *source)
 {
-    struct source *source = (struct source *)follower;
-    if (source->moved)
-        tell_position(source);
-    if (!source->failed)
-        return;
-    source->failed = false;
-    if (source->state == SOURCE_UNKNOWN)
-        on_followed(&source->follower);
-    else
-        pump(source->subscription);
+    const uint64_t passed = source->follower.hub->passed;
+    if (source->is_stream) {
+        source->complete_below = max_u64(source->complete_below, passed);
+    } else if (source->next < passed) {
+        source->next = passed;
+        source->moved = true;
+    }
+}
+
+static uint32_t on_reminder(void *ctx)
+{
+    struct subscription *s = ctx;
+    struct reminders *reminders = &s->hubs->reminders;
+    if (s->filter != NULL)
+        reminder_set(reminders, &s->reminder, reminders->now_ms + REMINDER_MS);
+    for (struct source *source = s->sources; source < s->sources + s->source_count; source++) {
+        const bool has_failed = source->failed;
+        source->failed = false;
+        if (source->state == SOURCE_LIVE)
+            catch_up(source);
+        if (source->moved)
+            tell_position(source);
+        if (has_failed && source->state == SOURCE_UNKNOWN)
+            on_followed(&source->follower);
+        else if (has_failed)
+            pump(s);
+    }
+    return s->source_count;
 }
 
 /* Of events that pass the subscriber gets the position with them. */
@@ -312,7 +335,7 @@ static void tell_position(struct source *source)
 {
     const struct span stream = span_of(source->stream, source->stream_len);
     if (push_position(source->subscription, source->is_stream ? &stream : NULL,
-                      source->hub->partition, source->next))
+                      source->follower.hub->partition, source->next))
         source->moved = false;
 }
 
@@ -338,16 +361,14 @@ static void init_source(struct subscription *s, const struct subscribe_args *arg
         partition = args->partitions[i].partition;
         start = args->partitions[i].start;
     }
+    struct hub *hub = &s->hubs->hubs[partition];
+    source->follower.ops = &source_ops;
+    hub_attach(hub, &source->follower);
     if (!start.latest) {
         source->next = start.position;
         source->is_unchecked = start.is_checkpoint;
         set_state(source, SOURCE_HISTORY);
     }
-    struct hub *hub = &s->hubs->hubs[partition];
-    source->hub = hub;
-    source->follower =
-        (struct follower){.on_followed = on_followed, .on_live = on_live, .on_retry = on_retry};
-    hub_attach(hub, &source->follower);
     if (hub->state == HUB_LIVE)
         on_followed(&source->follower);
 }
@@ -366,12 +387,20 @@ static void source_known(struct source *source)
     }
 }
 
+/* Only live sources are shown new events. */
 static void set_state(struct source *source, enum source_state state)
 {
     struct subscription *s = source->subscription;
-    s->history -= source->state == SOURCE_HISTORY;
+    s->history += (uint32_t)(state == SOURCE_HISTORY) - (source->state == SOURCE_HISTORY);
+    s->live += (uint32_t)(state == SOURCE_LIVE) - (source->state == SOURCE_LIVE);
     source->state = state;
-    s->history += state == SOURCE_HISTORY;
+    hub_stop_listening(&source->follower);
+    if (s->live == 0)
+        hubs_remove_interest(s->hubs, &s->interest);
+    else if (state == SOURCE_LIVE && (source->is_stream || s->filter == NULL))
+        hub_listen(&source->follower, span_of(source->stream, source->stream_len));
+    else if (state == SOURCE_LIVE && !clues_have(&s->interest.clues))
+        hubs_add_interest(s->hubs, &s->interest, s->filter);
 }
 
 /* Any replica may answer a read of history, if it has all that the followed one had. */
@@ -389,15 +418,15 @@ static void ask_last(struct source *source)
     if (source->is_stream) {
         msg->tag = TAG_version_req;
         msg->u.version_req = (struct msg_version_req){
-            .partition = source->hub->partition,
+            .partition = source->follower.hub->partition,
             .partition_key = source->key,
             .stream = span_of(source->stream, source->stream_len),
-            .need = seen(source->hub),
+            .need = seen(source->follower.hub),
         };
     } else {
         msg->tag = TAG_sequence_req;
-        msg->u.sequence_req = (struct msg_sequence_req){.partition = source->hub->partition,
-                                                        .need = seen(source->hub)};
+        msg->u.sequence_req = (struct msg_sequence_req){
+            .partition = source->follower.hub->partition, .need = seen(source->follower.hub)};
     }
     submit(source);
 }
@@ -439,7 +468,7 @@ static void pump(struct subscription *s)
         struct source *source = &s->sources[s->turn];
         s->turn = s->turn + 1 == s->source_count ? 0 : s->turn + 1;
         if (source->state == SOURCE_HISTORY && !source->busy && !source->failed &&
-            source->hub->state == HUB_LIVE)
+            source->follower.hub->state == HUB_LIVE)
             read_chunk(source, min_u64(credit, CHUNK_EVENTS_MAX));
     }
 }
@@ -449,7 +478,7 @@ static void read_chunk(struct source *source, uint64_t count)
     const struct subscription *s = source->subscription;
     struct scan_cursor scan = {
         .kind = source->is_stream ? SCAN_OF_STREAM : SCAN_OF_PARTITION,
-        .partition = source->hub->partition,
+        .partition = source->follower.hub->partition,
         .partition_key = source->key,
         .stream = span_of(source->stream, source->stream_len),
         .from = source->next,
@@ -458,7 +487,7 @@ static void read_chunk(struct source *source, uint64_t count)
         .bytes = SCAN_CHUNK_BYTES,
         .omit = reply_omits(&s->form),
         .watermark = UINT64_MAX,
-        .need = seen(source->hub),
+        .need = seen(source->follower.hub),
     };
     if (s->filter != NULL) {
         scan.omit &= ~filter_parts(s->filter); /* they are looked at here, too */
@@ -497,7 +526,7 @@ static void on_chunk(struct call *call, const struct msg *reply)
 /* False where window or buffer ended before the chunk did. */
 static bool take_chunk(struct source *source, struct span list)
 {
-    struct hubs *hubs = source->hub->hubs;
+    struct hubs *hubs = source->subscription->hubs;
     struct rec_stored_event record;
     bool taken = true;
     while (taken && rec_next_stored_event(&list, &record) == ERR_OK) {
@@ -517,7 +546,7 @@ static bool take_chunk(struct source *source, struct span list)
 /* Called after a complete chunk: goes live if the source has reached the hub's next event. */
 static void meet_seam(struct source *source, bool more, uint64_t watermark)
 {
-    struct hub *hub = source->hub;
+    struct hub *hub = source->follower.hub;
     if (source->is_stream && !more)
         source->complete_below = max_u64(source->complete_below, watermark);
     if (hub->state != HUB_LIVE || more)
@@ -548,28 +577,23 @@ static bool take(struct source *source, struct live_event *event)
 
 static void fail_read(struct source *source, const struct msg *reply)
 {
-    struct hubs *hubs = source->hub->hubs;
+    struct hubs *hubs = source->subscription->hubs;
     source->failed = true;
+    reminder_set_punctual(&hubs->reminders, &source->subscription->reminder);
     if (reply->tag == TAG_fail_reply)
-        hubs->ops.damaged(hubs->ops.ctx, source->hub->partition, reply->u.fail_reply.text);
+        hubs->ops.damaged(hubs->ops.ctx, source->follower.hub->partition, reply->u.fail_reply.text);
 }
 
 static void leave_creating(struct subscription *s)
 {
-    if (!s->creating)
-        return;
+    if (s->creating)
+        LIST_REMOVE(s, of_creating);
     s->creating = false;
-    if (s->creating_prev != NULL)
-        s->creating_prev->creating_next = s->creating_next;
-    else
-        s->hubs->creating = s->creating_next;
-    if (s->creating_next != NULL)
-        s->creating_next->creating_prev = s->creating_prev;
 }
 
 static void submit(struct source *source)
 {
-    struct tail_ops *ops = &source->hub->hubs->ops;
+    struct tail_ops *ops = &source->subscription->hubs->ops;
     source->busy = true;
-    ops->submit(ops->ctx, source->hub->partition, &source->call);
+    ops->submit(ops->ctx, source->follower.hub->partition, &source->call);
 }

@@ -2,8 +2,8 @@
  * client. Pure. */
 #pragma once
 
-#include "netd/subscriptions/clues.h"
 #include "netd/subscriptions/hub.h"
+#include "netd/subscriptions/reminders.h"
 #include "netd/subscriptions/start.h"
 
 /* History chunks one subscription asks for at once. */
@@ -22,26 +22,28 @@ struct subscription {
     const char *refusal; /* NULL, or why it was refused otherwise */
     /* The rest is the state machine's own. */
     struct hubs *hubs;
-    struct subscription *creating_prev, *creating_next;
+    LIST_ENTRY(subscription) of_creating;
     uint64_t deadline_ms;
     bool creating, active;
     enum consistency consistency;
     struct event_form form;
-    struct filter *filter; /* NULL: all events */
-    struct clue_set clues; /* of the filter */
-    uint64_t bytes;        /* its memory */
+    struct filter *filter;    /* NULL: all events */
+    struct interest interest; /* of partitions with a filter, while one of them is live */
+    struct reminder reminder;
+    uint64_t bytes; /* its memory */
     uint64_t window;
     uint64_t cursor;       /* of the next message */
     uint64_t acknowledged; /* messages below this cursor are */
     uint32_t source_count;
     uint32_t waiting; /* sources whose position isn't known yet */
+    uint32_t live;    /* sources that are */
     uint32_t history; /* sources in history */
     uint32_t reading; /* of them, with a chunk on its way */
     uint32_t turn;    /* the source to read next */
     uint32_t prefix_len;
     char prefix[64]; /* of each push, up to the cursor */
     struct source *sources;
-    struct ordered_source *ordered; /* in place of sources, filter and clues */
+    struct ordered_source *ordered; /* in place of sources, filter and interest */
 };
 
 /* Of its history. Later events follow anyway, so it needs no leader. */

@@ -19,7 +19,9 @@ struct wait_source {
     const struct filter *filter; /* others don't wake; NULL: none. It must outlive the wait */
 };
 
-/* woken: there may be something new. It is called once, then again after wait_begin; never from
+/* All sources have the same filter. With one, their partitions are ascending.
+ *
+ * woken: there may be something new. It is called once, then again after wait_begin; never from
  * within these functions. It must not free the wait. */
 struct wait *wait_new(struct hubs *hubs, const struct wait_source *sources, uint32_t count,
                       void (*woken)(void *ctx), void *ctx);

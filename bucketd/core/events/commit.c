@@ -10,7 +10,11 @@
 
 /* A message of new events gets no further event when it has so many bytes. */
 #define TAIL_BYTES SCAN_CHUNK_BYTES
+/* When no scan has used a gap for so many events, appends stop keeping the gaps open. */
+#define GAPS_UNUSED_EVENTS 1000000u
 
+static void show_to_gaps(struct partitions *partitions, const struct tail_entry *tail,
+                         struct lsn at, struct span written);
 static void publish(struct partitions *partitions, const struct tail_entry *entry, struct lsn at,
                     struct span written);
 static void show(struct partitions *partitions, const struct wal_entry *entry);
@@ -100,6 +104,8 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
     uint64_t events = 0;
     for (uint64_t i = wal_commit_idx(wal) + 1; i <= idx; i++) {
         const struct tail_entry *entry = wal_tail_entry(wal, i);
+        if (gaps_are_open(&partitions->gaps) && entry->kind == ENTRY_TX)
+            show_to_gaps(partitions, entry, at, written);
         set_reached(partitions, entry->stamps.reached);
         if (awaited)
             derived_on_commit(partitions->derived, i);
@@ -125,6 +131,12 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
     if (partitions->feed.links_len > 0 && partitions->feed.from != partitions->reached)
         send_order_tail(partitions, partitions->reached);
     return events;
+}
+
+uint64_t commit_end(const struct partitions *partitions, uint32_t partition)
+{
+    return partition == GAP_OF_ORDER ? partitions->reached + 1
+                                     : commit_partition(partitions, partition)->watermark;
 }
 
 bool commit_is_end_unknown(const struct partitions *partitions)
@@ -169,9 +181,38 @@ void commit_release(struct partitions *partitions)
     for (uint32_t i = 0; i < partitions->count; i++)
         feed_release(&partitions->list[i].feed);
     feed_release(&partitions->feed);
+    gaps_release(&partitions->gaps);
     buf_release(&partitions->scratch);
     buf_release(&partitions->entry);
     free(partitions->list);
+}
+
+static uint64_t end_of_gap(void *ctx, uint32_t partition)
+{
+    return commit_end(ctx, partition);
+}
+
+/* Before the entry counts as committed. Filters don't look at contents, so nothing is decompressed.
+ */
+static void show_to_gaps(struct partitions *partitions, const struct tail_entry *tail,
+                         struct lsn at, struct span written)
+{
+    const struct entry_head head = wal_tail_head(tail);
+    const struct wal_entry entry = {.offset = tail->at.offset,
+                                    .head = &head,
+                                    .bytes = entry_bytes(partitions, tail, at, written)};
+    struct gaps *gaps = &partitions->gaps;
+    uint64_t shown = 0;
+    struct event_view event;
+    uint32_t offset;
+    for (uint64_t next = 0; wal_entry_event(&entry, &next, NULL, &event, &offset) == ERR_OK;
+         shown++) {
+        if (!PLANTED(partitions->config, PLANT_GAP_STAYS_OPEN))
+            gaps_show_event(gaps, event.partition, event.sequence, event.position,
+                            FILTER_EVENT(&event));
+    }
+    if (shown != tail->count || gaps->unused_for >= GAPS_UNUSED_EVENTS)
+        gaps_close_all(gaps, end_of_gap, partitions);
 }
 
 /* Packs an entry's events for their followers, and shows them. */

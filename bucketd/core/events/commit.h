@@ -5,6 +5,7 @@
 
 #include "bucketd/core/derived/derived.h"
 #include "bucketd/core/raft/raft.h"
+#include "proto/gaps.h"
 #include "proto/shelf.h"
 
 /* The links that follow a partition or the bucket, and what is on its way to them. */
@@ -36,6 +37,8 @@ struct partitions {
     uint64_t published;        /* entries whose events were sent to followers */
     struct shelf *shelf;       /* shows netd what is read; NULL: none */
     struct feed feed;          /* of the whole bucket */
+    struct gaps gaps;          /* of filtered scans (skips.h) */
+    uint64_t skips_cost;       /* of a chunk whose gap is worth remembering */
     struct buf scratch, entry; /* decompressed data; an entry that was read from the disk */
 };
 
@@ -47,6 +50,8 @@ void commit_open(struct partitions *partitions, bool damaged);
  * bytes at `at` that hold some of these entries. */
 uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at,
                       struct span written);
+/* Behind the committed events: a partition's watermark, or for GAP_OF_ORDER a position. */
+uint64_t commit_end(const struct partitions *partitions, uint32_t partition);
 /* Some partition's end is unknown. */
 bool commit_is_end_unknown(const struct partitions *partitions);
 /* partition: one of the bucket's, or FOLLOW_BUCKET. Returns follow_reply's watermark. */

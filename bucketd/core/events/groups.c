@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/events/skips.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
 
@@ -548,6 +549,9 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     } else {
         groups_look_on(groups, changes);
     }
+    if (task->req.op == GROUP_CREATE ||
+        (task->req.op == GROUP_READ && group != NULL && decision->found.len == 0))
+        skips_open_for_group(&events->partitions, &task->key);
     answer(task, decision->needs_entry);
     return ERR_OK;
 }

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/events/skips.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/scan/ordered.h"
 #include "common/assert.h"
@@ -80,6 +81,8 @@ void query_run(struct events *events, uint32_t link, const struct msg *msg,
     query->reader.filter = query->filter;
     query->reader.skips_erased = receiver != NULL; /* consumer groups get none */
     reader_begin(&events->scans, &query->reader, count, query->bytes, is_gentle(msg));
+    if (query->filter != NULL && !query->reader.positions.is_used)
+        skips_begin(&events->partitions, &query->reader);
     if (pager_admit(events->scans.pager, &query->reader.wait))
         query_step(query);
 }
@@ -422,6 +425,8 @@ static enum err run_by_position(struct events *events, struct query *query)
         err = positions_begin(scans, &reader->positions, source, &reader->fetcher);
         reader->began_at = source->at;
         reader->fetcher.source = source;
+        if (err == ERR_OK && query->filter != NULL)
+            skips_begin(&events->partitions, reader);
     }
     if (err == ERR_OK)
         err = run_scan(events, query);
@@ -499,6 +504,8 @@ static void answer_events(struct events *events, struct query *query, bool more)
 {
     const struct source *source = &query->reader.source;
     const bool by_position = query->reader.positions.is_used;
+    if (query->filter != NULL)
+        skips_end(&events->partitions, &query->reader, buf_span(&query->records), more);
     uint64_t next = by_position ? query->reached.next : source->at;
     if (PLANTED(events->config, PLANT_FILTER_SKIPS) && query->filter != NULL && !source->reverse)
         next += more;

@@ -91,6 +91,7 @@ enum err positions_arrive(struct position_range *range, struct source *source,
     if (source->reverse ? position < range->to : position > range->to)
         return ERR_NOTFOUND;
     if (source->reverse ? position > range->from : position < range->from) {
+        range->has_strayed = true;
         source_next(source);
         return ERR_CHANGED;
     }

@@ -8,6 +8,7 @@
 struct position_range {
     bool is_used;      /* false: the source's range is all that counts */
     bool has_begun;    /* the source stands at its first event */
+    bool has_strayed;  /* it has met events outside of the range, which no filter has seen */
     uint64_t from, to; /* inclusive, in the source's direction */
     /* The last event that was read in the range. */
     uint64_t met_sequence, met_position; /* position 0: none */

@@ -134,6 +134,9 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
         cl_swarm_draw_transactions(swarm, options->plant, &parts[0]);
     if (swarm->faults[CL_TAGS])
         cl_swarm_draw_tags(swarm, options->plant, &of_tags);
+    /* Logs are short here: the usual limits would leave scans without gaps, and files all open. */
+    struct prng of_limits = prng_fork(&seed);
+    swarm->config.skips_cost = PICK(&of_limits, 1, 1, 1000, 0);
 #ifdef PLANTED_BUGS
     swarm->config.planted = cl_planted_bug(options);
 #endif

@@ -143,6 +143,48 @@ START_TEST(one_asks_each_second_while_events_are_pending)
 }
 END_TEST
 
+START_TEST(without_room_for_a_wait_one_asks_each_second)
+{
+    struct world world = {0};
+    world.lines = lines_of(hubs_new(8, &(struct tail_ops){.ctx = &world, .submit = submit}), 1);
+    hubs_charge(world.lines.hubs, (int64_t)HUBS_MIB_MAX << 20);
+    world.waiters[0].woken = woken;
+    lines_join(&world.lines, KEY, GROUP, &world.waiters[0]);
+    answer(&world, 0, (struct msg_group_reply){0}, false);
+    ck_assert(world.follow == NULL && asking(&world) == 0);
+    lines_tick(&world.lines, 1000, false);
+    ck_assert_uint_eq(asking(&world), 1);
+    end(&world);
+}
+END_TEST
+
+static void follow_at_once(void *ctx, uint32_t partition, struct call *call)
+{
+    (void)ctx, (void)partition;
+    call->done(call, &(struct msg){.tag = TAG_follow_reply});
+}
+
+START_TEST(groups_take_turns_to_ask_about_events_of_others)
+{
+    struct world world = {0};
+    world.lines = lines_of(
+        hubs_new(8, &(struct tail_ops){.submit = follow_at_once, .unfollow = unfollow}), 1);
+    for (uint8_t i = 0; i < WAITERS; i++) {
+        world.waiters[i].woken = woken;
+        lines_join(&world.lines, span_str("$ce-quiet"), span_of(&i, 1), &world.waiters[i]);
+        answer(&world, i, (struct msg_group_reply){0}, false);
+    }
+    commit(&world);
+    ck_assert_uint_eq(asking(&world), 0);
+    for (uint64_t looks = 1; looks <= 11; looks++) {
+        lines_tick(&world.lines, 1000 + 200 * looks, false);
+        ck_assert_uint_le(asking(&world), 10 * looks);
+    }
+    ck_assert_uint_eq(asking(&world), WAITERS);
+    end(&world);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("line");
@@ -150,5 +192,7 @@ int main(void)
     tcase_add_test(tcase, each_full_answer_wakes_two_more);
     tcase_add_test(tcase, a_waiter_that_leaves_passes_the_news_on);
     tcase_add_test(tcase, one_asks_each_second_while_events_are_pending);
+    tcase_add_test(tcase, without_room_for_a_wait_one_asks_each_second);
+    tcase_add_test(tcase, groups_take_turns_to_ask_about_events_of_others);
     return run_case(tcase);
 }

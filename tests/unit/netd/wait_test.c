@@ -1,6 +1,8 @@
 /* Waiting for the next event: nothing is missed between looking and waiting, and nothing else
  * wakes. */
 #include "netd/subscriptions/wait.h"
+
+#include "netd/subscriptions/tail.h"
 #include "tests/unit/run.h"
 
 #define PARTITION 3u
@@ -180,6 +182,32 @@ START_TEST(a_lost_bucket_is_followed_again)
 }
 END_TEST
 
+START_TEST(an_event_is_shown_only_to_whom_it_concerns)
+{
+    struct wait *waits[] = {wait_for("a", 5), wait_for("b", 5), wait_for("c", 5)};
+    follow_from(5);
+    commit(5, "b");
+    ck_assert_uint_eq(BUF_COUNT(struct follower *, &hubs->concerned), 1);
+    commit(6, "d");
+    ck_assert_uint_eq(hubs->concerned.len, 0);
+    ck_assert(wait_seen(waits[0], 0) == 7 && wait_seen(waits[1], 0) == 5);
+    for (unsigned i = 0; i < 3; i++)
+        wait_free(waits[i]);
+}
+END_TEST
+
+START_TEST(events_that_are_missing_from_the_tail_wake)
+{
+    struct wait *wait = wait_for("a", 5);
+    follow_from(5);
+    ck_assert(wait_begin(wait));
+    commit(5, "b");
+    commit(7, "b");
+    ck_assert(woken == 1 && wait_seen(wait, 0) == 6);
+    wait_free(wait);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wait");
@@ -189,5 +217,7 @@ int main(void)
     tcase_add_test(tcase, who_comes_later_is_told_at_once);
     tcase_add_test(tcase, only_what_passes_a_filter_wakes);
     tcase_add_test(tcase, a_lost_bucket_is_followed_again);
+    tcase_add_test(tcase, an_event_is_shown_only_to_whom_it_concerns);
+    tcase_add_test(tcase, events_that_are_missing_from_the_tail_wake);
     return run_case(tcase);
 }

@@ -1,6 +1,6 @@
 /* The index over filters never keeps an event from a filter that it passes, and spares the others.
  */
-#include "netd/subscriptions/clues.h"
+#include "proto/clues.h"
 
 #include <stdio.h>
 
@@ -34,7 +34,7 @@ static void add_item(struct buf *list, struct prng *prng)
 
 static void look(struct clues *clues, uint64_t i, const char *stream, const char *tags)
 {
-    clues_look(clues, i,
+    clues_look(clues, i, 0,
                &(struct filter_event){
                    .stream = span_str(stream), .name = span_str("Paid"), .tags = span_str(tags)});
 }
@@ -43,7 +43,7 @@ static void enter(struct clues *clues, struct indexed *indexed, struct buf *list
 {
     ck_assert_int_eq(filter_new(buf_span(list), &indexed->filter), ERR_OK);
     buf_release(list);
-    clues_add(clues, &indexed->set, indexed->filter);
+    clues_add(clues, &indexed->set, &(struct clue_wish){{indexed->filter}, CLUES_ANY_PARTITION});
 }
 
 static void leave_all(struct clues *clues, struct indexed *all)
@@ -91,7 +91,7 @@ START_TEST(what_passes_is_allowed)
                 .stream = span_str(invent(&prng, "aaabbb*[\\", 5, streams[k])),
                 .name = span_str(invent(&prng, "ab", 2, names[k])),
                 .tags = span_str(tags[prng_below(&prng, 4)])};
-            clues_look(&clues, k, &events[k]);
+            clues_look(&clues, k, 0, &events[k]);
         }
         for (uint64_t n = 0; n < count * FILTERS; n++) {
             const struct indexed *one = &all[n % FILTERS];
@@ -103,7 +103,7 @@ START_TEST(what_passes_is_allowed)
                 ck_abort_msg("%s %s", streams[k], names[k]);
         }
     }
-    ck_assert(passed > 0 && clues.is_used);
+    ck_assert(passed > 0);
     leave_all(&clues, all);
 }
 END_TEST
@@ -124,11 +124,15 @@ START_TEST(only_the_filter_that_is_meant_is_tried)
         enter(&clues, &all[i], &list);
     }
     clues_begin(&clues);
+    look(&clues, 0, "cart-none", ""); /* a prefix that all have is given up */
+    clues.compared = 0;
     look(&clues, 0, "cart-00742-x", "");
+    ck_assert_uint_eq(clues.compared, 1);
     look(&clues, 1, "order-1", "");
     for (uint32_t i = 0; i < FILTERS; i++)
         ck_assert(clues_allow(&clues, &all[i].set, 0) == (i == 7) &&
                   !clues_allow(&clues, &all[i].set, 1));
+    ck_assert(clues_take_found(&clues) == &all[7].set && clues_take_found(&clues) == NULL);
     clues_begin(&clues);
     ck_assert(!clues_allow(&clues, &all[7].set, 0));
     leave_all(&clues, all);
@@ -149,8 +153,36 @@ START_TEST(only_the_filter_of_a_tag_is_tried)
     }
     clues_begin(&clues);
     look(&clues, 0, "course:8", "student:1,course:7");
+    ck_assert_uint_eq(clues.compared, 1);
     for (uint32_t i = 0; i < FILTERS; i++)
         ck_assert(clues_allow(&clues, &all[i].set, 0) == (i == 7));
+    leave_all(&clues, all);
+}
+END_TEST
+
+/* All events have the clue that each of these filters offers first. */
+START_TEST(a_filter_moves_on_to_a_rare_clue)
+{
+    struct clues clues = {0};
+    struct indexed all[FILTERS];
+    for (uint32_t i = 0; i < FILTERS; i++) {
+        struct buf list = {0};
+        filter_pack_item(&list);
+        filter_pack_item_tags(&list, span_str(_i == 0 ? "all,rare" : "all"));
+        add_word(&list, false, _i == 1 ? "cart-*-rare" : "cart-*");
+        add_word(&list, true, _i == 2 ? "Rare" : "Paid");
+        if (_i == 3)
+            filter_pack_key(&list, &(struct uuid){{1}});
+        ck_assert_int_eq(filter_new(buf_span(&list), &all[i].filter), ERR_OK);
+        buf_release(&list);
+        clues_add(&clues, &all[i].set, &(struct clue_wish){{NULL, all[i].filter}, _i == 4});
+    }
+    for (uint32_t k = 0; k < 100; k++) {
+        clues_begin(&clues);
+        look(&clues, 0, "cart-1", "all");
+        ck_assert_ptr_null(clues_take_found(&clues));
+    }
+    ck_assert_uint_le(clues.compared, 3 * (uint64_t)FILTERS);
     leave_all(&clues, all);
 }
 END_TEST
@@ -161,5 +193,6 @@ int main(void)
     tcase_add_loop_test(tcase, what_passes_is_allowed, 0, 20);
     tcase_add_loop_test(tcase, only_the_filter_that_is_meant_is_tried, 0, 4);
     tcase_add_test(tcase, only_the_filter_of_a_tag_is_tried);
+    tcase_add_loop_test(tcase, a_filter_moves_on_to_a_rare_clue, 0, 5);
     return run_case(tcase);
 }

@@ -1,0 +1,101 @@
+/* A chunk tells of one gap: from its beginning up to its first event, or to its end. */
+#include "bucketd/core/events/skips.h"
+
+#include "common/assert.h"
+#include "common/partition_map.h"
+#include "proto/gaps.h"
+
+static struct gap gap_of(const struct reader *reader, struct span found, bool more);
+
+/* Positions are final only behind the events that store none. */
+static bool has_gaps(const struct reader *reader)
+{
+    const struct source *source = &reader->source;
+    return source->kind != SOURCE_STREAM && !source->end_unknown &&
+           source->watermark > (source->kind == SOURCE_ORDER ? POSITION_OLD_END : 0);
+}
+
+static struct gap_reader gap_reader_of(const struct reader *reader)
+{
+    return (struct gap_reader){.filters = {reader->filter}, .skips_erased = reader->skips_erased};
+}
+
+static uint32_t partition_of(const struct source *source)
+{
+    return source->kind == SOURCE_ORDER ? GAP_OF_ORDER : source->partition;
+}
+
+/* Behind all that the source sees. */
+static uint64_t end_of(const struct source *source)
+{
+    return source->watermark + (source->kind == SOURCE_ORDER);
+}
+
+void skips_begin(struct partitions *partitions, struct reader *reader)
+{
+    struct source *source = &reader->source;
+    const struct gap_reader whose = gap_reader_of(reader);
+    const uint64_t at = min_u64(source->at, end_of(source) - 1);
+    struct gap gap;
+    if (!has_gaps(reader) || source_is_over(source) || (!source->reverse && at < source->at) ||
+        !gaps_find(&partitions->gaps, &whose, partition_of(source), at, &gap))
+        return;
+    gap.to += PLANTED(partitions->config, PLANT_GAP_TOO_LONG) && gap.to != GAP_OPEN;
+    if (source->kind != SOURCE_ORDER)
+        source_skip_to(source, source->reverse ? gap.from : gap.to);
+    else if (source->reverse)
+        source->at = max_u64(gap.from, source->end) - 1;
+    else
+        source->at = min_u64(gap.to, source->end + 1);
+    reader->began_at = source->at;
+}
+
+void skips_end(struct partitions *partitions, const struct reader *reader, struct span found,
+               bool more)
+{
+    if (!has_gaps(reader) || (reader->positions.is_used && reader->positions.has_strayed))
+        return;
+    const struct gap_reader whose = gap_reader_of(reader);
+    struct gap gap = gap_of(reader, found, more);
+    if (gap.from < gap.to && gap.to == commit_end(partitions, gap.partition))
+        gap.to = GAP_OPEN;
+    gaps_add(&partitions->gaps, &whose, gap,
+             reader->cost >= partitions->skips_cost * (reader->yielded + 1));
+}
+
+void skips_open_for_group(struct partitions *partitions, const struct key *key)
+{
+    struct buf words = {0};
+    struct filter *filter;
+    key_pack_filter(key, &words);
+    const enum err err = filter_new(buf_span(&words), &filter);
+    ASSERT(err == ERR_OK);
+    const struct gap_reader whose = {.filters = {filter}, .skips_erased = true};
+    for (uint32_t i = 0; filter != NULL && i < partitions->count; i++) {
+        const uint32_t partition = partition_at(partitions->bucket, i, partitions->bucket_count);
+        gaps_add(&partitions->gaps, &whose,
+                 (struct gap){partition, partitions->list[i].watermark, GAP_OPEN}, true);
+    }
+    filter_free(filter);
+    buf_release(&words);
+}
+
+static struct gap gap_of(const struct reader *reader, struct span found, bool more)
+{
+    const struct source *source = &reader->source;
+    const bool by_position = source->kind == SOURCE_ORDER;
+    const uint64_t end = end_of(source);
+    struct rec_stored_event first;
+    uint64_t edge; /* the gap's other end */
+    if (rec_next_stored_event(&found, &first) == ERR_OK)
+        edge = (by_position ? stored_event_position(&first) : first.sequence) + source->reverse;
+    else if (by_position && !more)
+        edge = source->end + !source->reverse;
+    else if (source->reverse)
+        edge = source->wrapped ? 0 : min_u64(source->at, end - 1) + 1;
+    else
+        edge = min_u64(source->at, end);
+    if (source->reverse)
+        return (struct gap){partition_of(source), edge, min_u64(reader->began_at, end - 1) + 1};
+    return (struct gap){partition_of(source), reader->began_at, edge};
+}
