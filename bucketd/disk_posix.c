@@ -19,9 +19,13 @@
 
 #include "bucketd/disk_direct.h"
 #include "common/assert.h"
+#include "common/resources.h"
 
 #define LOCK_WAIT_MS_MAX 5000
 #define ZERO_BYTES       (64u << 10)
+/* For descriptors or memory. */
+#define SHORTAGE_WAIT_MS_MAX 1000u
+#define SHORTAGE_PAUSE_MS    10u
 /* The disk begins with writes of so many bytes at once. Otherwise the sync behind them has much to
  * do in one go, and all others who sync wait for it. Batches of up to 64 KiB are among them. */
 #define LARGE_WRITE_BYTES (32u << 10)
@@ -117,6 +121,16 @@ static bool make_dirs(const char *path, const struct log *log)
 
 /* --- Errors --- */
 
+/* By errno, after a call that has failed and changed nothing. */
+static bool is_worth_repeating(unsigned *waited_ms)
+{
+    if (!resources_are_short(errno) || *waited_ms >= SHORTAGE_WAIT_MS_MAX)
+        return errno == EINTR;
+    usleep(SHORTAGE_PAUSE_MS * 1000);
+    *waited_ms += SHORTAGE_PAUSE_MS;
+    return true;
+}
+
 /* Of errno. Full disks and missing or present files are ordinary news; the rest is logged. */
 static enum err error_of(struct disk *disk, const char *operation, const char *path)
 {
@@ -128,8 +142,14 @@ static enum err error_of(struct disk *disk, const char *operation, const char *p
     if (number == EEXIST)
         return ERR_EXISTS;
     const struct disk_posix *posix = posix_of(disk);
-    log_error(posix->log, "disk.error", "operation=%s path=\"%s/%s\" errno=%d error=\"%s\"",
-              operation, posix->path, path, number, strerror(number));
+    const bool is_shortage = resources_are_short(number);
+    log_error(posix->log, "disk.error", "operation=%s path=\"%s/%s\" errno=%d error=\"%s\"%s",
+              operation, posix->path, path, number, strerror(number),
+              is_shortage ? " effect=\"the process exits, and no file is at fault: raise the limit "
+                            "of open files (ulimit -Hn, LimitNOFILE, fs.file-max) or of memory\""
+                          : "");
+    if (is_shortage)
+        _exit(EXIT_FAILURE);
     return ERR_IO;
 }
 
@@ -154,6 +174,16 @@ static void write_in_place(int fd)
     (void)ioctl(fd, FS_IOC_SETFLAGS, &flags); /* without it the disk is full a little earlier */
 }
 
+static int open_below(struct disk *disk, const char *path, int flags)
+{
+    unsigned waited_ms = 0;
+    int fd;
+    do
+        fd = openat(posix_of(disk)->dir, path, flags | O_CLOEXEC, 0644);
+    while (fd < 0 && is_worth_repeating(&waited_ms));
+    return fd;
+}
+
 static enum err posix_open(struct disk *disk, const char *path, enum open_mode mode,
                            struct file **ret_file)
 {
@@ -161,10 +191,7 @@ static enum err posix_open(struct disk *disk, const char *path, enum open_mode m
                                 [OPEN_WRITE] = O_RDWR,
                                 [OPEN_CREATE] = O_RDWR | O_CREAT | O_EXCL,
                                 [OPEN_RANDOM] = O_RDONLY};
-    int fd;
-    do
-        fd = openat(posix_of(disk)->dir, path, flags[mode] | O_CLOEXEC, 0644);
-    while (fd < 0 && errno == EINTR);
+    int fd = open_below(disk, path, flags[mode]);
     if (fd < 0)
         return error_of(disk, "open", path);
     if (mode == OPEN_CREATE)
@@ -192,10 +219,11 @@ static enum err posix_pread(struct disk *disk, struct file *file, uint64_t offse
                             size_t len, size_t *ret_len)
 {
     size_t done = 0;
+    unsigned waited_ms = 0;
     direct_end(&file->direct, file->fd);
     while (done < len) {
         ssize_t got = pread(file->fd, (char *)to + done, len - done, (off_t)(offset + done));
-        if (got < 0 && errno == EINTR)
+        if (got < 0 && is_worth_repeating(&waited_ms))
             continue;
         if (got < 0)
             return error_of(disk, "read", file->path);
@@ -359,8 +387,7 @@ static enum err posix_mkdir(struct disk *disk, const char *path)
 
 static int open_dir(struct disk *disk, const char *path)
 {
-    return openat(posix_of(disk)->dir, path[0] != '\0' ? path : ".",
-                  O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return open_below(disk, path[0] != '\0' ? path : ".", O_RDONLY | O_DIRECTORY);
 }
 
 static enum err posix_sync_dir(struct disk *disk, const char *path)

@@ -15,6 +15,7 @@
 #include "common/heap.h"
 #include "common/placement.h"
 #include "common/priority.h"
+#include "common/resources.h"
 #include "common/sandbox.h"
 #include "proto/child.h"
 #include "proto/shelf_map.h"
@@ -281,6 +282,9 @@ static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret
 {
     const struct config *c = &d->config;
     uint64_t sharers = max_u64(d->args.sharers, 1); /* of the node's caches */
+    const uint64_t own_files = BUCKETD_OWN_FILES(c->threads.write);
+    const uint64_t files =
+        max_u64(resources_open_files(), own_files + BUCKETD_READ_FILES_MIN(c->threads.read));
     *ret_config = (struct bucket_config){
         .bucket = (uint32_t)d->args.index,
         .bucket_count = c->bucket.count,
@@ -302,6 +306,8 @@ static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret
         .may_have_deletions = d->args.format >= DATA_FORMAT_DELETION,
         .cache_bytes = c->cache.capacity_bytes / sharers,
         .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
+        .read_files = files - own_files,
+        .read_jobs = c->threads.read + 1,
         .boot = d->args.boot,
         .term_min = d->args.boot / 1000000, /* of the clock, in seconds */
         .age = d->args.age_ms,

@@ -70,6 +70,13 @@
 /* A scan's answer travels in chunks of about this size. */
 #define SCAN_CHUNK_BYTES (256u << 10)
 
+/* --- Open files: all else follows from the limit (common/resources.h) ------------------------- */
+/* A bucket's process beside its reads: its loop, links and log, what other replicas are sent, and
+ * what each thread for indexes and repairs has open. */
+#define BUCKETD_OWN_FILES(write_threads) (32u + 3u * (write_threads))
+/* The least for its reads. One more thread than threads.read serves the checks of appends. */
+#define BUCKETD_READ_FILES_MIN(read_threads) (12u + 3u * ((read_threads) + 1u))
+
 /* --- RESP ------------------------------------------------------------------------------------- */
 #define RESP_ARGUMENTS_MAX    (1u << 20)
 #define RESP_INLINE_BYTES_MAX (64u << 10)

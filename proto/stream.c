@@ -2,7 +2,6 @@
  * once. */
 #include "proto/stream.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <nng/nng.h>
@@ -15,6 +14,7 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "common/resources.h"
 
 #define URL_LEN (sizeof "ipc://" + IPC_PATH_LEN_MAX)
 
@@ -53,25 +53,26 @@ enum err stream_listen(const char *path, struct stream_listener **ret_listener,
     struct stream_listener *listener = calloc(1, sizeof *listener);
     ASSERT(listener != NULL);
     listener->path = strdup(path);
-    ASSERT(listener->path != NULL && nng_aio_alloc(&listener->aio, NULL, NULL) == 0);
+    ASSERT(listener->path != NULL);
     int error = listen_at(listener);
-    if (error != 0) {
+    listener->fd = error == 0 ? claim_fd(path, getsockname) : -1;
+    if (listener->fd < 0) {
         stream_listener_close(listener);
-        *ret_why = nng_strerror(error);
+        *ret_why = nng_strerror(error != 0 ? error : NNG_ENOFILES);
         return ERR_IO;
     }
-    listener->fd = claim_fd(path, getsockname);
-    ASSERT(listener->fd >= 0);
     *ret_listener = listener;
     return ERR_OK;
 }
 
-/* 0 or nng's error. */
+/* 0 or nng's error. Its first call in a process opens descriptors of its own. */
 static int listen_at(struct stream_listener *listener)
 {
     char url[URL_LEN];
     url_of(listener->path, url);
-    int error = nng_stream_listener_alloc(&listener->nng, url);
+    int error = nng_aio_alloc(&listener->aio, NULL, NULL);
+    if (error == 0)
+        error = nng_stream_listener_alloc(&listener->nng, url);
     if (error == 0)
         error = nng_stream_listener_set_int(listener->nng, NNG_OPT_IPC_PERMISSIONS, 0600);
     if (error == 0)
@@ -108,15 +109,19 @@ enum err stream_dial(const char *path, struct stream **ret_stream, const char **
     url_of(path, url);
     pthread_mutex_lock(&lock);
     nng_stream_dialer *dialer = NULL;
-    nng_aio *aio;
-    ASSERT(nng_aio_alloc(&aio, NULL, NULL) == 0);
-    int error = nng_stream_dialer_alloc(&dialer, url);
+    nng_aio *aio = NULL;
+    int error = nng_aio_alloc(&aio, NULL, NULL);
+    if (error == 0)
+        error = nng_stream_dialer_alloc(&dialer, url);
     if (error == 0) {
         nng_stream_dialer_dial(dialer, aio);
         error = finish(aio);
     }
-    if (error == 0)
-        *ret_stream = new_stream(aio, path, getpeername);
+    struct stream *stream = error == 0 ? new_stream(aio, path, getpeername) : NULL;
+    if (stream != NULL)
+        *ret_stream = stream;
+    else if (error == 0)
+        error = NNG_ENOFILES;
     pthread_mutex_unlock(&lock);
     nng_stream_dialer_free(dialer);
     nng_aio_free(aio);
@@ -133,14 +138,17 @@ static int finish(nng_aio *aio)
     return nng_aio_result(aio);
 }
 
-/* From the result of accepting or dialling. */
+/* From the result of accepting or dialling. NULL: as for claim_fd. */
 static struct stream *new_stream(nng_aio *aio, const char *path, name_fn *name)
 {
     struct stream *stream = calloc(1, sizeof *stream);
     ASSERT(stream != NULL && nng_aio_alloc(&stream->aio, NULL, NULL) == 0);
     stream->nng = nng_aio_get_output(aio, 0);
     stream->fd = claim_fd(path, name);
-    ASSERT(stream->fd >= 0);
+    if (stream->fd < 0) {
+        stream_close(stream);
+        return NULL;
+    }
     int room = SCAN_CHUNK_BYTES; /* Linux doubles it: a chunk of events then leaves in one write */
     (void)setsockopt(stream->fd, SOL_SOCKET, SO_SNDBUF, &room, sizeof room);
     return stream;
@@ -150,15 +158,16 @@ static struct stream *new_stream(nng_aio *aio, const char *path, name_fn *name)
  * path at its own or the other end and has no owner yet. (An owner gets signals, if it asks for
  * them. Nobody does: here it is a mark.) Only the file's name counts: who listens may have written
  * its directory in another way. From 1.7 on nng takes descriptors that the caller has opened
- * (socket://), and this can go. */
+ * (socket://), and this can go.
+ *
+ * The socket may have taken the last descriptor, so the search opens none. It is short, since the
+ * kernel gives out the lowest free number. -1: the limit was lowered meanwhile. */
 static int claim_fd(const char *path, name_fn *name)
 {
-    DIR *dir = opendir("/proc/self/fd");
-    ASSERT(dir != NULL);
+    const int end = (int)min_u64(resources_open_files(), INT32_MAX);
     int found = -1;
     const char *file = strrchr(path, '/') != NULL ? strrchr(path, '/') : path;
-    for (struct dirent *entry; found < 0 && (entry = readdir(dir)) != NULL;) {
-        int fd = (int)strtol(entry->d_name, NULL, 10); /* "." and "..": 0, never a stream */
+    for (int fd = 0; found < 0 && fd < end; fd++) {
         struct sockaddr_un address = {0};
         socklen_t len = sizeof address - 1;
         /* The name comes last: meanwhile a number may be closed, and go to another socket. */
@@ -166,7 +175,6 @@ static int claim_fd(const char *path, name_fn *name)
             address.sun_family == AF_UNIX && ends_with(address.sun_path, file))
             found = fd;
     }
-    closedir(dir);
     if (found >= 0)
         ASSERT(fcntl(found, F_SETOWN, getpid()) == 0);
     return found;

@@ -1,6 +1,6 @@
 # What decides; the shell below does (checked by tests/check_core_symbols.py).
 supervisor_core_lib = static_library('supervisor_core',
-  'node/group_figures.c',
+  'node/allowance.c', 'node/group_figures.c',
   'node/introduce.c', 'node/metrics.c', 'node/patience.c', 'node/ready.c', 'node/stats.c', 'node/supervisor.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 supervisor_files_lib = static_library('supervisor_files',

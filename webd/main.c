@@ -8,6 +8,7 @@
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/priority.h"
+#include "common/resources.h"
 #include "common/sandbox.h"
 #include "proto/child.h"
 #include "webd/answer.h"
@@ -20,8 +21,11 @@
 #include "webd/sampler.h"
 
 /* Those of one machine leave places for others, such as Prometheus. */
-#define CONNECTIONS_MAX        256u
-#define CONNECTIONS_PER_IP_MAX 64u
+#define CONNECTIONS_MAX 256u
+#define IP_SHARE        4u
+/* Each connection may have others to netd and to the supervisor. */
+#define OWN_FILES            32u
+#define FILES_PER_CONNECTION 3u
 /* So long a connection may be silent: browsers open some that they never use. */
 #define FIRST_REQUEST_S 5u
 #define IDLE_S          60u
@@ -118,10 +122,13 @@ int main(int argc, char **argv)
 static struct MHD_Daemon *begin(struct webd *webd)
 {
     unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL;
+    const uint64_t files = max_u64(resources_open_files(), OWN_FILES) - OWN_FILES;
+    const unsigned connections =
+        (unsigned)max_u64(min_u64(files / FILES_PER_CONNECTION, CONNECTIONS_MAX), IP_SHARE);
     return MHD_start_daemon(
         flags | (webd->is_secure ? MHD_USE_TLS : 0), 0, NULL, NULL, on_request, webd,
         MHD_OPTION_LISTEN_SOCKET, (MHD_socket)STDIN_FILENO, MHD_OPTION_CONNECTION_LIMIT,
-        CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT, CONNECTIONS_PER_IP_MAX,
+        connections, MHD_OPTION_PER_IP_CONNECTION_LIMIT, connections / IP_SHARE,
         MHD_OPTION_CONNECTION_TIMEOUT, FIRST_REQUEST_S, MHD_OPTION_NOTIFY_COMPLETED, on_done, NULL,
         /* Without TLS the options end here. */
         webd->is_secure ? MHD_OPTION_HTTPS_MEM_KEY : MHD_OPTION_END, webd->certificate.key_text.ptr,

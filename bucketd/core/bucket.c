@@ -77,7 +77,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
            sizeof bucket->wal_config.replicas);
     bucket->wal = new_wal(bucket);
     bucket->raft = replica_new(bucket);
-    pager_init(&bucket->pager, env);
+    pager_init(&bucket->pager, env, config->read_files, config->read_jobs);
     segments_init(&bucket->segments,
                   &(struct segments_config){.env = env,
                                             .wal = bucket->wal,

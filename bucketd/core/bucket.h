@@ -32,6 +32,8 @@ struct bucket_config {
     uint64_t condition_cost;
     /* From which cost on a scan's gap is remembered, in the same unit; 0: the usual. */
     uint64_t skips_cost;
+    /* Files that reads may have open, 0: any number; and jobs of reads that run at a time. */
+    uint64_t read_files, read_jobs;
     /* Consumer groups: the keys groups.* of the configuration. */
     uint64_t lease_ns, deliveries_max, pending_max;
     bool may_have_groups; /* the data's format allows that the log has some */

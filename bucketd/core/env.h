@@ -20,7 +20,8 @@
 /* Paths are relative to the bucket's directory ("segments/0000000003/data.evts"). A file is an open
  * handle, owned by who opened it until disk->close. Errors: ERR_NOTFOUND, ERR_FULL (ENOSPC, EDQUOT:
  * nothing promised about what was written), ERR_EXISTS, ERR_IO (anything else; already logged with
- * errno). */
+ * errno). A lack of descriptors or memory is no error here, because ERR_IO counts against the file:
+ * the disk waits for it to pass, or ends the process. */
 struct file;
 
 enum open_mode {

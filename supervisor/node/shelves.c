@@ -10,7 +10,9 @@
 
 #include "common/assert.h"
 #include "common/partition_map.h"
+#include "common/resources.h"
 #include "proto/shelf.h"
+#include "supervisor/node/allowance.h"
 
 static int make_file(size_t len)
 {
@@ -41,6 +43,13 @@ void shelves_make(struct shelves *shelves, const struct config *config, unsigned
     size_t len = shelf_len(config->cache.capacity_bytes / max_u64(sharers, 1) / 2, partitions);
     if (len == 0)
         return;
+    const uint64_t needed = SUPERVISOR_OWN_FILES + sharers + 2 * buckets;
+    if (resources_open_files() < needed) {
+        log_warn(log, "shelves.none",
+                 "error=\"the limit of open files is below %lu\" effect=\"reads are slower\"",
+                 needed);
+        return;
+    }
     shelves->writable = calloc(buckets, sizeof *shelves->writable);
     shelves->readable = calloc(buckets, sizeof *shelves->readable);
     ASSERT(shelves->writable != NULL && shelves->readable != NULL);

@@ -72,6 +72,7 @@ unit_tests = [
     [supervisor_core_lib, proto_lib, common_lib]],
   ['ready', ['supervisor/ready_test.c', 'supervisor/supervisor_support.c'],
     [supervisor_core_lib, proto_lib, common_lib]],
+  ['allowance', 'supervisor/allowance_test.c', [supervisor_core_lib, common_lib]],
   ['metrics', 'supervisor/metrics_test.c', [supervisor_core_lib, common_lib]],
   ['datadir', 'supervisor/datadir_test.c', [supervisor_files_lib, common_lib]],
   ['deletion_row', 'supervisor/deletion_row_test.c', [supervisor_files_lib, proto_lib, common_lib]],

@@ -6,23 +6,27 @@
 
 #include "common/assert.h"
 
-/* Half of the 1,024 descriptors that a process has at least. Random reads of streams use two files
- * of each segment. */
-#define SETS      64u
-#define WAYS      8u
-#define FILES_MAX ((size_t)SETS * WAYS)
+/* Random reads of streams use two files of each segment. */
+#define SETS_MAX 64u
+#define WAYS     8u
 
 static void close_file(struct pager *pager, struct paged_file *file);
+
+uint32_t files_room(uint64_t most)
+{
+    return (uint32_t)max_u64(min_u64(most / WAYS, SETS_MAX), 1) * WAYS;
+}
 
 struct paged_file *files_find(struct pager *pager, const char *path, bool sequential)
 {
     if (pager->files == NULL) {
-        pager->files = calloc(FILES_MAX, sizeof *pager->files);
+        pager->files = calloc(pager->files_max, sizeof *pager->files);
         ASSERT(pager->files != NULL);
     }
     const size_t len = strlen(path);
     const uint64_t hash = XXH3_64bits(path, len);
-    struct paged_file *set = &pager->files[hash % SETS * WAYS], *least = set;
+    const uint64_t sets = pager->files_max / WAYS;
+    struct paged_file *set = &pager->files[((hash >> 32) * sets >> 32) * WAYS], *least = set;
     for (struct paged_file *file = set; file < set + WAYS; file++) {
         if (file->hash == hash && file->sequential == sequential && strcmp(file->path, path) == 0) {
             file->used = ++pager->clock;
@@ -71,7 +75,7 @@ enum err files_open(struct disk *disk, const char *path, bool sequential, struct
 void files_close(struct pager *pager, const char *prefix)
 {
     const size_t len = strlen(prefix);
-    for (size_t i = 0; pager->files != NULL && i < FILES_MAX; i++) {
+    for (size_t i = 0; pager->files != NULL && i < pager->files_max; i++) {
         if (pager->files[i].used != 0 && strncmp(pager->files[i].path, prefix, len) == 0)
             close_file(pager, &pager->files[i]);
     }

@@ -16,6 +16,8 @@ struct paged_file {
     char path[PAGED_PATH_MAX]; /* empty: it was forgotten while it was lent */
 };
 
+/* The size of a table that keeps at most so many files open, or the smallest one. */
+uint32_t files_room(uint64_t most);
 /* The entry of a path; it is made if there is none. Valid until the next call. */
 struct paged_file *files_find(struct pager *pager, const char *path, bool sequential);
 /* Lets a job use the handle until files_take_back. False: the job must open the file itself. */

@@ -65,9 +65,16 @@ static struct extent *extents_end(const struct pager_wait *wait)
     return BUF_ITEMS(struct extent, &wait->extents) + BUF_COUNT(struct extent, &wait->extents);
 }
 
-void pager_init(struct pager *pager, struct env *env)
+/* Two thirds of the files stay open, and the jobs share the rest. */
+void pager_init(struct pager *pager, struct env *env, uint64_t files, uint64_t jobs)
 {
-    *pager = (struct pager){.disk = {.ops = &paged_ops}, .env = env};
+    const uint64_t most = files != 0 ? files : UINT32_MAX;
+    const uint32_t kept = files_room(most / 3 * 2);
+    const uint64_t of_job = (most - min_u64(kept, most)) / max_u64(jobs, 1);
+    *pager = (struct pager){.disk = {.ops = &paged_ops},
+                            .env = env,
+                            .files_max = kept,
+                            .misses_max = (uint32_t)max_u64(min_u64(of_job, MISSES_MAX), 1)};
     STAILQ_INIT(&pager->to_start);
     STAILQ_INIT(&pager->to_resume);
 }
@@ -147,7 +154,7 @@ void pager_end_repeated(struct pager *pager)
 bool pager_is_full(const struct pager *pager)
 {
     const struct pager_wait *wait = pager->attempt;
-    return wait->misses >= MISSES_MAX || wait->missed_bytes >= MISSED_BYTES_MAX;
+    return wait->misses >= pager->misses_max || wait->missed_bytes >= MISSED_BYTES_MAX;
 }
 
 enum err pager_read(struct pager *pager, const struct page_request *request, struct buf *scratch,

@@ -44,6 +44,8 @@ struct pager {
     struct disk disk;
     struct env *env;
     struct paged_file *files;   /* NULL: none was opened yet */
+    uint32_t files_max;         /* in that table */
+    uint32_t misses_max;        /* of one attempt: its job may open a file for each */
     uint64_t clock;             /* counts uses of files */
     uint64_t disk_reads;        /* counts reads through `disk`: pages of indexes, above all */
     uint32_t epoch;             /* counts calls of pager_forget */
@@ -70,7 +72,9 @@ struct page_view {
     struct span bytes;
 };
 
-void pager_init(struct pager *pager, struct env *env);
+/* files: it has at most so many open, if that is at least 12 and 3 for each job; 0: any number.
+ * jobs: so many of its jobs run at a time. */
+void pager_init(struct pager *pager, struct env *env, uint64_t files, uint64_t jobs);
 /* After all its waits. */
 void pager_release(struct pager *pager);
 void pager_wait_release(struct pager_wait *wait);

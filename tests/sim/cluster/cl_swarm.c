@@ -137,6 +137,8 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     /* Logs are short here: the usual limits would leave scans without gaps, and files all open. */
     struct prng of_limits = prng_fork(&seed);
     swarm->config.skips_cost = PICK(&of_limits, 1, 1, 1000, 0);
+    swarm->config.read_files = PICK(&of_limits, 0, 0, 0, 24);
+    swarm->config.read_jobs = 3;
 #ifdef PLANTED_BUGS
     swarm->config.planted = cl_planted_bug(options);
 #endif

@@ -5,6 +5,7 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "tests/unit/run.h"
@@ -80,11 +81,35 @@ START_TEST(dialled_by_another_path)
 }
 END_TEST
 
+START_TEST(a_stream_may_take_the_last_descriptor)
+{
+    struct stream_listener *listener;
+    struct stream *stream;
+    struct rlimit usual;
+    const char *why;
+    char path[64];
+    snprintf(path, sizeof path, "/tmp/sierradb-stream-%d.ipc", getpid());
+    ck_assert_int_eq(stream_listen(path, &listener, &why), ERR_OK);
+    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    const int next = dup(STDERR_FILENO);
+    close(next);
+    /* No assertion in between: Check needs a descriptor, too. */
+    int result = setrlimit(RLIMIT_NOFILE, &(struct rlimit){(rlim_t)next + 1, usual.rlim_max});
+    const enum err last = stream_dial(path, &stream, &why);
+    const enum err beyond = stream_dial(path, &stream, &why);
+    result |= setrlimit(RLIMIT_NOFILE, &usual);
+    ck_assert(result == 0 && last == ERR_OK && beyond == ERR_IO);
+    stream_close(stream);
+    stream_listener_close(listener);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("stream");
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, several_threads_dial);
     tcase_add_test(tcase, dialled_by_another_path);
+    tcase_add_test(tcase, a_stream_may_take_the_last_descriptor);
     return run_case(tcase);
 }

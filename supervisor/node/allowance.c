@@ -1,0 +1,50 @@
+/* Each process divides the limit of open files by itself; here is only the least that it needs. */
+#include "supervisor/node/allowance.h"
+
+#include "common/config_keys.h"
+#include "common/limits.h"
+
+/* The default sizes of the caches are meant for a node with so much memory. */
+#define USUAL_MEMORY_MIB 2048U
+/* In netd: the connections to and from another node, and tries to renew them. */
+#define FILES_PER_NODE 4U
+
+enum err allowance_check_files(const struct config *config, uint64_t open_files, struct buf *error)
+{
+    const uint64_t nodes = max_u64(config->node.count, config->listed);
+    const uint64_t replicas = min_u64(config->replication.factor, nodes);
+    const uint64_t buckets = config->bucket.ids_count > 0
+                                 ? config->bucket.ids_count
+                                 : ((config->bucket.count * replicas) + nodes - 1) / nodes;
+    const uint64_t needed = max_u64(SUPERVISOR_OWN_FILES + buckets + (FILES_PER_NODE * (nodes - 1)),
+                                    BUCKETD_OWN_FILES(config->threads.write) +
+                                        BUCKETD_READ_FILES_MIN(config->threads.read));
+    if (open_files >= needed)
+        return ERR_OK;
+    buf_printf(error,
+               "the limit of open files is %lu: expected at least %lu for this node's buckets, "
+               "threads and peers, and more for clients; raise it (ulimit -Hn, LimitNOFILE)\n",
+               open_files, needed);
+    return ERR_CONFIG;
+}
+
+void allowance_fit_caches(struct config *config, uint64_t memory_bytes, const struct log *log)
+{
+    const uint64_t memory_mib = memory_bytes >> 20;
+    uint64_t *blocks = &config->cache.capacity_bytes;
+    uint64_t *indexes = &config->cache.index_capacity_bytes;
+    const uint64_t before = *blocks + *indexes;
+    if (memory_mib < USUAL_MEMORY_MIB && config_where_of(config, "cache", "capacity_bytes") == NULL)
+        *blocks = *blocks / USUAL_MEMORY_MIB * memory_mib;
+    if (memory_mib < USUAL_MEMORY_MIB &&
+        config_where_of(config, "cache", "index_capacity_bytes") == NULL)
+        *indexes = *indexes / USUAL_MEMORY_MIB * memory_mib;
+    if (*blocks + *indexes < before)
+        log_info(log, "caches.limited", "memory_mib=%lu cache_mib=%lu index_cache_mib=%lu",
+                 memory_mib, *blocks >> 20, *indexes >> 20);
+    if (*blocks + *indexes > memory_bytes)
+        log_warn(log, "caches.too_large",
+                 "memory_mib=%lu caches_mib=%lu effect=\"processes are killed when the caches "
+                 "fill: lower cache.capacity_bytes and cache.index_capacity_bytes\"",
+                 memory_mib, (*blocks + *indexes) >> 20);
+}

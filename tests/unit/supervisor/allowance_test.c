@@ -1,0 +1,115 @@
+/* A node fits its limit of open files, and the memory of its machine or cgroup. */
+#include "supervisor/node/allowance.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/resources.h"
+#include "tests/unit/run.h"
+
+#define MIB (UINT64_C(1) << 20)
+
+static void keep_line(void *ctx, enum log_level level, const char *line)
+{
+    (void)level;
+    buf_printf(ctx, "%s\n", line);
+}
+
+static bool says(struct buf *text, const char *words)
+{
+    return text->len > 0 && memmem(text->ptr, text->len, words, strlen(words)) != NULL;
+}
+
+/* key NULL: all is as by default. */
+static void configure(struct config *config, const char *key, const char *value)
+{
+    struct buf error = {0};
+    config_init(config);
+    ck_assert(key == NULL || config_set(config, key, value, "the test", &error) == ERR_OK);
+    ck_assert_int_eq(config_finish(config, &error), ERR_OK);
+}
+
+START_TEST(too_few_files_are_refused_with_the_number_that_is_needed)
+{
+    static const struct {
+        const char *key, *value;
+        unsigned needed;
+    } cases[] = {{NULL, NULL, 59}, {"bucket.count", "32", 80}, {"threads.read", "100", 353}};
+    struct config config;
+    struct buf error = {0};
+    char words[64];
+    configure(&config, cases[_i].key, cases[_i].value);
+    ck_assert_int_eq(allowance_check_files(&config, cases[_i].needed, &error), ERR_OK);
+    ck_assert_int_eq(allowance_check_files(&config, cases[_i].needed - 1, &error), ERR_CONFIG);
+    (void)snprintf(words, sizeof words, "expected at least %u ", cases[_i].needed);
+    ck_assert(says(&error, words) && says(&error, "ulimit"));
+    buf_release(&error);
+    config_release(&config);
+}
+END_TEST
+
+START_TEST(only_caches_that_nobody_has_set_shrink)
+{
+    static const struct {
+        const char *blocks;
+        uint64_t memory_mib, blocks_mib, indexes_mib;
+        const char *logged;
+    } cases[] = {{NULL, 2048, 256, 512, NULL},
+                 {NULL, 512, 64, 128, "caches.limited"},
+                 {"256MiB", 512, 256, 128, "caches.limited"},
+                 {"8GiB", 4096, 8192, 512, "caches.too_large"}};
+    struct config config;
+    struct buf lines = {0};
+    configure(&config, cases[_i].blocks != NULL ? "cache.capacity_bytes" : NULL, cases[_i].blocks);
+    allowance_fit_caches(&config, cases[_i].memory_mib * MIB,
+                         &(struct log){.sink = keep_line, .sink_ctx = &lines});
+    ck_assert_uint_eq(config.cache.capacity_bytes, cases[_i].blocks_mib * MIB);
+    ck_assert_uint_eq(config.cache.index_capacity_bytes, cases[_i].indexes_mib * MIB);
+    ck_assert(cases[_i].logged != NULL ? says(&lines, cases[_i].logged) : lines.len == 0);
+    buf_release(&lines);
+    config_release(&config);
+}
+END_TEST
+
+static void write_file(const char *path, const char *text)
+{
+    FILE *file = fopen(path, "we");
+    ck_assert(file != NULL && fputs(text, file) >= 0 && fclose(file) == 0);
+}
+
+START_TEST(the_lowest_limit_of_the_cgroups_counts)
+{
+    static const char *const dirs[] = {"memory", "pod", "pod/node"};
+    static const char *const files[][2] = {{"memory/memory.limit_in_bytes", "3000\n"},
+                                           {"pod/memory.max", "2000\n"},
+                                           {"pod/node/memory.max", "max\n"},
+                                           {"own", "0::/elsewhere\n"}};
+    char dir[] = "/tmp/sierradb-cgroup-XXXXXX";
+    ck_assert(mkdtemp(dir) != NULL && chdir(dir) == 0);
+    for (unsigned i = 0; i < 3; i++)
+        ck_assert_int_eq(mkdir(dirs[i], 0700), 0);
+    for (unsigned i = 0; i < 4; i++)
+        write_file(files[i][0], files[i][1]);
+    ck_assert_uint_eq(resources_cgroup_bytes("none", dir), UINT64_MAX);
+    ck_assert_uint_eq(resources_cgroup_bytes("own", dir), UINT64_MAX);
+    write_file("own", "0::/pod/node\n");
+    ck_assert_uint_eq(resources_cgroup_bytes("own", dir), 2000);
+    write_file("own", "5:cpu:/pod\n4:memory:/docker/1234\n");
+    ck_assert_uint_eq(resources_cgroup_bytes("own", dir), 3000);
+    for (unsigned i = 0; i < 4; i++)
+        ck_assert_int_eq(unlink(files[i][0]), 0);
+    for (unsigned i = 3; i-- > 0;)
+        ck_assert_int_eq(rmdir(dirs[i]), 0);
+    ck_assert(chdir("/") == 0 && rmdir(dir) == 0);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("allowance");
+    tcase_add_loop_test(tcase, too_few_files_are_refused_with_the_number_that_is_needed, 0, 3);
+    tcase_add_loop_test(tcase, only_caches_that_nobody_has_set_shrink, 0, 4);
+    tcase_add_test(tcase, the_lowest_limit_of_the_cgroups_counts);
+    return run_case(tcase);
+}

@@ -1,0 +1,84 @@
+"""A node lives within its limit of open files, and a lack of them is never taken for corruption."""
+
+import contextlib
+import re
+import subprocess
+from collections.abc import Callable
+
+import pytest
+from support.node import Node, wait_for
+
+SMALL_SEGMENTS = {
+    "bucket.count": 1,
+    "segment.size_bytes": "128KiB",
+    "segment.compression": False,
+    "cache.capacity_bytes": 0,
+}
+PAYLOAD = b"x" * 30_000
+
+
+def limit(files: int) -> list[str]:
+    return ["prlimit", f"--nofile={files}"]
+
+
+def fill(node: Node, streams: range) -> None:
+    with node.client() as client:
+        for number in streams:
+            client.ok("XADD", f"s{number}", "*", "event_name", "E", "payload", PAYLOAD, "tags", "t")
+
+
+def read_all(node: Node, streams: int, readers: int) -> None:
+    """The readers are in different segments at the same time."""
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(node.client()) for _ in range(readers)]
+        each = streams // readers
+        for step in range(each):
+            for number, client in enumerate(clients):
+                client.send("XRANGE", f"s{number * each + step}", "-", "+")
+            for client in clients:
+                ((_, fields),) = client.reply()
+                assert PAYLOAD in fields
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("files", "streams"), [(256, 1000), (64, 200)])
+def test_more_segments_than_files(start: Callable[..., Node], files: int, streams: int) -> None:
+    node = start(SMALL_SEGMENTS, prefix=limit(files))
+    fill(node, range(streams))
+    read_all(node, streams, 10)
+    node.stop()
+    node.start()
+    read_all(node, streams, 10)
+    fill(node, range(streams, streams + 20))
+    with node.client() as client:
+        assert len(client.ok("XRANGE", "$tag-t", "-", "+")) == streams + 20
+    node.stop()
+    assert "many open files" not in node.log_text()
+    assert "event=process.ended" not in node.log_text()
+
+
+@pytest.mark.slow
+def test_a_bucket_without_descriptors_starts_again_and_blames_no_file(start: Callable[..., Node]) -> None:
+    node = start(SMALL_SEGMENTS)
+    fill(node, range(40))
+    node.stop()
+    node.start()
+    bucket = node.child(0)
+    subprocess.run([*limit(3), f"--pid={bucket}"], check=True)
+    read_all(node, 40, 4)
+    wait_for("the bucket's end", lambda: "no file is at fault" in node.log_text())
+    node.wait_child_replaced(0, bucket)
+    node.stop()
+    assert not re.search(r"event=\S*(damage|rebuil|assert)|damaged=[^0]", node.log_text())
+
+
+@pytest.mark.slow
+def test_the_read_cache_gives_way_to_the_links_of_many_buckets(start: Callable[..., Node]) -> None:
+    node = start({"bucket.count": 32}, prefix=limit(96))
+    with node.client() as client:
+        for number in range(64):
+            client.ok("XADD", f"s{number}", "*", "event_name", "E")
+        assert len(client.ok("XRANGE", "$all", "-", "+")) == 64
+    node.stop()
+    assert "event=shelves.none" in node.log_text()
+    assert "many open files" not in node.log_text()
