@@ -413,6 +413,7 @@ START_TEST(a_scan_that_finds_nothing_rests_while_events_arrive)
 {
     struct bucket_run *run = bucket_run_new();
     run->config.segment_bytes = 1 << 20;
+    run->config.skips_cost = UINT32_MAX; /* each scan reads the same events again */
     bucket_run_open(run);
     run->event_name = "Placed";
     while (run->appended < 400)
