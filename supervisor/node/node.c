@@ -14,7 +14,9 @@
 #include "common/clock.h"
 #include "common/operator_key.h"
 #include "common/placement.h"
+#include "common/resources.h"
 #include "common/sandbox.h"
+#include "supervisor/node/allowance.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/notify.h"
@@ -91,6 +93,9 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
                    node->config->node.count);
         return ERR_CONFIG;
     }
+    if (allowance_check_files(config, resources_open_files(), error) != ERR_OK)
+        return ERR_CONFIG;
+    allowance_fit_caches(config, resources_memory_bytes(), &node->log);
     enum err err = process_find_program("sierradb-netd", "netd", &node->netd);
     if (err == ERR_OK)
         err = process_find_program("sierradb-bucketd", "bucketd", &node->bucketd);

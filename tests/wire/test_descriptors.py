@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 from support.node import Node, wait_for
+from support.timing import DEADLINE_S
 
 SMALL_SEGMENTS = {
     "bucket.count": 1,
@@ -70,6 +71,12 @@ def test_a_bucket_without_descriptors_starts_again_and_blames_no_file(start: Cal
     node.wait_child_replaced(0, bucket)
     node.stop()
     assert not re.search(r"event=\S*(damage|rebuil|assert)|damaged=[^0]", node.log_text())
+
+
+def test_a_limit_that_is_too_low_is_named_at_the_start(start: Callable[..., Node]) -> None:
+    node = start(prefix=limit(32), wait=False)
+    assert node.process.wait(DEADLINE_S) == 1
+    assert "the limit of open files is 32: expected at least 59" in node.log_text()
 
 
 @pytest.mark.slow
