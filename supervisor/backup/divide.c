@@ -9,10 +9,12 @@
 #include "bucketd/disk_posix.h"
 #include "common/config_keys.h"
 #include "common/partition_map.h"
+#include "common/resources.h"
 #include "supervisor/files/disk_read.h"
 
 /* Children that are written at a time. Each takes two file descriptors, and memory for a batch. */
 #define PASS_CHILDREN_MAX 64U
+#define OWN_FILES         16U
 
 static bool write_children(const struct divide *divide, uint32_t first, uint32_t count,
                            uint64_t *segments);
@@ -42,17 +44,23 @@ bool divide_check(uint64_t count, const struct meta *meta)
     return false;
 }
 
+static uint32_t pass_children(void)
+{
+    const uint64_t files = max_u64(resources_open_files(), OWN_FILES + 2) - OWN_FILES;
+    return (uint32_t)min_u64(files / 2, PASS_CHILDREN_MAX);
+}
+
 uint32_t divide_passes(uint32_t count, const struct meta *meta)
 {
-    return (count / meta->bucket_count + PASS_CHILDREN_MAX - 1) / PASS_CHILDREN_MAX;
+    return (count / meta->bucket_count + pass_children() - 1) / pass_children();
 }
 
 bool divide_bucket(const struct divide *divide, uint64_t *segments)
 {
     const uint32_t children = divide->count / divide->wal->bucket_count;
-    for (uint32_t first = 0; first < children; first += PASS_CHILDREN_MAX) {
-        if (!write_children(divide, first, (uint32_t)min_u64(children - first, PASS_CHILDREN_MAX),
-                            segments))
+    const uint32_t each = pass_children();
+    for (uint32_t first = 0; first < children; first += each) {
+        if (!write_children(divide, first, (uint32_t)min_u64(children - first, each), segments))
             return false;
     }
     return true;

@@ -11,6 +11,10 @@
 
 #include "common/assert.h"
 #include "common/buf.h"
+#include "common/resources.h"
+
+/* As for a check that couldn't be run: 1 means corruption to verify and dump. */
+#define EXIT_NOT_RUN 2
 
 struct disk_read {
     struct disk disk; /* first */
@@ -57,6 +61,19 @@ void disk_read_close(struct disk *disk)
     free(disk);
 }
 
+/* By errno. Readers take ERR_IO for a fault of the file. */
+static void end_if_short(const char *what)
+{
+    if (!resources_are_short(errno))
+        return;
+    fprintf(stderr,
+            "sierradb: %s: %s: no file is at fault; raise the limit of open files (ulimit -n) "
+            "or of memory\n",
+            what, strerror(errno));
+    fflush(stdout);
+    _exit(EXIT_NOT_RUN);
+}
+
 /* The path in the file system; NULL: not on this disk. */
 static const char *full_path(struct disk *disk, const char *path, struct buf *text)
 {
@@ -80,8 +97,10 @@ static enum err read_open(struct disk *disk, const char *path, enum open_mode mo
     const char *full = full_path(disk, path, &text);
     int fd = full == NULL ? -1 : open(full, O_RDONLY | O_CLOEXEC);
     bool missing = full == NULL || (fd < 0 && errno == ENOENT);
-    if (fd < 0 && !missing)
+    if (fd < 0 && !missing) {
+        end_if_short(full);
         fprintf(stderr, "%s: %s\n", full, strerror(errno));
+    }
     buf_release(&text);
     if (fd < 0)
         return missing ? ERR_NOTFOUND : ERR_IO;
@@ -111,6 +130,7 @@ static enum err read_pread(struct disk *disk, struct file *file, uint64_t offset
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0) {
+            end_if_short("read");
             fprintf(stderr, "read at %llu: %s\n", (unsigned long long)(offset + got),
                     strerror(errno));
             return ERR_IO;
@@ -171,6 +191,8 @@ static enum err read_list(struct disk *disk, const char *path,
     const char *full = full_path(disk, path, &text);
     struct dirent **names = NULL;
     int count = full == NULL ? -1 : scandir(full, &names, NULL, alphasort);
+    if (count < 0 && full != NULL)
+        end_if_short(full);
     enum err err = count >= 0 ? ERR_OK : errno == ENOENT ? ERR_NOTFOUND : ERR_IO;
     for (int i = 0; i < count; i++) {
         if (strcmp(names[i]->d_name, ".") != 0 && strcmp(names[i]->d_name, "..") != 0)

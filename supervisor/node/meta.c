@@ -10,6 +10,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/resources.h"
 #include "common/data_format.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/datadir.h"
@@ -115,7 +116,10 @@ enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error)
     ASSERT(meta != NULL);
     meta->dir = dir;
     meta->json = json_load_file(path, JSON_REJECT_DUPLICATES, &problem);
-    enum err err = ERR_CORRUPT;
+    const bool is_unread = meta->json == NULL &&
+                           json_error_code(&problem) == json_error_cannot_open_file &&
+                           resources_are_short(errno);
+    enum err err = is_unread ? ERR_IO : ERR_CORRUPT;
     if (meta->json == NULL)
         buf_printf(error, "%s:%d: %s\n", path, problem.line, problem.text);
     else

@@ -32,7 +32,7 @@ enum err meta_open_existing(struct config *config, struct meta **ret_meta,
 enum err meta_create_joined(const struct config *config, uint64_t directory,
                             const struct msg_join_reply *reply, struct buf *error) MUST_CHECK;
 /* Reads and checks the file; `dir` must outlive *ret_meta. ERR_NOTFOUND: there is none. ERR_CONFIG:
- * of another format. ERR_CORRUPT: *error says what is wrong. */
+ * of another format. ERR_CORRUPT, or ERR_IO for a lack of descriptors: *error says more. */
 enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error) MUST_CHECK;
 void meta_close(struct meta *meta);
 

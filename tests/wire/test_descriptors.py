@@ -89,3 +89,11 @@ def test_the_read_cache_gives_way_to_the_links_of_many_buckets(start: Callable[.
     node.stop()
     assert "event=shelves.none" in node.log_text()
     assert "many open files" not in node.log_text()
+
+
+def test_verify_without_descriptors_finds_no_corruption(start: Callable[..., Node]) -> None:
+    node = start(SMALL_SEGMENTS)
+    fill(node, range(10))
+    node.stop()
+    done = subprocess.run([*limit(4), node.binary, "verify", node.dir], capture_output=True, text=True, check=False)
+    assert (done.returncode, "corrupt" in done.stdout) == (2, False)
