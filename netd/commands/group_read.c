@@ -30,6 +30,7 @@ struct group_reading {
     uint32_t found;
     struct buf gifts; /* struct gift */
     bool slept, delivered;
+    uint64_t charged; /* among the memory of blocked reads */
 
     /* A round goes through the sources from `at` up to `end`. */
     uint32_t at, end;
@@ -391,6 +392,14 @@ static void sleep_all(struct group_work *work)
 {
     struct group_reading *reading = work->reading;
     struct request *request = work->request;
+    /* A key's name is kept as an argument, and by its line. */
+    const uint64_t bytes = reading->source_count * (sizeof(struct source) + 2 * STREAM_ID_LEN_MAX);
+    if (!reading->slept && !block_has_room(request, bytes)) {
+        block_refuse(request);
+        return;
+    }
+    hubs_charge(request->services->hubs, (int64_t)(bytes - reading->charged));
+    reading->charged = bytes;
     reading->slept = true;
     block_enter(request, answer);
     for (uint32_t i = 0; i < reading->source_count && request->asleep; i++)
@@ -422,6 +431,7 @@ static void release(struct group_work *work)
         waiter_get_up(&reading->sources[i].waiter);
     for (uint32_t i = 0; i < reading->source_count; i++)
         waiter_leave(&reading->sources[i].waiter);
+    hubs_charge(work->request->services->hubs, -(int64_t)reading->charged);
     buf_release(&reading->out);
     buf_release(&reading->gifts);
     buf_release(&reading->failure_text);
