@@ -42,7 +42,6 @@ struct services {
     struct blocked blocked;
     struct contact contact; /* as of the last tick */
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */
-    uint32_t told_mistakes;          /* a bit for each kind: netd/commands/mistakes.c */
     uint8_t random[4096];
     size_t random_left;
 };

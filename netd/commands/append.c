@@ -75,7 +75,7 @@ enum handled cmd_emappend(struct request *request, struct args *args)
         }
         event.partition_key = key;
         if (index > 0)
-            mistakes_in_next_stream(request->services, event.stream);
+            mistakes_in_next_stream(request, event.stream);
         enum handled handled = add_event(request, &event, index++, args->error);
         if (handled != HANDLED_LATER)
             return handled;

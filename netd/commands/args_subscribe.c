@@ -153,6 +153,8 @@ static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint
                                "MATCH for each stream or category");
     if (!args_lack_partition(args, "EPSUB") || !args_stream(args, &source.key, &source.stream))
         return false;
+    if (subscribe->count > 0 && text_is(source.stream, "TAGS"))
+        args_doubt(args, DOUBT_TAGS_IN_ESUB);
     if (subscribe->count == *cap) {
         *cap = *cap == 0 ? 4 : *cap * 2;
         subscribe->streams = realloc(subscribe->streams, *cap * sizeof *subscribe->streams);

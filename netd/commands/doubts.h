@@ -2,6 +2,7 @@
  * them, so the reply is the usual one, and the log warns once of each kind. */
 #pragma once
 
+#include "common/buf.h"
 #include "common/log.h"
 
 enum doubt {
@@ -13,14 +14,27 @@ enum doubt {
     DOUBT_PATTERN,      /* a key that looks like a pattern */
     DOUBT_EXISTENCE,    /* whether a category, an event type or a tag exists */
     DOUBT_UNUSED_START, /* an entry of FROM MAP for something that isn't subscribed to */
+    DOUBT_TAGS_IN_ESUB, /* TAGS among the streams of ESUB */
+    /* A guard that guards nothing (mistakes.h): */
+    DOUBT_CONDITION_KEY,
+    DOUBT_PLAIN_ENTRY,
+    DOUBT_WATCH_KEY,
+    DOUBT_NO_MULTI,
+    DOUBT_TAGS_IN_EMAPPEND,
+    DOUBT_OPTION_IN_EMAPPEND,
 };
 
 /* What the grammar knows of the store while it reads one command, and what it has noticed. */
 struct doubts {
     uint32_t partition_count;
     enum doubt found;
+    struct span stream; /* that it is about; may be empty */
 };
 
-/* *told: a bit for each kind that was logged. */
+/* told: a bit for each kind that was logged. */
+static inline bool doubt_is_told(uint32_t told, enum doubt doubt)
+{
+    return (told >> doubt & 1U) != 0;
+}
 void doubts_tell(const struct doubts *doubts, const char *command, const struct log *log,
                  uint32_t *told);

@@ -5,44 +5,10 @@
 #include <ctype.h>
 
 #include "common/assert.h"
-#include "common/json_quote.h"
 #include "netd/resp/entry.h"
 #include "proto/filter.h"
 
 #define COMPARED_MAX 16U
-
-enum mistake {
-    CONDITION_ON_OTHER_KEY,
-    ENTRY_UNDER_CONDITION,
-    WATCH_ON_OTHER_KEY,
-    WATCH_WITHOUT_MULTI,
-    TAGS_AS_STREAM,
-    OPTION_AS_STREAM,
-};
-
-static const struct {
-    const char *event, *help;
-} mistakes[] = {
-    [CONDITION_ON_OTHER_KEY] = {"guard.condition_on_other_key",
-                                "this event matches its transaction's EUNLESS, but has another "
-                                "partition key, so that condition can't see such events: append "
-                                "them to streams of the condition's key, as in name{key}"},
-    [ENTRY_UNDER_CONDITION] = {"guard.entry_without_type",
-                               "an XADD without event_name has no tags and no event type, so the "
-                               "EUNLESS of its transaction can't see such events: add event_name"},
-    [WATCH_ON_OTHER_KEY] = {"guard.watch_on_other_key",
-                            "WATCH named this stream with another partition key than the append, "
-                            "so it watches another stream: write {key}name in both"},
-    [WATCH_WITHOUT_MULTI] = {"guard.append_outside_multi",
-                             "this connection watches the stream, but WATCH guards only appends "
-                             "between MULTI and EXEC"},
-    [TAGS_AS_STREAM] = {"guard.tags_as_stream",
-                        "EMAPPEND takes no tags, so this was taken for the stream of a further "
-                        "event: use EAPPEND with TAGS between MULTI and EXEC"},
-    [OPTION_AS_STREAM] = {"guard.option_as_stream",
-                          "EMAPPEND has no such option, so this was taken for the stream of a "
-                          "further event: HELP EMAPPEND lists the options"},
-};
 
 static void check_event(const struct exec *exec, const struct uuid *key,
                         const struct rec_new_event *event);
@@ -51,12 +17,7 @@ static bool watches_namesake(const struct watches *watches, const struct uuid *k
 static bool matches_but_for_key(const struct exec *exec, const struct exec_condition *condition,
                                 const struct rec_new_event *event);
 static bool reads_as(struct span name, const char *word);
-static void tell(struct services *services, enum mistake mistake, struct span stream);
-
-static bool is_told(const struct services *services, enum mistake mistake)
-{
-    return (services->told_mistakes >> mistake & 1U) != 0;
-}
+static void tell(const struct request *request, enum doubt doubt, struct span stream);
 
 void mistakes_in_transaction(const struct exec *exec)
 {
@@ -77,35 +38,35 @@ void mistakes_in_lone_append(const struct request *request)
     if (transaction->watches_for == WATCHES_FOR_NEXT &&
         rec_next_new_event(&events, &event) == ERR_OK && event.expect == EXPECT_ANY &&
         watches_have(&transaction->watches, &request->append.partition_key, event.stream))
-        tell(request->services, WATCH_WITHOUT_MULTI, event.stream);
+        tell(request, DOUBT_NO_MULTI, event.stream);
 }
 
-void mistakes_in_next_stream(struct services *services, struct span stream)
+void mistakes_in_next_stream(const struct request *request, struct span stream)
 {
     static const char *const options[] = {"EXPECTEDVERSION", "EXPECTED",       "VERSION", "EVENTID",
                                           "PARTITIONKEY",    "IDEMPOTENCYKEY", "IDMP"};
     if (reads_as(stream, "TAGS") || reads_as(stream, "TAG"))
-        tell(services, TAGS_AS_STREAM, stream);
+        tell(request, DOUBT_TAGS_IN_EMAPPEND, stream);
     for (size_t i = 0; i < sizeof options / sizeof *options; i++)
         if (reads_as(stream, options[i]))
-            tell(services, OPTION_AS_STREAM, stream);
+            tell(request, DOUBT_OPTION_IN_EMAPPEND, stream);
 }
 
 static void check_event(const struct exec *exec, const struct uuid *key,
                         const struct rec_new_event *event)
 {
-    struct services *services = exec->request->services;
+    const struct request *request = exec->request;
     if (watches_namesake(&exec->transaction.watches, key, event->stream))
-        tell(services, WATCH_ON_OTHER_KEY, event->stream);
+        tell(request, DOUBT_WATCH_KEY, event->stream);
     if (exec_condition_count(exec) > 0 && span_equal(event->name, span_str(ENTRY_NAME)) &&
         memmem(event->payload.ptr, event->payload.len, "$4\r\ntags\r\n", 10) != NULL)
-        tell(services, ENTRY_UNDER_CONDITION, event->stream);
+        tell(request, DOUBT_PLAIN_ENTRY, event->stream);
     for (uint32_t i = 0; i < exec_condition_count(exec) && i < COMPARED_MAX; i++) {
         const struct exec_condition *condition = exec_condition_at(exec, i);
         if (!uuid_equal(&condition->partition_key, key) &&
-            !is_told(services, CONDITION_ON_OTHER_KEY) &&
+            !doubt_is_told(request->services->told_of_doubts, DOUBT_CONDITION_KEY) &&
             matches_but_for_key(exec, condition, event))
-            tell(services, CONDITION_ON_OTHER_KEY, event->stream);
+            tell(request, DOUBT_CONDITION_KEY, event->stream);
     }
 }
 
@@ -150,14 +111,9 @@ static bool reads_as(struct span name, const char *word)
     return *word == '\0';
 }
 
-static void tell(struct services *services, enum mistake mistake, struct span stream)
+static void tell(const struct request *request, enum doubt doubt, struct span stream)
 {
-    if (is_told(services, mistake))
-        return;
-    services->told_mistakes |= 1U << mistake;
-    struct buf name = {0};
-    json_text_quote_any(stream, &name);
-    log_warn(services->clients->log, mistakes[mistake].event, "stream=%.*s help=\"%s\"",
-             (int)name.len, (const char *)name.ptr, mistakes[mistake].help);
-    buf_release(&name);
+    struct services *services = request->services;
+    doubts_tell(&(struct doubts){.found = doubt, .stream = stream}, request->command->name,
+                services->clients->log, &services->told_of_doubts);
 }

@@ -1,5 +1,5 @@
-/* Commands that are valid, and most likely don't guard what their client means them to. A working
- * program may send the same, so the replies stay, and the log warns once of each kind. */
+/* Finds commands that are valid, and most likely don't guard what their client means them to. Each
+ * is a doubt (doubts.h). */
 #pragma once
 
 #include "netd/commands/exec.h"
@@ -9,4 +9,4 @@ void mistakes_in_transaction(const struct exec *exec);
 /* A prepared append outside MULTI, on a connection that watches streams. */
 void mistakes_in_lone_append(const struct request *request);
 /* A stream's name in EMAPPEND that stands where an option of the event before it may. */
-void mistakes_in_next_stream(struct services *services, struct span stream);
+void mistakes_in_next_stream(const struct request *request, struct span stream);

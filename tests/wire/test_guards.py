@@ -215,16 +215,24 @@ def test_all_watches_share_a_bound(start, memory_counts):
 # --- Valid, but no guard ---
 
 KEY = str(uuid.uuid4())
+# Words of the warning: the mistake, and something like it that is none.
 MISTAKES = {
-    "condition_on_other_key": (unit(("EUNLESS", "{course}", "TAGS", "a"), ("EAPPEND", "student", "E", "TAGS", "a")),
-                               unit(("EUNLESS", "{course}", "TAGS", "a"), ("EAPPEND", "student", "E", "TAGS", "b"))),
-    "entry_without_type": (unit(("EUNLESS", "{e}", "TAGS", "t"), ("XADD", "e", "*", "type", "E", "tags", "t")),
-                           [("XADD", "e", "*", "type", "E", "tags", "t")]),
-    "watch_on_other_key": ([("WATCH", "w"), *unit(("EAPPEND", "w", "E", "PARTITION_KEY", KEY))],
-                           [("WATCH", f"{{{KEY}}}w"), *unit(("EAPPEND", "w", "E", "PARTITION_KEY", KEY))]),
-    "append_outside_multi": ([("WATCH", "o"), add("o"), ("UNWATCH",)], [("WATCH", "o"), add("p"), ("UNWATCH",)]),
-    "tags_as_stream": ([("EMAPPEND", KEY, "m", "E", "TAGS", "a")], [("EMAPPEND", KEY, "TAGS", "E", "m", "E")]),
-    "option_as_stream": ([("EMAPPEND", KEY, "m", "E", "expected-version", 7)], [("EMAPPEND", KEY, "m", "E", "v", "E")]),
+    "that condition can't see": (
+        unit(("EUNLESS", "{course}", "TAGS", "a"), ("EAPPEND", "student", "E", "TAGS", "a")),
+        unit(("EUNLESS", "{course}", "TAGS", "a"), ("EAPPEND", "student", "E", "TAGS", "b"))),
+    "add event_name": (
+        unit(("EUNLESS", "{e}", "TAGS", "t"), ("XADD", "e", "*", "type", "E", "tags", "t")),
+        [("XADD", "e", "*", "type", "E", "tags", "t")]),
+    "watches another stream": (
+        [("WATCH", "w"), *unit(("EAPPEND", "w", "E", "PARTITION_KEY", KEY))],
+        [("WATCH", f"{{{KEY}}}w"), *unit(("EAPPEND", "w", "E", "PARTITION_KEY", KEY))]),
+    "appends outside MULTI": (
+        [("WATCH", "o"), add("o"), ("UNWATCH",)], [("WATCH", "o"), add("p"), ("UNWATCH",)]),
+    "EMAPPEND takes no tags": (
+        [("EMAPPEND", KEY, "m", "E", "TAGS", "a")], [("EMAPPEND", KEY, "TAGS", "E", "m", "E")]),
+    "looks like an option": (
+        [("EMAPPEND", KEY, "m", "E", "expected-version", 7)], [("EMAPPEND", KEY, "m", "E", "v", "E")]),
+    "TAGS is the name of a stream": ([("ESUB", "quiet", "TAGS", "a")], [("ESUB", "TAGS", "a")]),
 }
 
 
@@ -235,10 +243,10 @@ def test_likely_mistakes_are_logged_once(start):
             assert not any(map(fails, client.pipeline(right)))
         for wrong, _ in [*MISTAKES.values()][:1] * 2:
             client.pipeline(wrong)
-        wait_for("the first warning", lambda: "event=guard." in node.log_text())
-        assert node.log_text().count("event=guard.") == 1
+        wait_for("the first warning", lambda: "doubtful" in node.log_text())
+        assert node.log_text().count("doubtful") == 1
         for wrong, _ in [*MISTAKES.values()] * 2:
             replies = client.pipeline(wrong)
             assert not any(map(fails, replies)) and None not in replies, replies
     node.stop()
-    assert [node.log_text().count(f"event=guard.{name} ") for name in MISTAKES] == [1] * len(MISTAKES)
+    assert [node.log_text().count(words) for words in MISTAKES] == [1] * len(MISTAKES)
