@@ -40,6 +40,7 @@ struct services {
     struct command_stats stats;
     uint32_t told_of_doubts; /* netd/commands/doubts.h */
     struct blocked blocked;
+    uint64_t wide_bytes; /* see lookups_have_room */
     struct contact contact; /* as of the last tick */
     bool told_of_time, told_of_trim; /* the log has said why an XADD with ~ trims nothing */
     uint8_t random[4096];

@@ -10,7 +10,6 @@
 #define SENDINGS_KEEP_BYTES 65536u
 
 static void wake_arrivals(struct clients *clients);
-static void wake_stalled(struct clients *clients);
 static void send_output(struct clients *clients, struct client *dirty);
 static void trim(struct clients *clients, uint64_t now_ms);
 
@@ -39,7 +38,7 @@ struct client *clients_process(struct clients *clients, bool room)
     struct client *dirty = clients->dirty;
     clients->dirty = NULL;
     if (room)
-        wake_stalled(clients);
+        clients_wake_stalled(clients);
     for (struct client *client = dirty; client != NULL; client = client->dirty_next)
         if (client->wake && !client->closing)
             client_process(client);
@@ -99,7 +98,7 @@ static void wake_arrivals(struct clients *clients)
         client_mark(client_of(arrival), false);
 }
 
-static void wake_stalled(struct clients *clients)
+void clients_wake_stalled(struct clients *clients)
 {
     struct client *client = clients->stalled;
     clients->stalled = NULL;

@@ -72,8 +72,10 @@ struct client *clients_process(struct clients *clients, bool room);
 void clients_write(struct clients *clients, struct client *dirty);
 /* Every 100 ms or more often. */
 void clients_tick(struct clients *clients);
-/* The client's next command waits for room in a bucket's append queue. */
+/* The client's next command waits for room, as in a bucket's append queue. */
 void clients_stall(struct clients *clients, struct client *client);
+/* All that have stalled try again. */
+void clients_wake_stalled(struct clients *clients);
 /* Takes no more connections and requests. */
 void clients_stop(struct clients *clients);
 /* All that was asked is answered, and has left. */

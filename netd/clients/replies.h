@@ -124,6 +124,7 @@ struct request {
     struct lookup *lookups;
     uint32_t lookup_count, lookups_sent, lookups_left;
     uint64_t kept_bytes;  /* see request_keep */
+    uint64_t wide_bytes;  /* see lookups_have_room */
     uint64_t deadline_ms; /* of each; 0: network.request_timeout_ms after it is sent */
     void (*lookup_done)(struct call *call, const struct msg *reply);
     void (*answered)(struct request *request); /* all lookups are */

@@ -3,6 +3,7 @@
 
 #include "netd/clients/login.h"
 #include "netd/commands/exec.h"
+#include "netd/commands/lookup.h"
 #include "netd/commands/mistakes.h"
 #include "netd/commands/ordered.h"
 #include "netd/resp/resp.h"
@@ -11,6 +12,7 @@
 #define STRANGER_COMMANDS_MAX 100u
 
 static bool is_permitted(const struct client *client, const struct command *command);
+static bool is_wide(const struct client *client, const struct command *command, uint32_t count);
 static void note_denied(struct transaction *transaction, const struct command *command);
 static bool is_from_browser(const struct command *command, struct span name);
 static int command_proto(const struct client *client, const struct command *command);
@@ -48,6 +50,10 @@ bool command_start(struct services *services, struct client *client,
         command == NULL || !permitted || queued ? CLASS_LOCAL : command->class;
     if (replies_must_wait(&client->replies, class))
         return false;
+    if (!lookups_have_room(services) && class != CLASS_LOCAL && is_wide(client, command, count)) {
+        clients_stall(services->clients, client);
+        return false;
+    }
     struct request *request = command_request(services, &client->replies, command, class);
     services->stats.commands++;
     client->last_command = command != NULL ? command->name : "unknown";
@@ -195,6 +201,19 @@ static bool is_permitted(const struct client *client, const struct command *comm
         return handlers[command - commands] == cmd_auth ||
                handlers[command - commands] == cmd_hello;
     return (command->flags & COMMAND_NO_AUTH) != 0;
+}
+
+/* It may ask the buckets about many keys. */
+static bool is_wide(const struct client *client, const struct command *command, uint32_t count)
+{
+    const struct transaction *transaction = &client->transaction;
+    if (!is(command, "EXEC"))
+        return count > LOOKUPS_NARROW_MAX && command->key != 1 &&
+               (command->flags & COMMAND_EVENTS) == 0;
+    bool wide = watches_count(&transaction->watches) > LOOKUPS_NARROW_MAX;
+    for (const struct queued *at = transaction->first; at != NULL && !wide; at = at->next)
+        wide = is_wide(client, at->command, at->count);
+    return wide;
 }
 
 /* The user lacks the permission. What is pipelined behind such a MULTI must not run one by one,

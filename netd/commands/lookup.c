@@ -14,6 +14,7 @@
 static void keep_answer(struct call *call, const struct msg *reply);
 static void start_next(struct request *request);
 static void set_need(struct msg *msg, uint64_t need);
+static void give_room_back(struct request *request);
 
 void lookup_events(struct lookup *lookup, const struct key *key, uint64_t from, uint64_t to,
                    bool reverse, uint64_t count)
@@ -140,6 +141,10 @@ struct lookup *lookups_new(struct request *request, uint32_t count)
     request->lookups = calloc(count, sizeof *request->lookups);
     ASSERT(request->lookups != NULL);
     request_keep(request, count * sizeof *request->lookups);
+    if (count > LOOKUPS_NARROW_MAX) {
+        request->wide_bytes += count * sizeof *request->lookups;
+        request->services->wide_bytes += count * sizeof *request->lookups;
+    }
     for (uint32_t i = 0; i < count; i++)
         request->lookups[i] = (struct lookup){.request = request, .form = request->lookup.form};
     return request->lookups;
@@ -172,8 +177,22 @@ void lookup_finish(struct lookup *lookup)
 {
     struct request *request = lookup->request;
     start_next(request);
-    if (--request->lookups_left == 0)
-        request->answered(request);
+    if (--request->lookups_left > 0)
+        return;
+    give_room_back(request); /* if it blocks now, it counts among the blocked reads */
+    request->answered(request);
+}
+
+static void give_room_back(struct request *request)
+{
+    struct services *services = request->services;
+    if (request->wide_bytes == 0)
+        return;
+    const bool was_full = !lookups_have_room(services);
+    services->wide_bytes -= request->wide_bytes;
+    request->wide_bytes = 0;
+    if (was_full && lookups_have_room(services))
+        clients_wake_stalled(services->clients);
 }
 
 void lookup_keep(struct lookup *lookup, const struct msg *reply)
@@ -229,6 +248,7 @@ void lookups_cancel(struct request *request)
 void lookups_end(struct request *request)
 {
     block_end(request);
+    give_room_back(request);
     if (request->lookups != NULL && request->lookups != &request->lookup) {
         for (uint32_t i = 0; i < request->lookup_count; i++)
             buf_release(&request->lookups[i].body);

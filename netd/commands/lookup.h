@@ -29,6 +29,14 @@ static inline struct lookup *lookup_of_call(struct call *call)
 #define LOOKUPS_MAX 10000u
 /* False, and an error's text: one command may not ask so much. */
 bool lookups_fit(uint32_t count, struct buf *error);
+/* A lookup takes many times the memory of its key. So commands with more keys than this share a
+ * bound until their buckets have answered, and none of them may begin while that is reached. */
+#define LOOKUPS_NARROW_MAX     64u
+#define LOOKUPS_WIDE_BYTES_MAX (32u << 20)
+static inline bool lookups_have_room(const struct services *services)
+{
+    return services->wide_bytes < LOOKUPS_WIDE_BYTES_MAX;
+}
 /* The request's lookups are these from now on; one needs no memory of its own. */
 struct lookup *lookups_new(struct request *request, uint32_t count);
 /* Asks all of them, some at a time. done: NULL, or gets the answers of each and calls lookup_finish

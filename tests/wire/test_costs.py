@@ -6,9 +6,9 @@ from functools import partial
 
 import pytest
 from support.bystanders import KINDS, append, bystanders, cpu_us_of, send_all
-from support.node import Node, process_rss, wait_for
+from support.node import Node, process_peak, process_rss, wait_for
 from support.ordered import position_of
-from support.resp import Client, encode
+from support.resp import Client, Error, encode
 
 KEY = "00000000-0000-4000-8000-000000000000"  # of partition 0
 READERS = 2000
@@ -131,3 +131,22 @@ def test_requests_behind_blocked_reads_have_a_total_bound(start: Callable[..., N
         wait_for("they have gone", lambda: b"blocked_clients:1\r" in control.ok("INFO", "clients"))
         control.ok("XADD", "s", "*", "event_name", "E")
         assert [clients[0].reply() for _ in range(4001)][1:] == [b"PONG"] * 4000
+
+
+KEYS = [f"k{number}" for number in range(10_000)]
+WIDE = {"EXISTS": [("EXISTS", *KEYS)], "WATCH": [("WATCH", *KEYS), ("UNWATCH",)],
+        "XREAD": [("XREAD", "STREAMS", *KEYS, *["0"] * len(KEYS))], "EXEC": [("MULTI",), ("EXISTS", *KEYS), ("EXEC",)]}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", WIDE)
+def test_commands_with_many_keys_have_a_total_bound(start: Callable[..., Node], memory_counts: bool, kind: str) -> None:
+    node = start({"bucket.count": 1})
+    request = b"".join(encode(*command) for command in WIDE[kind])
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(node.client()) for _ in range(30)]
+        for client in clients:
+            client.send_raw(request)
+        clients.pop().close()
+        assert not any(isinstance(client.reply(), Error) for client in clients for _ in WIDE[kind])
+    assert not memory_counts or process_peak(node.child("netd")) < 160 << 20
