@@ -3,14 +3,27 @@
 
 #include <check.h>
 #include <errno.h>
+#include <stdbool.h>
 #include <stdlib.h>
 
-/* Of many similar rounds, a test tries each stride-th: all of them, but for the short run of
- * tests/run. */
+/* The short run of tests/run. */
+static inline bool test_is_quick(void)
+{
+    return getenv("SIERRADB_TEST_QUICK") != NULL;
+}
+
+/* Of many similar rounds, a test tries each stride-th. */
 static inline unsigned test_stride(void)
 {
-    return getenv("SIERRADB_TEST_QUICK") != NULL ? 5 : 1;
+    return test_is_quick() ? 5 : 1;
 }
+
+/* Around the line that adds a test which takes over half a second with sanitizers. */
+#define SLOW(add)                                                                                  \
+    do {                                                                                           \
+        if (!test_is_quick())                                                                      \
+            (add);                                                                                 \
+    } while (0)
 
 /* Runs the test case; the result is main's. */
 static inline int run_case(TCase *tcase)

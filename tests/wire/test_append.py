@@ -319,6 +319,7 @@ def test_duplicates_pipelined(client, name):
     assert client.ok("ESVER", name) == 0
 
 
+@pytest.mark.slow
 def test_idempotence_after_restart(start, name):
     node = start({"segment.size_bytes": 131072, "bucket.count": 1})
     key = ids.default_key(name)
@@ -390,6 +391,7 @@ def test_binary_and_large_payloads(client, name):
     assert [event["metadata"] for event in events] == [content[:1000] for content in contents]
 
 
+@pytest.mark.slow
 def test_maxsize(client, name):
     """Over the largest event: a clear error; the bucket and the connection live on."""
     limit = int(resp.as_dict(client.ok("CONFIG", "GET", "append.max_event_bytes"))["append.max_event_bytes"])

@@ -123,6 +123,7 @@ def test_a_backup_beside_what_it_copies_is_told(stored, tmp_path):
     assert node.cli("backup", node.dir + "-copies", "-d", node.dir).stderr == ""
 
 
+@pytest.mark.slow
 def test_a_restored_node_has_it_all(stored, tmp_path, next_port):
     node, scripts = stored
     path, _ = backup(node, tmp_path)

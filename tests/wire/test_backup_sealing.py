@@ -14,6 +14,7 @@ CONFIG = {"segment.size_bytes": 131072, "bucket.count": 1, "partition.count": 1,
 
 
 @pytest.mark.parametrize("looks", range(1, 6))
+@pytest.mark.slow
 def test_sealed_after_so_many_looks_at_its_size(start: Callable[..., Node], tmp_path: Path, looks: int) -> None:
     with start(CONFIG) as node, node.client() as client:
         client.ok("EAPPEND", "before", "Stored", "PAYLOAD", "x" * 1000)

@@ -111,6 +111,7 @@ LONG_BENCHMARKS = [("-c", "50", "-n", "20000"), ("-c", "50", "-n", "50000", "-P"
 @pytest.mark.parametrize("options", [("-c", "50", "-n", "4000", "-P", "4"),
                                      *(pytest.param(options, marks=pytest.mark.slow) for options in LONG_BENCHMARKS)],
                          ids=" ".join)
+@pytest.mark.slow
 def test_redis_benchmark(lax, name, options):
     text = benchmark(lax, *options, "-r", "1000", "-q", "EAPPEND", f"{name}-__rand_int__", "E", "PAYLOAD", "x" * 100)
     print(text.strip().splitlines()[-1])

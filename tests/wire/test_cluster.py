@@ -148,6 +148,7 @@ def times(node, event, process):
     return [datetime.datetime.fromisoformat(ts) for ts in re.findall(pattern, node.log_text(), re.M)]
 
 
+@pytest.mark.slow
 def test_a_killed_leader_is_replaced_and_comes_back(cluster, goal):
     bucket, leader = 2, cluster.leaders(0)[2]
     asked = (leader + 1) % 3
@@ -210,6 +211,7 @@ def test_a_client_is_told_of_the_cluster(cluster):
         assert "redis_mode:standalone\r\n" in client.cmd("INFO", "server").decode()
 
 
+@pytest.mark.slow
 def test_a_single_node_is_a_cluster_of_one(client, node):
     summary = client.cmd("ECLUSTER")
     assert (summary["state"], summary["mode"], summary["nodes"]) == (b"ok", b"standalone", 1)

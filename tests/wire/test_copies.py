@@ -51,6 +51,7 @@ def test_a_copy_has_the_same_sequences(pair):
     assert json_lines(copy, "deletions") == []
 
 
+@pytest.mark.slow
 def test_later_runs_continue_a_copy(pair):
     source, copy = pair
     lines = export(source, "--after", 0)
@@ -79,6 +80,7 @@ def test_a_copy_is_a_store_like_any_other(pair, start):
         assert client.ok("XLEN", export(copy)[1]["stream"]) == 4, "no retention policy trims a deletion log"
 
 
+@pytest.mark.slow
 def test_a_second_run_over_an_older_copy_adds_nothing(pair):
     source, copy = pair
     with source.client() as client:

@@ -38,6 +38,7 @@ def bucket_dir(node, bucket, *path):
     return os.path.join(node.dir, "buckets", f"{bucket:05d}", *path)
 
 
+@pytest.mark.slow
 def test_status_tells_of_logs_that_were_set_aside(start):
     node = start({"bucket.count": 2})
     assert "quarantined" not in node.cli("status", "-d", node.dir).stdout
@@ -79,6 +80,7 @@ def segments(node):
     return [os.path.dirname(path) for path in node.segments()[0]]
 
 
+@pytest.mark.slow
 def test_verify_misses_segments(stopped):
     """The first one, one in the middle, the data of one, all of them: none is taken for a log that begins later."""
     for number, remove in ((0, shutil.rmtree), (2, shutil.rmtree),

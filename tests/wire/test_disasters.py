@@ -249,6 +249,7 @@ def test_a_lost_meta_json_is_made_from_the_logs(stored, single, start, tmp_path,
     assert len(readable(restored.start(), stored[1])) == EVENTS
 
 
+@pytest.mark.slow
 def test_a_bucket_is_given_up_only_by_its_number(single, start, tmp_path):
     shutil.rmtree(Path(single.dir, "buckets", "00000"))
     made, done = backup(single, tmp_path, "--offline")

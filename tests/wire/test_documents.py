@@ -27,7 +27,8 @@ def needs_postgresql(document):
 
 
 def is_slow(document):
-    return document in ("docs/clients.md", "docs/operations.md") or needs_postgresql(document)
+    """A change of a document runs all of them: tests/run --changed."""
+    return document.removeprefix("docs/") not in ("README.md", "concepts.md", "redis.md", "reference.md", "tags.md")
 
 
 @pytest.mark.parametrize("document", [

@@ -70,6 +70,7 @@ def test_wrong_fields_are_refused(node: Node, client: resp.Client, name: str, li
     assert client.ok("XLEN", name) == 0
 
 
+@pytest.mark.slow
 def test_all_that_is_stored_can_be_copied(start: Callable[..., Node]) -> None:
     """Empty names, large numbers, controls, what is no text: twice, and nothing is doubled or changed."""
     source, target = start({"bucket.count": 1}), start({"bucket.count": 1})

@@ -266,6 +266,7 @@ FILTERS = [
 ]
 
 
+@pytest.mark.slow
 def test_rights_to_streams_are_enough(start: Callable[..., Node], tmp_path: Path) -> None:
     """Where each pattern is one that the user may read."""
     users = Users(start, tmp_path, USERS)

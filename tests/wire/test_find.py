@@ -109,6 +109,7 @@ def shop(start: Callable[..., Node]) -> tuple[Node, list[Stored]]:
 
 
 @pytest.mark.parametrize("hello", [2, 3])
+@pytest.mark.slow
 def test_the_newest_come_first(shop: tuple[Node, list[Stored]], hello: int) -> None:
     node, events = shop
     with node.client(hello) as client:
@@ -160,6 +161,7 @@ def test_names_from_files_are_those_from_reading(shop: tuple[Node, list[Stored]]
         assert names(client) == names(client, "MATCH", "*")
 
 
+@pytest.mark.slow
 def test_sealed_segments_are_not_read_for_names_and_times(start: Callable[..., Node]) -> None:
     """Their events are overwritten here, so whoever reads them fails."""
     node = start({**SMALL, "bucket.count": 1, "segment.scrub_bytes_per_s": 0})
@@ -210,6 +212,7 @@ def test_tags_are_found_by_their_index(start: Callable[..., Node]) -> None:
             found(client, "TAGS", "by:1")
 
 
+@pytest.mark.slow
 def test_lost_index_files(start: Callable[..., Node]) -> None:
     node = start({**SMALL, "bucket.count": 1})
     with node.client() as client:
@@ -266,6 +269,7 @@ def test_while_events_come(start: Callable[..., Node]) -> None:
             thread.join()
 
 
+@pytest.mark.slow
 def test_many_at_once_and_clients_that_leave(shop: tuple[Node, list[Stored]]) -> None:
     node, events = shop
     with contextlib.ExitStack() as stack:
@@ -301,6 +305,7 @@ def test_errors(shop: tuple[Node, list[Stored]], args: tuple, text: str) -> None
         assert isinstance(reply, Error) and text in reply.text and client.ok("PING") == b"PONG"
 
 
+@pytest.mark.slow
 def test_users_find_what_they_may_read(start: Callable[..., Node], tmp_path: Path) -> None:
     users = Users(start, tmp_path, "user orders on >1 %R~order-* %W~cart-* +@all\nuser writer on >1 %W~* +@all\n"
                   "user all on >1 %R~$partition-* +@read\nuser other on >1 ~* +@all -efind\n", **SMALL)

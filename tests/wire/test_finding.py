@@ -22,6 +22,7 @@ def operate(node: Node, folder: Path, *args: str, installed: str = "") -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_in_the_current_folder(start, tmp_path: Path) -> None:
     node = start()
     (tmp_path / "data").symlink_to(node.dir)

@@ -300,6 +300,7 @@ def test_case_insensitive(client, name):
     assert resp.scan(client.ok("eScan", name, "-", "+", "count", 1))[1][0]["payload"] == b"p"
 
 
+@pytest.mark.slow
 def test_pipeline_10000(node, names):
     """10,000 commands sent before the first reply is read; replies in order, effects in order."""
     import threading

@@ -145,6 +145,7 @@ def test_a_hung_group_stops_no_other(start):
         assert error(client, *hung.reading("c")).startswith("MAXSIZE the groups of a bucket have 100000")
 
 
+@pytest.mark.slow
 def test_status_log_and_metrics_tell_of_a_full_partition(start):
     with start({"bucket.count": 1, "groups.max_pending": 2}) as node, node.client() as client:
         group = Group(client, "$ce-order").create()

@@ -348,6 +348,7 @@ RIGHTS = {
 }
 
 
+@pytest.mark.slow
 def test_rights_count_for_the_key(users: Callable[..., Users]) -> None:  # noqa: F811
     rules = {"R": "%R~order-1 %R~$ce-order", "W": "%W~order-1 %W~$ce-order", "RW": "~order-1 ~$ce-order", "": ""}
     ours = users("".join(f"user has{has} on nopass +@all ~open ~order-2 {keys}\n" for has, keys in rules.items()))
@@ -369,6 +370,7 @@ def test_rights_count_for_the_key(users: Callable[..., Users]) -> None:  # noqa:
             assert seen == ({b"open", b"order-1", b"$ce-order"} if has else {b"open"}), "as SCAN shows names"
 
 
+@pytest.mark.slow
 def test_an_acknowledgement_in_a_transaction_needs_its_right(users: Callable[..., Users]) -> None:  # noqa: F811
     ours = users("user worker on nopass +@all ~invoice-* %R~$ce-order\n")
     with ours.client() as admin, ours.client("worker", "any") as client:
@@ -385,6 +387,7 @@ def test_an_acknowledgement_in_a_transaction_needs_its_right(users: Callable[...
 # --- what operators see ---
 
 
+@pytest.mark.slow
 def test_figures_show_a_parked_event(start: Callable[..., Node]) -> None:
     def figure(name: str) -> float | None:
         return figures(node).get(f'group_{name}{{group="$ce-order billing"}}')

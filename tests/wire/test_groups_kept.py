@@ -162,6 +162,7 @@ def test_a_backup_has_the_groups(used: Used, start: Callable[..., Node], tmp_pat
         assert state(restored.start()) == before
 
 
+@pytest.mark.slow
 def test_no_event_is_lost_with_the_answer_of_a_killed_bucket(start: Callable[..., Node]) -> None:
     """The client stays connected, so it gets every event without a claim, and none twice."""
     with start(CONFIG) as node, node.client() as client:
@@ -178,6 +179,7 @@ def test_no_event_is_lost_with_the_answer_of_a_killed_bucket(start: Callable[...
         assert sorted(id for id, _ in given) == sorted(f"{version}-1" for version in range(600))
 
 
+@pytest.mark.slow
 def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> None:
     """It keeps back only its own events, and a group that it has missed leaves none out in silence."""
     with start({"bucket.count": 2}) as node:
@@ -238,6 +240,7 @@ def test_a_full_disk(start: Callable[..., Node], tmp_path: Path) -> None:
 # --- from 0.1.0 ---
 
 
+@pytest.mark.slow
 def test_a_directory_of_the_first_release_takes_groups(tmp_path: Path, next_port: Callable[[], int]) -> None:
     with tarfile.open(Path(ROOT, "tests", "upgrade", "0.1.0", "sealed.tar.xz")) as archive:
         archive.extractall(tmp_path)

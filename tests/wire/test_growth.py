@@ -128,6 +128,7 @@ def test_the_second_of_two_has_the_events_and_a_backup_of_it_is_a_single_node(
     assert second.verify()[0]
 
 
+@pytest.mark.slow
 def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: Machines) -> None:
     first = machines.first
 

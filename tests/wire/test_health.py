@@ -255,6 +255,7 @@ def test_a_bucket_that_starts_and_keeps_crashing(start):
     wait_well(node)
 
 
+@pytest.mark.slow
 def test_without_netd(start, tmp_path):
     broken = tmp_path / "broken"
     build = wrapped_build(build_dir(), str(tmp_path / "build"), None, f'[ -e {broken} ] && exit 1\nexec "$REAL" "$@"\n')

@@ -48,6 +48,7 @@ def test_metrics(shop: Node) -> None:
     assert "{group=" + json.dumps(group, ensure_ascii=False) + "}" in "".join(text)
 
 
+@pytest.mark.slow
 def test_append(node: Node, name: str) -> None:
     good = '{"name":"Made"}\n'
     assert run(node, "append", name, lines=good * 2) == [{"stored": 2}]
@@ -65,6 +66,7 @@ def test_append(node: Node, name: str) -> None:
     assert (told["stored"], told["line"], told["stored_lines"], told["last_sent_line"]) == (0, 1, [], 0)
 
 
+@pytest.mark.slow
 def test_restart_backup_stop_and_restore(start: Callable[..., Node], tmp_path: Path) -> None:
     node = start({"bucket.count": 1})
     with node.client() as client:

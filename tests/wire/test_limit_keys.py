@@ -38,6 +38,7 @@ def test_a_long_reply_in_a_transaction(start, name):
         assert refusal.code == "MAXSIZE" and "network.output_buffer_bytes" in refusal.text, refusal
 
 
+@pytest.mark.slow
 def test_too_many_clients(start):
     """Client libraries compare the whole text of the refusal, so the log has the key."""
     node = start({"network.max_clients": 2})

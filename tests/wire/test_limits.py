@@ -73,6 +73,7 @@ def test_subscriptions_of_a_connection_are_bounded(node, memory_counts):
 
 
 @pytest.mark.parametrize("reads", [False, True])
+@pytest.mark.slow
 def test_unread_replies_are_bounded(start, memory_counts, reads):
     """One pipeline whose answers are some hundred times its size, of which little or nothing is read."""
     node = start({"bucket.count": 1})

@@ -33,6 +33,7 @@ def objects(node: Node, *args: str) -> list[dict]:
     return [json.loads(line) for line in lines(node, *args, "--json")]
 
 
+@pytest.mark.slow
 def test_streams(shop: Node) -> None:
     table = [line.split() for line in lines(shop, "streams")]
     assert table[0] == ["CHANGED", "EVENTS", "STREAM"] and table[1][:1] + table[1][2:] == ["2023-11-14", "1", LONG]
@@ -62,6 +63,7 @@ def test_events(shop: Node) -> None:
     assert [row["events"] for row in objects(shop, "events", "--stream", "order-1*")] == [11]
 
 
+@pytest.mark.slow
 def test_find(shop: Node) -> None:
     def found(*args: str) -> list[str]:
         return [f"{row['stream']} {row['version']}" for row in objects(shop, "find", *args)]
@@ -118,6 +120,7 @@ def on_terminal(node: Node, *args: str, columns: int = 80) -> str:
     return printed
 
 
+@pytest.mark.slow
 def test_80_columns_lose_nothing(shop: Node) -> None:
     for args in ("streams", "order-*"), ("streams", "--latest"), ("events",), ("find", "milk", "--since", "9h"):
         printed = on_terminal(shop, *args).splitlines()

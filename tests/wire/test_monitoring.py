@@ -111,6 +111,7 @@ def test_a_process_that_hangs_holds_up_no_figures(node, which, name, own):
     wait_for("it is back", lambda: own in figures(node))
 
 
+@pytest.mark.slow
 def test_a_killed_netd(start, tmp_path):
     """While it is away the rest is told, and at once."""
     slow = tmp_path / "slow"
@@ -128,6 +129,7 @@ def test_a_killed_netd(start, tmp_path):
     assert now['process_restarts_total{process="netd"}'] == 1 and not problems(node)
 
 
+@pytest.mark.slow
 def test_a_damaged_log_is_a_problem(start):
     node = start({"bucket.count": 2})
     with node.client() as client:

@@ -43,6 +43,7 @@ def events(client: resp.Client, stream: str) -> list[tuple[object, ...]]:
     return [tuple(event[field] for field in EVENT) for event in found]
 
 
+@pytest.mark.slow
 def test_from_redis(node: Node, client: resp.Client, name: str, next_port: Callable[[], int], tmp_path: Path) -> None:
     source = RedisServer(tmp_path, next_port())
     program = [sys.executable, str(PROGRAMS / "from_redis.py"), f"redis://127.0.0.1:{source.port}"]
@@ -79,6 +80,7 @@ def old_redis(next_port: Callable[[], int], tmp_path: Path) -> Iterator[tuple[re
         source.stop()
 
 
+@pytest.mark.slow
 def test_redis_entries_keep_their_type_and_tags(node: Node, client: resp.Client, name: str,
                                                 old_redis: tuple[resp.Client, list[str]]) -> None:
     redis, program = old_redis
@@ -313,6 +315,7 @@ def test_kurrentdb_as_its_readers_see_it(node: Node, client: resp.Client, name: 
     assert list(json.loads(typed)) == ["$type", "event_id"] and broken == b"{no JSON"
 
 
+@pytest.mark.slow
 def test_from_kurrentdb(node: Node, client: resp.Client, name: str) -> None:
     # The second stream's first events have expired.
     stored = [(0, name, 0, "Placed", b'{"total": 12.50}', b""), (1, f"{name}-b", 5, "Fifth", b"\xff\x00", b"{}"),

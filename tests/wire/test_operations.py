@@ -62,6 +62,7 @@ def test_what_people_type_first(own, tmp_path):
     assert run("--payload", "dump", path).stdout == run("dump", path).stdout != ""
 
 
+@pytest.mark.slow
 def test_a_folder_whose_name_is_no_text(own, tmp_path):
     folder = os.fsencode(tmp_path) + b"/caf\xe9"
     os.symlink(own.dir, folder)
@@ -212,6 +213,7 @@ def test_status(own, name):
     wait_for("the events to be counted", counted, every=0.2)
 
 
+@pytest.mark.slow
 def test_status_tells_whether_the_node_is_ready(tmp_path, next_port):
     """Not while a bucket still recovers; one that is down for good holds the others back no longer."""
     slow, broken = tmp_path / "slow", tmp_path / "broken"
@@ -353,6 +355,7 @@ def test_killed_bucket_waits_and_others_go_on(own, names):
         assert len(events) == 21
 
 
+@pytest.mark.slow
 def test_a_process_that_asks_to_be_started_again(tmp_path, next_port):
     """Exit status 75: nothing went wrong, and nobody waits."""
     again = tmp_path / "again"
@@ -417,6 +420,7 @@ def test_port_in_use_is_one_line(own, tmp_path):
         f"sierradb: port {own.port} is taken: another program listens on {address} (network.client_address)\n")
 
 
+@pytest.mark.slow
 def test_directory_of_somebody_else_is_refused(tmp_path, next_port, start):
     theirs = tmp_path / "home"
     theirs.mkdir()
@@ -461,6 +465,7 @@ def test_deploy_run_prints_what_works(tmp_path, next_port):
 
 
 @pytest.mark.parametrize("changed", [{"bucket.count": 8}, {"partition.count": 64}], ids=str)
+@pytest.mark.slow
 def test_changed_counts_are_refused(start, next_port, changed, name):
     node = start({"bucket.count": 4})
     with node.client() as client:
@@ -477,6 +482,7 @@ def test_changed_counts_are_refused(start, next_port, changed, name):
     node.stop()
 
 
+@pytest.mark.slow
 def test_segment_size_may_change(start, name):
     node = start({"segment.size_bytes": 131072, "bucket.count": 1})
     with node.client() as client:
@@ -494,6 +500,7 @@ def test_segment_size_may_change(start, name):
     assert clean, output
 
 
+@pytest.mark.slow
 def test_stop_answers_what_is_in_flight(start, names):
     """SIGTERM under load: every append was answered, or surely isn't there and the connection ended."""
     node = start({"bucket.count": 2})
@@ -539,6 +546,7 @@ def test_sigint_stops_too(start):
     node.process = None
 
 
+@pytest.mark.slow
 def test_dead_supervisor_takes_its_children_along(start):
     node = start({"bucket.count": 2})
     children = list(node.children().values())
@@ -571,6 +579,7 @@ def test_processes_tell_their_role(own):
             assert f"--index={which}" in argv
 
 
+@pytest.mark.slow
 def test_verify_and_dump(start, name):
     node = start({"segment.size_bytes": 131072, "bucket.count": 1})
     with node.client() as client:

@@ -108,6 +108,7 @@ def test_the_key_is_the_operators_alone(locked):
         assert b" user=operator " in client.ok("CLIENT", "INFO")
 
 
+@pytest.mark.slow
 def test_the_key_is_of_no_use_elsewhere_and_new_at_each_start(start):
     from test_safe import Elsewhere
     node = start({"bucket.count": 1, "network.password": PASSWORD}, password=PASSWORD)
@@ -193,6 +194,7 @@ def test_run_prints_as_redis_cli_does(node, client, name):
     assert in_terminal([*ours, "INFO", "clients"])[0].startswith("# Clients")
 
 
+@pytest.mark.slow
 def test_run_says_what_is_wrong(node, tmp_path):
     assert operate(node, "run", check=False).returncode == 2
     done = run(BINARY, "run", "-d", str(tmp_path), "PING")
@@ -434,6 +436,7 @@ def test_man_page(tmp_path):
         assert word in text, word
 
 
+@pytest.mark.slow
 def test_help():
     commands, options = table()
     text = show("--help")
@@ -474,6 +477,7 @@ def second_words(commands, first):
     return [command.split()[1] for command in commands if command.startswith(first + " ")]
 
 
+@pytest.mark.slow
 def test_bash_completes(node, client, name):
     commands, options = table()
     assert {command.split()[0] for command in commands} | {f"--{name}" for name, own in options.items() if not own} <= \
@@ -489,6 +493,7 @@ def test_bash_completes(node, client, name):
     assert offered_by_bash("-d", node.dir, "run", "ESCA") == ["ESCAN"]
 
 
+@pytest.mark.slow
 def test_zsh_completes(node, client, name, tmp_path):
     commands, options = table()
     firsts = [command.split()[0] for command in commands]

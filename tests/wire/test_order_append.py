@@ -142,6 +142,7 @@ def test_a_new_netd_does_not_wait_for_a_silent_bucket_for_ever(start: Start) -> 
         assert position(client.ok("EAPPEND", "order-1", "Paid")) > position(earlier)
 
 
+@pytest.mark.slow
 def test_a_new_store_has_positions_from_its_first_event(start: Start) -> None:
     node = start()
     with node.client() as client:

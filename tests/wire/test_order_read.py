@@ -215,6 +215,7 @@ def test_these_keys_are_refused_in_multi(reader: Client, key: str) -> None:
         assert isinstance(error, Error) and "MULTI" in error.text, read
 
 
+@pytest.mark.slow
 def test_reads_in_a_pipeline_see_the_appends_before_them(client: Client) -> None:
     commands = [
         command

@@ -10,6 +10,7 @@ from support.resp import Client, Closed
 from support.timing import DEADLINE_S
 
 
+@pytest.mark.slow
 def test_nobody_is_refused_while_netd_starts_again(start: Callable[..., Node]) -> None:
     node = start()
     over = threading.Event()

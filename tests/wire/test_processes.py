@@ -44,6 +44,7 @@ def node_program(pid: int) -> str:
         return ""
 
 
+@pytest.mark.slow
 def test_programs_can_be_replaced_while_they_run(start, next_port, tmp_path):
     """As an upgrade does: what is started again is the version that the node began with."""
     programs = {"netd": "netd", 0: "bucketd", "webd": "webd"}
@@ -138,6 +139,7 @@ def silent(node: Node) -> set[str]:
     return {process["name"] for process in node.status()["processes"] if process["state"] == "silent"}
 
 
+@pytest.mark.slow
 def test_a_start_as_root_by_mistake(next_port):
     """What it has made can't be opened by the node's own user: the next start says so, and what to do."""
     own = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
@@ -162,6 +164,7 @@ def test_a_start_as_root_by_mistake(next_port):
         node.stop()
 
 
+@pytest.mark.slow
 def test_a_limit_on_the_size_of_files_is_a_full_disk(tmp_path, next_port):
     config = {"bucket.count": 1, "partition.count": 1}
     with Node(tmp_path / "data", next_port(), config, prefix=["prlimit", f"--fsize={20 << 20}"]) as node:

@@ -274,6 +274,7 @@ def check_rolled(node, key, log):
         assert client.ok("EPSEQ", key) == len(log) - 1
 
 
+@pytest.mark.slow
 def test_after_rollovers(rolled):
     check_rolled(*rolled)
 
@@ -335,6 +336,7 @@ def test_indexes_are_lost_while_they_are_used(rolled):
     assert node.children() == children
 
 
+@pytest.mark.slow
 def test_small_payloads_are_compressed(start, name):
     """With compression, what can be squeezed takes less disk than without."""
     import os
@@ -404,6 +406,7 @@ def test_reads_while_writing(node, names):
     thread.join()
 
 
+@pytest.mark.slow
 def test_an_answer_does_not_mix_old_and_new(node, names):
     """Of two streams the first is always a little longer, also where one is read in memory and one by the bucket."""
     import threading

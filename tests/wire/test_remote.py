@@ -86,6 +86,7 @@ def test_another_name_is_refused(folder, node):
     assert "certificate isn't trusted: IP address mismatch" in done.stderr
 
 
+@pytest.mark.slow
 def test_addresses(folder, start):
     plain = start({"bucket.count": 1})
     for address in (f"localhost:{plain.port}", f"[::1]:{plain.port}", f"127.0.0.1:{plain.port}"):

@@ -160,6 +160,7 @@ FORMS = {
 
 @pytest.mark.parametrize("form", [name if name == "issuers first" else pytest.param(name, marks=pytest.mark.slow)
                                   for name in FORMS])
+@pytest.mark.slow
 def test_a_chain_is_served_whole_and_in_order(form, chain, start, next_port, tmp_path):
     parts, console = [(chain / f"{name}.crt").read_bytes() for name in ("server", "lower", "upper")], next_port()
     node = start_with(start, tmp_path, console, FORMS[form](parts),

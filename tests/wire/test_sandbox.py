@@ -124,6 +124,7 @@ def shown(node: Node) -> dict[str, str]:
     return texts
 
 
+@pytest.mark.slow
 def test_secrets_are_shown_nowhere(start: Callable[..., Node], next_port: Callable[[], int], tmp_path: Path) -> None:
     old, own = "the secret of yesterday", "the-password-of-one-user"
     certificate, users = Certificate(tmp_path / "tls"), tmp_path / "users"

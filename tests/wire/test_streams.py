@@ -266,6 +266,7 @@ def test_xread_of_several_long_streams_comes_whole(start, memory_counts, protoco
     node.stop()
 
 
+@pytest.mark.slow
 def test_what_is_asked_beside_a_long_reply(start):
     """Commands that come while a long reply leaves are answered behind it, not within."""
     node = start({"bucket.count": 1})

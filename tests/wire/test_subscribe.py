@@ -373,6 +373,7 @@ def run_writers(node, streams, count, batch=20):
     return threads, errors
 
 
+@pytest.mark.slow
 def test_history_to_live_seam(node, names):
     """Subscribers that begin while writers run: each event once, in order; 6,000 events."""
     streams = [names() for _ in range(4)]
@@ -492,6 +493,7 @@ def test_lagging_latest_subscriber_loses_nothing(node, names):
             assert mine == list(range(starts[p], starts[p] + 1250))
 
 
+@pytest.mark.slow
 def test_latest_after_a_restart_has_no_history(start, names):
     node = start({"bucket.count": 2})
     stream = names()

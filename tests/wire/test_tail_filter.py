@@ -82,6 +82,7 @@ def test_names_with_all_kinds_of_characters(node: Node, client: Client) -> None:
         "t-sensor[3]", "t-DOMAIN\\ann", "t-Zürich \U0001f600"}
 
 
+@pytest.mark.slow
 def test_a_name_that_is_a_pattern_of_others(node: Node, client: Client, name: str) -> None:
     """As a completion offers it."""
     client.ok("EAPPEND", f"{name}[3]", "E")
@@ -107,6 +108,7 @@ def test_streams_that_share_a_name(node: Node, client: Client, name: str) -> Non
 
 
 @pytest.mark.parametrize("by_pattern", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.slow
 def test_what_comes(node: Node, client: Client, name: str, by_pattern: bool) -> None:
     """Also after a lost connection: each event that is wanted, once."""
     streams = [f"{name}-{i}" for i in range(4)]
@@ -155,6 +157,7 @@ def test_from_latest_a_subscriber_learns_where_it_began(client: Client, name: st
     assert client.push() == [b"position", subscription.encode(), name.encode(), 3]
 
 
+@pytest.mark.slow
 def test_users_see_what_they_may(start: Callable[..., Node], tmp_path: Path) -> None:
     """Who may only read some streams may follow them by a pattern, too, and goes on after a lost connection."""
     shop = Users(start, tmp_path, f"user shop on {digest('secret')} %R~cart-* +@all\n")

@@ -26,6 +26,7 @@ def versions(lines: list[str]) -> dict[str, list[int]]:
     return found
 
 
+@pytest.mark.slow
 def test_several_streams_by_time(node: Node, client: Client, name: str) -> None:
     """More events than one page of a search has."""
     chance, total = random.Random(1), 4000
@@ -39,6 +40,7 @@ def test_several_streams_by_time(node: Node, client: Client, name: str) -> None:
         assert [int(json.loads(line)["payload"]) for line in lines] == list(range(max(0, total - count), total))
 
 
+@pytest.mark.slow
 def test_a_stream_stays_in_its_order(node: Node, client: Client, name: str) -> None:
     """Whatever times its events were given."""
     for i, timestamp in enumerate((50, 10, 40, 20, 30)):
@@ -52,6 +54,7 @@ def test_a_stream_stays_in_its_order(node: Node, client: Client, name: str) -> N
             assert found[stream] == list(range(5 - len(found[stream]), 5))
 
 
+@pytest.mark.slow
 def test_what_comes_follows_at_once(node: Node, name: str) -> None:
     """Events are stored all the time, and netd is killed once; each stream's versions go on without a gap."""
     streams, stop = [f"{name}-{i}" for i in range(5)], threading.Event()

@@ -53,6 +53,7 @@ def test_in_the_order_stored(shop: tuple[Node, list[int]], args: tuple[str, ...]
         assert numbers(node, *args, "-n", str(last)) == list(wanted[-last:])
 
 
+@pytest.mark.slow
 def test_after_a_position(shop: tuple[Node, list[int]]) -> None:
     node, positions = shop
     assert [line["position"] for line in lines(node, "--all", "--after", "0")] == list(map(str, positions))
@@ -70,6 +71,7 @@ def test_from_a_number_counts_in_each_partition(shop: tuple[Node, list[int]]) ->
     assert len(numbers(node, "--all", "--from", "2")) == 1500 - 2 * used
 
 
+@pytest.mark.slow
 def test_since_means_when_it_was_stored(start: Callable[..., Node]) -> None:
     node = start()
     with node.client() as client:

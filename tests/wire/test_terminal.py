@@ -84,6 +84,7 @@ def test_long_cells_lose_nothing(start: Callable[..., Node]) -> None:
     assert shown in node.cli("config", "show").stdout.replace(" ", "")
 
 
+@pytest.mark.slow
 def test_top_cuts_no_line(node: Node) -> None:
     terminal = Terminal(node, "top", rows=200, columns=20)
     wait_for("the whole path", lambda: node.dir in re.sub(r"\s", "", terminal.read()))

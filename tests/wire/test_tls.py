@@ -46,6 +46,7 @@ def test_both_on_one_port(node: Node, certificate: Certificate) -> None:
         assert listed == {"secure": "1", "plain": "0"}
 
 
+@pytest.mark.slow
 def test_large_and_many(node: Node, certificate: Certificate) -> None:
     payload = os.urandom(3 << 20)
     with Secure(node, certificate) as client, Secure(node, certificate) as other:
@@ -64,6 +65,7 @@ def test_large_and_many(node: Node, certificate: Certificate) -> None:
         assert [message[2]["payload"] for message in client.messages(1000)][999] == b"999"
 
 
+@pytest.mark.slow
 def test_a_client_that_reads_nothing_gets_all_later(node: Node, certificate: Certificate) -> None:
     """The socket is full, and the output grows and moves meanwhile."""
     payload = os.urandom(1 << 20)
@@ -100,6 +102,7 @@ def test_nonsense(node: Node) -> None:
 
 # --- Other machines ---
 
+@pytest.mark.slow
 def test_other_machines_need_tls(start: Callable[..., Node], certificate: Certificate) -> None:
     for protected in ({"network.password": "right"}, {"network.protected": False}):
         password = protected.get("network.password")
@@ -192,6 +195,7 @@ def test_renewal(start: Callable[..., Node], tmp_path: Path, goal: Callable[...,
             assert before.cmd("PING") == after.cmd("PING") == plain.cmd("PING") == b"PONG"
 
 
+@pytest.mark.slow
 def test_netd_starts_beside_half_a_pair(start: Callable[..., Node], tmp_path: Path) -> None:
     """This machine's plain clients are served; the others have to wait for the certificate."""
     certificate = Certificate(tmp_path / "half")
@@ -210,6 +214,7 @@ def test_netd_starts_beside_half_a_pair(start: Callable[..., Node], tmp_path: Pa
         assert client.cmd("PING") == b"PONG"
 
 
+@pytest.mark.slow
 def test_what_stops_a_start(start: Callable[..., Node], tmp_path: Path) -> None:
     certificate = Certificate(tmp_path / "wrong")
     node = start({**certificate.config}, wait=None)

@@ -182,6 +182,7 @@ def test_what_is_not_executed_is_not_stored(node, client, name):
     refused(client.cmd("EXEC"), "ERR EXEC without MULTI")
 
 
+@pytest.mark.slow
 def test_the_queue_is_bounded(start, memory_counts):
     node = start({"bucket.count": 1, "append.max_event_bytes": 1 << 20, "append.max_transaction_bytes": 1 << 20})
     with node.client() as client:
@@ -254,6 +255,7 @@ def test_exec_is_answered_once_whatever_is_killed(start):
 
 
 @pytest.mark.parametrize("count", [1, 4], ids=["one stream", "streams of which one is written"])
+@pytest.mark.slow
 def test_20_clients_count(node, tagged, count):
     """Each appends the next number, which it knows from what it has read: none is lost or comes twice."""
     streams = [tagged(str(number)) for number in range(count)]

@@ -303,6 +303,7 @@ def test_the_limit_of_bytes_is_for_all_parts(start):
         assert lengths(client, targets) == [0, 0]
 
 
+@pytest.mark.slow
 def test_a_user_needs_the_right_to_each_stream(users):  # noqa: F811
     with users("user shop on >secret ~order-* +@all -@admin\n").client("shop", "secret") as shop:
         replies = shop.pipeline([("MULTI",), add("order-1"), add("salary-1"), ("EXEC",)])

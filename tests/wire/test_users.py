@@ -381,6 +381,7 @@ def test_with_a_wrong_file_at_the_start_only_the_operator_gets_in(start: Callabl
 
 # --- who gets in ---
 
+@pytest.mark.slow
 def test_default(users: Callable[..., Users]) -> None:
     """Without a line it is everything that it was; with one, the common password no longer counts."""
     ours = users("user reader on nopass\n")
@@ -411,6 +412,7 @@ def test_default(users: Callable[..., Users]) -> None:
         assert refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
 
 
+@pytest.mark.slow
 def test_the_path_may_be_relative(start: Callable[..., Node], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "users.acl"
     path.write_text("user reader on nopass ~* +@all\n")
@@ -434,6 +436,7 @@ def test_default_without_any_password_is_off(start: Callable[..., Node], tmp_pat
         assert client.ok("AUTH", "reader", "x") == b"OK"
 
 
+@pytest.mark.slow
 def test_what_is_shown_and_logged(users: Callable[..., Users]) -> None:
     ours = users(f"user reader on >typed-password {digest('hashed-password')} %R~order-* ~x -@all +@READ -info\n")
     with ours.client() as admin, ours.client("reader", "typed-password") as reader:

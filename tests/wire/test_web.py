@@ -213,6 +213,7 @@ def test_health(make):
 
 # --- nobody needs it ---
 
+@pytest.mark.slow
 def test_nobody_waits_for_it(make):
     node, web = make()
     with node.client() as client:
@@ -254,6 +255,7 @@ def test_silent_connections_leave_places(make):
         assert web.get("/metrics", source="127.0.0.2")[0] == 200
 
 
+@pytest.mark.slow
 def test_many_ask_at_once(make):
     node, web = make()
     webd = node.child("webd")

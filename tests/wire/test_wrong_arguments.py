@@ -97,6 +97,7 @@ def test_a_key_is_no_pattern(shop, command):
         assert advice in refusal(shop, *command.split(), key)
 
 
+@pytest.mark.slow
 def test_streams_with_a_partition_key_are_found(shop):
     for pattern in "person-*", "person-7", KEYED, KEYED[:-1] + "*":
         assert [line["stream"] for line in json_lines(shop, "streams", pattern)] == [KEYED]

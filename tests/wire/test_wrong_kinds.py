@@ -131,6 +131,7 @@ def test_other_data_types_are_told_that_there_are_only_streams(client, name):
 
 
 @pytest.mark.parametrize("command", ["ESUB order-1 FROM MAP order1=0", "EPSUB * FROM MAP 32=0"])
+@pytest.mark.slow
 def test_a_map_is_checked_too(start, command):
     node = start()
     with node.client() as client:

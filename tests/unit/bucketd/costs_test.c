@@ -214,10 +214,10 @@ int main(void)
     TCase *tcase = tcase_create("costs");
     tcase_set_timeout(tcase, 300);
     tcase_add_test(tcase, waiting_appends_hold_what_waits);
-    tcase_add_test(tcase, scans_open_few_indexes);
+    SLOW(tcase_add_test(tcase, scans_open_few_indexes));
     tcase_add_test(tcase, new_streams_open_no_index);
     tcase_add_test(tcase, unreadable_indexes_are_built_again);
-    tcase_add_test(tcase, an_index_that_is_large_fills_its_segment);
+    SLOW(tcase_add_test(tcase, an_index_that_is_large_fills_its_segment));
     tcase_add_test(tcase, a_segment_with_a_larger_index_opens_and_is_left);
     return run_case(tcase);
 }

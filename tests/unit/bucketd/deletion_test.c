@@ -237,7 +237,7 @@ int main(void)
     tcase_add_test(tcase, a_stream_keeps_its_first_version);
     tcase_add_test(tcase, no_file_is_written_anew_twice);
     tcase_add_test(tcase, erasures_wait_while_the_disk_is_full_and_have_a_bound);
-    tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round);
+    SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round));
     tcase_add_test(tcase, a_rule_keeps_the_newest_events);
     tcase_add_loop_test(tcase, events_live_as_long_as_their_rule_says, 0, 2);
     tcase_add_test(tcase, rules_pause_when_the_clock_jumps);

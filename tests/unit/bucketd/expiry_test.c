@@ -183,9 +183,9 @@ static int run_all(void)
     tcase_set_timeout(tcase, 120);
     tcase_add_test(tcase, a_right_clock_trims_in_time);
     tcase_add_test(tcase, a_node_that_restarts_often_trims_too);
-    tcase_add_loop_test(tcase, a_clock_that_was_behind_for_days, 0, 8);
-    tcase_add_loop_test(tcase, a_node_that_began_without_its_time, 0, 4);
-    tcase_add_loop_test(tcase, a_clock_that_was_ahead_for_hours, 0, 4);
+    SLOW(tcase_add_loop_test(tcase, a_clock_that_was_behind_for_days, 0, 8));
+    SLOW(tcase_add_loop_test(tcase, a_node_that_began_without_its_time, 0, 4));
+    SLOW(tcase_add_loop_test(tcase, a_clock_that_was_ahead_for_hours, 0, 4));
     tcase_add_test(tcase, small_steps_back_do_not_pause_the_rules);
     tcase_add_loop_test(tcase, a_copy_is_as_old_as_its_events, 0, 2);
     return run_case(tcase);

@@ -348,13 +348,13 @@ int main(void)
 {
     TCase *tc = tcase_create("links");
     tcase_set_timeout(tc, 60);
-    tcase_add_test(tc, strong_reads_over_a_distance);
-    tcase_add_test(tc, a_large_transaction_is_sent_once);
+    SLOW(tcase_add_test(tc, strong_reads_over_a_distance));
+    SLOW(tcase_add_test(tc, a_large_transaction_is_sent_once));
     if (test_stride() == 1) /* it takes seconds */
         tcase_add_loop_test(tc, a_slow_follower_holds_up_no_large_transaction, 0, GROUP_NODES - 1);
-    tcase_add_test(tc, a_full_disk_leads_nobody);
+    SLOW(tcase_add_test(tc, a_full_disk_leads_nobody));
     tcase_add_test(tc, a_disk_of_another_history_is_fed_anew);
-    tcase_add_test(tc, an_old_copy_of_a_disk_is_noticed);
+    SLOW(tcase_add_test(tc, an_old_copy_of_a_disk_is_noticed));
     tcase_add_test(tc, a_new_disk_gets_a_vote_under_load);
     tcase_add_test(tc, any_replica_lists_streams);
     tcase_add_test(tc, commits_are_timed_by_the_leader);

@@ -393,7 +393,7 @@ int main(void)
     tcase_add_test(tc, guests_take_no_place_that_is_needed);
     tcase_add_test(tc, wrong_wanted_nodes_change_nothing);
     tcase_add_test(tc, who_has_heard_of_a_list_never_founds);
-    tcase_add_loop_test(tc, no_log_gives_way_to_one_of_another_birth, 0, 2);
+    SLOW(tcase_add_loop_test(tc, no_log_gives_way_to_one_of_another_birth, 0, 2));
     tcase_add_test(tc, the_size_of_a_copy_is_what_was_written);
     return run_case(tc);
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "tests/unit/bucketd/index_model.h"
+#include "tests/unit/run.h"
 
 /* Operations of one index_write that count (mem_disk.h): unlink, create, write, sync and rename of
  * three files, and the directory's sync. */
@@ -362,7 +363,7 @@ static Suite *index_damage_suite(void)
     TCase *tcase = tcase_create("index_damage");
     tcase_set_timeout(tcase, 100);
     suite_add_tcase(suite, tcase);
-    tcase_add_loop_test(tcase, every_flipped_byte_is_noticed, 0, INDEX_FILES);
+    SLOW(tcase_add_loop_test(tcase, every_flipped_byte_is_noticed, 0, INDEX_FILES));
     tcase_add_test(tcase, every_shortened_file_is_noticed);
     tcase_add_test(tcase, foreign_files_are_refused);
     tcase_add_test(tcase, streams_with_colliding_tags);

@@ -7,6 +7,7 @@
 
 #include "bucketd/core/index/format.h"
 #include "tests/unit/bucketd/mem_disk.h"
+#include "tests/unit/run.h"
 
 #define EVENTS_PER_SEGMENT 40u
 #define STREAMS            500u
@@ -155,7 +156,7 @@ int main(void)
     TCase *test = tcase_create("index_summary");
     tcase_set_timeout(test, 60);
     tcase_add_test(test, knows_every_key_and_few_others);
-    tcase_add_test(test, every_flipped_byte_denies_nothing);
+    SLOW(tcase_add_test(test, every_flipped_byte_denies_nothing));
     tcase_add_test(test, needs_all_its_segments);
     suite_add_tcase(suite, test);
     SRunner *runner = srunner_create(suite);

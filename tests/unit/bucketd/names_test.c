@@ -497,7 +497,7 @@ int main(void)
     tcase_add_test(tcase, stretches_tell_where_a_name_is);
     tcase_add_test(tcase, a_dump_shows_counts_bytes_and_times);
     tcase_add_test(tcase, with_too_many_names_nothing_is_known);
-    tcase_add_test(tcase, every_damaged_byte_is_noticed);
+    SLOW(tcase_add_test(tcase, every_damaged_byte_is_noticed));
     tcase_add_test(tcase, a_file_of_other_events_is_not_believed);
     tcase_add_test(tcase, a_scan_passes_over_segments_without_the_name);
     tcase_add_test(tcase, missing_and_damaged_files_are_made_by_the_scan_that_meets_them);

@@ -509,11 +509,11 @@ int main(void)
 {
     TCase *tcase = tcase_create("ordered");
     tcase_add_checked_fixture(tcase, NULL, teardown);
-    tcase_add_loop_test(tcase, any_range_is_that_of_the_sorted_list, 0, 12);
+    SLOW(tcase_add_loop_test(tcase, any_range_is_that_of_the_sorted_list, 0, 12));
     tcase_add_test(tcase, nothing_is_shown_before_a_position_or_a_bound_is_committed);
     tcase_add_loop_test(tcase, a_scan_waits_until_the_replica_has_reached_what_it_asks, 0, 2);
     tcase_add_test(tcase, an_erased_event_keeps_its_position_through_compaction);
-    tcase_add_loop_test(tcase, a_seek_reads_little_and_the_next_page_less, 0, 2);
+    SLOW(tcase_add_loop_test(tcase, a_seek_reads_little_and_the_next_page_less, 0, 2));
     tcase_add_loop_test(tcase, a_cold_scan_reads_in_large_pieces, 0, 4);
     tcase_add_loop_test(tcase, segments_without_a_wanted_name_are_hardly_read, 0, 2);
     tcase_add_loop_test(tcase, a_gentle_scan_that_finds_nothing_rests_and_gets_on, 0, 2);

@@ -215,12 +215,12 @@ int main(void)
 {
     TCase *tc = tcase_create("pair");
     tcase_set_timeout(tc, 60);
-    tcase_add_loop_test(tc, the_survivor_of_two_fills_an_empty_partner, 0, 4);
+    SLOW(tcase_add_loop_test(tc, the_survivor_of_two_fills_an_empty_partner, 0, 4));
     tcase_add_test(tc, a_leader_does_not_fill_a_partner_that_still_votes);
     tcase_add_test(tc, the_survivor_of_two_replaces_an_old_copy);
     tcase_add_test(tc, a_partner_with_entries_is_never_given_up);
-    tcase_add_loop_test(tc, a_third_voter_commits_nothing_before_both_know_of_it, 0, 4);
+    SLOW(tcase_add_loop_test(tc, a_third_voter_commits_nothing_before_both_know_of_it, 0, 4));
     tcase_add_test(tc, the_partner_completes_the_step_to_three);
-    tcase_add_loop_test(tc, a_minority_never_goes_on_but_offers_its_files, 3, 6);
+    SLOW(tcase_add_loop_test(tc, a_minority_never_goes_on_but_offers_its_files, 3, 6));
     return run_case(tc);
 }

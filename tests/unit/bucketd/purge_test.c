@@ -411,7 +411,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("purge");
     tcase_set_timeout(tcase, 120);
-    tcase_add_loop_test(tcase, damage_in_a_batch_header_or_an_event, 0, 2);
+    SLOW(tcase_add_loop_test(tcase, damage_in_a_batch_header_or_an_event, 0, 2));
     tcase_add_loop_test(tcase, damage_across_several_batches, 0, 2);
     tcase_add_loop_test(tcase, damage_in_the_footer, 0, 2);
     tcase_add_loop_test(tcase, damage_in_the_header, 0, 2);
@@ -419,7 +419,7 @@ int main(void)
     tcase_add_test(tcase, a_corrupt_event_is_erased_later);
     tcase_add_loop_test(tcase, the_version_of_a_corrupt_last_event_is_not_given_again, 0, 2);
     tcase_add_test(tcase, the_file_stays_while_there_is_no_room_for_its_index);
-    tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_purge, 0, 2);
-    tcase_add_test(tcase, only_erased_events_lose_their_terms_whenever_the_power_is_cut);
+    SLOW(tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_purge, 0, 2));
+    SLOW(tcase_add_test(tcase, only_erased_events_lose_their_terms_whenever_the_power_is_cut));
     return run_case(tcase);
 }

@@ -585,8 +585,8 @@ int main(void)
 {
     TCase *tcase = tcase_create("queries");
     tcase_add_checked_fixture(tcase, NULL, teardown);
-    tcase_add_loop_test(tcase, queries_and_conditions_equal_a_brute_force_search, 0,
-                        test_stride() > 1 ? 2 : 6);
+    SLOW(tcase_add_loop_test(tcase, queries_and_conditions_equal_a_brute_force_search, 0,
+                             test_stride() > 1 ? 2 : 6));
     tcase_add_loop_test(tcase, a_condition_sees_what_is_not_committed, 0, 2);
     tcase_add_test(tcase, damage_never_counts_as_no_match);
     tcase_add_test(tcase, a_recent_after_reads_nothing_however_long_the_log_is);

@@ -218,7 +218,7 @@ int main(void)
 {
     TCase *tests = tcase_create("recent");
     tcase_set_timeout(tests, 60);
-    tcase_add_test(tests, as_the_model);
+    SLOW(tcase_add_test(tests, as_the_model));
     tcase_add_test(tests, keeps_what_it_must);
     return run_case(tests);
 }

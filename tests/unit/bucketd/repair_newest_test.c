@@ -453,7 +453,7 @@ int main(void)
 {
     TCase *tests = tcase_create("newest");
     tcase_set_timeout(tests, 120);
-    tcase_add_test(tests, each_batch);
+    SLOW(tcase_add_test(tests, each_batch));
     tcase_add_test(tests, a_hole_in_the_middle_needs_no_leader);
     tcase_add_test(tests, a_lost_segment_is_built_from_the_leaders_log);
     tcase_add_test(tests, two_without_a_beginning_help_each_other);
@@ -464,7 +464,7 @@ int main(void)
     tcase_add_test(tests, what_a_deposed_leader_lends_is_not_the_end_of_it);
     tcase_add_test(tests, the_repaired_end_is_known_as_synced);
     tcase_add_test(tests, votes_given_meanwhile_are_kept);
-    tcase_add_test(tests, a_crash_at_any_operation);
+    SLOW(tcase_add_test(tests, a_crash_at_any_operation));
     tcase_add_test(tests, everybody_is_damaged);
     return run_case(tests);
 }

@@ -552,7 +552,7 @@ int main(void)
 {
     TCase *tests = tcase_create("sealed");
     tcase_set_timeout(tests, 120);
-    tcase_add_test(tests, each_batch_of_each_segment);
+    SLOW(tcase_add_test(tests, each_batch_of_each_segment));
     tcase_add_test(tests, front_end_and_everything);
     tcase_add_test(tests, two_damaged_replicas_help_each_other);
     tcase_add_test(tests, two_holes_side_by_side);
@@ -563,7 +563,7 @@ int main(void)
     tcase_add_test(tests, who_does_not_answer_is_passed_over);
     tcase_add_test(tests, wrong_answers_are_not_believed);
     tcase_add_test(tests, a_full_disk_is_waited_for);
-    tcase_add_test(tests, a_crash_at_any_operation);
+    SLOW(tcase_add_test(tests, a_crash_at_any_operation));
     tcase_add_test(tests, the_newest_is_repaired_by_a_start);
     tcase_add_test(tests, a_beginning_that_the_damaged_one_before_tells);
     tcase_add_test(tests, an_end_that_nothing_tells);

@@ -236,7 +236,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_stream_comes_from_the_disk_in_one_round_trip, 0, 2);
     tcase_add_test(tcase, what_the_page_cache_has_needs_no_job);
     tcase_add_loop_test(tcase, neighbours_are_read_together, 0, 2);
-    tcase_add_test(tcase, any_range_of_a_stream_in_many_segments);
+    SLOW(tcase_add_test(tcase, any_range_of_a_stream_in_many_segments));
     tcase_add_test(tcase, an_append_waits_for_cold_index_pages_without_blocking);
     tcase_add_loop_test(tcase, a_read_ends_although_nothing_can_be_cached, 0, 2);
     tcase_add_test(tcase, a_scan_of_cached_files_needs_no_job);

@@ -277,11 +277,11 @@ int main(void)
     TCase *tcase = tcase_create("streams");
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, a_walk_meets_each_stream_once);
-    tcase_add_test(tcase, streams_that_are_added_meanwhile_disturb_nothing);
+    SLOW(tcase_add_test(tcase, streams_that_are_added_meanwhile_disturb_nothing));
     tcase_add_test(tcase, a_segment_is_sealed_while_files_are_read);
-    tcase_add_test(tcase, new_streams_are_shown_when_they_are_committed);
-    tcase_add_test(tcase, damaged_indexes_are_built_again);
-    tcase_add_test(tcase, patterns_choose_among_names_as_clients_write_them);
-    tcase_add_test(tcase, small_pages_cost_little);
+    SLOW(tcase_add_test(tcase, new_streams_are_shown_when_they_are_committed));
+    SLOW(tcase_add_test(tcase, damaged_indexes_are_built_again));
+    SLOW(tcase_add_test(tcase, patterns_choose_among_names_as_clients_write_them));
+    SLOW(tcase_add_test(tcase, small_pages_cost_little));
     return run_case(tcase);
 }

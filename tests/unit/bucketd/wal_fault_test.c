@@ -495,13 +495,13 @@ int main(void)
     TCase *tcase = tcase_create("wal_fault");
     tcase_set_timeout(tcase, 300);
     tcase_add_test(tcase, a_crash_at_any_operation_loses_nothing_acknowledged);
-    tcase_add_test(tcase, a_crash_at_any_operation_of_a_recovery_after_a_crash_neither);
-    tcase_add_test(tcase, any_failing_operation_ends_the_process_and_loses_nothing);
+    SLOW(tcase_add_test(tcase, a_crash_at_any_operation_of_a_recovery_after_a_crash_neither));
+    SLOW(tcase_add_test(tcase, any_failing_operation_ends_the_process_and_loses_nothing));
     tcase_add_test(tcase, a_full_disk_at_any_operation_is_no_failure_of_what_was_promised);
     tcase_add_test(tcase, what_recovery_found_only_in_the_page_cache_is_durable_afterwards);
-    tcase_add_test(tcase, every_byte_flipped_is_detected_or_irrelevant);
-    tcase_add_test(tcase, cut_at_any_length_the_whole_batches_come_back);
-    tcase_add_test(tcase, sectors_in_the_wrong_place_or_of_another_time_are_detected);
+    SLOW(tcase_add_test(tcase, every_byte_flipped_is_detected_or_irrelevant));
+    SLOW(tcase_add_test(tcase, cut_at_any_length_the_whole_batches_come_back));
+    SLOW(tcase_add_test(tcase, sectors_in_the_wrong_place_or_of_another_time_are_detected));
     tcase_add_test(tcase, behind_a_hole_the_rest_is_still_delivered);
     tcase_add_test(tcase, damage_in_an_older_segment_is_found_by_a_scan_and_never_torn);
     return run_case(tcase);

@@ -546,7 +546,7 @@ int main(void)
     tcase_add_test(tcase, what_was_not_flushed_is_gone_and_nothing_else);
     tcase_add_test(tcase, small_segments_roll_over_again_and_again);
     tcase_add_test(tcase, jobs_in_any_order_give_the_same_log);
-    tcase_add_test(tcase, slow_preparation_of_space_does_no_harm);
+    SLOW(tcase_add_test(tcase, slow_preparation_of_space_does_no_harm));
     tcase_add_test(tcase, the_sequences_of_a_new_segments_checkpoint_are_those_before_it);
     tcase_add_test(tcase, compressed_events_come_back_and_take_less);
     tcase_add_loop_test(tcase, compression_goes_on_behind_events_that_it_cannot_shrink, 0, 2);
@@ -556,7 +556,7 @@ int main(void)
     tcase_add_test(tcase, bytes_on_their_way_can_be_read);
     tcase_add_test(tcase, a_witness_follows_once_when_it_is_quiet);
     tcase_add_test(tcase, one_flush_is_one_write_and_one_sync);
-    tcase_add_test(tcase, a_full_disk_is_met_before_anything_is_encoded_and_passes);
+    SLOW(tcase_add_test(tcase, a_full_disk_is_met_before_anything_is_encoded_and_passes));
     tcase_add_test(tcase, a_first_start_on_a_full_disk_leaves_nothing_in_the_way);
     tcase_add_test(tcase,
                    the_directory_of_another_bucket_is_refused_with_what_was_expected_and_found);

@@ -214,7 +214,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("roster");
     tcase_set_timeout(tcase, 300);
-    tcase_add_test(tcase, random_changes_end_in_one_list);
+    SLOW(tcase_add_test(tcase, random_changes_end_in_one_list));
     tcase_add_test(tcase, what_is_no_entry_is_passed_over);
     tcase_add_test(tcase, the_longest_list_fits_a_frame);
     tcase_add_test(tcase, no_copy_moves_without_need);

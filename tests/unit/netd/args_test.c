@@ -452,7 +452,7 @@ int main(void)
     tcase_add_test(tcase, esub_refuses);
     tcase_add_test(tcase, epsub_selectors);
     tcase_add_test(tcase, filters);
-    tcase_add_test(tcase, subscriptions_cost_no_more_than_their_input);
+    SLOW(tcase_add_test(tcase, subscriptions_cost_no_more_than_their_input));
     tcase_add_test(tcase, partitions_by_id_or_key);
     tcase_add_test(tcase, utf8);
     return run_case(tcase);

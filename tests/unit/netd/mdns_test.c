@@ -309,7 +309,7 @@ int main(void)
     tcase_add_test(tcase, names_come_first_and_hints_help);
     tcase_add_test(tcase, switched_off_it_opens_nothing);
     tcase_add_test(tcase, other_programs_get_answers);
-    tcase_add_test(tcase, false_addresses_are_tried_and_left);
+    SLOW(tcase_add_test(tcase, false_addresses_are_tried_and_left));
     tcase_add_test(tcase, sessions_outlast_lies_and_noise);
     return run_case(tcase);
 }

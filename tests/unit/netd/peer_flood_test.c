@@ -203,6 +203,6 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, a_known_address_has_places_of_its_own);
     tcase_add_test(tcase, a_true_hello_has_a_place_of_its_own);
-    tcase_add_loop_test(tcase, a_node_that_starts_in_a_flood_gets_in, 0, 4);
+    SLOW(tcase_add_loop_test(tcase, a_node_that_starts_in_a_flood_gets_in, 0, 4));
     return run_case(tcase);
 }

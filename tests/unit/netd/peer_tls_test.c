@@ -319,7 +319,7 @@ int main(void)
     tcase_add_loop_test(tcase, strangers_are_refused, 0, sizeof strangers / sizeof *strangers);
     tcase_add_test(tcase, an_identity_that_was_overheard_is_not_enough);
     tcase_add_test(tcase, a_certificate_is_not_enough);
-    tcase_add_test(tcase, noise_opens_nothing);
+    SLOW(tcase_add_test(tcase, noise_opens_nothing));
     tcase_add_test(tcase, a_stranger_may_not_go_on_for_ever);
     tcase_add_test(tcase, an_old_secret_is_believed_too);
     tcase_add_test(tcase, a_key_is_renewed_before_it_is_worn_out);

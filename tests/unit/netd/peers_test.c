@@ -417,10 +417,10 @@ int main(void)
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_set_timeout(tcase, 120);
     tcase_add_test(tcase, nodes_meet_and_tell_of_themselves);
-    tcase_add_test(tcase, items_pass_whole_and_in_order);
-    tcase_add_test(tcase, a_node_comes_back_with_a_new_boot);
+    SLOW(tcase_add_test(tcase, items_pass_whole_and_in_order));
+    SLOW(tcase_add_test(tcase, a_node_comes_back_with_a_new_boot));
     tcase_add_test(tcase, ticks_wait_for_company);
-    tcase_add_test(tcase, a_stopped_node_costs_bounded_memory);
+    SLOW(tcase_add_test(tcase, a_stopped_node_costs_bounded_memory));
     tcase_add_test(tcase, an_unknown_name_holds_nobody_up);
     tcase_add_test(tcase, a_port_in_use_is_an_error);
     return run_case(tcase);

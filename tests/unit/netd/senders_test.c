@@ -276,7 +276,7 @@ int main(void)
     tcase_set_timeout(tcase, 120);
     tcase_add_unchecked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, everybody_gets_all_bytes);
-    tcase_add_test(tcase, all_send_at_the_same_time);
+    SLOW(tcase_add_test(tcase, all_send_at_the_same_time));
     tcase_add_test(tcase, few_outputs_need_no_thread);
     return run_case(tcase);
 }

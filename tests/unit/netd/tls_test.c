@@ -555,14 +555,14 @@ int main(void)
     tcase_set_timeout(tcase, 120);
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, one_read_takes_one_record);
-    tcase_add_test(tcase, an_idle_connection_gives_its_buffers_back);
+    SLOW(tcase_add_test(tcase, an_idle_connection_gives_its_buffers_back));
     tcase_add_test(tcase, handshakes_are_cheap_and_leave_nothing);
     tcase_add_test(tcase, versions);
     tcase_add_test(tcase, all_bytes_arrive_however_they_are_cut);
     tcase_add_test(tcase, output_may_move_and_grow);
     tcase_add_test(tcase, keys_may_change_while_the_socket_is_full);
-    tcase_add_test(tcase, unread_replies_to_key_updates_have_a_bound);
-    tcase_add_test(tcase, nonsense_is_refused);
+    SLOW(tcase_add_test(tcase, unread_replies_to_key_updates_have_a_bound));
+    SLOW(tcase_add_test(tcase, nonsense_is_refused));
     tcase_add_test(tcase, ends);
     tcase_add_test(tcase, a_pair_that_fits_is_served);
     tcase_add_test(tcase, an_expired_certificate_is_served_with_a_warning);

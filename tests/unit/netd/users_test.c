@@ -455,7 +455,7 @@ int main(void)
     tcase_add_test(tcase, passwords);
     tcase_add_test(tcase, an_error_never_shows_a_password);
     tcase_add_test(tcase, a_connection_ends_only_if_something_is_lost);
-    tcase_add_test(tcase, any_text_is_taken_or_refused);
+    SLOW(tcase_add_test(tcase, any_text_is_taken_or_refused));
     tcase_add_test(tcase, refusals_are_logged_once_a_minute);
     return run_case(tcase);
 }

@@ -11,6 +11,7 @@
 #include "common/limits.h"
 #include "proto/pair.h"
 #include "tests/unit/deadline.h"
+#include "tests/unit/run.h"
 
 #define BOOT_LISTENER 7u
 #define BOOT_DIALER   8u
@@ -553,7 +554,7 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_set_timeout(tests, 100);
     tcase_add_test(tests, test_order_both_ways);
-    tcase_add_test(tests, test_large);
+    SLOW(tcase_add_test(tests, test_large));
     tcase_add_test(tests, test_urgent);
     tcase_add_test(tests, test_dialer_first);
     tcase_add_test(tests, test_death_before_hello);
@@ -562,7 +563,7 @@ int main(void)
     tcase_add_test(tests, test_byte_by_byte);
     tcase_add_test(tests, test_other_incarnation);
     tcase_add_test(tests, test_bad_frames);
-    tcase_add_test(tests, test_strangers);
+    SLOW(tcase_add_test(tests, test_strangers));
     tcase_add_test(tests, test_pause);
     tcase_add_test(tests, test_death_while_paused);
     tcase_add_test(tests, test_death_while_sending);

@@ -312,8 +312,8 @@ int main(void)
     tcase_add_test(tcase, what_is_skipped_costs_no_memory);
     tcase_add_test(tcase, what_is_given_up_costs_no_memory);
     tcase_add_test(tcase, a_reader_that_waits_holds_nothing);
-    tcase_add_test(tcase, work_is_linear_when_fed_byte_by_byte);
-    tcase_add_test(tcase, nothing_is_looked_at_or_moved_again_and_again);
+    SLOW(tcase_add_test(tcase, work_is_linear_when_fed_byte_by_byte));
+    SLOW(tcase_add_test(tcase, nothing_is_looked_at_or_moved_again_and_again));
     tcase_add_test(tcase, a_line_is_never_left);
     return run_case(tcase);
 }

@@ -399,8 +399,8 @@ int main(void)
     tcase_add_test(tcase, an_error_stays);
     tcase_add_test(tcase, long_lines_are_refused);
     tcase_add_test(tcase, a_request_is_bounded_as_a_whole);
-    tcase_add_test(tcase, what_is_too_large_is_skipped);
+    SLOW(tcase_add_test(tcase, what_is_too_large_is_skipped));
     tcase_add_test(tcase, nesting_is_bounded);
-    tcase_add_test(tcase, a_pipeline_is_read_in_order);
+    SLOW(tcase_add_test(tcase, a_pipeline_is_read_in_order));
     return run_case(tcase);
 }

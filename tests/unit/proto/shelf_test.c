@@ -298,6 +298,6 @@ int main(void)
     tcase_add_test(tcase, a_transaction_is_answered_whole);
     tcase_add_test(tcase, an_event_too_large_hides_its_stream);
     tcase_add_test(tcase, reached_outlives_its_writer);
-    tcase_add_test(tcase, nothing_torn_and_nothing_old);
+    SLOW(tcase_add_test(tcase, nothing_torn_and_nothing_old));
     return run_case(tcase);
 }
