@@ -47,6 +47,7 @@ def test_a_copy_has_the_same_sequences(pair):
         assert "warning" not in done.stderr and places(copy) == places(source)
     with copy.client() as client:
         assert client.ok("XLEN", "sensor-1") == 3, "nothing is deleted"
+        assert client.ok("DBSIZE") == 5, "a deletion log isn't counted"
         assert not any(b"$" in name for name in client.ok("SCAN", 0, "COUNT", 1000)[1])
     assert json_lines(copy, "deletions") == []
 
@@ -71,6 +72,7 @@ def test_a_copy_is_a_store_like_any_other(pair, start):
     copy.stop()
     assert copy.verify()[0]
     with copy.start().client() as client:
+        assert client.ok("DBSIZE") == 5
         assert client.ok("DEL", "order-1{shop}") == 1
     assert [row["stream"] for row in json_lines(copy, "deletions")] == ["order-1{shop}"]
     third = start(ERASING | {"deletion.rules": "*=1"})

@@ -9,7 +9,8 @@
 /* Names may be long: the set is also full when it has so many bytes for each of its places. */
 #define BYTES_PER_ERASURE 64U
 
-/* An event that deletes or trims. In the queue it is the head; its deletions are the body. */
+/* An event that deletes or trims, or a placeholder. In the queue it is the head; its deletions are
+ * the body. */
 struct queued {
     uint64_t version, timestamp_ms;
     uint32_t partition;
@@ -23,12 +24,17 @@ static void add_erasures(struct deletions *deletions, const struct queued *head,
 static bool find_queued(const struct deletions *deletions, uint32_t partition, struct span stream,
                         size_t *at, struct deletion *ret_deletion);
 
+static bool is_listed(const struct event_view *event)
+{
+    return (event->more & MORE_DELETES) != 0 || is_deletions(&event->partition_key, event->stream);
+}
+
 static struct queued head_of(const struct event_view *event)
 {
     return (struct queued){.version = event->version,
                            .timestamp_ms = event->timestamp_ms,
                            .partition = event->partition,
-                           .is_listed = (event->more & MORE_DELETES) != 0};
+                           .is_listed = is_listed(event)};
 }
 
 void deletions_release(struct deletions *deletions)
@@ -47,9 +53,9 @@ void deletions_on_entry(struct deletions *deletions, const struct wal_entry *ent
     struct span rest = entry->bytes;
     struct event_read event;
     for (uint32_t left = entry->head->count; left > 0; left--) {
-        if (event_has_more(rest) && event_read(rest, &event)) {
+        if ((event_has_more(rest) || event_may_be_placeholder(rest)) && event_read(rest, &event)) {
             deletions->possible |= (event.view.more & ~(MORE_ACKS | MORE_TAGS)) != 0;
-            if (event.view.deletes.len > 0 || event.view.first > event.view.first_before)
+            if (is_listed(&event.view) || event.view.first > event.view.first_before)
                 push(deletions, entry->head->idx, &event.view);
         }
         const uint64_t len = left > 1 ? wal_record_len(rest) : 0;

@@ -39,8 +39,8 @@ enum err derived_open(struct derived *derived, const struct wal_recovery *recove
 void derived_on_entry(struct derived *derived, const struct wal_entry *entry);
 /* Leading: the same for the log's last entry, which was just written. */
 void derived_on_written(struct derived *derived);
-/* A shortcut for derived_on_written that spares decoding. Only for events that neither delete nor
- * trim. */
+/* A shortcut for derived_on_written that spares decoding. Not for events that delete or trim, nor
+ * for placeholders. */
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx);
 /* The entries from this one on are dead. Except in recovery, the log's tail still has them. */
 void derived_on_cut(struct derived *derived, uint64_t from_idx);

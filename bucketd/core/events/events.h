@@ -95,7 +95,7 @@ struct append_scratch {
     struct buf reply;
     struct reader reader;  /* of the checks; its wait is that of the first waiting append */
     bool waits;            /* a check needs bytes from the disk, and hasn't answered the request */
-    bool deletes_or_trims; /* or carries where a stream begins */
+    bool deletes_or_trims; /* or is a placeholder, or carries where a stream begins */
     uint64_t deleted;      /* for append_reply */
     uint64_t bytes;        /* of its events, as append.max_transaction_bytes counts them */
     uint64_t key;          /* of a prepare: the one that is being checked */

@@ -13,6 +13,7 @@ static void fail_read(struct events *events, uint32_t link, const struct msg_app
                       enum err err);
 static enum err look_up_stream(struct events *events, uint64_t partition, struct tx_stream *stream);
 static struct tx_stream *tx_stream_slot(struct append_scratch *scratch, struct span stream);
+static bool is_placeholder(const struct events *events, const struct msg_append_req *req);
 static bool may_own(struct events *events, uint32_t link, const struct msg_append_req *req,
                     const struct tx_stream *stream);
 static bool trim(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
@@ -91,7 +92,7 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
      */
     scratch->streams_seed = load_u64(req->transaction_id.bytes);
     memset(scratch->streams, 0, scratch->streams_cap * sizeof *scratch->streams);
-    scratch->deletes_or_trims = (req->flags & APPEND_DELETES) != 0;
+    scratch->deletes_or_trims = (req->flags & APPEND_DELETES) != 0 || is_placeholder(events, req);
     bool may_trim = !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules_apply);
     struct span asks = req->deletes;
     for (uint32_t i = 0; i < req->count; i++) {
@@ -158,9 +159,10 @@ uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next)
 /* What a copy has in the place of a deletion (proto/deletion.h). */
 static bool is_placeholder(const struct events *events, const struct msg_append_req *req)
 {
-    const struct uuid key = deletions_key((uint32_t)req->partition);
-    return req->count == 1 && req->deletes.len == 0 && uuid_equal(&req->partition_key, &key) &&
-           span_equal(events->append.records[0].name, span_str(ERASED_NAME));
+    const struct rec_new_event *event = events->append.records;
+    return req->count == 1 && span_equal(event->name, span_str(ERASED_NAME)) &&
+           req->deletes.len == 0 && is_deletions(&req->partition_key, event->stream) &&
+           uuid_hash(&req->partition_key) == req->partition;
 }
 
 /* A stream has one partition key. `$deletions` is the bucket's, unless version 0.1.0 has let a

@@ -74,13 +74,29 @@ struct event_read {
 /* `bytes` begins at the event and may be longer. False: no event has such bytes. Its CRC isn't
  * checked. */
 bool event_read(struct span bytes, struct event_read *ret);
-/* Whether the event that the bytes begin with may have further flags than MORE_POSITION and
- * MORE_PART; quicker than event_read. */
-static inline bool event_has_more(struct span bytes)
+
+static inline size_t event_flags_at(struct span bytes)
 {
     size_t at = RECORD_CRC_BYTES;
     while (at < bytes.len && bytes.ptr[at++] >= 0x80)
         continue;
+    return at;
+}
+
+/* Whether the event that the bytes begin with may be a placeholder (proto/deletion.h); quicker than
+ * event_read. */
+static inline bool event_may_be_placeholder(struct span bytes)
+{
+    const size_t at = event_flags_at(bytes);
+    return at + 2 < bytes.len && (bytes.ptr[at] & EVENT_KEY) != 0 &&
+           bytes.ptr[at + 1] == strlen(DELETIONS_STREAM) &&
+           bytes.ptr[at + 2] == strlen(ERASED_NAME);
+}
+
+/* Whether it may have further flags than MORE_POSITION and MORE_PART; quicker, too. */
+static inline bool event_has_more(struct span bytes)
+{
+    size_t at = event_flags_at(bytes);
     if (at >= bytes.len || (bytes.ptr[at] & EVENT_MORE) == 0)
         return false;
     at += 3 + sizeof(struct uuid);
@@ -88,6 +104,7 @@ static inline bool event_has_more(struct span bytes)
         numbers -= bytes.ptr[at] < 0x80;
     return at < bytes.len && (bytes.ptr[at] & ~(MORE_POSITION | MORE_PART)) != 0;
 }
+
 /* Adds the data to event->view. What is compressed is put into scratch. */
 enum err event_complete(struct event_read *event, struct buf *scratch) MUST_CHECK;
 
