@@ -11,6 +11,7 @@ WAITING, BACKGROUND, PARALLEL = Load.WAITING, Load.BACKGROUND, Load.PARALLEL
 
 BUILDS = {ASAN: "asan", RELEASE: "release"}
 PYTEST = "--color=no -rpfEs --no-fold-skipped --durations=15"
+PACKAGES = "install-packages"  # apt may upgrade headers, so compilers wait for it
 WIRE_WORKERS = 3
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
@@ -45,7 +46,7 @@ def full() -> list[Step]:
     seed = f"--seed {random.SystemRandom().randrange(1, 2**31)}"
     cluster = f"tests/cluster/run {seed} --port {{port}} --shard"
     return [
-        *preparations(ASAN, RELEASE, sections="test test-full cluster"),
+        *preparations(ASAN, RELEASE, sections="test test-full cluster clients"),
         Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
         on(RELEASE, "cluster-1", SCENARIOS, f"{cluster} 1/2", selection=[], minutes=120),
         wire("wire-asan", ASAN, needs=("build-release",)),  # a test starts deploy/run
@@ -122,8 +123,10 @@ def goals() -> list[Step]:
 
 def preparations(*builds: str, sections: str = "test") -> list[Step]:
     return [
-        *(Step(f"build-{BUILDS[build]}", CHECK, f"tests/build {BUILDS[build]}", load=PARALLEL) for build in builds),
-        Step("install", CHECK, f"tests/install {sections}", load=WAITING),
+        Step(PACKAGES, CHECK, f"tests/install --no-venv {sections}", load=WAITING),
+        *(Step(f"build-{BUILDS[build]}", CHECK, f"tests/build {BUILDS[build]}", needs=(PACKAGES,), load=PARALLEL)
+          for build in builds),
+        Step("install", CHECK, "tests/install", needs=(PACKAGES,), load=WAITING),
     ]
 
 
@@ -156,7 +159,7 @@ def fuzz_replay() -> Step:
 
 
 def tsan(programs: list[str]) -> list[Step]:
-    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), load=BACKGROUND)
+    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), needs=(PACKAGES,), load=BACKGROUND)
     return [build, *(Step(f"tsan-{program.removesuffix('_test')}", CASES,
                           f"env CK_TAP_LOG_FILE_NAME=- CK_TIMEOUT_MULTIPLIER=30 build/tsan/tests/unit/{program}",
                           needs=(build.name,)) for program in programs)]
@@ -164,7 +167,7 @@ def tsan(programs: list[str]) -> list[Step]:
 
 def checks(build: str, lint: str) -> list[Step]:
     return [
-        Step("lint", CHECK, lint, load=BACKGROUND, selection=[]),
+        Step("lint", CHECK, lint, needs=(PACKAGES,), load=BACKGROUND, selection=[]),
         Step("tidy", CHECK, "python3 tests/tidy.py", load=WAITING),
         Step("docs", CHECK, "python3 tests/doc_tables.py", load=WAITING),
         on(build, "symbols", CHECK, "tests/symbols", load=WAITING),
