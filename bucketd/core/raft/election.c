@@ -288,7 +288,7 @@ void raft_transfer(struct raft *raft, uint32_t node)
     log_info(raft->env->log, "leader.transfer", "to=%u term=%" PRIu64, peer->node,
              wal_term(raft->log));
     raft->leading.transfer_to = peer->node + 1;
-    raft->leading.transfer_sent = false;
+    raft->leading.transfer_ask_ns = now;
     raft->leading.transfer_deadline_ns = now + raft->config.election_timeout_ns;
 }
 
@@ -404,14 +404,17 @@ uint64_t election_transfer_turn(struct raft *raft, uint64_t now)
         raft->callbacks.resumed(raft->callbacks.ctx);
         return raft->leading.transfer_next_ns;
     }
-    if (!raft->leading.transfer_sent && peer->match == wal_last_idx(raft->log)) {
+    if (peer->match != wal_last_idx(raft->log))
+        return raft->leading.transfer_deadline_ns;
+    /* Again and again: a successor that waits for its next segment can't stand yet. */
+    if (now >= raft->leading.transfer_ask_ns) {
         struct buf *out = raft_outbox(raft, peer->node);
         if (out != NULL)
             msg_pack_transfer(
                 out, &(struct msg_transfer){.term = wal_term(raft->log), .last_idx = peer->match});
-        raft->leading.transfer_sent = true;
+        raft->leading.transfer_ask_ns = now + raft->config.tick_ns;
     }
-    return raft->leading.transfer_deadline_ns;
+    return min_u64(raft->leading.transfer_ask_ns, raft->leading.transfer_deadline_ns);
 }
 
 void election_on_transfer(struct raft *raft, uint32_t node, const struct msg_transfer *m)

@@ -162,7 +162,7 @@ struct leading {
     uint64_t since_ns;    /* when the term began for it ... */
     uint64_t since_tick;  /* ... and the last tick before */
     uint32_t transfer_to; /* node + 1; 0: no transfer under way */
-    bool transfer_sent;
+    uint64_t transfer_ask_ns; /* when the successor is next told to stand */
     uint64_t transfer_deadline_ns, transfer_next_ns;
 };
 

@@ -271,6 +271,19 @@ START_TEST(commits_are_timed_by_the_leader)
 }
 END_TEST
 
+START_TEST(a_successor_is_asked_until_it_stands)
+{
+    struct group_world *group = group_new(MS);
+    const uint32_t leader = group_leader(group), next = (leader + 1) % GROUP_NODES;
+    group->nodes[leader].loses_transfers = 2;
+    bucket_transfer(group->nodes[leader].bucket, next);
+    group_run(group, 500 * MS, MS);
+    ck_assert_uint_eq(group->nodes[leader].loses_transfers, 0);
+    ck_assert_uint_eq(group_leader(group), next);
+    group_free(group);
+}
+END_TEST
+
 /* How long after the leader a replica hears that an append is committed. */
 static uint64_t hears_after_ns(struct group_world *group, uint32_t leader, uint32_t node,
                                uint64_t number)
@@ -358,6 +371,7 @@ int main(void)
     tcase_add_test(tc, a_new_disk_gets_a_vote_under_load);
     tcase_add_test(tc, any_replica_lists_streams);
     tcase_add_test(tc, commits_are_timed_by_the_leader);
+    tcase_add_test(tc, a_successor_is_asked_until_it_stands);
     tcase_add_test(tc, who_is_read_hears_of_commits_at_once);
     tcase_add_loop_test(tc, a_leader_awaits_its_flush_only_if_something_follows_from_it, 0, 3);
     return run_case(tc);

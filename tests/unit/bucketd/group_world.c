@@ -191,6 +191,10 @@ static void send_all(struct group_node *node)
             ASSERT(msg_unpack(&rest, &msg) == ERR_OK);
             if (msg.tag == TAG_tick && node->loses_ticks)
                 continue;
+            if (msg.tag == TAG_transfer && node->loses_transfers > 0) {
+                node->loses_transfers--;
+                continue;
+            }
             launch(node, to, span_of(at.ptr, at.len - rest.len),
                    msg.tag == TAG_entries || msg.tag == TAG_chunk);
         }

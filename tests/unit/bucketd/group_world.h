@@ -30,6 +30,7 @@ struct group_node {
     uint64_t segment_bytes; /* from its next start on; 0: the default */
     bool listed; /* from its next start on */
     bool loses_ticks; /* its heartbeats don't arrive, but its other messages do */
+    uint32_t loses_transfers; /* so many of its requests to take over don't arrive */
     bool ended;  /* its process, to begin again; group_run starts it */
 };
 
