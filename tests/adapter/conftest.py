@@ -44,6 +44,6 @@ def dcb_env(env, monkeypatch):
 @pytest.fixture
 def proxy(env, monkeypatch):
     target = urlsplit(os.environ["SIERRADB_URL"].split()[0])
-    with Proxy(target.port) as made:
+    with Proxy(target.port, target_host=target.hostname) as made:
         monkeypatch.setenv("SIERRADB_URL", f"redis://{target.username}:{target.password}@127.0.0.1:{made.port}")
         yield made

@@ -14,8 +14,8 @@ class Proxy:
     """`commands` has the name of each command that was sent. To lose a reply, it lets the node execute the request, and
     then breaks the connection."""
 
-    def __init__(self, target_port, port=0):
-        self.target = "127.0.0.1", target_port
+    def __init__(self, target_port, port=0, target_host="127.0.0.1"):
+        self.target = target_host, target_port
         self.listener = socket.create_server(("127.0.0.1", port))
         self.port = self.listener.getsockname()[1]
         self.commands = []
