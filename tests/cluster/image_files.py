@@ -414,7 +414,8 @@ def cluster_environments():
         if "environment" not in service:
             continue  # no node: it makes the secret
         environment = dict(service["environment"], SIERRADB_CLUSTER_SECRET=secret, SIERRADB_NETWORK_PASSWORD="right")
-        found.append((name, {key: str(value) for key, value in environment.items()}))
+        found.append((name, {key: re.sub(r"\$\{\w+:-(.*?)\}", r"\1", str(value))  # as compose does without the variable
+                             for key, value in environment.items()}))
     spec = next(document for document in load("kubernetes.yaml") if document["kind"] == "StatefulSet")["spec"]
     variables = spec["template"]["spec"]["containers"][0]["env"]
     for index in range(spec["replicas"]):
