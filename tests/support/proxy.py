@@ -8,6 +8,7 @@ import threading
 from .resp import Parser, encode, is_push
 
 APPENDS = {"XADD", "EAPPEND", "EMAPPEND"}
+PIPELINE_GAP_S = 0.05
 
 
 class Proxy:
@@ -37,7 +38,9 @@ class Proxy:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             requests, replies, unanswered, transaction = Parser(), Parser(), 0, []
             while True:
-                if far in select.select([near, far], [], [])[0]:
+                # Of a transaction that is sent without waiting, no reply at all should arrive.
+                goes_on = transaction and self.appends_to_lose and select.select([near], [], [], PIPELINE_GAP_S)[0]
+                if not goes_on and far in select.select([near, far], [], [])[0]:
                     data, frames = receive(far, replies)
                     unanswered -= sum(not is_push(frame) for frame in frames)
                     near.sendall(data)
