@@ -72,6 +72,12 @@ def stands_still(pid):
     return all(stat is None or stat[0] in "Tt" for stat in stats)
 
 
+def freeze(pid):
+    """On a busy machine, some threads go on for a while after SIGSTOP."""
+    os.kill(pid, signal.SIGSTOP)
+    wait_for(f"process {pid} stands still", lambda: stands_still(pid))
+
+
 def process_children(pid):
     out = []
     for name in os.listdir("/proc"):
@@ -224,9 +230,10 @@ class Node:
     def kill_child(self, which, sig=signal.SIGKILL):
         """Kills netd or a bucket's process; returns the pid that was."""
         pid = self.child(which)
-        os.kill(pid, sig)
-        if sig == signal.SIGSTOP:  # on a busy machine, some of its threads go on for a while
-            wait_for(f"{which} stands still", lambda: stands_still(pid))
+        if sig == signal.SIGSTOP:
+            freeze(pid)
+        else:
+            os.kill(pid, sig)
         return pid
 
     def wait_child_replaced(self, which, old_pid, timeout=DEADLINE_S):

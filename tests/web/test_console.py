@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from support.node import build_dir, port_free, wait_for
+from support.node import build_dir, freeze, port_free, wait_for
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
 
@@ -290,7 +290,7 @@ def test_says_what_is_wrong(start, open_page):
     page = open_page(node.url)
     for which, text in ((2, "1 of 4 buckets can't accept appends."), ("netd", "Clients can't reach this node.")):
         page.wait_for_selector("text=All is well.")
-        os.kill(node.child(which), signal.SIGSTOP)
+        freeze(node.child(which))
         page.wait_for_selector(f"text={text}")
     page.wait_for_selector("text=All is well.")
     node.stop()

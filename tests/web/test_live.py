@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 from conftest import Console
-from support.node import wait_for
+from support.node import freeze, wait_for
 from support.ordered import start_old
 from support.resp import Client
 from test_console import go
@@ -173,7 +173,7 @@ def test_a_bucket_that_hangs_is_named(start: Callable[..., Console], open_page: 
     page = open_page(node.url)
     page.wait_for_selector("text=All is well.")
     pid = node.child(1)
-    os.kill(pid, signal.SIGSTOP)
+    freeze(pid)
     try:
         go(page, "streams")
         page.wait_for_selector("text=Not all streams can be listed: bucket 1 isn't responding. Trying again …")

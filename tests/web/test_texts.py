@@ -1,12 +1,10 @@
 """The console shows and finds what users store, as they stored it."""
 
-import os
 import re
-import signal
 from urllib.parse import unquote
 
 import pytest
-from support.node import wait_for
+from support.node import freeze, wait_for
 from test_console import append, go
 
 CLIPBOARD = ["clipboard-read", "clipboard-write"]
@@ -173,7 +171,7 @@ def test_says_that_a_bucket_does_not_answer(start, open_page):
         for number in range(20):
             append(client, f"order-{number}", "Placed", "{}")
     page = open_page(node.url)
-    os.kill(node.child(1), signal.SIGSTOP)
+    freeze(node.child(1))
     go(page, "streams")
     page.wait_for_selector("text=Searching …")
     page.wait_for_selector("text=Not all streams can be listed")

@@ -9,7 +9,7 @@ import signal
 
 import pytest
 from support import ids
-from support.node import Node, StartError, build_dir, wait_for
+from support.node import Node, StartError, build_dir, freeze, wait_for
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
 
@@ -268,7 +268,7 @@ def test_a_node_that_has_just_started_refuses_nothing(cluster):
     streams = [ids.stream_in_partition("started", bucket) for bucket in range(BUCKETS)]
     node.stop()
     for pid in others:
-        os.kill(pid, signal.SIGSTOP)
+        freeze(pid)
     try:
         node.start(wait=False)
         with wait_for("a connection", lambda: connection(node), every=0.001) as client:

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from support import resp
-from support.node import process_stat, wait_for
+from support.node import freeze, process_stat, wait_for
 from support.resp import Error, Map, Simple
 from support.timing import DEADLINE_S, quickest
 
@@ -215,7 +215,7 @@ def test_info_names_a_silent_bucket(start, goal):
     stopped = node.child(2)
     with node.client() as reader, node.client() as client:
         client.ok("EPSEQ", 2)
-        os.kill(stopped, signal.SIGSTOP)
+        freeze(stopped)
         try:
             for _ in range(20):
                 reader.send("EPSEQ", 2)

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 from support import ids, resp
-from support.node import wait_for
+from support.node import freeze, wait_for
 from support.resp import Error
 from test_cluster import BUCKETS, Cluster
 
@@ -203,7 +203,7 @@ def test_a_node_without_a_quorum_refuses_linearizable_reads_and_serves_others(cl
     node, others = cluster.nodes[index], [other for other in cluster.nodes if other is not cluster.nodes[index]]
     with node.client() as writer, node.client() as reader:
         case, replica = Case(writer, reader, 3), node.child(3)
-        os.kill(replica, signal.SIGSTOP)
+        freeze(replica)
         try:
             case.append()
             for other in others:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from support import resp
-from support.node import Node, wait_for
+from support.node import Node, freeze, wait_for
 from test_operator import BINARY, content, in_terminal, operate, run
 
 FIELDS = [b"type", b"OrderPlaced", b"note", "Grüner Tee".encode(), b"city", "Zürich".encode(),
@@ -142,7 +142,7 @@ def test_long_imports_show_their_progress(node: Node, client: resp.Client, name:
 
     def pause() -> None:
         wait_for("the first events", lambda: client.ok("XLEN", name) > 0)
-        os.kill(netd, signal.SIGSTOP)
+        freeze(netd)
         time.sleep(1.1)
         os.kill(netd, signal.SIGCONT)
     pausing = threading.Thread(target=pause)

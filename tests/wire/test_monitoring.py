@@ -9,7 +9,7 @@ import subprocess
 
 import doc_tables
 import pytest
-from support.node import ROOT, build_dir, process_stat, wait_for
+from support.node import ROOT, build_dir, freeze, process_stat, wait_for
 from support.resp import Error
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
@@ -174,7 +174,7 @@ def test_three_nodes(make_cluster):  # noqa: F811
     second, third = cluster.nodes[3 - follower], cluster.nodes[follower]
     both = third.pid, third.child(stopped)  # its supervisor would replace the bucket's process
     for pid in both:
-        os.kill(pid, signal.SIGSTOP)
+        freeze(pid)
     append_transactions(first, stopped, 110000)
     for node in (first, second):
         wait_for("a replica is behind", lambda n=node: problems(n) == {"replica_behind": 1})

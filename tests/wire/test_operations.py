@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from support import ids, resp
-from support.node import ROOT, Node, StartError, build_dir, process_alive, process_stat, wait_for
+from support.node import ROOT, Node, StartError, build_dir, freeze, process_alive, process_stat, wait_for
 from support.resp import Error
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
@@ -343,7 +343,7 @@ def test_killed_bucket_waits_and_others_go_on(own, names):
         two.ok("EAPPEND", other, "E", "EXPECTED_VERSION", "empty")
         for i in range(20):
             pid = own.child(0)
-            os.kill(pid, signal.SIGSTOP)
+            freeze(pid)
             one.send("EAPPEND", away, "E", "EXPECTED_VERSION", i)
             two.ok("EAPPEND", other, "E", "EXPECTED_VERSION", i)
             assert process_stat(pid)[0] == "T", "another bucket waited until this one was replaced"

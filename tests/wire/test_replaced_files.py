@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 from support.certificate import Certificate
-from support.node import wait_for
+from support.node import freeze, wait_for
 from support.resp import Client
 from support.timing import DEADLINE_S
 
@@ -94,7 +94,7 @@ def test_files_are_read_when_a_stopped_supervisor_goes_on(start, next_port, tmp_
     by_rename(top, "leaver")
     node = start(config_of(top, console))
     assert served(console)
-    os.kill(node.pid, signal.SIGSTOP)
+    freeze(node.pid)
     try:
         second = by_rename(top, "joiner")
         wait_for("all have tried", lambda: node.log_text().count("Resource temporarily unavailable") == 3)

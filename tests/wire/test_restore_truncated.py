@@ -1,13 +1,11 @@
 """A replica's log may hold entries that a later leader has truncated. A node that is restored from it is single, and
 must still know that they are dead."""
 
-import os
-import signal
 from pathlib import Path
 
 import pytest
 from support.loopback import LoopbackCluster, Ports
-from support.node import wait_for
+from support.node import freeze, wait_for
 from support.resp import Error
 
 CONFIG = {"bucket.count": 1, "segment.size_bytes": 128 << 10, "segment.compression": False}
@@ -39,7 +37,7 @@ def test_truncated_entries_stay_dead(start, next_port, tmp_path, goes_on):
         first, second = (node for node in cluster.nodes if node is not leader)
         with leader.client() as client:
             for pid in (pid for node in (first, second) for pid in (node.pid, *node.children().values())):
-                os.kill(pid, signal.SIGSTOP)
+                freeze(pid)
             client.send("EAPPEND", "order-17", "NeverAcknowledged")
             wait_for("the leader has written it", lambda: b"NeverAcknowledged" in logs(leader))
             for node in leader, first, second:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.certificate import Certificate, Secure
-from support.node import Node, wait_for
+from support.node import Node, freeze, wait_for
 from support.processors import build_for
 from support.resp import Client, Error
 from test_subscribe import subscribe
@@ -61,7 +61,7 @@ def worked_ns(node: Node) -> int:
 def ask_at_once(node: Node, clients: list[Client], commands: list[tuple]) -> None:
     """netd finds all of them in one turn."""
     netd = node.child("netd")
-    os.kill(netd, signal.SIGSTOP)
+    freeze(netd)
     try:
         for client, command in zip(clients, commands):
             client.send(*command)

@@ -12,7 +12,7 @@ import socket
 import pytest
 
 from support import resp
-from support.node import process_alive, process_stat, wait_for
+from support.node import freeze, process_alive, process_stat, wait_for
 from support.timing import DEADLINE_S
 from test_safe import second_address
 
@@ -201,7 +201,7 @@ def test_health(make):
     node, web = make()
     assert web.get("/healthz") == (200, "ok\n") and web.get("/readyz") == (200, "ready\n")
     netd = node.child("netd")
-    os.kill(netd, signal.SIGSTOP)
+    freeze(netd)
     assert web.get("/healthz")[0] == 503
     status, text = web.get("/metrics")
     assert status == 200 and 'sierradb_process_up{process="netd"} 0' in text
