@@ -65,7 +65,7 @@ class Lanes:
 
     def has_room(self, step: Step) -> bool:
         running = [each.load for each in self.steps if each.state == "running"]
-        if self.one_by_one:
+        if self.one_by_one or Load.ALONE in [step.load, *running]:
             return not running
         busy = sum(min(load.value, self.cpus) for load in running)
         if step.load is Load.BACKGROUND:

@@ -29,6 +29,7 @@ class Load(enum.Enum):
     PROCESSES = 1.0  # real processes wait about half of their time, but need a CPU at once when they want one
     WORKERS = 2.0  # several tests of real processes at a time
     PARALLEL = math.inf  # it has a job for each CPU
+    ALONE = -1.0  # nothing starts beside it: apt may replace a header while a compiler reads it
 
 
 class Test(NamedTuple):

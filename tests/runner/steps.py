@@ -11,7 +11,6 @@ WAITING, BACKGROUND, PARALLEL = Load.WAITING, Load.BACKGROUND, Load.PARALLEL
 
 BUILDS = {ASAN: "asan", RELEASE: "release"}
 PYTEST = "--color=no -rpfEs --no-fold-skipped --durations=15"
-PACKAGES = "install-packages"  # apt may upgrade headers, so compilers wait for it
 WIRE_WORKERS = 3
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
@@ -123,10 +122,9 @@ def goals() -> list[Step]:
 
 def preparations(*builds: str, sections: str = "test") -> list[Step]:
     return [
-        Step(PACKAGES, CHECK, f"tests/install --no-venv {sections}", load=WAITING),
-        *(Step(f"build-{BUILDS[build]}", CHECK, f"tests/build {BUILDS[build]}", needs=(PACKAGES,), load=PARALLEL)
-          for build in builds),
-        Step("install", CHECK, "tests/install", needs=(PACKAGES,), load=WAITING),
+        Step("install-packages", CHECK, f"tests/install --no-venv {sections}", load=Load.ALONE),
+        *(Step(f"build-{BUILDS[build]}", CHECK, f"tests/build {BUILDS[build]}", load=PARALLEL) for build in builds),
+        Step("install", CHECK, "tests/install", needs=("install-packages",), load=WAITING),
     ]
 
 
@@ -159,7 +157,7 @@ def fuzz_replay() -> Step:
 
 
 def tsan(programs: list[str]) -> list[Step]:
-    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), needs=(PACKAGES,), load=BACKGROUND)
+    build = Step("build-tsan", CHECK, "tests/build tsan " + " ".join(programs), load=BACKGROUND)
     return [build, *(Step(f"tsan-{program.removesuffix('_test')}", CASES,
                           f"env CK_TAP_LOG_FILE_NAME=- CK_TIMEOUT_MULTIPLIER=30 build/tsan/tests/unit/{program}",
                           needs=(build.name,)) for program in programs)]
@@ -167,7 +165,7 @@ def tsan(programs: list[str]) -> list[Step]:
 
 def checks(build: str, lint: str) -> list[Step]:
     return [
-        Step("lint", CHECK, lint, needs=(PACKAGES,), load=BACKGROUND, selection=[]),
+        Step("lint", CHECK, lint, load=BACKGROUND, selection=[]),
         Step("tidy", CHECK, "python3 tests/tidy.py", load=WAITING),
         Step("docs", CHECK, "python3 tests/doc_tables.py", load=WAITING),
         on(build, "symbols", CHECK, "tests/symbols", load=WAITING),

@@ -50,9 +50,11 @@ def test_any_other_failure_stays(tmp_path, first, second):
     (2, [Load.PARALLEL], {Load.WAITING, Load.BACKGROUND}),
     (2, [Load.WORKERS, Load.WAITING, Load.BACKGROUND], set()),
     (2, [Load.PROCESSES, Load.BACKGROUND], {Load.PROCESSES, Load.WAITING}),
-    (2, [Load.BACKGROUND], set(Load)),
+    (2, [], set(Load)),
+    (2, [Load.BACKGROUND], set(Load) - {Load.ALONE}),
+    (8, [Load.ALONE], set()),
     (1, [Load.PROCESSES], {Load.WAITING, Load.BACKGROUND}),
-    (8, [Load.WORKERS, Load.BACKGROUND], set(Load) - {Load.PARALLEL})])
+    (8, [Load.WORKERS, Load.BACKGROUND], set(Load) - {Load.PARALLEL, Load.ALONE})])
 def test_no_more_runs_than_the_cpus_carry(cpus, running, fitting):
     lanes = Lanes([Step("", Kind.CHECK, "", load=load, state="running") for load in running], cpus)
     assert {load for load in Load if lanes.has_room(Step("", Kind.CHECK, "", load=load))} == fitting
