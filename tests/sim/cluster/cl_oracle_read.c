@@ -276,8 +276,10 @@ static bool check_watermark(struct oracle *oracle, const struct oracle_op *op, u
                            (op->reverse ? op->from : op->to) == UINT64_MAX);
     const bool is_query = op->by_position && op->watermark == UINT64_MAX && op->filter != NULL &&
                           op->filter->has_key;
-    const bool waits =
-        has_transactions(oracle) && op->mode != READ_FEED && !oracle->cluster->options.outside;
+    /* With damage in its newest segment, a replica serves only those before it. */
+    const bool is_set_back = stale && oracle->nodes[op->node].state.damaged;
+    const bool waits = has_transactions(oracle) && op->mode != READ_FEED && !is_set_back &&
+                       !oracle->cluster->options.outside;
     if (waits && sees_end)
         oracle_on_stream_read(oracle, op->stream, watermark, op->arrived_ns, op->commit_idx);
     if (waits && is_query)
