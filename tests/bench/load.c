@@ -7,10 +7,12 @@
  *       and its next command, like a client that thinks or is far away.
  *   load batches ...
  *       The same, but each PIPELINE counts as one request: MULTI, its commands and EXEC.
- *   load streams PORT fill|load|cycle CONNECTIONS STREAMS COUNT PAYLOAD
+ *   load streams PORT fill|load|cycle CONNECTIONS STREAMS COUNT SEED
  *       What an event-sourced service does. fill: COUNT events, one to each stream in turn. load:
  *       XRANGE of a random stream. cycle: the same, then XADD with the version that it has seen; if
- *       another connection was faster, the cycle begins again.
+ *       another connection was faster, the cycle begins again. The SEED picks the streams.
+ *   load orders STREAMS COUNT
+ *       Prints what fill stores, as rows for PostgreSQL's COPY.
  *   load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND
  *       The command READ, and then MULTI, CONDITION, APPEND and EXEC; after a null it begins again.
  *       READ and CONDITION may be `-`. In all three, `#` stands for a random number below NUMBERS,
@@ -35,6 +37,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "tests/bench/orders.h"
 #include "tests/bench/reply_counter.h"
 #include "tests/sim/prng.h"
 
@@ -48,6 +51,7 @@
 #define THINK_US_MAX      1000000ul
 #define FILL_PIPELINE     100u
 #define STEP_BYTES_MAX    1024u
+#define LOAD              UINT64_MAX
 
 struct connection {
     int fd;
@@ -78,7 +82,6 @@ struct run {
     enum work work;
     struct commands commands;
     uint64_t streams;
-    const char *payload;
     const char *read, *condition, *append; /* of a decision; NULL: none */
     struct prng prng;
     unsigned pipeline;
@@ -97,6 +100,7 @@ struct samples {
 static struct run prepare_file(char **argv);
 static struct run prepare_streams(char **argv);
 static struct run prepare_decisions(char **argv);
+static void print_orders(char **argv);
 static void run_requests(struct run run, char **argv);
 static void run_fanout(const char *port_text, const char *subscribers_text, const char *count_text,
                        const char *subscription, const char *think_text);
@@ -111,6 +115,8 @@ int main(int argc, char **argv)
         run_requests(prepare_file(argv), argv);
     } else if (strcmp(mode, "streams") == 0 && argc == 8) {
         run_requests(prepare_streams(argv), argv);
+    } else if (strcmp(mode, "orders") == 0 && argc == 4) {
+        print_orders(argv);
     } else if (strcmp(mode, "decide") == 0 && argc == 9) {
         run_requests(prepare_decisions(argv), argv);
     } else if (strcmp(mode, "live") == 0 && argc >= 4 && argc <= 6) {
@@ -120,7 +126,8 @@ int main(int argc, char **argv)
     } else {
         fprintf(stderr, "usage: load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
                         "       load batches PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]\n"
-                        "       load streams PORT WORK CONNECTIONS STREAMS COUNT PAYLOAD\n"
+                        "       load streams PORT WORK CONNECTIONS STREAMS COUNT SEED\n"
+                        "       load orders STREAMS COUNT\n"
                         "       load decide PORT NUMBERS CONNECTIONS COUNT READ CONDITION APPEND\n"
                         "       load live PORT COUNT [SUBSCRIPTION [THINK_US]]\n"
                         "       load fanout PORT SUBSCRIBERS COUNT\n");
@@ -330,36 +337,37 @@ static struct commands load_commands(const char *path)
     return commands;
 }
 
-/* One command about a stream, which `id` makes an append. Returns its length. */
-static size_t encode_for_stream(const struct run *run, uint64_t stream, const char *id, char *out)
+/* One command about a stream: an append of this version, or with LOAD a load. Returns its length.
+ */
+static size_t encode_for_stream(uint64_t stream, uint64_t version, char *out)
 {
-    char line[1024];
-    if (id == NULL)
+    char line[512], payload[ORDER_BYTES + 1];
+    if (version == LOAD) {
         snprintf(line, sizeof line, "XRANGE order-%lu - +", stream);
-    else
-        snprintf(line, sizeof line, "XADD order-%lu %s event_name ItemAdded payload %s", stream, id,
-                 run->payload);
+    } else {
+        order_write(payload, stream, version);
+        snprintf(line, sizeof line, "XADD order-%lu %lu-1 event_name ItemAdded payload %s", stream,
+                 version, payload);
+    }
     return (size_t)(encode_line(out, line) - out);
 }
 
-static void send_for_stream(struct run *run, struct connection *connection, const char *id)
+static void send_for_stream(struct connection *connection, uint64_t version)
 {
-    char command[2048];
-    connection->appends = id != NULL;
-    send_all(connection->fd, command, encode_for_stream(run, connection->stream, id, command));
+    char command[1024];
+    connection->appends = version != LOAD;
+    send_all(connection->fd, command, encode_for_stream(connection->stream, version, command));
 }
 
 /* A reply has come. False: the cycle goes on. */
 static bool cycle_is_over(struct run *run, struct connection *connection)
 {
     struct reply_counter *counter = &connection->counter;
-    char id[32];
     if (!connection->appends && counter->length == 0)
         fail("order-%lu has no events", connection->stream);
     if (run->work == WORK_LOAD || (connection->appends && counter->errors == 0))
         return true;
-    snprintf(id, sizeof id, "%lu-1", counter->length);
-    send_for_stream(run, connection, counter->errors == 0 ? id : NULL);
+    send_for_stream(connection, counter->errors == 0 ? counter->length : LOAD);
     counter->errors = 0;
     counter->error[0] = '\0';
     return false;
@@ -431,14 +439,12 @@ static void send_batch(struct run *run, struct connection *connection)
         if (run->work == WORK_DECIDE)
             send_decision(run, connection, false);
         else
-            send_for_stream(run, connection, NULL);
+            send_for_stream(connection, LOAD);
         return;
     }
     for (unsigned i = 0; i < connection->outstanding && run->work == WORK_FILL; i++) {
-        char id[32];
         const uint64_t number = commands->next++;
-        snprintf(id, sizeof id, "%lu-1", number / run->streams);
-        len += encode_for_stream(run, number % run->streams, id, batch + len);
+        len += encode_for_stream(number % run->streams, number / run->streams, batch + len);
     }
     for (unsigned i = 0; i < connection->outstanding && run->work == WORK_FILE; i++) {
         size_t start = commands->starts[commands->next];
@@ -483,24 +489,31 @@ static struct run prepare_file(char **argv)
     return run;
 }
 
-/* Each run picks other streams: none finds what the run before it has left in a cache. */
 static struct run prepare_streams(char **argv)
 {
     static const char *const names[] = {
         [WORK_FILL] = "fill", [WORK_LOAD] = "load", [WORK_CYCLE] = "cycle"};
     struct run run = {.work = WORK_FILL,
                       .streams = parse_number(argv[5], "streams", REQUESTS_MAX),
-                      .payload = argv[7],
-                      .prng = {.state = now_ns()}};
+                      .prng = {.state = parse_number(argv[7], "seed", UINT64_MAX)}};
     for (; strcmp(argv[3], names[run.work]) != 0; run.work++) {
         if (run.work == WORK_CYCLE)
             fail("fill, load or cycle, not '%s'", argv[3]);
     }
-    if (strlen(run.payload) > 512)
-        fail("a payload of more than 512 bytes");
     run.pipeline = run.work == WORK_FILL ? FILL_PIPELINE : 1;
     set_count(&run, argv[6]);
     return run;
+}
+
+static void print_orders(char **argv)
+{
+    const uint64_t streams = parse_number(argv[2], "streams", REQUESTS_MAX);
+    const uint64_t count = parse_number(argv[3], "count", REQUESTS_MAX);
+    char payload[ORDER_BYTES + 1];
+    for (uint64_t i = 0; i < count; i++) {
+        order_write(payload, i % streams, i / streams);
+        printf("order-%lu\t%lu\tItemAdded\t%s\n", i % streams, i / streams, payload);
+    }
 }
 
 static struct run prepare_decisions(char **argv)

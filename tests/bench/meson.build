@@ -1,4 +1,4 @@
-executable('bench-load', 'load.c', 'reply_counter.c', include_directories: root)
+executable('bench-load', 'load.c', 'orders.c', 'reply_counter.c', include_directories: root)
 executable('bench-consume', 'consume.c', dependencies: [hiredis])
 executable('bench-disk', 'disk.c', dependencies: [threads])
 executable('bench-hop', 'hop.c')

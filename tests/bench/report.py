@@ -7,7 +7,7 @@ import statistics
 import subprocess
 
 BUSY_MAX = 0.2  # processors that others may use
-LOWER_IS_BETTER = {"ms", "µs", "bytes", "KiB", "MiB", "times"}
+LOWER_IS_BETTER = {"ms", "µs", "bytes", "KiB", "MiB", "times", "reads"}
 
 
 def hardware(folder):
@@ -60,7 +60,7 @@ def paired(ours, theirs):
 def ratio(row, store, other):
     """How often `other`'s figure goes into that of `store`; "" if one of them has none."""
     ours, theirs = (row["stores"].get(name) for name in (store, other))
-    if not ours or not theirs:
+    if not ours or not theirs or not theirs["rate"]:
         return ""
     in_pairs = len(ours["rates"]) == len(theirs["rates"]) and all(theirs["rates"])
     return f"{paired(ours['rates'], theirs['rates']) if in_pairs else ours['rate'] / theirs['rate']:.2f}"

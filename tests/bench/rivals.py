@@ -8,7 +8,8 @@ import shutil
 import subprocess
 import sys
 
-from tests.bench.stores import CHUNK, ORDER, READ_EVENTS, READ_STREAMS, STREAM_EVENTS, Store, times
+from tests.bench.stores import (CHUNK, READ_EVENTS, READ_STREAMS, STREAM_EVENTS, Store, default_cache_bytes, orders,
+                                times)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -34,8 +35,7 @@ SELECT name, payload FROM events WHERE id > :n ORDER BY id LIMIT {CHUNK};
 """
 ORDERS = """
 CREATE TABLE orders (stream text NOT NULL, version bigint NOT NULL, name text NOT NULL, payload text NOT NULL);
-INSERT INTO orders SELECT 'order-' || n % {streams}, n / {streams}, 'ItemAdded', '{payload}'
-  FROM generate_series(0, {events} - 1) n;
+COPY orders FROM STDIN;
 CREATE UNIQUE INDEX ON orders (stream, version);
 """
 # \aset keeps the last row. A cycle that loses a race isn't repeated, and counts.
@@ -74,7 +74,7 @@ class PostgreSQL(Store):
         # No checkpoint falls into the run: that would cost it time.
         settings = {"listen_addresses": "127.0.0.1", "port": self.port, "unix_socket_directories": self.folder,
                     "max_connections": 300, "synchronous_commit": "on", "checkpoint_timeout": "1h",
-                    "max_wal_size": "64GB", "shared_buffers": "256MB"}
+                    "max_wal_size": "64GB", "shared_buffers": f"{(self.cache_bytes or default_cache_bytes()) >> 20}MB"}
         self.run(self.program("postgres"), "-D", data, *(f"--{key}={value}" for key, value in settings.items()),
                  cwd=self.folder, **user)
         self.sql("SELECT 1", retry=True)
@@ -84,12 +84,12 @@ class PostgreSQL(Store):
     def version(self):
         return f"{self.name} {self.sql('SHOW server_version').split()[0]}"
 
-    def sql(self, text, retry=False):
+    def sql(self, text, retry=False, rows=None):
         """The first value that it prints."""
         command = [self.program("psql"), "-h", "127.0.0.1", "-p", str(self.port), "-U", "bench", "-qtA", "-v",
                    "ON_ERROR_STOP=1", "postgres", "-c", text]
         while True:
-            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            done = subprocess.run(command, stdin=rows, capture_output=True, text=True, check=False)
             if done.returncode == 0:
                 return done.stdout.strip()
             if not retry or "starting up" not in done.stderr:
@@ -135,11 +135,17 @@ class PostgreSQL(Store):
         self.sql("VACUUM ANALYZE events")
 
     def fill_orders(self, streams):
-        self.sql(ORDERS.format(streams=streams, events=streams * STREAM_EVENTS, payload=ORDER))
+        with orders(self.build, streams, streams * STREAM_EVENTS) as printer:
+            self.sql(ORDERS, rows=printer.stdout)
         self.sql("VACUUM ANALYZE orders")
         self.sql("CHECKPOINT")
+        # COPY goes around its buffers, which single inserts would have filled.
+        self.sql("CREATE EXTENSION pg_prewarm; SELECT pg_prewarm('orders'), pg_prewarm('orders_stream_version_idx')")
 
-    def serve(self, work, clients, streams, seconds=None, count=None):
+    def read_files(self):
+        return [path for path in self.files() if "/data/base/" in path]
+
+    def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
         return self.pgbench({"load": LOAD, "cycle": CYCLE}[work], clients, count or self.expected(clients) * seconds,
                             streams=streams)
 

@@ -1,7 +1,8 @@
-"""What an event-sourced service does, with more streams than the server's caches hold. Nothing is read ahead.
+"""What an event-sourced service does. Nothing is read ahead.
 
 A load reads all events of a random stream. A cycle is a load, and an append with the version that it has seen. Streams
-have ten events, which lie far apart, as if they had been written over days."""
+have ten events, which lie far apart, as if they had been written over days. All servers do the same number of cycles,
+so that their streams stay equally long."""
 
 import contextlib
 import functools
@@ -11,17 +12,34 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.bench import consumers
-from tests.bench.stores import CHUNK, ORDER, STREAM_EVENTS, Redis, RespStore, SierraDB, as_time, settle, times
+from tests.bench.stores import (
+    CHUNK,
+    Redis,
+    RespStore,
+    SierraDB,
+    as_time,
+    cpu_seconds,
+    disk_reads,
+    new_seed,
+    orders,
+    settle,
+    times,
+)
 from tests.support.groups import Group
 from tests.support.node import process_rss, wait_for
 
 SMALL, LARGE = 100_000, 1_000_000
-LONG_STREAM_EVENTS = 100_000
+LONG_STREAMS = {1000: 100, 100_000: 1}  # so many events in each of so many streams
+CYCLES = {1: 1500, 4: 4000, 16: 8000, 64: 12_000}  # for each second of a row, by the number of clients
+SMALL_CACHE_BYTES = 256 << 20
 COLD_LOADS = {16: 10_000, 1: 1000}  # by the number of clients
 COLD_GETS = 10_000
 PATTERNS = (1, 10, 100)
 MANY_SEGMENTS = {"segment.size_bytes": 3 << 20}  # 1,000 of them, with the large store
-ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "one stream of", "beside saturating")
+# With these, that store has as many segments and as little cache for its size as one of 10,000,000 streams would.
+SCALE_MODEL = MANY_SEGMENTS | {"cache.capacity_bytes": 32 << 20, "cache.index_capacity_bytes": 51 << 20}
+ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "streams of", "beside saturating",
+                "scale model")
 
 
 def clients_text(count: int) -> str:
@@ -32,45 +50,102 @@ def measure(bench, kinds) -> None:
     """Each part fills stores of its own, if any of its rows is wanted."""
     nodes = [kind for kind in kinds if issubclass(kind, SierraDB)]
     parts = [
-        (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *long_stream()]),
-        ([kind for kind in kinds if kind is not Redis], LARGE, {},
-         [*in_memory(LARGE, (16,), (16,)), *single_events(), *from_disk(), *filtered_readers()]),
+        (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *long_streams()]),
+        (kinds, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *against_fewer_streams(), *with_small_cache(),
+                            *single_events(), *from_disk(), *filtered_readers()]),
         (nodes, LARGE, {"config": MANY_SEGMENTS}, list(writers_beside_readers("1,000 segments"))),
     ]
     for taking_part, streams, options, rows in parts:
         if rows := [(name, run) for name, run in rows if bench.wanted(name) and taking_part]:
             with contextlib.ExitStack() as stack:
-                stores = [stack.enter_context(bench.open(kind, **options)) for kind in taking_part]
-                for store in stores:
-                    bench.say(f"{store.name}: storing {streams:,} streams")
-                    store.fill_orders(streams)
-                for store in stores:
-                    settle(store)
-                    store.into_page_cache()
+                stores = [stack.enter_context(filled(bench, kind, streams, **options)) for kind in taking_part]
                 for name, run in rows:
                     run(bench, stores, name)
+
+
+@contextlib.contextmanager
+def filled(bench, kind, streams, **options):
+    with bench.open(kind, **options) as store:
+        bench.say(f"{store.name}: storing {streams:,} streams")
+        store.fill_orders(streams)
+        settle(store)
+        yield store
+
+
+@contextlib.contextmanager
+def in_page_cache(stores):
+    with contextlib.ExitStack() as stack:
+        for store in stores:
+            stack.enter_context(store.in_page_cache())
+        yield
+
+
+def on_disk(stores):
+    """Redis holds all its data in memory."""
+    return [store for store in stores if not isinstance(store, Redis)]
 
 
 def nodes_of(stores):
     return [store for store in stores if isinstance(store, SierraDB)]
 
 
-def in_turn(bench, stores, name, unit, run) -> None:
-    """run(store, seconds). Those that speak RESP take turns within each round."""
+def in_turn(bench, stores, run):
+    """Yields each store with its run(store, seconds, seed). Those that speak RESP take turns within each round."""
     sliced = [store for store in stores if isinstance(store, RespStore)]
     for _ in range(bench.options.rounds):
         for part in range(bench.options.slices):
+            seed = new_seed()
             for store in sliced if part % 2 == 0 else sliced[::-1]:
-                bench.record(name, unit, store, run(store, bench.options.seconds / bench.options.slices))
+                yield store, run(store, bench.options.seconds / bench.options.slices, seed)
         for store in stores:
             if store not in sliced:
-                bench.record(name, unit, store, run(store, bench.options.seconds))
+                yield store, run(store, bench.options.seconds, new_seed())
+
+
+def serve(store, work, clients, streams, **amount):
+    """With what it has cost the server."""
+    cpu_before, reads_before = cpu_seconds(store.pid), disk_reads(store.folder)
+    result = store.serve(work, clients, streams, **amount)
+    return result | {"cpu_s": cpu_seconds(store.pid) - cpu_before, "reads": disk_reads(store.folder) - reads_before}
+
+
+def record_costs(bench, name, store, results) -> None:
+    done = sum(result["done"] for result in results)
+    for what, unit, total in (("server CPU", "µs", 1e6 * sum(result["cpu_s"] for result in results)),
+                              ("disk", "reads", sum(result["reads"] for result in results))):
+        bench.record(f"{name}, {what} per load", unit, store, {"rate": round(total / done, 2)})
+
+
+def serve_in_turn(streams, work, clients, bench, stores, name) -> None:
+    def run(store, seconds, seed):
+        count = max(clients, round(CYCLES[clients] * seconds)) if work == "cycle" else None
+        return serve(store, work, clients, streams, seconds=seconds, count=count, seed=seed)
+
+    with in_page_cache(stores):
+        results = list(in_turn(bench, stores, run))
+    for store, result in results:
+        bench.record(name, f"{work}s/s", store, result)
+    for store in stores if (work, clients) == ("load", 16) else ():
+        record_costs(bench, name, store, [result for other, result in results if other is store])
+
+
+def compare_nodes(bench, name, store, streams, other, other_streams) -> None:
+    """Rows with the rates of `store` as shares of those of `other`."""
+    for work in "load", "cycle":
+        def run(node, seconds, seed, work=work):
+            return node.serve(work, 16, streams if node is store else other_streams, seconds, seed=seed)
+
+        with in_page_cache([store, other]):
+            results = list(in_turn(bench, [store, other], run))
+        ours, theirs = ([result["rate"] for node, result in results if node is side] for side in (store, other))
+        for our, their in zip(ours, theirs, strict=True):
+            bench.record(f"{name}: {work}, 16 clients", "of that rate", store, {"rate": our / their})
 
 
 def after_cold_starts(bench, stores, name, unit, run) -> None:
     """run(store), right after a start with empty caches."""
     for _ in range(bench.options.rounds):
-        for store in stores:
+        for store in on_disk(stores):
             store.restart_cold()
             bench.record(name, unit, store, run(store))
 
@@ -79,36 +154,70 @@ def after_cold_starts(bench, stores, name, unit, run) -> None:
 
 
 def in_memory(streams, loaders, cyclers):
-    def run(work, clients, bench, stores, name):
-        in_turn(bench, stores, name, f"{work}s/s", lambda store, seconds: store.serve(work, clients, streams, seconds))
-
     for work, counts in ("load", loaders), ("cycle", cyclers):
         for clients in counts:
-            yield f"{streams:,} streams: {work}, {clients_text(clients)}", functools.partial(run, work, clients)
+            yield (f"{streams:,} streams: {work}, {clients_text(clients)}",
+                   functools.partial(serve_in_turn, streams, work, clients))
     if streams == LARGE:
         yield f"{streams:,} streams: memory of all processes", memory
 
 
 def memory(bench, stores, name):
+    """The read caches count once."""
     for store in nodes_of(stores):
-        pids = [store.pid, *store.node.children().values()]
-        bench.record(name, "MiB", store, {"rate": sum(map(process_rss, pids)) / 2**20})
+        children = store.node.children()
+        total = sum(map(process_rss, [store.pid, *children.values()])) - process_rss(children["netd"], "RssShmem")
+        bench.record(name, "MiB", store, {"rate": total / 2**20})
 
 
-def long_stream():
+def against_fewer_streams():
     def run(bench, stores, name):
+        for store in nodes_of(stores):
+            with filled(bench, type(store), SMALL) as fewer:
+                compare_nodes(bench, name, store, LARGE, fewer, SMALL)
+
+    yield f"{LARGE:,} streams, against {SMALL:,}", run
+
+
+def with_small_cache():
+    def limited(measure_row, bench, stores, name):
+        for store in on_disk(stores):
+            store.restart_with_cache(SMALL_CACHE_BYTES)
+        measure_row(bench, on_disk(stores), name)
+        for store in on_disk(stores):
+            store.restart_with_cache(None)
+
+    def scale_model(bench, stores, name):
+        for store in nodes_of(stores):
+            with filled(bench, type(store), LARGE, config=SCALE_MODEL) as model:
+                compare_nodes(bench, name, model, LARGE, store, LARGE)
+
+    for work in "load", "cycle":
+        yield (f"{LARGE:,} streams, cache of 256 MiB: {work}, 16 clients",
+               functools.partial(limited, functools.partial(serve_in_turn, LARGE, work, 16)))
+    yield "scale model of 10,000,000 streams, against that cache", functools.partial(limited, scale_model)
+
+
+def long_streams():
+    def run(length, count, bench, stores, name):
         stores = [store for store in stores if isinstance(store, RespStore)]
-        fill = bench.commands.write("long", [f"XADD long * event_name ItemAdded payload {ORDER}"])
-        read = bench.commands.write("long-read", ["XRANGE long - +"])
+        with orders(bench.options.build, 1, length) as printer:
+            payloads = [line.split()[3] for line in printer.stdout]
+        keys = [f"long-{length}-{number}" for number in range(count)]
+        fill = bench.commands.write("long", (f"XADD {key} * event_name ItemAdded payload {payload}"
+                                             for key in keys for payload in payloads))
+        read = bench.commands.write("long-read", (f"XRANGE {key} - +" for key in keys))
         for store in stores:
-            store.requests(fill, 1, 100, LONG_STREAM_EVENTS)
+            store.requests(fill, 1, 100, length * count)
         for store in nodes_of(stores):
             store.restart_cold()
-            store.into_page_cache()
-        in_turn(bench, stores, name, "events/s",
-                lambda store, seconds: times(store.requests(read, 1, 1, as_time(seconds)), LONG_STREAM_EVENTS))
+        with in_page_cache(stores):
+            for store, result in in_turn(bench, stores,
+                                         lambda store, seconds, _: store.requests(read, 1, 1, as_time(seconds))):
+                bench.record(name, "events/s", store, times(result, length))
 
-    yield f"one stream of {LONG_STREAM_EVENTS:,} events, written in one go: load", run
+    for length, count in LONG_STREAMS.items():
+        yield f"streams of {length:,} events, written in one go: load", functools.partial(run, length, count)
 
 
 def single_events():
@@ -145,7 +254,8 @@ def single_events():
                     store.start()
                 else:
                     store.restart_cold()
-                bench.record(name, "events/s", store, act())
+                with in_page_cache([store] if cached else []):
+                    bench.record(name, "events/s", store, act())
 
     whats = {"get an event, 16 clients": get, "replay, 1 client": replay, "group, 4 consumers, COUNT 100": group}
     for where, cached in ("after a restart", True), ("from the disk", False):
@@ -154,20 +264,20 @@ def single_events():
 
 
 def from_disk():
-    def run(clients, bench, stores, name):
-        def load(store):
-            is_node = isinstance(store, SierraDB)
-            before = store.read_bytes() if is_node else 0
-            result = store.serve("load", clients, LARGE, count=COLD_LOADS[clients])
-            if is_node:
-                kib = (store.read_bytes() - before) / 1024 / result["done"] / STREAM_EVENTS
-                bench.record(f"{name}, read for each event", "KiB", store, {"rate": kib})
-            return result
+    def run(work, clients, bench, stores, name):
+        results = {store: [] for store in on_disk(stores)}
 
-        after_cold_starts(bench, stores, name, "loads/s", load)
+        def cold(store):
+            results[store].append(serve(store, work, clients, LARGE, count=COLD_LOADS[clients]))
+            return results[store][-1]
 
-    for clients in COLD_LOADS:
-        yield f"{LARGE:,} streams from the disk: load, {clients_text(clients)}", functools.partial(run, clients)
+        after_cold_starts(bench, stores, name, f"{work}s/s", cold)
+        for store in results if (work, clients) == ("load", 16) else ():
+            record_costs(bench, name, store, results[store])
+
+    for work, clients in ("load", 1), ("load", 16), ("cycle", 16):
+        yield (f"{LARGE:,} streams from the disk: {work}, {clients_text(clients)}",
+               functools.partial(run, work, clients))
     yield from writers_beside_readers(f"{LARGE:,} streams")
 
 
@@ -216,9 +326,8 @@ def filtered_readers():
     def run(read, bench, stores, name):
         seconds = bench.options.seconds
         for store in nodes_of(stores):
-            store.into_page_cache()
             for _ in range(bench.options.rounds):
-                with store.node.client() as client, ThreadPoolExecutor() as pool:
+                with store.in_page_cache(), store.node.client() as client, ThreadPoolExecutor() as pool:
                     before = sum(store.lengths())
                     writers = pool.submit(store.append, 4, 250, seconds)
                     wait_for("the first append", functools.partial(has_grown, store, before), every=0)

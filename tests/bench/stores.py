@@ -7,6 +7,7 @@ others."""
 import contextlib
 import ctypes
 import json
+import mmap
 import os
 import random
 import re
@@ -25,9 +26,6 @@ APPEND_STREAMS = 100000
 READ_STREAMS = 20000      # those that are read
 STREAM_EVENTS = 10        # in each of them
 READ_EVENTS = READ_STREAMS * STREAM_EVENTS
-# What tests/bench/services.py stores: 203 bytes of JSON.
-ORDER = '{"order":"ord-111111","customer":{"id":98765,"name":"Ada","tier":"gold"},"total":45.47,"note":"%s"}' % (
-    "".join(random.Random(1).choices(string.ascii_letters, k=106)))
 CHUNK = 1000              # events for a request where everything is read
 
 
@@ -68,6 +66,30 @@ def bench_load(build, *words):
     result = json.loads(done.stdout)
     return {**result, "rate": result["per_second"], "p50_ms": result["p50_us"] / 1000,
             "p99_ms": result["p99_us"] / 1000}
+
+
+def orders(build, streams, events):
+    """A process that prints the events of Store.fill_orders: stream, version, type and payload."""
+    return subprocess.Popen([os.path.join(build, "tests", "bench", "bench-load"), "orders", str(streams),
+                             str(events)], stdout=subprocess.PIPE, text=True)
+
+
+def new_seed():
+    """Each run picks other streams: none finds what the run before it has left in a cache."""
+    return random.randrange(1, 2**63)
+
+
+def default_cache_bytes():
+    """Of a node on this machine (docs/operations.md#memory)."""
+    return (256 << 20) + max(0, os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") - (2560 << 20)) // 4
+
+
+def disk_reads(folder):
+    """Of the device that has this folder, by all processes; 0 if it isn't a block device."""
+    device = os.stat(folder).st_dev
+    with contextlib.suppress(FileNotFoundError):
+        return int(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[0])
+    return 0
 
 
 def as_time(seconds):
@@ -153,6 +175,7 @@ class Store:
     def __init__(self, folder, port, commands, build):
         self.folder, self.port, self.commands, self.build = folder, port, commands, build
         self.process = None
+        self.cache_bytes = None  # for events, from its next start on; None: what a node has by default
 
     @classmethod
     def missing(cls):
@@ -215,7 +238,7 @@ class Store:
         """So many streams of ten events, in rounds: version 0 of each, then version 1, and so on."""
         raise NotImplementedError
 
-    def serve(self, work, clients, streams, seconds=None, count=None):
+    def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
         """`load` or `cycle` of random ones of these streams, for so long or so often."""
         raise NotImplementedError
 
@@ -226,12 +249,29 @@ class Store:
         return [os.path.join(folder, name) for folder, _, names in os.walk(self.folder) for name in names
                 if os.path.isfile(os.path.join(folder, name)) and not os.path.islink(os.path.join(folder, name))]
 
-    def into_page_cache(self):
-        """Its files, as on a machine that has run for a while. The server's own caches stay as they are."""
-        for path in self.files():
-            with contextlib.suppress(FileNotFoundError), open(path, "rb", buffering=0) as file:
-                while file.read(1 << 20):
-                    pass
+    def read_files(self):
+        """Those from which it reads events."""
+        return self.files()
+
+    @contextlib.contextmanager
+    def in_page_cache(self):
+        """Its files, as on a machine that has run for a while. They stay mapped, because some virtual machines evict
+        other pages after a minute. The server's own caches stay as they are."""
+        libc = ctypes.CDLL(None)  # Python's mmap would keep a descriptor for each
+        libc.mmap.restype = ctypes.c_void_p
+        with contextlib.ExitStack() as stack:
+            for path in self.read_files():
+                with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+                    size = ctypes.c_size_t(os.fstat(file.fileno()).st_size)
+                    address = libc.mmap(None, size, mmap.PROT_READ, mmap.MAP_SHARED | mmap.MAP_POPULATE,
+                                        file.fileno(), ctypes.c_long(0))
+                    stack.callback(libc.munmap, ctypes.c_void_p(address), size)
+            yield
+
+    def restart_with_cache(self, cache_bytes):
+        self.stop()
+        self.cache_bytes = cache_bytes
+        self.start()
 
     def restart_cold(self):
         """With empty caches, and none of its files in the page cache."""
@@ -268,10 +308,11 @@ class RespStore(Store):
         return times(self.requests(self.commands.streams, readers, 1, as_time(seconds)), STREAM_EVENTS)
 
     def fill_orders(self, streams):
-        bench_load(self.build, "streams", self.port, "fill", 8, streams, streams * STREAM_EVENTS, ORDER)
+        bench_load(self.build, "streams", self.port, "fill", 8, streams, streams * STREAM_EVENTS, 1)
 
-    def serve(self, work, clients, streams, seconds=None, count=None):
-        return bench_load(self.build, "streams", self.port, work, clients, streams, count or as_time(seconds), ORDER)
+    def serve(self, work, clients, streams, seconds=None, count=None, seed=None):
+        return bench_load(self.build, "streams", self.port, work, clients, streams, count or as_time(seconds),
+                          seed or new_seed())
 
 
 class Redis(RespStore):
@@ -305,33 +346,31 @@ class Redis(RespStore):
     def read_all(self, readers, seconds):
         return None  # it knows streams only
 
+    def read_files(self):
+        return []
+
 
 class SierraDB(RespStore):
     name = "SierraDB"
 
-    def __init__(self, *args, config=None, name=None, node_build=None):
-        """node_build: where the node's programs are, if not with the benchmark's own."""
+    def __init__(self, *args, config=None, name=None, node_build=None, prefix=()):
+        """node_build: where the node's programs are, if not with the benchmark's own. prefix: what runs it."""
         super().__init__(*args)
         self.config, self.name = config or {}, name or self.name
         self.node_build = node_build or self.build
+        self.prefix = prefix
         self.node = self.chunks = None
 
     def start(self):
-        self.node = Node(os.path.join(self.folder, "data"), self.port, self.config, build=self.node_build)
+        cache = {"cache.capacity_bytes": self.cache_bytes} if self.cache_bytes else {}
+        self.node = Node(os.path.join(self.folder, "data"), self.port, self.config | cache, build=self.node_build,
+                         prefix=self.prefix)
 
     def stop(self):
         self.node.stop()
 
     def version(self):
         return self.name + " " + self.node.cli("--version").stdout.split()[1]
-
-    def read_bytes(self):
-        """What its buckets have read from the disk."""
-        total = 0
-        for pid in self.node.children().values():
-            with open(f"/proc/{pid}/io", encoding="ascii") as file:
-                total += int(re.search(r"^read_bytes: (\d+)", file.read(), re.M)[1])
-        return total
 
     def __exit__(self, *args):
         try:
