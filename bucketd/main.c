@@ -49,6 +49,7 @@ struct daemon {
     bool log_begun;           /* the supervisor knows */
     struct relay relay;
     struct shelf shelf;
+    bool has_shelf;
     struct report report;
     bool stopping;
 };
@@ -167,6 +168,13 @@ static void on_damage_found(void *ctx, uint64_t segment)
     bucket_on_damage_found(d->bucket, segment);
 }
 
+static void on_shelf_limit(void *ctx, uint64_t bytes)
+{
+    struct daemon *d = ctx;
+    if (d->has_shelf)
+        shelf_set_limit(&d->shelf, bytes);
+}
+
 static void on_format_raised(void *ctx, uint64_t format)
 {
     struct daemon *d = ctx;
@@ -238,6 +246,7 @@ int main(int argc, char **argv)
                                         .on_stop = on_stop,
                                         .on_stats = on_stats,
                                         .on_damage_found = on_damage_found,
+                                        .on_shelf_limit = on_shelf_limit,
                                         .on_format_raised = on_format_raised};
     struct disk *disk = open_disk(d); /* makes the directory that remains to it */
     if (disk == NULL)
@@ -266,16 +275,17 @@ int main(int argc, char **argv)
     abort(); /* it ends in child_bye */
 }
 
-/* It takes its room from the blocks' cache. */
+/* Without one, the block cache may be twice as large. */
 static void open_shelf(struct daemon *d, struct bucket_config *config)
 {
-    size_t len;
-    if (d->args.shelves == 0 ||
-        !shelf_map(&d->shelf, d->args.config_fd + 1, true, &d->config, &len))
+    d->has_shelf =
+        d->args.shelves > 0 && shelf_map(&d->shelf, d->args.config_fd + 1, true, &d->config);
+    if (!d->has_shelf) {
+        config->cache_bytes *= 2;
         return;
+    }
     shelf_clear(&d->shelf);
     config->shelf = &d->shelf;
-    config->cache_bytes -= min_u64(len, config->cache_bytes);
 }
 
 static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret_config)
@@ -304,7 +314,7 @@ static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret
         .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
         .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
         .may_have_deletions = d->args.format >= DATA_FORMAT_DELETION,
-        .cache_bytes = c->cache.capacity_bytes / sharers,
+        .cache_bytes = (c->cache.capacity_bytes - shelf_budget(c->cache.capacity_bytes)) / sharers,
         .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
         .read_files = files - own_files,
         .read_jobs = c->threads.read + 1,
@@ -373,6 +383,8 @@ static void end_turn(void *ctx)
         next_ns = bucket_turn(d->bucket);
         send_packed(d);
     } while (env_posix_do_jobs(&d->env, bucket_awaits_flush(d->bucket)));
+    if (d->has_shelf && shelf_return_memory(&d->shelf))
+        next_ns = 0; /* one piece in each turn, so that requests don't wait */
     uint64_t now_ns = uv_hrtime();
     uint64_t wait_ns = next_ns > now_ns ? next_ns - now_ns : 0;
     turns_set_wait(&d->turns,

@@ -44,6 +44,8 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
         s.cache_bytes_max, s.cache_evictions, s.segments, s.disk_bytes, s.commit_idx, s.term,
         s.disk_full, r.holed, r.damaged, r.holed || r.damaged, r.role == ROLE_LEADER && !r.damaged,
         r.lag, s.repairs);
+    buf_printf(out, "read_cache_bytes %lu\nread_cache_bytes_max %lu\n", s.shelf_bytes,
+               s.shelf_bytes_max);
     histogram_print(&s.commits, "commit_us", out);
     histogram_print(&s.syncs, "fsync_us", out);
     buf_printf(out, "flush_waits_ms %lu\n", s.flush_waits_ms);

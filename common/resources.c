@@ -12,9 +12,24 @@
 #include "common/assert.h"
 #include "common/bytes.h"
 
-static uint64_t lowest_limit(const char *mount, const char *controller, char *group,
-                             const char *name);
-static uint64_t read_limit(const char *path);
+/* Where a version of cgroups says how much memory a group may have, and has. */
+struct cgroup_names {
+    const char *controller, *limit, *usage;
+    const char *file_pages[2]; /* in memory.stat: the kernel takes these back when it needs them */
+};
+
+static const struct cgroup_names VERSION_1 = {"/memory",
+                                              "memory.limit_in_bytes",
+                                              "memory.usage_in_bytes",
+                                              {"total_active_file ", "total_inactive_file "}};
+static const struct cgroup_names VERSION_2 = {
+    "", "memory.max", "memory.current", {"active_file ", "inactive_file "}};
+
+static struct memory machine_memory(void);
+static void lower_by_groups(struct memory *memory, const char *mount,
+                            const struct cgroup_names *names, char *group);
+static uint64_t read_number(const char *dir, const char *name, const char *prefix,
+                            uint64_t otherwise);
 
 uint64_t resources_open_files(void)
 {
@@ -23,29 +38,28 @@ uint64_t resources_open_files(void)
     return files.rlim_cur;
 }
 
-uint64_t resources_memory_bytes(void)
+struct memory resources_memory(void)
 {
-    const uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    return min_u64(machine, resources_cgroup_bytes("/proc/self/cgroup", "/sys/fs/cgroup"));
+    struct memory memory = machine_memory();
+    resources_lower_by_cgroups(&memory, "/proc/self/cgroup", "/sys/fs/cgroup");
+    return memory;
 }
 
 /* Its lines are "0::/group" in version 2, and "7:memory:/group" in version 1. */
-uint64_t resources_cgroup_bytes(const char *membership_path, const char *mount)
+void resources_lower_by_cgroups(struct memory *memory, const char *membership_path,
+                                const char *mount)
 {
-    uint64_t bytes = UINT64_MAX;
     FILE *file = fopen(membership_path, "re");
     if (file == NULL)
-        return bytes;
+        return;
     for (char line[PATH_MAX]; fgets(line, sizeof line, file) != NULL;) {
         *strchrnul(line, '\n') = '\0';
-        char *group = strchr(line, '/');
         if (strncmp(line, "0::/", strlen("0::/")) == 0)
-            bytes = min_u64(bytes, lowest_limit(mount, "", group, "memory.max"));
+            lower_by_groups(memory, mount, &VERSION_2, strchr(line, '/'));
         else if (strstr(line, ":memory:/") != NULL)
-            bytes = min_u64(bytes, lowest_limit(mount, "/memory", group, "memory.limit_in_bytes"));
+            lower_by_groups(memory, mount, &VERSION_1, strchr(line, '/'));
     }
     (void)fclose(file);
-    return bytes;
 }
 
 bool resources_are_short(int error)
@@ -54,28 +68,55 @@ bool resources_are_short(int error)
            error == EAGAIN;
 }
 
-/* Of the group and all above it. A container may see its own group as the mount's root. */
-static uint64_t lowest_limit(const char *mount, const char *controller, char *group,
-                             const char *name)
+/* Where the kernel is set to promise no more than it has, unused promises aren't available. */
+static struct memory machine_memory(void)
 {
-    uint64_t bytes = UINT64_MAX;
-    for (char *end = group + strlen(group); end != NULL; end = strrchr(group, '/')) {
-        char path[PATH_MAX];
-        *end = '\0';
-        if (snprintf(path, sizeof path, "%s%s%s/%s", mount, controller, group, name) < PATH_MAX)
-            bytes = min_u64(bytes, read_limit(path));
+    const uint64_t total = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t available_kib = read_number("/proc", "meminfo", "MemAvailable:", total >> 10);
+    if (read_number("/proc/sys/vm", "overcommit_memory", "", 0) == 2) {
+        const uint64_t limit = read_number("/proc", "meminfo", "CommitLimit:", UINT64_MAX);
+        const uint64_t promised = read_number("/proc", "meminfo", "Committed_AS:", 0);
+        available_kib = min_u64(available_kib, limit - min_u64(promised, limit));
     }
-    return bytes;
+    return (struct memory){.total_bytes = total, .available_bytes = available_kib << 10};
 }
 
-/* UINT64_MAX: there is no such file, or it says "max". */
-static uint64_t read_limit(const char *path)
+/* The group and all above it. A container may see its own group as the mount's root. */
+static void lower_by_groups(struct memory *memory, const char *mount,
+                            const struct cgroup_names *names, char *group)
 {
-    char text[32] = "";
-    FILE *file = fopen(path, "re");
+    for (char *end = group + strlen(group); end != NULL; end = strrchr(group, '/')) {
+        char dir[PATH_MAX];
+        *end = '\0';
+        if (snprintf(dir, sizeof dir, "%s%s%s", mount, names->controller, group) >= PATH_MAX)
+            continue;
+        const uint64_t limit = read_number(dir, names->limit, "", UINT64_MAX);
+        if (limit > INT64_MAX / 2) /* version 1 has a huge number for none */
+            continue;
+        uint64_t used = read_number(dir, names->usage, "", 0);
+        for (unsigned i = 0; i < 2; i++)
+            used -= min_u64(used, read_number(dir, "memory.stat", names->file_pages[i], 0));
+        memory->total_bytes = min_u64(memory->total_bytes, limit);
+        memory->available_bytes = min_u64(memory->available_bytes, limit - min_u64(used, limit));
+    }
+}
+
+/* The one behind the prefix, in the first line that begins with it. */
+static uint64_t read_number(const char *dir, const char *name, const char *prefix,
+                            uint64_t otherwise)
+{
+    char path[PATH_MAX], line[128];
+    FILE *file =
+        snprintf(path, sizeof path, "%s/%s", dir, name) < PATH_MAX ? fopen(path, "re") : NULL;
     if (file == NULL)
-        return UINT64_MAX;
-    const uint64_t bytes = fgets(text, sizeof text, file) != NULL ? strtoull(text, NULL, 10) : 0;
+        return otherwise;
+    bool is_found = false;
+    while (!is_found && fgets(line, sizeof line, file) != NULL)
+        is_found = strncmp(line, prefix, strlen(prefix)) == 0;
     (void)fclose(file);
-    return bytes != 0 ? bytes : UINT64_MAX;
+    if (!is_found)
+        return otherwise;
+    char *digits = line + strlen(prefix), *end;
+    const uint64_t number = strtoull(digits, &end, 10);
+    return end != digits ? number : otherwise;
 }

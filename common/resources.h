@@ -6,11 +6,17 @@
 
 /* The soft limit of open files. The supervisor raises it to the hard one for all processes. */
 uint64_t resources_open_files(void);
-/* The machine's memory, or the lowest limit of this process's cgroups if that is less. */
-uint64_t resources_memory_bytes(void);
-/* The same for cgroups alone: a file like /proc/self/cgroup, and where they are mounted.
- * UINT64_MAX: there is no limit. */
-uint64_t resources_cgroup_bytes(const char *membership_path, const char *mount);
+
+struct memory {
+    uint64_t total_bytes;
+    uint64_t available_bytes; /* free now, or page cache that the kernel can take back */
+};
+
+/* The machine's, or that of this process's cgroups where it is less. */
+struct memory resources_memory(void);
+/* The part of the cgroups: a file like /proc/self/cgroup, and where they are mounted. */
+void resources_lower_by_cgroups(struct memory *memory, const char *membership_path,
+                                const char *mount);
 
 /* The errno says that the system lacks descriptors or memory, and nothing about a file. */
 bool resources_are_short(int error);

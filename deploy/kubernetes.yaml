@@ -145,7 +145,7 @@ spec:
           # Services forget a node that stops only after a moment; new connections are taken until then.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
-          # Caches: cache.capacity_bytes (256MiB) and cache.index_capacity_bytes (512MiB). The rest is for the clients'
+          # The caches take 768 MiB of this limit, and a quarter of what exceeds 2.5 GiB. The rest is for the clients'
           # buffers and what is in flight.
           resources:
             requests: {cpu: 500m, memory: 1Gi}

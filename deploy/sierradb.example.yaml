@@ -35,5 +35,6 @@ segment:
   compression: true
 
 cache:
-  capacity_bytes: 256MiB
+  # By default 256MiB, plus a quarter of the memory above 2.5 GiB as long as the machine can spare it.
+  # capacity_bytes: 1GiB
   index_capacity_bytes: 512MiB

@@ -38,6 +38,9 @@ uint64_t services_memory_bytes(void)
         return 0;
     ssize_t len = read(fd, text, sizeof text - 1);
     close(fd);
-    const char *resident = len > 0 ? strchr(text, ' ') : NULL;
-    return resident == NULL ? 0 : strtoull(resident, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
+    char *at = len > 0 ? strchr(text, ' ') : NULL;
+    if (at == NULL)
+        return 0;
+    const uint64_t resident = strtoull(at, &at, 10), shared = strtoull(at, NULL, 10);
+    return (resident - min_u64(shared, resident)) * (uint64_t)sysconf(_SC_PAGESIZE);
 }

@@ -50,4 +50,5 @@ struct services {
 /* Loop time in ms; random bytes from a refilled buffer; this process's memory. */
 uint64_t services_now_ms(const struct services *services);
 const uint8_t *services_random(struct services *services, size_t len);
+/* Resident, and this process's own: without its code and the buckets' read caches. */
 uint64_t services_memory_bytes(void);

@@ -7,8 +7,7 @@ void netd_map_shelves(struct netd *netd, int fd, unsigned count)
     const struct config *config = netd->services.config;
     for (unsigned i = 0; i < count; i++) {
         struct shelf shelf;
-        size_t len;
-        if (shelf_map(&shelf, fd + (int)i, false, config, &len))
+        if (shelf_map(&shelf, fd + (int)i, false, config))
             router_set_shelf(netd->services.router,
                              config->bucket.ids_count > 0 ? config->bucket.ids[i] : i, &shelf);
     }

@@ -52,6 +52,7 @@ struct child_callbacks {
     void (*on_format_raised)(void *ctx, uint64_t format);
     /* bucketd; may be NULL */
     void (*on_damage_found)(void *ctx, uint64_t segment);
+    void (*on_shelf_limit)(void *ctx, uint64_t bytes);
     /* Fills in all but req_id; views must live until the next call. */
     void (*on_report)(void *ctx, struct msg_report_reply *ret_report);
     /* Finish what is in flight, then child_bye. */

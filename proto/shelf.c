@@ -17,15 +17,16 @@
 #define LINE_SLOTS  8u
 #define EVENTS_MIN  (64ull << 10)
 #define EVENT_BYTES 512u /* of the ring for each place in the table */
-/* An event may take this part of the ring. */
-#define EVENT_PART 32u
-/* The tail moves in steps of this part of the ring, so that readers' caches keep it. */
+#define TABLE_PART  (EVENT_BYTES / WORD + 1)
+/* An event may take this part of the limit, and so many bytes. */
+#define EVENT_PART       32u
+#define RECORD_BYTES_MAX (1u << 20)
+/* The tail moves in steps of this part of the limit, so that readers' caches keep it. */
 #define TAIL_PART 32u
 /* A reader tries so often to find no commit under way. */
 #define LOOKS_MAX 2u
-/* So much is asked of the memory ahead of a scan: when its events' size is known, and before. */
-#define EXPECTED_BYTES_MAX (8u << 10)
-#define GUESSED_EVENTS_MAX 8u
+/* An event has hints to so many events before its previous one. */
+#define HINTS 7u
 
 /* The first words. Watermarks follow, one for each partition of the bucket. */
 enum { HEAD_TAIL, HEAD_LEVEL, HEAD_REACHED, HEAD_WORDS = 8 };
@@ -33,10 +34,14 @@ enum { HEAD_TAIL, HEAD_LEVEL, HEAD_REACHED, HEAD_WORDS = 8 };
 /* In the ring, before a stored event. */
 struct shelf_event {
     uint64_t previous; /* place of the event before it in its stream; 0: not shown */
-    uint64_t len;      /* of the stored event */
+    uint64_t first;    /* the stream's versions below it are trimmed, as of this event */
     struct uuid partition_key;
+    uint32_t len : 31;    /* of the stored event */
+    uint32_t is_read : 1; /* a query has put its stream here */
+    /* How many words before this event the earlier ones lie, the nearest first; 0: unknown. */
+    uint32_t hints[HINTS];
 };
-_Static_assert(sizeof(struct shelf_event) == 4 * WORD, "whole words");
+_Static_assert(sizeof(struct shelf_event) == 8 * WORD, "whole words");
 
 /* What a reader needs of an event to know whose it is. */
 struct event_head {
@@ -45,53 +50,41 @@ struct event_head {
     uint8_t stream[STREAM_ID_LEN_MAX + 1];
 };
 
-static size_t head_len(uint32_t partitions)
+size_t shelf_head_len(uint32_t partitions)
 {
     return align_up((HEAD_WORDS + partitions) * WORD, PAGE);
 }
 
-static uint64_t line_count(uint64_t events_bytes)
+/* What the head and the table leave to the ring. */
+static uint64_t events_bytes_of(uint64_t len, uint32_t partitions)
 {
-    return events_bytes / EVENT_BYTES / LINE_SLOTS;
-}
-
-static size_t len_of(uint64_t events_bytes, uint32_t partitions)
-{
-    size_t table = align_up(line_count(events_bytes) * LINE_SLOTS * WORD, PAGE);
-    return head_len(partitions) + table + events_bytes;
-}
-
-/* A power of two, so that a place leads to its words by a mask. */
-static uint64_t events_bytes_of(uint64_t budget)
-{
-    uint64_t bytes = budget < EVENTS_MIN ? 0 : EVENTS_MIN;
-    while (bytes != 0 && 2 * bytes <= budget)
-        bytes *= 2;
-    return bytes;
+    const uint64_t rest = len - min_u64(len, shelf_head_len(partitions));
+    return rest - align_up(rest / TABLE_PART, PAGE);
 }
 
 size_t shelf_len(uint64_t budget, uint32_t partitions)
 {
-    uint64_t events_bytes = events_bytes_of(budget);
-    return events_bytes != 0 ? len_of(events_bytes, partitions) : 0;
+    const uint64_t len = budget - budget % PAGE;
+    return events_bytes_of(len, partitions) >= EVENTS_MIN ? len : 0;
 }
 
 bool shelf_open(struct shelf *shelf, void *memory, size_t len, uint32_t bucket_count,
                 uint32_t partition_count)
 {
     uint32_t partitions = slot_count_bound(bucket_count, partition_count);
-    uint64_t behind_head = len - min_u64(len, head_len(partitions));
-    uint64_t events_bytes = events_bytes_of(behind_head); /* the table is far smaller */
-    if (events_bytes == 0 || len_of(events_bytes, partitions) != len)
+    if (len == 0 || shelf_len(len, partitions) != len)
         return false;
+    const uint64_t events_bytes = events_bytes_of(len, partitions);
     uint8_t *at = memory;
     *shelf = (struct shelf){.head = memory,
-                            .slots = (void *)(at + head_len(partitions)),
+                            .slots = (void *)(at + shelf_head_len(partitions)),
                             .events = (void *)(at + len - events_bytes),
-                            .lines = line_count(events_bytes),
+                            .lines = events_bytes / EVENT_BYTES / LINE_SLOTS,
                             .events_bytes = events_bytes,
+                            .mask = UINT64_MAX >> __builtin_clzll(events_bytes - 1),
                             .bucket_count = bucket_count,
-                            .partitions = partitions};
+                            .partitions = partitions,
+                            .limit = events_bytes};
     return true;
 }
 
@@ -100,18 +93,38 @@ void shelf_release(struct shelf *shelf)
     buf_release(&shelf->record);
 }
 
+/* --- Places. A lap has a power of two of them, and those beyond the ring are skipped --- */
+
+/* From there to the ring's end. */
+static uint64_t room_at(const struct shelf *shelf, uint64_t place)
+{
+    return shelf->events_bytes - min_u64(place & shelf->mask, shelf->events_bytes);
+}
+
+static uint64_t next_lap(const struct shelf *shelf, uint64_t place)
+{
+    return (place | shelf->mask) + 1;
+}
+
+/* So many bytes of the ring before the writer's end; at most all of them. */
+static uint64_t before_end(const struct shelf *shelf, uint64_t bytes)
+{
+    const uint64_t skipped = shelf->mask + 1 - shelf->events_bytes;
+    return shelf->end - bytes - ((shelf->end & shelf->mask) < bytes ? skipped : 0);
+}
+
 /* --- Words --- */
 
 static _Atomic uint64_t *words_at(const struct shelf *shelf, uint64_t place)
 {
-    return shelf->events + (place & (shelf->events_bytes - 1)) / WORD;
+    return shelf->events + (shelf->events_bytes - room_at(shelf, place)) / WORD;
 }
 
 /* Whole words, as far as the ring goes; zeros behind them. */
 static void read_words(const struct shelf *shelf, uint64_t place, void *to, size_t len)
 {
     const _Atomic uint64_t *from = words_at(shelf, place);
-    uint64_t room = shelf->events_bytes - (place & (shelf->events_bytes - 1));
+    uint64_t room = room_at(shelf, place);
     size_t count = min_u64(len, room) / WORD;
 #pragma GCC unroll 8
     for (size_t i = 0; i < count; i++) {
@@ -154,7 +167,7 @@ static _Atomic uint64_t *line_of(const struct shelf *shelf, struct span stream, 
 {
     uint64_t hash = XXH3_64bits(stream.ptr, stream.len);
     *ret_tag = hash >> 48;
-    return shelf->slots + (hash & (shelf->lines - 1)) * LINE_SLOTS;
+    return shelf->slots + ((hash & UINT32_MAX) * shelf->lines >> 32) * LINE_SLOTS;
 }
 
 /* The slot of a stream, or the one that it may take: that with the oldest event. *ret_head: of its
@@ -169,7 +182,9 @@ static _Atomic uint64_t *find(const struct shelf *shelf, uint64_t partition, str
         uint64_t slot = atomic_load_explicit(&line[i], memory_order_acquire);
         uint64_t place = slot_place(slot);
         if ((slot & 0xffff) == *ret_tag && is_whole(shelf, place)) {
-            read_words(shelf, place, ret_head, sizeof *ret_head);
+            read_words(shelf, place, ret_head,
+                       offsetof(struct event_head, stream) +
+                           align_up(min_u64(stream.len, STREAM_ID_LEN_MAX), WORD));
             const struct stored_event_head *stored = &ret_head->stored;
             if (stored->partition == partition && stored->stream_len == stream.len &&
                 memcmp(ret_head->stream, stream.ptr, stream.len) == 0 && is_whole(shelf, place)) {
@@ -190,8 +205,8 @@ static _Atomic uint64_t *find(const struct shelf *shelf, uint64_t partition, str
 void shelf_clear(struct shelf *shelf)
 {
     /* Wherever the earlier process was: all its places lie before this. */
-    shelf->end = atomic_load(&shelf->head[HEAD_TAIL]) + 2 * shelf->events_bytes;
-    shelf->end -= shelf->end % shelf->events_bytes;
+    shelf->end = next_lap(shelf, next_lap(shelf, atomic_load(&shelf->head[HEAD_TAIL])));
+    shelf->used = false;
     atomic_store(&shelf->head[HEAD_LEVEL], 0);
     atomic_store(&shelf->head[HEAD_TAIL], shelf->end);
 }
@@ -200,6 +215,41 @@ void shelf_set_level(struct shelf *shelf, uint64_t until_ns)
 {
     if (atomic_load_explicit(&shelf->head[HEAD_LEVEL], memory_order_relaxed) != until_ns)
         atomic_store_explicit(&shelf->head[HEAD_LEVEL], until_ns, memory_order_release);
+}
+
+static void keep_limit(struct shelf *shelf)
+{
+    if (atomic_load_explicit(&shelf->head[HEAD_TAIL], memory_order_relaxed) <
+        before_end(shelf, shelf->limit))
+        atomic_store(&shelf->head[HEAD_TAIL],
+                     before_end(shelf, shelf->limit - shelf->limit / TAIL_PART));
+}
+
+void shelf_set_limit(struct shelf *shelf, uint64_t bytes)
+{
+    shelf->limit = min_u64(max_u64(bytes - bytes / TABLE_PART, EVENTS_MIN), shelf->events_bytes);
+    keep_limit(shelf);
+}
+
+struct span shelf_take_unused(struct shelf *shelf, uint64_t bytes)
+{
+    /* What lies more than a lap back, the writer has reached again. */
+    uint64_t from =
+        max_u64(shelf->returned, align_up(before_end(shelf, shelf->events_bytes), PAGE));
+    if (room_at(shelf, from) == 0)
+        from = next_lap(shelf, from);
+    const uint64_t len = min_u64(bytes, room_at(shelf, from));
+    if (from + len > before_end(shelf, shelf->limit))
+        return (struct span){0};
+    shelf->returned = from + len;
+    return span_of((const void *)words_at(shelf, from), len);
+}
+
+uint64_t shelf_bytes(const struct shelf *shelf)
+{
+    const uint64_t tail = atomic_load_explicit(&shelf->head[HEAD_TAIL], memory_order_relaxed);
+    return shelf->end < next_lap(shelf, tail) ? shelf->end - tail
+                                              : room_at(shelf, tail) + (shelf->end & shelf->mask);
 }
 
 /* It never falls: a reader may be between an earlier process's answer and shelf_reached. */
@@ -230,47 +280,84 @@ bool shelf_shows(const struct shelf *shelf, uint64_t partition, struct span stre
     return place != 0;
 }
 
+bool shelf_has(const struct shelf *shelf, uint64_t partition, struct span stream, uint64_t version)
+{
+    uint64_t tag, place;
+    struct event_head head;
+    (void)find(shelf, partition, stream, &tag, &place, &head);
+    if (place == 0 || head.stored.version - version >= SHELF_STRETCH_MAX)
+        return false;
+    for (uint64_t at = head.stored.version; at > version && is_whole(shelf, place); at--)
+        read_words(shelf, place + offsetof(struct shelf_event, previous), &place, sizeof place);
+    return is_whole(shelf, place);
+}
+
 /* An event never crosses the ring's end. */
 static uint64_t take_room(struct shelf *shelf, size_t len)
 {
-    uint64_t ring = shelf->events_bytes, place = shelf->end, in = place & (ring - 1);
-    if (in + len > ring)
-        place += ring - in;
+    const uint64_t place =
+        len <= room_at(shelf, shelf->end) ? shelf->end : next_lap(shelf, shelf->end);
     shelf->end = place + len;
-    uint64_t tail = atomic_load_explicit(&shelf->head[HEAD_TAIL], memory_order_relaxed);
-    if (shelf->end > tail + ring)
-        atomic_store(&shelf->head[HEAD_TAIL], shelf->end - ring + ring / TAIL_PART);
+    keep_limit(shelf);
     return place;
 }
 
-static uint64_t put(struct shelf *shelf, const struct rec_stored_event *event, uint64_t previous,
-                    const struct uuid *key)
+/* Those of the previous event, moved to `place`. A hint that overflows only fetches in vain. */
+static void inherit_hints(struct shelf_event *head, uint64_t place,
+                          const struct shelf_event *before)
 {
+    const uint32_t step = (uint32_t)((place - head->previous) / WORD);
+    head->hints[0] = before->previous != 0 ? (uint32_t)((place - before->previous) / WORD) : 0;
+    for (unsigned i = 1; i < HINTS && before->hints[i - 1] != 0; i++)
+        head->hints[i] = before->hints[i - 1] + step;
+}
+
+/* head: all but its length and hints. before: that of the previous event, or zeros. */
+static uint64_t put(struct shelf *shelf, const struct rec_stored_event *event,
+                    struct shelf_event head, const struct shelf_event *before)
+{
+    const uint64_t len_max = min_u64(shelf->limit / EVENT_PART, RECORD_BYTES_MAX);
     struct buf *record = &shelf->record;
-    struct shelf_event head = {.previous = previous, .partition_key = *key};
+    if (event->metadata.len + event->payload.len + event->tags.len > len_max)
+        return 0;
     record->len = 0;
-    buf_append(record, &head, sizeof head);
     rec_pack_stored_event(record, event);
-    head.len = record->len - sizeof head;
-    memcpy(record->ptr, &head, sizeof head);
+    head.len = record->len & INT32_MAX;
     buf_append_zeros(record, align_up(record->len, WORD) - record->len);
-    uint64_t place = 0;
-    if (record->len <= shelf->events_bytes / EVENT_PART) {
-        place = take_room(shelf, record->len);
-        write_words(shelf, place, record->ptr, record->len);
-    }
+    const uint64_t place = take_room(shelf, sizeof head + record->len);
+    inherit_hints(&head, place, before);
+    write_words(shelf, place, &head, sizeof head);
+    write_words(shelf, place + sizeof head, record->ptr, record->len);
     buf_clear(record, 1 << 16);
     return place;
 }
 
-void shelf_add(struct shelf *shelf, const struct rec_stored_event *event)
+void shelf_begin(struct shelf *shelf, const struct rec_stored_event *event)
 {
-    uint64_t tag, previous;
-    struct event_head head;
-    _Atomic uint64_t *slot = find(shelf, event->partition, event->stream, &tag, &previous, &head);
+    const struct shelf_event head = {.first = event->version,
+                                     .partition_key =
+                                         stream_name_key(&event->partition_key, event->stream)};
+    const uint64_t place = put(shelf, event, head, &(struct shelf_event){0});
+    if (place != 0)
+        shelf_show(shelf, event->partition, event->stream, place);
+    else
+        shelf_hide(shelf, event->partition, event->stream);
+}
+
+void shelf_add(struct shelf *shelf, const struct rec_stored_event *event, uint64_t first)
+{
+    uint64_t tag, previous, place = 0;
+    struct event_head newest;
+    _Atomic uint64_t *slot = find(shelf, event->partition, event->stream, &tag, &previous, &newest);
     if (previous == 0)
         return; /* it was pushed out meanwhile */
-    uint64_t place = put(shelf, event, previous, &head.shelf.partition_key);
+    const struct shelf_event head = {.previous = previous,
+                                     .first = max_u64(first, newest.shelf.first),
+                                     .partition_key = newest.shelf.partition_key,
+                                     .is_read = newest.shelf.is_read};
+    if (head.first <= event->version &&
+        (head.is_read || event->version - head.first < SHELF_STRETCH_MAX))
+        place = put(shelf, event, head, &newest.shelf);
     atomic_store_explicit(slot, place == 0 ? 0 : slot_make(place, tag), memory_order_release);
 }
 
@@ -283,10 +370,15 @@ void shelf_hide(struct shelf *shelf, uint64_t partition, struct span stream)
         atomic_store_explicit(slot, 0, memory_order_release);
 }
 
-uint64_t shelf_put(struct shelf *shelf, const struct rec_stored_event *event, uint64_t previous)
+uint64_t shelf_put(struct shelf *shelf, const struct rec_stored_event *event,
+                   const struct uuid *key, uint64_t first, uint64_t previous)
 {
-    struct uuid key = stream_name_key(&event->partition_key, event->stream);
-    return put(shelf, event, previous, &key);
+    const struct shelf_event head = {
+        .previous = previous, .first = first, .partition_key = *key, .is_read = true};
+    struct shelf_event before = {0};
+    if (is_whole(shelf, previous))
+        read_words(shelf, previous, &before, sizeof before);
+    return put(shelf, event, head, &before);
 }
 
 void shelf_show(struct shelf *shelf, uint64_t partition, struct span stream, uint64_t place)
@@ -343,7 +435,8 @@ bool shelf_version(const struct shelf *shelf, const struct msg_version_req *req,
     *ret_reply = (struct msg_number_reply){.req_id = req->req_id,
                                            .present = true,
                                            .value = head.stored.version,
-                                           .watermark = watermark};
+                                           .watermark = watermark,
+                                           .first = head.shelf.first};
     return true;
 }
 
@@ -359,9 +452,8 @@ static bool copy_event(const struct shelf *shelf, uint64_t place, uint64_t versi
     struct shelf_event head;
     struct stored_event_head stored;
     read_words(shelf, place, &head, sizeof head);
-    uint64_t room = shelf->events_bytes - (place & (shelf->events_bytes - 1));
-    if (head.len < sizeof stored || head.len > shelf->events_bytes / EVENT_PART ||
-        sizeof head + align_up(head.len, WORD) > room)
+    if (head.len < sizeof stored || head.len > 2 * RECORD_BYTES_MAX ||
+        sizeof head + align_up(head.len, WORD) > room_at(shelf, place))
         return false;
     uint8_t *to = buf_reserve(events, align_up(head.len, WORD));
     read_words(shelf, place + sizeof head, to, align_up(head.len, WORD));
@@ -370,10 +462,13 @@ static bool copy_event(const struct shelf *shelf, uint64_t place, uint64_t versi
     return stored.version == version;
 }
 
-static void prefetch_back(const struct shelf *shelf, uint64_t end, uint64_t len)
+/* len: of its stored event, as a guess. */
+static void prefetch_event(const struct shelf *shelf, uint64_t place, uint64_t len)
 {
+    const uint8_t *from = (const uint8_t *)words_at(shelf, place);
+    len = min_u64(sizeof(struct shelf_event) + len + CACHE_LINE_BYTES, EVENT_BYTES);
     for (uint64_t at = 0; at < len; at += CACHE_LINE_BYTES)
-        __builtin_prefetch(words_at(shelf, end - at));
+        __builtin_prefetch(from + at);
 }
 
 void shelf_expect_name(const struct shelf *shelf, const struct msg_scan_stream_req *req)
@@ -384,23 +479,24 @@ void shelf_expect_name(const struct shelf *shelf, const struct msg_scan_stream_r
 
 void shelf_expect_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req)
 {
-    uint64_t tag, len = min_u64(req->count, GUESSED_EVENTS_MAX) * EVENT_BYTES;
+    uint64_t tag;
     const _Atomic uint64_t *line = line_of(shelf, req->stream, &tag);
     for (unsigned i = 0; i < LINE_SLOTS; i++) {
         uint64_t slot = atomic_load_explicit(&line[i], memory_order_relaxed);
         if ((slot & 0xffff) == tag)
-            prefetch_back(shelf, slot_place(slot) + sizeof(struct event_head), len);
+            prefetch_event(shelf, slot_place(slot), EVENT_BYTES);
     }
 }
 
-/* A stream that was shown at once lies in one piece, and its events are often alike. Each one tells
- * where the one before is: without this, the processor would wait for memory once for each. */
+/* A stream's events lie far apart, and are often alike. Without this, the processor would wait for
+ * memory once for each. count: so many are needed before this one. */
 static void expect_events(const struct shelf *shelf, uint64_t place,
-                          const struct shelf_event *newest, uint64_t count)
+                          const struct shelf_event *event, uint64_t count)
 {
-    uint64_t each = place - newest->previous;
-    if (newest->previous != 0 && each <= EXPECTED_BYTES_MAX)
-        prefetch_back(shelf, place + each, min_u64(count * each, EXPECTED_BYTES_MAX));
+    if (count > 0)
+        prefetch_event(shelf, event->previous, event->len);
+    for (unsigned i = 0; i < HINTS && i + 1 < count && event->hints[i] != 0; i++)
+        prefetch_event(shelf, place - event->hints[i] * WORD, event->len);
 }
 
 bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req, uint64_t now_ns,
@@ -413,10 +509,11 @@ bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req
     if (req->watermark != UINT64_MAX || req->count == 0 ||
         !find_newest(shelf, &q, &place, &head, &watermark))
         return false;
-    uint64_t last = head.stored.version, low = req->reverse ? req->to : req->from;
-    uint64_t high = min_u64(req->reverse ? req->from : req->to, last);
-    *ret_reply =
-        (struct msg_events_reply){.req_id = req->req_id, .next = req->from, .watermark = watermark};
+    const uint64_t first = head.shelf.first, last = head.stored.version;
+    const uint64_t low = max_u64(req->reverse ? req->to : req->from, first);
+    const uint64_t high = min_u64(req->reverse ? req->from : req->to, last);
+    *ret_reply = (struct msg_events_reply){
+        .req_id = req->req_id, .next = req->from, .watermark = watermark, .first = first};
     if (!req->reverse && low == last + 1 && req->to >= low)
         return true; /* nothing new */
     if (low > high || last - high >= SHELF_STRETCH_MAX ||
@@ -426,7 +523,6 @@ bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req
     uint64_t wanted = high - low + 1, found = 0;
     if (req->reverse)
         wanted = min_u64(wanted, min_u64(req->count, SHELF_STRETCH_MAX));
-    expect_events(shelf, place, &head.shelf, wanted);
     for (uint64_t version = last; found < wanted; version--) {
         struct shelf_event event;
         if (!is_whole(shelf, place))
@@ -434,6 +530,8 @@ bool shelf_scan(const struct shelf *shelf, const struct msg_scan_stream_req *req
         if (version <= high)
             places[found++] = place;
         read_words(shelf, place, &event, sizeof event);
+        if ((last - version) % (HINTS + 1) == 0)
+            expect_events(shelf, place, &event, version - (high + 1 - wanted));
         place = event.previous < place ? event.previous : 0;
     }
     size_t start = events->len;

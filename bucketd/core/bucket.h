@@ -23,7 +23,7 @@ struct bucket_config {
     bool compression;
     uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
-    struct shelf *shelf;        /* shows netd what is read; NULL: none */
+    struct shelf *shelf;        /* the read cache; NULL: none */
     uint64_t cache_bytes;       /* block cache of this bucket */
     uint64_t index_cache_bytes; /* what was read of index files */
     /* A segment is full, too, when its index takes so much memory; 0: INDEX_OPEN_DEFAULT. */
@@ -72,6 +72,7 @@ struct bucket_stats {
     uint64_t appends, duplicates, conflicts, flushes, flushed_events, flushed_bytes;
     uint64_t reads, cache_hits, cache_misses, cache_entries, cache_bytes, cache_bytes_max,
         cache_evictions;
+    uint64_t shelf_bytes, shelf_bytes_max;
     uint64_t segments, disk_bytes, commit_idx, term;
     bool disk_full;
     uint64_t repairs;         /* segments written anew */

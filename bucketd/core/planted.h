@@ -53,6 +53,8 @@ enum planted {
     PLANT_ERASURES_NOT_LOADED,      /* a start forgets the erasures that wait */
     PLANT_RETRY_UNERASES,           /* a repeated append stores an erased event again */
     PLANT_ERASED_SENT_AGAIN,        /* erased content is sent to other replicas from memory */
+    PLANT_SHELF_UNTRIMMED,       /* the shelf misses that an append trims its stream */
+    PLANT_SHELF_FIRST_LOST,      /* a query puts a trimmed stream there as if it were whole */
     PLANT_IDLE_SEGMENT_STAYS,       /* a round doesn't leave the newest segment */
     /* Of positions. */
     PLANT_LANES,                  /* a bucket takes any position, not only those of its lane */

@@ -18,6 +18,9 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->cache_bytes = cache.bytes;
     ret_stats->cache_bytes_max = cache.bytes_max;
     ret_stats->cache_evictions = cache.evictions;
+    const struct shelf *shelf = bucket->config.shelf;
+    ret_stats->shelf_bytes = shelf != NULL ? shelf_bytes(shelf) : 0;
+    ret_stats->shelf_bytes_max = shelf != NULL ? shelf->limit : 0;
     ret_stats->segments = bucket->segments.count;
     ret_stats->disk_bytes = wal_disk_bytes(bucket->wal);
     ret_stats->commit_idx = wal_commit_idx(bucket->wal);

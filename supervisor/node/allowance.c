@@ -6,6 +6,12 @@
 
 /* The default sizes of the caches are meant for a node with so much memory. */
 #define USUAL_MEMORY_MIB 2048U
+/* Of the memory above this, a quarter is added to the cache of events. */
+#define AMPLE_MEMORY_MIB 2560U
+#define CACHE_MIB_MAX    (1U << 20)
+/* That addition leaves others so much, and this part of all memory. */
+#define RESERVE_BYTES (512ULL << 20)
+#define RESERVE_PART  8U
 /* In netd: the connections to and from another node, and tries to renew them. */
 #define FILES_PER_NODE 4U
 
@@ -28,23 +34,42 @@ enum err allowance_check_files(const struct config *config, uint64_t open_files,
     return ERR_CONFIG;
 }
 
-void allowance_fit_caches(struct config *config, uint64_t memory_bytes, const struct log *log)
+uint64_t allowance_fit_caches(struct config *config, uint64_t memory_bytes, const struct log *log)
 {
     const uint64_t memory_mib = memory_bytes >> 20;
     uint64_t *blocks = &config->cache.capacity_bytes;
     uint64_t *indexes = &config->cache.index_capacity_bytes;
     const uint64_t before = *blocks + *indexes;
-    if (memory_mib < USUAL_MEMORY_MIB && config_where_of(config, "cache", "capacity_bytes") == NULL)
+    const bool is_set = config_where_of(config, "cache", "capacity_bytes") != NULL;
+    if (memory_mib < USUAL_MEMORY_MIB && !is_set)
         *blocks = *blocks / USUAL_MEMORY_MIB * memory_mib;
+    const uint64_t assured = *blocks;
+    if (memory_mib > AMPLE_MEMORY_MIB && !is_set)
+        *blocks = min_u64((*blocks >> 20) + ((memory_mib - AMPLE_MEMORY_MIB) / 4), CACHE_MIB_MAX)
+                  << 20;
     if (memory_mib < USUAL_MEMORY_MIB &&
         config_where_of(config, "cache", "index_capacity_bytes") == NULL)
         *indexes = *indexes / USUAL_MEMORY_MIB * memory_mib;
-    if (*blocks + *indexes < before)
-        log_info(log, "caches.limited", "memory_mib=%lu cache_mib=%lu index_cache_mib=%lu",
-                 memory_mib, *blocks >> 20, *indexes >> 20);
+    if (*blocks + *indexes != before)
+        log_info(log, *blocks > assured ? "caches.enlarged" : "caches.limited",
+                 "memory_mib=%lu cache_mib=%lu index_cache_mib=%lu", memory_mib, *blocks >> 20,
+                 *indexes >> 20);
     if (*blocks + *indexes > memory_bytes)
         log_warn(log, "caches.too_large",
                  "memory_mib=%lu caches_mib=%lu effect=\"processes are killed when the caches "
                  "fill: lower cache.capacity_bytes and cache.index_capacity_bytes\"",
                  memory_mib, (*blocks + *indexes) >> 20);
+    return assured;
+}
+
+/* Of a shortage it bears half at a time: other nodes on the machine react, too. */
+uint64_t allowance_of_cache(const struct cache_range *range, uint64_t used_bytes,
+                            struct memory memory)
+{
+    const uint64_t reserve = RESERVE_BYTES + (memory.total_bytes / RESERVE_PART);
+    const uint64_t bytes =
+        memory.available_bytes >= reserve
+            ? used_bytes + (memory.available_bytes - reserve)
+            : used_bytes - min_u64(used_bytes, (reserve - memory.available_bytes) / 2);
+    return min_u64(max_u64(bytes, range->assured_bytes), range->most_bytes);
 }

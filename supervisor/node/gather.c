@@ -19,7 +19,8 @@
 static bool all_answered(const struct node *node, uint64_t req_id);
 static void answer(struct node *node, const struct awaited_report *awaited);
 static void tell_node(const struct node *node, struct buf *text);
-static void tell_process(struct metrics_teller *teller, int pid, bool up, unsigned restarts);
+static void tell_process(struct metrics_teller *teller, int pid, bool is_netd, bool up,
+                         unsigned restarts);
 static void tell_child(const struct node *node, unsigned number, uint64_t req_id,
                        struct metrics_teller tellers[static 2]);
 static unsigned count_silent(const struct node *node, uint64_t req_id);
@@ -110,7 +111,7 @@ static void answer(struct node *node, const struct awaited_report *awaited)
     tellers[0].source = METRICS_NODE;
     tell_node(node, &tellers[0].text);
     snprintf(tellers[1].label, sizeof tellers[1].label, "supervisor");
-    tell_process(&tellers[1], getpid(), true, 0);
+    tell_process(&tellers[1], getpid(), false, true, 0);
     for (unsigned i = 0; i < node->supervisor.count; i++) {
         if (!node->supervisor.children[i].released)
             tell_child(node, i, awaited->req_id, &tellers[2 + 2 * i]);
@@ -118,7 +119,8 @@ static void answer(struct node *node, const struct awaited_report *awaited)
     struct web_state web;
     if (web_state(node->web, &web)) {
         snprintf(tellers[count - 1].label, sizeof tellers[count - 1].label, "webd");
-        tell_process(&tellers[count - 1], web.pid, web.pid != 0 && !web.silent, web.restarts);
+        tell_process(&tellers[count - 1], web.pid, false, web.pid != 0 && !web.silent,
+                     web.restarts);
     }
     struct buf text = {0}, reply = {0};
     metrics_print(tellers, count, &text);
@@ -151,13 +153,14 @@ static void tell_node(const struct node *node, struct buf *text)
                (uint64_t)backup.st_mtim.tv_sec * 1000000 + (uint64_t)backup.st_mtim.tv_nsec / 1000);
 }
 
-static void tell_process(struct metrics_teller *teller, int pid, bool up, unsigned restarts)
+static void tell_process(struct metrics_teller *teller, int pid, bool is_netd, bool up,
+                         unsigned restarts)
 {
     teller->source = METRICS_PROCESS;
     buf_printf(&teller->text, "up %d\nrestarts %u\n", up, restarts);
     if (pid == 0)
         return;
-    struct usage usage = usage_of(pid);
+    struct usage usage = is_netd ? usage_of_netd(pid) : usage_of(pid);
     buf_printf(&teller->text, "rss_bytes %lu\nopen_fds %lu\ncpu_us %lu\n", usage.rss_bytes,
                usage.open_fds, usage.cpu_us);
 }
@@ -170,8 +173,8 @@ static void tell_child(const struct node *node, unsigned number, uint64_t req_id
     const struct node_child *child = &node->children[number];
     bool up = child->stats.answered_id >= req_id;
     supervised_name(c, tellers[0].label);
-    tell_process(&tellers[0], child->process != NULL ? process_pid(child->process) : 0, up,
-                 c->restarts);
+    tell_process(&tellers[0], child->process != NULL ? process_pid(child->process) : 0,
+                 c->kind == CHILD_NETD, up, c->restarts);
     tellers[1].source = c->kind == CHILD_NETD ? METRICS_NETD : METRICS_BUCKET;
     snprintf(tellers[1].label, sizeof tellers[1].label, "%u", c->index);
     if (up)

@@ -62,6 +62,7 @@ struct node {
     struct program netd, bucketd;
     int open_config_fd; /* without secrets: those are netd's alone */
     unsigned sharers;   /* of the caches: the buckets that this node is to hold */
+    uint64_t assured_cache_bytes; /* see allowance_fit_caches */
     struct shelves shelves;
     struct ports ports;
     uint64_t boot;

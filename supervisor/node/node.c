@@ -95,7 +95,6 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
     }
     if (allowance_check_files(config, resources_open_files(), error) != ERR_OK)
         return ERR_CONFIG;
-    allowance_fit_caches(config, resources_memory_bytes(), &node->log);
     enum err err = process_find_program("sierradb-netd", "netd", &node->netd);
     if (err == ERR_OK)
         err = process_find_program("sierradb-bucketd", "bucketd", &node->bucketd);
@@ -121,6 +120,8 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
         log_warn(&node->log, "sandbox.partial",
                  "missing=\"%s\" effect=\"a fault in one process may reach more of this machine\"",
                  missing);
+    node->assured_cache_bytes =
+        allowance_fit_caches(config, resources_memory().total_bytes, &node->log);
     node->boot = datadir_next_number(node->datadir);
     node->age_ms = clock_wall_ms();
     node->open_config_fd = process_config_fd(node->config, false, (struct span){0});
@@ -236,7 +237,7 @@ static void init_supervisor(struct node *node)
     unsigned count = grow_find_buckets(node, buckets);
     if (c->node.count > 1 && c->listed == 0)
         warn_of_placement(node);
-    shelves_make(&node->shelves, c, node->sharers, &node->log);
+    shelves_make(&node->shelves, c, node->assured_cache_bytes, node->sharers, &node->log);
     node->children = calloc(c->bucket.count + 1, sizeof *node->children);
     ASSERT(node->children != NULL);
     for (unsigned i = 0; i <= c->bucket.count; i++) {
@@ -320,6 +321,14 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
     return true;
 }
 
+static void tell_shelf_limit(const struct node_child *child)
+{
+    const struct shelves *shelves = &child->node->shelves;
+    if (child->number > 0 && child->link_up && shelves->count > 0)
+        msg_pack_shelf_limit(link_outbox(child->link),
+                             &(struct msg_shelf_limit){.bytes = shelves->limit_bytes});
+}
+
 static void on_link_up(void *ctx, struct link *link)
 {
     (void)link;
@@ -327,6 +336,7 @@ static void on_link_up(void *ctx, struct link *link)
     child->link_up = true;
     if (child->number > 0)
         grow_tell_format(child); /* it may have risen since the bucket's process was started */
+    tell_shelf_limit(child);
     supervisor_on_linked(&child->node->supervisor, child->number);
 }
 
@@ -402,8 +412,10 @@ static void on_child_exit(void *ctx, const char *how, bool again)
     child->process = NULL;
     drop_link(child);
     report_forget(child);
-    if (c->released)
+    if (c->released) {
         grow_on_released(node, c->index);
+        shelves_empty(&node->shelves, c->index);
+    }
     if (c->kind == CHILD_NETD)
         requests_expire(node, UINT64_MAX); /* it won't answer any more */
     supervisor_on_exit(&node->supervisor, child->number, how, again, node_now_ms());
@@ -491,6 +503,10 @@ static void ask_stats(uv_timer_t *timer)
     gather_look(node);
     web_look(node->web);
     requests_expire(node, now_ms);
+    if (shelves_fit(&node->shelves, node->sharers, &node->log)) {
+        for (unsigned i = 0; i < node->supervisor.count; i++)
+            tell_shelf_limit(&node->children[i]);
+    }
     bool lively = node->looked_ms != 0 && now_ms - node->looked_ms < LOOKED_MS;
     for (unsigned i = 0; i < node->supervisor.count; i++)
         lively |= now_ms - node->supervisor.children[i].ready_ms < YOUNG_MS;

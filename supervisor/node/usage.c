@@ -6,6 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/bytes.h"
+
 static void read_stat(int pid, struct usage *usage);
 static uint64_t count_fds(int pid);
 static void read_thread(int pid, const char *thread, struct activity *activity);
@@ -23,6 +25,22 @@ struct usage usage_of(int pid)
 {
     struct usage usage = {.open_fds = count_fds(pid)};
     read_stat(pid, &usage);
+    return usage;
+}
+
+struct usage usage_of_netd(int pid)
+{
+    struct usage usage = usage_of(pid);
+    uint64_t shared_kib = 0;
+    FILE *file = open_proc(pid, "status");
+    if (file == NULL)
+        return usage;
+    for (char line[256]; fgets(line, sizeof line, file) != NULL;) {
+        if (sscanf(line, "RssShmem: %lu", &shared_kib) == 1)
+            break;
+    }
+    fclose(file);
+    usage.rss_bytes -= min_u64(shared_kib << 10, usage.rss_bytes);
     return usage;
 }
 

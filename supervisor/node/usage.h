@@ -10,6 +10,8 @@ struct usage {
 
 /* All 0 where it has ended. */
 struct usage usage_of(int pid);
+/* Without the read caches, which count for their buckets. */
+struct usage usage_of_netd(int pid);
 
 /* What all threads of a process have done since its start, and what they do now. */
 struct activity {

@@ -1,6 +1,7 @@
 """What clients send on connecting and beside the store's commands: CLIENT, COMMAND, INFO, AUTH, RESET, ..."""
 
 import os
+import re
 import signal
 import time
 
@@ -174,7 +175,7 @@ def test_reset(node, name):
         assert client.silent(0.2), "the subscription is gone"
 
 
-def test_info(client):
+def test_info(node, client):
     text = client.ok("INFO").decode()
     assert "# Server\r\n" in text
     pairs = dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)
@@ -186,7 +187,8 @@ def test_info(client):
         "hits", "misses", "hit_ratio", "entries", "memory_bytes", "max_bytes", "block_size_bytes", "evictions"]
     assert isinstance(cache["hit_ratio"], float)
     assert all(isinstance(cache[key], int) for key in ("hits", "misses", "entries", "memory_bytes", "max_bytes"))
-    assert cache["max_bytes"] == 256 << 20
+    sized = re.search(r" cache_mib=(\d+)", node.log_text())  # by the machine's memory
+    assert cache["max_bytes"] >> 20 == (int(sized[1]) if sized else 256)
     assert type(client.ok("INFO", "CACHE")) is Map
 
 

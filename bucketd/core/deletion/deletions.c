@@ -117,7 +117,7 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
         deletions_set_length(deletions, head->partition, head->version + 1);
     while (deletion_next(&list, &deletion)) {
         deletions->rises += deletion.first > deletion.first_before;
-        if (deletions->shelf != NULL)
+        if (deletions->shelf != NULL && head->is_listed) /* an append takes its trim along */
             shelf_hide(deletions->shelf, head->partition, deletion.stream);
         if (deletion_erases(&deletion))
             add_erasures(deletions, head, &deletion);

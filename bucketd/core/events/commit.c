@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "bucketd/core/log/event.h"
 #include "bucketd/core/scan/fetch.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
@@ -20,6 +21,8 @@ static void publish(struct partitions *partitions, const struct tail_entry *entr
 static void show(struct partitions *partitions, const struct wal_entry *entry);
 static struct span entry_bytes(struct partitions *partitions, const struct tail_entry *entry,
                                struct lsn at, struct span written);
+static struct span bytes_in_memory(struct partitions *partitions, const struct tail_entry *entry,
+                                   struct lsn at, struct span written);
 static struct span read_entry(struct partitions *partitions, const struct tail_entry *entry);
 static void send_tail(struct partitions *partitions, uint32_t partition, struct feed *feed);
 static void send_order_tail(struct partitions *partitions, uint64_t reached);
@@ -116,7 +119,7 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
         p->watermark += entry->count;
         events += entry->count;
         bool followed = (p->feed.links_len | partitions->feed.links_len) > 0;
-        if (followed || (partitions->shelf != NULL && partitions->shelf->used))
+        if (followed || partitions->shelf != NULL)
             publish(partitions, entry, at, written);
         partitions->published += followed;
         if (partitions->shelf != NULL)
@@ -146,6 +149,14 @@ bool commit_is_end_unknown(const struct partitions *partitions)
             return true;
     }
     return false;
+}
+
+bool commit_may_show(const struct partitions *partitions, uint32_t partition, struct span stream)
+{
+    const struct holds *holds = partitions->derived->holds;
+    return !holds->lost && !partitions->derived->deletions->incomplete &&
+           !commit_partition(partitions, partition)->end_unknown &&
+           (holds_none(holds) || holds_part_of_stream(holds, partition, stream) == 0);
 }
 
 uint64_t commit_follow(struct partitions *partitions, uint64_t partition, uint32_t link)
@@ -221,7 +232,10 @@ static void publish(struct partitions *partitions, const struct tail_entry *tail
 {
     struct feed *own = &commit_partition(partitions, tail->partition)->feed;
     struct feed *all = &partitions->feed;
-    struct span bytes = entry_bytes(partitions, tail, at, written);
+    /* An empty shelf can't miss an event, so the disk isn't read for it. */
+    const bool is_needed = (own->links_len | all->links_len) > 0 || partitions->shelf->used;
+    struct span bytes = is_needed ? entry_bytes(partitions, tail, at, written)
+                                  : bytes_in_memory(partitions, tail, at, written);
     if (bytes.ptr == NULL)
         return;
     const struct entry_head head = wal_tail_head(tail);
@@ -246,7 +260,14 @@ static void publish(struct partitions *partitions, const struct tail_entry *tail
     }
 }
 
-/* Only streams that are there already, so what nobody reads isn't even decompressed. */
+/* It is all that its stream has. An emptied event is of a stream that a later entry deletes. */
+static bool begins_stream(const struct partitions *partitions, const struct event_view *event)
+{
+    return event->version == event->first && (event->more & MORE_EMPTIED) == 0 &&
+           commit_may_show(partitions, event->partition, event->stream);
+}
+
+/* New streams, and those that are there already. The others aren't even decompressed. */
 static void show(struct partitions *partitions, const struct wal_entry *entry)
 {
     uint64_t at = 0;
@@ -254,18 +275,31 @@ static void show(struct partitions *partitions, const struct wal_entry *entry)
     uint32_t position;
     for (uint64_t next = 0; wal_entry_event(entry, &next, NULL, &event, &position) == ERR_OK;
          at = next) {
-        if (!shelf_shows(partitions->shelf, event.partition, event.stream) ||
+        const bool begins = begins_stream(partitions, &event);
+        if ((!begins && !shelf_shows(partitions->shelf, event.partition, event.stream)) ||
             wal_entry_event(entry, &at, &partitions->scratch, &event, &position) != ERR_OK)
             continue;
         struct rec_stored_event record = commit_record(&event, 0);
-        shelf_add(partitions->shelf, &record);
+        if (begins)
+            shelf_begin(partitions->shelf, &record);
+        else
+            shelf_add(partitions->shelf, &record,
+                      PLANTED(partitions->config, PLANT_SHELF_UNTRIMMED) ? 0 : event.first);
     }
 }
 
-/* The bytes of an entry: from the flush that has just ended, from memory, or from the disk. Only
- * entries of before this start are read from there, if they were too many to be kept. */
+/* The bytes of an entry. Only entries of before this start are read from the disk, if they were too
+ * many to be kept. */
 static struct span entry_bytes(struct partitions *partitions, const struct tail_entry *entry,
                                struct lsn at, struct span written)
+{
+    const struct span bytes = bytes_in_memory(partitions, entry, at, written);
+    return bytes.ptr != NULL ? bytes : read_entry(partitions, entry);
+}
+
+/* From the flush that has just ended, or from what Raft or the log keep. NULL: they don't. */
+static struct span bytes_in_memory(struct partitions *partitions, const struct tail_entry *entry,
+                                   struct lsn at, struct span written)
 {
     uint64_t from = entry->at.offset - at.offset;
     if (written.len > 0 && entry->at.segment == at.segment && entry->at.offset >= at.offset &&
@@ -275,9 +309,7 @@ static struct span entry_bytes(struct partitions *partitions, const struct tail_
     const struct recent *recent = raft_recent(partitions->raft);
     if (recent != NULL && recent_get(recent, entry->idx, &known))
         return known.bytes;
-    struct span tail =
-        wal_tail_bytes(partitions->log, entry->at.segment, entry->at.offset, entry->len);
-    return tail.ptr != NULL ? tail : read_entry(partitions, entry);
+    return wal_tail_bytes(partitions->log, entry->at.segment, entry->at.offset, entry->len);
 }
 
 static struct span read_entry(struct partitions *partitions, const struct tail_entry *entry)

@@ -35,7 +35,7 @@ struct partitions {
     uint32_t count;
     uint64_t reached;          /* of the committed entries: see struct wal_stamps */
     uint64_t published;        /* entries whose events were sent to followers */
-    struct shelf *shelf;       /* shows netd what is read; NULL: none */
+    struct shelf *shelf;       /* the read cache; NULL: none */
     struct feed feed;          /* of the whole bucket */
     struct gaps gaps;          /* of filtered scans (skips.h) */
     uint64_t skips_cost;       /* of a chunk whose gap is worth remembering */
@@ -54,6 +54,8 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
 uint64_t commit_end(const struct partitions *partitions, uint32_t partition);
 /* Some partition's end is unknown. */
 bool commit_is_end_unknown(const struct partitions *partitions);
+/* False: reads of this stream must come to the bucket, to wait for a prepared part or to fail. */
+bool commit_may_show(const struct partitions *partitions, uint32_t partition, struct span stream);
 /* partition: one of the bucket's, or FOLLOW_BUCKET. Returns follow_reply's watermark. */
 uint64_t commit_follow(struct partitions *partitions, uint64_t partition, uint32_t link);
 /* The partition may be any number. */

@@ -65,6 +65,7 @@ struct query {
     uint64_t found, found_bytes; /* with the parts that are omitted */
     struct buf records;          /* packed stored_event */
     uint64_t shown;              /* on the shelf: place of the last event; 0: none */
+    bool is_on_shelf;            /* what it reads is there already */
     query_receiver *receiver;    /* NULL: none, or it has had its answer */
     void *receiver_ctx;
     struct position_reached reached; /* of a scan by position */

@@ -257,6 +257,7 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
     query->req_id = req_id;
     query->changes = events->deletions->changes;
     query->found = query->found_bytes = query->shown = 0;
+    query->is_on_shelf = false;
     query->omit = 0;
     query->bytes = UINT64_MAX;
     query->reader.positions.is_used = false;
@@ -441,25 +442,41 @@ static enum err run_by_position(struct events *events, struct query *query)
     return query->reached.more ? ERR_FULL : ERR_NOTFOUND;
 }
 
-/* The end of a stream that is read goes there event by event. Of a stream that is read backwards
- * the newest event is enough: often it is the only one wanted. The shelf can't tell where a trimmed
- * stream begins, and what was read before a deletion may be erased now. */
+/* Of a stream that is read backwards the newest event is enough: often it is the only one wanted.
+ * Forwards, only a scan that gets beyond the stream's end can show it. */
+static bool is_for_shelf(const struct query *query, const struct event_view *event)
+{
+    const struct source *source = &query->reader.source;
+    const uint64_t last = source->cursor.last_version, left = last - event->version;
+    if (query->filter != NULL || query->is_on_shelf)
+        return false;
+    return source->reverse
+               ? left == 0
+               : left < SHELF_STRETCH_MAX && left <= query->reader.count && source->end > last;
+}
+
+/* The end of a stream that is read goes there event by event. What was read before a deletion may
+ * be erased now. */
 static void put_on_shelf(struct events *events, struct query *query, const struct event_view *event)
 {
     const struct source *source = &query->reader.source;
     struct shelf *shelf = events->partitions.shelf;
-    uint64_t left = source->cursor.last_version - event->version;
-    if (shelf == NULL || query->filter != NULL ||
-        left >= (source->reverse ? 1 : SHELF_STRETCH_MAX / 2) ||
-        commit_partition(&events->partitions, source->partition)->end_unknown)
+    if (shelf == NULL)
         return;
-    if (source->first > 0 || query->changes != events->deletions->changes ||
+    if (!is_for_shelf(query, event) || query->changes != events->deletions->changes ||
         query->reader.skipped > 0) {
         query->shown = 0;
         return;
     }
+    query->is_on_shelf =
+        query->shown == 0 && shelf_has(shelf, source->partition, source->stream, event->version);
+    if (query->is_on_shelf)
+        return;
     struct rec_stored_event record = commit_record(event, 0);
-    query->shown = shelf_put(shelf, &record, query->shown);
+    query->shown =
+        shelf_put(shelf, &record, &source->partition_key,
+                  PLANTED(events->config, PLANT_SHELF_FIRST_LOST) ? 0 : first_of(source),
+                  query->shown);
     if (source->reverse && query->shown != 0)
         show_unless_held(events, query);
 }
@@ -481,14 +498,11 @@ static void show_on_shelf(struct events *events, struct query *query,
         show_unless_held(events, query);
 }
 
-/* Reads of a stream with a prepared part must come to the gate. */
 static void show_unless_held(struct events *events, const struct query *query)
 {
     const struct source *source = &query->reader.source;
-    const struct holds *holds = events->partitions.derived->holds;
-    if ((holds_none(holds) || holds_part_of_stream(holds, source->partition, source->stream) == 0 ||
-         PLANTED(events->config, PLANT_SHELF_NOT_HELD)) &&
-        !holds->lost)
+    if (commit_may_show(&events->partitions, source->partition, source->stream) ||
+        PLANTED(events->config, PLANT_SHELF_NOT_HELD))
         shelf_show(events->partitions.shelf, source->partition, source->stream, query->shown);
 }
 

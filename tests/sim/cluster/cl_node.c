@@ -276,10 +276,21 @@ static void on_turn_time(void *ctx, uint64_t boot)
     run_turn(node);
 }
 
+/* In each third second the machine is short of memory. */
+static void limit_shelf(struct cl_node *node)
+{
+    const bool is_short = (node->cluster->sched.now_ns / SECOND + node->index) % 3 == 0;
+    shelf_set_limit(&node->shelf, is_short ? 0 : UINT64_MAX);
+    const struct span unused = shelf_take_unused(&node->shelf, SHELF_ALIGNMENT);
+    if (unused.len > 0)
+        memset((void *)(uintptr_t)unused.ptr, 0, unused.len);
+}
+
 static void run_turn(struct cl_node *node)
 {
     uint64_t boot = node->boots;
     uint32_t count = node->waiting_count < TURN_INPUTS_MAX ? node->waiting_count : TURN_INPUTS_MAX;
+    limit_shelf(node);
     node_begin(&node->node);
     for (uint32_t i = 0; i < count; i++)
         hand(node, &node->waiting[i]);

@@ -12,7 +12,8 @@
 #include "tests/unit/run.h"
 
 #define STREAMS        40u
-#define BUDGET         (80u << 10) /* a ring of 64 KiB: it is written over all the time */
+#define BUDGET         (168u << 10) /* a ring of 160 KiB: it is written over all the time */
+#define PAGE           4096u
 #define TEXT_MAX       900u
 #define THREAD_WRITES  300000u
 #define THREAD_READERS 2u
@@ -83,10 +84,40 @@ static void store(unsigned stream, uint64_t version, bool is_read)
     char text[TEXT_MAX];
     struct rec_stored_event event = event_of(stream, version, text);
     if (shelf_shows(&shelf, 0, event.stream))
-        shelf_add(&shelf, &event);
+        shelf_add(&shelf, &event, 0);
     else if (is_read)
-        shelf_show(&shelf, 0, event.stream, shelf_put(&shelf, &event, 0));
+        shelf_show(&shelf, 0, event.stream, shelf_put(&shelf, &event, &keys[stream], 0, 0));
     commit(&event);
+}
+
+/* As a commit does. first: the versions below it are trimmed with this event. */
+static void append(unsigned stream, uint64_t version, uint64_t first)
+{
+    char text[TEXT_MAX];
+    struct rec_stored_event event = event_of(stream, version, text);
+    event.payload.len = 20;
+    if (version == first)
+        shelf_begin(&shelf, &event);
+    else
+        shelf_add(&shelf, &event, first);
+    commit(&event);
+}
+
+/* As the system does with what it is given back. */
+static void return_memory(void)
+{
+    for (struct span unused; (unused = shelf_take_unused(&shelf, PAGE)).len > 0;) {
+        _Atomic uint64_t *words = (void *)(uintptr_t)unused.ptr;
+        for (size_t i = 0; i < unused.len / sizeof *words; i++)
+            atomic_store_explicit(&words[i], 0, memory_order_release);
+    }
+}
+
+static void change_limit(struct prng *prng)
+{
+    if (prng_next(prng) % 500 == 0)
+        shelf_set_limit(&shelf, prng_next(prng) % (2 * BUDGET));
+    return_memory();
 }
 
 /* Events as wanted, and the numbers that say how to go on. */
@@ -123,6 +154,7 @@ START_TEST(it_answers_like_a_bucket)
     unsigned answered = 0;
     for (unsigned i = 0; i < 4000; i++) {
         unsigned stream = (unsigned)(prng_next(&prng) % STREAMS);
+        change_limit(&prng);
         if (next[stream] == 0 || prng_next(&prng) % 2 == 0) {
             store(stream, next[stream]++, prng_next(&prng) % 2 == 0);
             continue;
@@ -200,7 +232,7 @@ START_TEST(a_transaction_is_answered_whole)
     store(3, 0, true);
     for (uint64_t i = 1; i <= 3; i++) {
         struct rec_stored_event event = event_of(3, i, text);
-        shelf_add(&shelf, &event);
+        shelf_add(&shelf, &event, 0);
         ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
         ck_assert(!shelf_version(&shelf, &version, 5, &number));
         if (i == 3)
@@ -224,10 +256,82 @@ START_TEST(an_event_too_large_hides_its_stream)
     struct rec_stored_event large = {
         .version = 1, .stream = span_str(names[0]), .payload = span_of(text, sizeof text)};
     ck_assert(shelf_shows(&shelf, 0, large.stream));
-    shelf_add(&shelf, &large);
+    shelf_add(&shelf, &large, 0);
     ck_assert(!shelf_shows(&shelf, 0, large.stream));
     ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
     buf_release(&events);
+}
+END_TEST
+
+START_TEST(a_trimmed_stream_begins_at_its_first_version)
+{
+    struct buf events = {0};
+    struct msg_events_reply reply;
+    struct msg_number_reply number;
+    struct rec_stored_event event;
+    struct msg_version_req version = {.partition_key = keys[1], .stream = span_str(names[1])};
+    for (uint64_t i = 0; i < 300; i++) {
+        const uint64_t first = i - min_u64(i, 4);
+        append(1, i, first);
+        const struct msg_scan_stream_req req =
+            i % 2 == 0 ? request_of(1, 0, UINT64_MAX) : request_of(1, UINT64_MAX, 0);
+        ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
+        ck_assert(reply.first == first && reply.count == i + 1 - first && !reply.more);
+        ck_assert_int_eq(rec_next_stored_event(&reply.events, &event), ERR_OK);
+        ck_assert_uint_eq(event.version, req.reverse ? i : first);
+        ck_assert(shelf_version(&shelf, &version, 5, &number));
+        ck_assert(number.first == first && number.value == i);
+    }
+    const struct msg_scan_stream_req trimmed = request_of(1, 290, 294);
+    ck_assert(!shelf_scan(&shelf, &trimmed, 5, &events, &reply));
+    append(1, 300, 301); /* MAXLEN 0 */
+    ck_assert(!shelf_version(&shelf, &version, 5, &number));
+    append(1, 301, 301);
+    ck_assert(shelf_version(&shelf, &version, 5, &number) && number.first == 301);
+    buf_release(&events);
+}
+END_TEST
+
+START_TEST(a_long_stream_stays_only_if_it_was_read)
+{
+    const struct span read = span_str(names[0]), unread = span_str(names[1]);
+    store(0, 0, true);
+    append(1, 0, 0);
+    for (uint64_t i = 1; i < SHELF_STRETCH_MAX + 10; i++) {
+        append(0, i, 0);
+        append(1, i, 0);
+        ck_assert_int_eq(shelf_has(&shelf, 0, read, 0), i < SHELF_STRETCH_MAX);
+        ck_assert(shelf_has(&shelf, 0, read, i) && !shelf_has(&shelf, 0, read, i + 1));
+        ck_assert_int_eq(shelf_shows(&shelf, 0, unread), i < SHELF_STRETCH_MAX);
+    }
+}
+END_TEST
+
+static uint64_t bytes_in_use(void)
+{
+    static const uint8_t zeros[PAGE];
+    uint64_t bytes = 0;
+    for (uint64_t at = 0; at < shelf.events_bytes; at += PAGE)
+        bytes += memcmp((const uint8_t *)shelf.events + at, zeros, PAGE) != 0 ? PAGE : 0;
+    return bytes;
+}
+
+START_TEST(its_memory_follows_the_limit)
+{
+    uint64_t version = 0;
+    for (unsigned round = 0; round < 30; round++) {
+        if (round % 5 == 4) /* a new process finds what the last one has left */
+            shelf_clear(&shelf);
+        shelf_set_limit(&shelf, round % 3 == 0 ? BUDGET : (70u + round) << 10);
+        for (unsigned i = 0; i < 500; i++) {
+            return_memory();
+            ck_assert_uint_le(bytes_in_use(), shelf.limit + 2 * PAGE);
+            ck_assert_uint_le(shelf_bytes(&shelf), shelf.limit);
+            store(0, version++, true);
+        }
+        ck_assert_uint_ge(shelf_bytes(&shelf), shelf.limit * 9 / 10);
+        ck_assert(shelf_has(&shelf, 0, span_str(names[0]), version - 50));
+    }
 }
 END_TEST
 
@@ -266,6 +370,7 @@ START_TEST(nothing_torn_and_nothing_old)
         ck_assert_int_eq(pthread_create(&threads[i], NULL, read_all_the_time, (void *)(i + 1)), 0);
     for (unsigned i = 0; i < THREAD_WRITES; i++) {
         unsigned stream = (unsigned)(prng_next(&prng) % STREAMS);
+        change_limit(&prng);
         store(stream, next[stream]++, true);
         atomic_store(&stored[stream], next[stream]);
     }
@@ -297,6 +402,9 @@ int main(void)
     tcase_add_test(tcase, it_answers_only_what_it_may);
     tcase_add_test(tcase, a_transaction_is_answered_whole);
     tcase_add_test(tcase, an_event_too_large_hides_its_stream);
+    tcase_add_test(tcase, a_trimmed_stream_begins_at_its_first_version);
+    tcase_add_test(tcase, a_long_stream_stays_only_if_it_was_read);
+    tcase_add_test(tcase, its_memory_follows_the_limit);
     tcase_add_test(tcase, reached_outlives_its_writer);
     SLOW(tcase_add_test(tcase, nothing_torn_and_nothing_old));
     return run_case(tcase);

@@ -49,26 +49,50 @@ START_TEST(too_few_files_are_refused_with_the_number_that_is_needed)
 }
 END_TEST
 
-START_TEST(only_caches_that_nobody_has_set_shrink)
+START_TEST(only_caches_that_nobody_has_set_follow_the_memory)
 {
     static const struct {
         const char *blocks;
-        uint64_t memory_mib, blocks_mib, indexes_mib;
+        uint64_t memory_mib, blocks_mib, assured_mib, indexes_mib;
         const char *logged;
-    } cases[] = {{NULL, 2048, 256, 512, NULL},
-                 {NULL, 512, 64, 128, "caches.limited"},
-                 {"256MiB", 512, 256, 128, "caches.limited"},
-                 {"8GiB", 4096, 8192, 512, "caches.too_large"}};
+    } cases[] = {{NULL, 2048, 256, 256, 512, NULL},
+                 {NULL, 2560, 256, 256, 512, NULL},
+                 {NULL, 8192, 1664, 256, 512, "caches.enlarged"},
+                 {"256MiB", 8192, 256, 256, 512, NULL},
+                 {NULL, 512, 64, 64, 128, "caches.limited"},
+                 {"256MiB", 512, 256, 256, 128, "caches.limited"},
+                 {"8GiB", 4096, 8192, 8192, 512, "caches.too_large"}};
     struct config config;
     struct buf lines = {0};
     configure(&config, cases[_i].blocks != NULL ? "cache.capacity_bytes" : NULL, cases[_i].blocks);
-    allowance_fit_caches(&config, cases[_i].memory_mib * MIB,
-                         &(struct log){.sink = keep_line, .sink_ctx = &lines});
+    const uint64_t assured = allowance_fit_caches(
+        &config, cases[_i].memory_mib * MIB, &(struct log){.sink = keep_line, .sink_ctx = &lines});
+    ck_assert_uint_eq(assured, cases[_i].assured_mib * MIB);
     ck_assert_uint_eq(config.cache.capacity_bytes, cases[_i].blocks_mib * MIB);
     ck_assert_uint_eq(config.cache.index_capacity_bytes, cases[_i].indexes_mib * MIB);
     ck_assert(cases[_i].logged != NULL ? says(&lines, cases[_i].logged) : lines.len == 0);
     buf_release(&lines);
     config_release(&config);
+}
+END_TEST
+
+/* Three nodes on 8 GiB, whose caches would take 4.5 GiB. Each acts on what it saw a step ago. */
+START_TEST(caches_leave_the_machine_its_reserve)
+{
+    static const struct {
+        uint64_t others_mib, least_mib, most_mib; /* the latter: of each cache in the end */
+    } phases[] = {{1000, 1536, 1536}, {4000, 830, 940}, {7500, 128, 128}, {500, 1536, 1536}};
+    const struct cache_range range = {.assured_bytes = 128 * MIB, .most_bytes = 1536 * MIB};
+    uint64_t used = 0;
+    for (unsigned i = 0; i < 4; i++) {
+        const uint64_t left = (8192 - phases[i].others_mib) * MIB;
+        for (unsigned step = 0; step < 50; step++) {
+            const struct memory memory = {8192 * MIB, left - min_u64(left, 3 * used)};
+            used = min_u64(used + (50 * MIB), allowance_of_cache(&range, used, memory));
+        }
+        ck_assert_uint_ge(used, phases[i].least_mib * MIB);
+        ck_assert_uint_le(used, phases[i].most_mib * MIB);
+    }
 }
 END_TEST
 
@@ -78,26 +102,39 @@ static void write_file(const char *path, const char *text)
     ck_assert(file != NULL && fputs(text, file) >= 0 && fclose(file) == 0);
 }
 
+static void expect_memory(const char *membership, uint64_t total, uint64_t available)
+{
+    struct memory memory = {.total_bytes = 9000, .available_bytes = 8000};
+    write_file("own", membership);
+    resources_lower_by_cgroups(&memory, "own", ".");
+    ck_assert_uint_eq(memory.total_bytes, total);
+    ck_assert_uint_eq(memory.available_bytes, available);
+}
+
 START_TEST(the_lowest_limit_of_the_cgroups_counts)
 {
     static const char *const dirs[] = {"memory", "pod", "pod/node"};
-    static const char *const files[][2] = {{"memory/memory.limit_in_bytes", "3000\n"},
-                                           {"pod/memory.max", "2000\n"},
-                                           {"pod/node/memory.max", "max\n"},
-                                           {"own", "0::/elsewhere\n"}};
+    static const char *const files[][2] = {
+        {"memory/memory.limit_in_bytes", "3000\n"},
+        {"memory/memory.usage_in_bytes", "2900\n"},
+        {"memory/memory.stat", "active_file 1\ntotal_inactive_file 300\ntotal_active_file 200\n"},
+        {"pod/memory.max", "2000\n"},
+        {"pod/memory.current", "1500\n"},
+        {"pod/memory.stat", "file 900\nshmem 600\ninactive_file 100\nactive_file 200\n"},
+        {"pod/node/memory.max", "max\n"},
+        {"own", ""}};
+    const unsigned count = sizeof files / sizeof *files;
     char dir[] = "/tmp/sierradb-cgroup-XXXXXX";
     ck_assert(mkdtemp(dir) != NULL && chdir(dir) == 0);
     for (unsigned i = 0; i < 3; i++)
         ck_assert_int_eq(mkdir(dirs[i], 0700), 0);
-    for (unsigned i = 0; i < 4; i++)
+    for (unsigned i = 0; i < count; i++)
         write_file(files[i][0], files[i][1]);
-    ck_assert_uint_eq(resources_cgroup_bytes("none", dir), UINT64_MAX);
-    ck_assert_uint_eq(resources_cgroup_bytes("own", dir), UINT64_MAX);
-    write_file("own", "0::/pod/node\n");
-    ck_assert_uint_eq(resources_cgroup_bytes("own", dir), 2000);
-    write_file("own", "5:cpu:/pod\n4:memory:/docker/1234\n");
-    ck_assert_uint_eq(resources_cgroup_bytes("own", dir), 3000);
-    for (unsigned i = 0; i < 4; i++)
+    expect_memory("", 9000, 8000);
+    expect_memory("0::/elsewhere\n", 9000, 8000);
+    expect_memory("0::/pod/node\n", 2000, 800);
+    expect_memory("5:cpu:/pod\n4:memory:/docker/1234\n", 3000, 600);
+    for (unsigned i = 0; i < count; i++)
         ck_assert_int_eq(unlink(files[i][0]), 0);
     for (unsigned i = 3; i-- > 0;)
         ck_assert_int_eq(rmdir(dirs[i]), 0);
@@ -109,7 +146,8 @@ int main(void)
 {
     TCase *tcase = tcase_create("allowance");
     tcase_add_loop_test(tcase, too_few_files_are_refused_with_the_number_that_is_needed, 0, 3);
-    tcase_add_loop_test(tcase, only_caches_that_nobody_has_set_shrink, 0, 4);
+    tcase_add_loop_test(tcase, only_caches_that_nobody_has_set_follow_the_memory, 0, 7);
+    tcase_add_test(tcase, caches_leave_the_machine_its_reserve);
     tcase_add_test(tcase, the_lowest_limit_of_the_cgroups_counts);
     return run_case(tcase);
 }
