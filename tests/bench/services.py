@@ -195,7 +195,7 @@ def with_small_cache():
     for work in "load", "cycle":
         yield (f"{LARGE:,} streams, cache of 256 MiB: {work}, 16 clients",
                functools.partial(limited, functools.partial(serve_in_turn, LARGE, work, 16)))
-    yield "scale model of 10,000,000 streams, against that cache", functools.partial(limited, scale_model)
+    yield "scale model, against 1,000,000 streams with a cache of 256 MiB", functools.partial(limited, scale_model)
 
 
 def long_streams():
