@@ -285,6 +285,9 @@ static bool is_quorum(const struct oracle *oracle, uint32_t node, uint32_t mask)
         return oracle_voters_suffice(oracle, node, mask);
     for (uint32_t n = 0; n < CL_NODES_MAX; n++)
         wiped += may_be_removed(&oracle->nodes[n]);
+    /* One of two may give up its log. No third one comes, so the other goes on alone. */
+    if (replicas == 2 && (wiped > 0 || swarm->failing_disks))
+        return oracle_voters_suffice(oracle, node, mask);
     return (uint32_t)__builtin_popcount(mask) > (replicas - min_u64(wiped, (replicas - 1) / 2)) / 2;
 }
 
