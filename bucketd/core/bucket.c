@@ -77,7 +77,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
            sizeof bucket->wal_config.replicas);
     bucket->wal = new_wal(bucket);
     bucket->raft = replica_new(bucket);
-    pager_init(&bucket->pager, env, config->read_files, config->read_jobs);
+    pager_init(&bucket->pager, env, bucket->cache, config->read_files, config->read_jobs);
     segments_init(&bucket->segments,
                   &(struct segments_config){.env = env,
                                             .wal = bucket->wal,
@@ -152,7 +152,6 @@ static void init_events(struct bucket *bucket)
                   .pager = &bucket->pager,
                   .has_replicas = !raft_is_alone(raft),
                   .pace = {.stored = &events->counts.stored},
-                  .cache = bucket->cache,
                   .cache_bytes = config->cache_bytes,
                   .deletions = &bucket->deletions,
                   .salt = bucket->salt,

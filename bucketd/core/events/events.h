@@ -22,7 +22,7 @@
  *   figures.c   how far groups are
  *   lag.c       counts the events that lie before groups of a category or an event type
  *   parked.c    parked events that are deleted count as acknowledged
- *   search.c    searches through all events, with window.c and sieve.c
+ *   search.c    searches through all events, with sieve.c
  *   requests.c  answers that say why a request failed */
 #pragma once
 
@@ -47,6 +47,16 @@ enum query_kind { QUERY_GET, QUERY_SCAN, QUERY_VERSION };
 
 /* Gets the answer of a scan in place of the link. NULL: the link was told that it has failed. */
 typedef void query_receiver(void *ctx, const struct msg_events_reply *reply);
+
+/* A chunk of the events of a partition, or of one of its streams, as in scan_partition_req. */
+struct scan {
+    uint64_t partition;
+    const struct uuid *partition_key; /* of the stream; NULL: the whole partition is scanned */
+    struct span stream;
+    uint64_t from, to, count, bytes, omit;
+    struct span filter;
+    bool gentle;
+};
 
 /* A read that may have to wait for the disk. */
 struct query {
@@ -481,9 +491,10 @@ void search_release(struct events *events);
 
 /* --- query.c --- */
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg);
-/* The same for a scan whose answer goes to `receiver`, perhaps from within. */
-void query_run(struct events *events, uint32_t link, const struct msg *msg,
-               query_receiver *receiver, void *ctx);
+/* Reads committed events forwards for the bucket itself, without erased ones. The answer goes to
+ * `receiver`, perhaps from within; a failure is told to the link, too. */
+void query_scan(struct events *events, uint32_t link, uint64_t req_id, const struct scan *scan,
+                query_receiver *receiver, void *ctx);
 /* One event, also if it isn't committed or is trimmed. The view lives until the next one, or the
  * next append. With an empty stream, `number` is a sequence. */
 enum err query_read(struct events *events, uint32_t partition, const struct uuid *key,

@@ -286,32 +286,19 @@ static void read_wish(struct group_task *task)
     /* Deleted events are passed over; those behind the pending ones may not be of the key. */
     uint64_t to = wish->is_new ? UINT64_MAX : wish->from.number + count - 1;
     uint64_t bytes = filter.len > 0 ? SCAN_CHUNK_BYTES : task->req.bytes - task->known.records.len;
-    struct msg scan = {.tag = TAG_scan_partition_req};
-    scan.u.scan_partition_req = (struct msg_scan_partition_req){.req_id = task->req.req_id,
-                                                                .partition = wish->from.partition,
-                                                                .from = wish->from.number,
-                                                                .to = to,
-                                                                .count = count,
-                                                                .bytes = bytes,
-                                                                .watermark = UINT64_MAX,
-                                                                .filter = buf_span(&filter)};
-    scan.u.scan_partition_req.gentle = (task->req.flags & GROUP_GENTLE) != 0;
-    if (task->key.kind == KEY_STREAM) {
-        scan.tag = TAG_scan_stream_req;
-        scan.u.scan_stream_req =
-            (struct msg_scan_stream_req){.req_id = task->req.req_id,
-                                         .partition = wish->from.partition,
-                                         .partition_key = task->key.partition_key,
-                                         .stream = task->key.name,
-                                         .from = wish->from.number,
-                                         .to = to,
-                                         .count = count,
-                                         .bytes = bytes,
-                                         .watermark = UINT64_MAX,
-                                         .omit = PART_STREAM};
-    }
+    const bool of_stream = task->key.kind == KEY_STREAM;
+    const struct scan scan = {.partition = wish->from.partition,
+                              .partition_key = of_stream ? &task->key.partition_key : NULL,
+                              .stream = task->key.name,
+                              .from = wish->from.number,
+                              .to = to,
+                              .count = count,
+                              .bytes = bytes,
+                              .omit = of_stream ? PART_STREAM : 0,
+                              .filter = of_stream ? (struct span){0} : buf_span(&filter),
+                              .gentle = (task->req.flags & GROUP_GENTLE) != 0};
     task->reads = true;
-    query_run(task->events, task->link, &scan, on_read, task);
+    query_scan(task->events, task->link, task->req.req_id, &scan, on_read, task);
     buf_release(&filter);
 }
 

@@ -120,17 +120,14 @@ static void scan(struct events *events, const struct group *group, const struct 
                                                 .token = group->token,
                                                 .from = {part->partition, uncounted_from(part)},
                                                 .end = end};
-    const uint64_t texts = PART_STREAM | PART_METADATA | PART_PAYLOAD | PART_TAGS;
-    struct msg msg = {.tag = TAG_scan_partition_req};
-    msg.u.scan_partition_req = (struct msg_scan_partition_req){.partition = part->partition,
-                                                               .from = uncounted_from(part),
-                                                               .to = end - 1,
-                                                               .count = UINT32_MAX,
-                                                               .bytes = SCAN_CHUNK_BYTES,
-                                                               .watermark = UINT64_MAX,
-                                                               .omit = texts,
-                                                               .filter = buf_span(&filter)};
-    query_run(events, PAGER_NO_LINK, &msg, on_scanned, events);
+    const struct scan chunk = {.partition = part->partition,
+                               .from = uncounted_from(part),
+                               .to = end - 1,
+                               .count = UINT32_MAX,
+                               .bytes = SCAN_CHUNK_BYTES,
+                               .omit = PART_STREAM | PART_METADATA | PART_PAYLOAD | PART_TAGS,
+                               .filter = buf_span(&filter)};
+    query_scan(events, PAGER_NO_LINK, 0, &chunk, on_scanned, events);
     buf_release(&filter);
 }
 

@@ -57,16 +57,13 @@ static void check(struct events *events, const struct chain *chain)
     const struct group_place place = {chain->part->partition, chain->first};
     events->groups.checking = (struct own_scan){
         .runs = true, .group = chain->group->number, .token = chain->group->token, .from = place};
-    struct msg msg = {.tag = TAG_scan_partition_req};
-    msg.u.scan_partition_req =
-        (struct msg_scan_partition_req){.partition = place.partition,
-                                        .from = place.number,
-                                        .to = place.number,
-                                        .count = 1,
-                                        .bytes = SCAN_CHUNK_BYTES,
-                                        .watermark = UINT64_MAX,
-                                        .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS};
-    query_run(events, PAGER_NO_LINK, &msg, on_read, events);
+    const struct scan scan = {.partition = place.partition,
+                              .from = place.number,
+                              .to = place.number,
+                              .count = 1,
+                              .bytes = SCAN_CHUNK_BYTES,
+                              .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS};
+    query_scan(events, PAGER_NO_LINK, 0, &scan, on_read, events);
 }
 
 /* An event that can't be read stays parked. */

@@ -9,11 +9,15 @@
 
 #include "bucketd/core/events/skips.h"
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/scan/merged.h"
 #include "bucketd/core/scan/ordered.h"
+#include "bucketd/core/scan/partition.h"
+#include "bucketd/core/scan/stream.h"
 #include "common/assert.h"
 
 #define KEPT_BYTES_MAX (1u << 20)
 
+static void start(struct events *events, struct query *query, uint64_t count, bool gentle);
 static bool set_request(struct events *events, struct query *query, const struct msg *msg,
                         uint64_t *ret_count);
 static void see_committed(struct events *events, struct source *source);
@@ -51,36 +55,56 @@ static uint64_t first_of(const struct source *source)
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg)
 {
     events->counts.reads++;
-    if (msg->tag == TAG_sequence_req)
+    if (msg->tag == TAG_sequence_req) {
         answer_sequence(events, link, &msg->u.sequence_req);
-    else
-        query_run(events, link, msg, NULL, NULL);
-}
-
-void query_run(struct events *events, uint32_t link, const struct msg *msg,
-               query_receiver *receiver, void *ctx)
-{
+        return;
+    }
     /* Every request begins with its req_id. */
     struct query *query = query_new(events, link, msg->u.get_req.req_id);
+    uint64_t count = 0;
+    if (query == NULL)
+        return;
+    if (set_request(events, query, msg, &count))
+        start(events, query, count, is_gentle(msg));
+    else
+        query_end(events, query);
+}
+
+void query_scan(struct events *events, uint32_t link, uint64_t req_id, const struct scan *scan,
+                query_receiver *receiver, void *ctx)
+{
+    struct query *query = query_new(events, link, req_id);
     if (query == NULL) {
-        if (receiver != NULL)
-            receiver(ctx, NULL);
+        receiver(ctx, NULL);
         return;
     }
     query->receiver = receiver;
     query->receiver_ctx = ctx;
-    uint64_t count = 0;
-    if (!set_request(events, query, msg, &count) ||
-        !query_knows_erasures(events, link, query->req_id)) {
+    query->kind = QUERY_SCAN;
+    query->omit = scan->omit;
+    query->bytes = scan->bytes;
+    set_range(query, scan->from, scan->to, false, UINT64_MAX);
+    if (set_partition(events, query, scan->partition) &&
+        (scan->partition_key == NULL ||
+         set_stream(events, query, scan->stream, scan->partition_key)) &&
+        set_filter(events, query, scan->filter))
+        start(events, query, scan->count, scan->gentle);
+    else
+        query_end(events, query);
+}
+
+static void start(struct events *events, struct query *query, uint64_t count, bool gentle)
+{
+    if (!query_knows_erasures(events, query->link, query->req_id)) {
         query_end(events, query);
         return;
     }
-    if (query->reader.source.kind != SOURCE_ORDER)
+    if (!query->reader.source.ops->spans_bucket)
         see_committed(events, &query->reader.source);
     query->stale = query_is_stale(events);
     query->reader.filter = query->filter;
-    query->reader.skips_erased = receiver != NULL; /* consumer groups get none */
-    reader_begin(&events->scans, &query->reader, count, query->bytes, is_gentle(msg));
+    query->reader.skips_erased = query->receiver != NULL; /* consumer groups get none */
+    reader_begin(&events->scans, &query->reader, count, query->bytes, gentle);
     if (query->filter != NULL && !query->reader.positions.is_used)
         skips_begin(&events->partitions, &query->reader);
     if (pager_admit(events->scans.pager, &query->reader.wait))
@@ -93,7 +117,7 @@ enum err query_read(struct events *events, uint32_t partition, const struct uuid
     struct reader *reader = &events->append.reader;
     const struct partition *p = commit_partition(&events->partitions, partition);
     const uint64_t end = wal_next_seq(events->wal, partition);
-    reader->source = (struct source){.kind = stream.len > 0 ? SOURCE_STREAM : SOURCE_PARTITION,
+    reader->source = (struct source){.ops = stream.len > 0 ? &stream_source : &partition_source,
                                      .partition = partition,
                                      .partition_key = *key,
                                      .stream = stream,
@@ -207,7 +231,7 @@ static void fail_damaged(struct events *events, const struct query *query, enum 
 {
     const struct source *source = &query->reader.source;
     char what[96];
-    if (source->kind == SOURCE_ORDER)
+    if (source->ops->spans_bucket)
         snprintf(what, sizeof what, "bucket %u: the event at or %s position %lu",
                  events->config->bucket, source->reverse ? "before" : "after", source->at);
     else if (query->kind == QUERY_VERSION || source->at == UINT64_MAX)
@@ -216,7 +240,7 @@ static void fail_damaged(struct events *events, const struct query *query, enum 
         snprintf(what, sizeof what, "partition %u: the event, if there is one,", source->partition);
     else
         snprintf(what, sizeof what, "partition %u: %s %lu", source->partition,
-                 source->kind == SOURCE_STREAM ? "stream version" : "sequence", source->at);
+                 source->ops->unit, source->at);
     request_fail(events->env, query->link, query->req_id, ERR_READ,
                  "%s is in a missing or corrupt part of the log (%s); sierradb verify locates it",
                  what, err_name(err));
@@ -233,6 +257,7 @@ void query_release(struct events *events)
         }
     }
     ordered_release(&events->scans);
+    merged_release(&events->scans);
 }
 
 static struct query *query_new(struct events *events, uint32_t link, uint64_t req_id)
@@ -255,13 +280,15 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
     }
     query->link = query->reader.wait.link = link;
     query->req_id = req_id;
+    query->receiver = NULL;
     query->changes = events->deletions->changes;
     query->found = query->found_bytes = query->shown = 0;
     query->is_on_shelf = false;
     query->omit = 0;
     query->bytes = UINT64_MAX;
     query->reader.positions.is_used = false;
-    query->reader.source.kind = SOURCE_PARTITION;
+    query->reader.source.ops = &partition_source;
+    query->reader.source.stream.len = 0;
     query->reader.source.first = FIRST_UNKNOWN;
     query->prev = NULL;
     query->next = events->queries;
@@ -323,7 +350,7 @@ static bool set_stream(struct events *events, struct query *query, struct span s
         return false;
     }
     memcpy(query->stream, stream.ptr, stream.len);
-    source->kind = SOURCE_STREAM;
+    source->ops = &stream_source;
     source->stream = span_of(query->stream, stream.len);
     source->partition_key = *key;
     return true;
@@ -403,7 +430,7 @@ static enum err run_scan(struct events *events, struct query *query)
     enum err err;
     while ((err = reader_next(&events->scans, reader, &event)) == ERR_OK) {
         add_record(query, &event);
-        if (reader->source.kind == SOURCE_STREAM)
+        if (reader->source.stream.len > 0)
             put_on_shelf(events, query, &event);
         if (query->found_bytes >= query->bytes)
             reader->count = 0;

@@ -1,64 +1,58 @@
-/* Searches: each walks backwards through the log (window.h) and keeps what it wants (sieve.h).
+/* Searches: each reads backwards through the log, and keeps what it wants (sieve.h).
  *
- * Appends come first. Events are read in the pool and past the cache, one window at a time for all
- * searches together, and where appends arrive, the searches rest between two windows. */
+ * Appends come first. All searches share one background reader, and take turns chunk by chunk. A
+ * chunk stays within a segment, whose index of names may spare reading it.
+ *
+ * Between requests a search stands at an event, not at an offset: replicas have the same events in
+ * the same order, but in other places of other files. So it can go on at any replica. */
+#include "bucketd/core/events/events.h"
+
 #include <stdlib.h>
 #include <sys/queue.h>
 
 #include "bucketd/core/events/sieve.h"
-#include "bucketd/core/scan/share.h"
+#include "bucketd/core/scan/backwards.h"
+#include "bucketd/core/scan/partition.h"
 #include "common/assert.h"
 
 /* More wait only if somebody floods the bucket: they get ERR_BUSY. */
 #define SEARCHES_MAX 256u
 /* Then a search answers with what it has, so that its asker can show how far it is. */
 #define ANSWER_NS (250 * NS_PER_MS)
-/* Windows begin small, since the newest few events are often all that is wanted. Those of a gentle
- * search stay so: an append may have to wait for the processor that reads one. */
-#define WINDOW_BYTES_MIN (32u << 10)
-#define WINDOW_BYTES_MAX (512u << 10)
-/* Each entry that comes during a window, or in the rest before it, makes the next rest so much
- * longer, up to so many times as long as the window took. A gentle search always rests so long. */
-#define REST_NS_PER_ENTRY (2 * NS_PER_MS)
-#define REST_TIMES_MAX    30u
-#define REST_NS_MAX       (100 * NS_PER_MS)
 
 struct search {
     TAILQ_ENTRY(search) in_turn;
     uint32_t link;
     uint64_t req_id, answer_ns;
-    struct place place; /* of the next event */
-    uint64_t left;      /* as in find_reply */
-    uint32_t window_bytes;
-    bool gentle; /* as in find_req */
+    uint64_t partition, need; /* as in find_req */
+    bool gentle;
+    bool has_begun, has_moved;
+    uint32_t layout; /* see struct scans */
+    uint64_t at;     /* as in a backwards_source */
     struct sieve sieve;
 };
 
 struct searches {
-    struct job job; /* reads the window of the first search */
     struct events *events;
-    TAILQ_HEAD(, search) list;
+    TAILQ_HEAD(, search) list; /* the first one has the reader */
     uint32_t count;
-    struct window window;
-    uint64_t rest_until_ns, last_idx; /* of the log when the last window ended */
-
-    struct pager_wait wait; /* for the index pages of a window */
-    bool running;
-    uint64_t began_ns;
-    struct search *reader;
-    struct format_salt salt;
-    uint32_t layout; /* see struct scans */
-    enum err err;
+    struct reader reader;
+    bool is_in_chunk;
 };
 
-static bool begin(struct events *events, struct search *search, const struct msg_find_req *req);
-static enum err step(struct searches *searches, struct search *search);
-static enum err use_tags(struct searches *searches, struct search *search, bool *ret_used);
-static enum err use_names(struct searches *searches, struct search *search, bool *ret_used);
-static void job_work(struct job *job, struct disk *disk);
-static void job_done(struct job *job);
-static void answer(struct searches *searches, struct search *search);
-static void fail_damaged(struct searches *searches, struct search *search, enum err err);
+static bool is_valid(struct events *events, struct search *search, const struct msg_find_req *req);
+static void take_turn(struct searches *searches, struct search *search);
+static enum err step(struct searches *searches, struct search *search,
+                     struct backwards_event *next);
+static enum err find_start(struct events *events, struct search *search);
+static enum err take_counts(struct events *events, struct search *search,
+                            const struct backwards_event *next);
+static enum err skip_by_names(struct events *events, struct search *search,
+                              const struct backwards_event *next);
+static enum err read_chunk(struct searches *searches, struct search *search);
+static void answer(struct events *events, struct search *search,
+                   const struct backwards_event *next);
+static uint64_t thousandths_before(const struct events *events, uint64_t number);
 static void search_end(struct searches *searches, struct search *search);
 
 /* The next turn goes on. */
@@ -67,9 +61,9 @@ static void resume(void *ctx)
     (void)ctx;
 }
 
-static bool is_reading(const struct searches *searches)
+static bool is_waiting(const struct searches *searches)
 {
-    return searches->running || searches->wait.pending;
+    return searches->reader.wait.pending || searches->reader.resting;
 }
 
 void search_on_request(struct events *events, uint32_t link, const struct msg_find_req *req)
@@ -78,7 +72,9 @@ void search_on_request(struct events *events, uint32_t link, const struct msg_fi
         events->searches = calloc(1, sizeof *events->searches);
         ASSERT(events->searches != NULL);
         events->searches->events = events;
-        events->searches->wait = (struct pager_wait){.resume = resume, .link = PAGER_NO_LINK};
+        events->searches->reader.source = source_of_segment(0);
+        events->searches->reader.wait =
+            (struct pager_wait){.resume = resume, .link = PAGER_NO_LINK};
         TAILQ_INIT(&events->searches->list);
     }
     struct searches *searches = events->searches;
@@ -89,77 +85,38 @@ void search_on_request(struct events *events, uint32_t link, const struct msg_fi
     }
     struct search *search = calloc(1, sizeof *search);
     ASSERT(search != NULL);
-    search->link = link;
-    search->req_id = req->req_id;
-    search->answer_ns = events->env->ops->now_ns(events->env) + ANSWER_NS;
-    search->left = 1000;
-    search->gentle = req->gentle;
-    search->window_bytes = WINDOW_BYTES_MIN;
+    *search = (struct search){.link = link,
+                              .req_id = req->req_id,
+                              .answer_ns = events->env->ops->now_ns(events->env) + ANSWER_NS,
+                              .partition = req->partition,
+                              .need = req->need,
+                              .gentle = req->gentle};
     TAILQ_INSERT_TAIL(&searches->list, search, in_turn);
     searches->count++;
-    if (!query_knows_erasures(events, link, req->req_id) || !begin(events, search, req))
+    if (!query_knows_erasures(events, link, req->req_id) || !is_valid(events, search, req))
         search_end(searches, search);
 }
 
 /* False: the request is failed. */
-static bool begin(struct events *events, struct search *search, const struct msg_find_req *req)
+static bool is_valid(struct events *events, struct search *search, const struct msg_find_req *req)
 {
     const struct partition *partition = commit_partition(&events->partitions, req->partition);
-    if (sieve_init(&search->sieve, req, events->segments->config.hash_seed) != ERR_OK ||
-        (req->need > 0 && (partition == NULL || req->need > partition->watermark))) {
-        request_fail(events->env, search->link, req->req_id, ERR_INVALID,
-                     "invalid cursor: begin with 0, and go on with the cursor of each reply");
-        return false;
-    }
-    search->place = (struct place){(uint32_t)req->partition, req->need};
-    if (req->need > 0)
+    if (sieve_init(&search->sieve, req, events->segments->config.hash_seed) == ERR_OK &&
+        (req->need == 0 || (partition != NULL && req->need <= partition->watermark)))
         return true;
-    struct window window;
-    enum err err = ERR_OK;
-    do {
-        window = (struct window){.part = events->segments->count - 1};
-        err = window_close(events, &window, UINT64_MAX);
-    } while (share_rebuilds(&events->scans, window.part, err));
-    if (err != ERR_OK)
-        request_fail(events->env, search->link, req->req_id, ERR_READ,
-                     "bucket %u: its newest events are corrupt; see sierradb verify",
-                     events->config->bucket);
-    search->place = window.before;
-    return err == ERR_OK;
+    request_fail(events->env, search->link, req->req_id, ERR_INVALID,
+                 "invalid cursor: begin with 0, and go on with the cursor of each reply");
+    return false;
 }
 
 uint64_t search_turn(struct events *events)
 {
     struct searches *searches = events->searches;
-    if (searches->count == 0)
-        return UINT64_MAX;
-    const uint64_t now_ns = events->env->ops->now_ns(events->env);
-    struct search *search = TAILQ_FIRST(&searches->list);
-    if (!is_reading(searches) && now_ns >= searches->rest_until_ns && search->place.need > 0) {
-        TAILQ_REMOVE(&searches->list, search, in_turn);
-        TAILQ_INSERT_TAIL(&searches->list, search, in_turn);
-        searches->began_ns = now_ns;
-        pager_enter(events->scans.pager, &searches->wait);
-        enum err err = step(searches, search);
-        pager_leave(events->scans.pager, err == ERR_AGAIN);
-        if (err == ERR_BUSY)
-            searches->rest_until_ns = now_ns + NS_PER_MS;
-        else if (err != ERR_OK && err != ERR_AGAIN &&
-                 !share_rebuilds(&events->scans, searches->window.part, err))
-            fail_damaged(searches, search, err);
-    }
-    uint64_t next_ns = is_reading(searches) ? UINT64_MAX : max_u64(now_ns, searches->rest_until_ns);
-    struct search *next = NULL;
-    for (search = TAILQ_FIRST(&searches->list); search != NULL; search = next) {
-        next = TAILQ_NEXT(search, in_turn);
-        if (searches->running && search == searches->reader)
-            continue;
-        if (search->place.need == 0 || sieve_is_full(&search->sieve) || now_ns >= search->answer_ns)
-            answer(searches, search);
-        else
-            next_ns = min_u64(next_ns, search->answer_ns);
-    }
-    return searches->count > 0 ? next_ns : UINT64_MAX;
+    if (searches->count > 0 && !is_waiting(searches))
+        take_turn(searches, TAILQ_FIRST(&searches->list));
+    if (searches->reader.resting)
+        return searches->reader.rest_until_ns;
+    return searches->count > 0 && !is_waiting(searches) ? 0 : UINT64_MAX;
 }
 
 void search_release(struct events *events)
@@ -171,175 +128,183 @@ void search_release(struct events *events)
         next = TAILQ_NEXT(search, in_turn);
         search_end(searches, search);
     }
-    buf_release(&searches->window.positions);
-    pager_wait_release(&searches->wait);
+    reader_release_memory(&searches->reader);
     free(searches);
 }
 
-/* Passes over events that needn't be read, or begins to read a window. ERR_BUSY: other replicas
- * have committed the event, and it isn't on this disk yet. ERR_AGAIN of the pager. */
-static enum err step(struct searches *searches, struct search *search)
+static void take_turn(struct searches *searches, struct search *search)
 {
     struct events *events = searches->events;
-    struct window *window = &searches->window;
-    enum err err = window_open(events, window, search->place);
+    struct backwards_event next = {0};
+    reader_enter(&events->scans, &searches->reader);
+    const enum err err = step(searches, search, &next);
+    reader_leave(&events->scans, &searches->reader, err);
+    if (err == ERR_AGAIN)
+        return;
+    searches->is_in_chunk = false;
+    if (err == ERR_OK) {
+        search->has_moved = true;
+        TAILQ_REMOVE(&searches->list, search, in_turn);
+        TAILQ_INSERT_TAIL(&searches->list, search, in_turn);
+        return;
+    }
+    if (err == ERR_FULL || err == ERR_NOTFOUND)
+        answer(events, search, err == ERR_FULL ? &next : NULL);
+    else if (err == ERR_CHANGED) /* netd asks again */
+        request_fail(events->env, search->link, search->req_id, ERR_AGAIN,
+                     "bucket %u: a segment was compacted", events->config->bucket);
+    else
+        request_fail(events->env, search->link, search->req_id, ERR_READ,
+                     "bucket %u: the search has met a missing or corrupt part of the log (%s); "
+                     "sierradb verify locates it",
+                     events->config->bucket, err_name(err));
+    search_end(searches, search);
+}
+
+/* ERR_OK: it has moved on. ERR_FULL: it is time to answer, and it stands at *next. ERR_NOTFOUND: no
+ * event is left. ERR_CHANGED: its place is void. */
+static enum err step(struct searches *searches, struct search *search, struct backwards_event *next)
+{
+    struct events *events = searches->events;
     /* Where events are missing another replica has them; without one it shows what there is. */
-    if (events->segments->holed && !raft_is_alone(events->raft)) {
-        window->part = events->segments->count - 1;
-        err = ERR_CORRUPT;
-    }
+    if (events->segments->holed && !raft_is_alone(events->raft))
+        return ERR_CORRUPT;
+    if (search->has_begun && search->layout != events->scans.layout)
+        return ERR_CHANGED;
+    if (searches->is_in_chunk)
+        return read_chunk(searches, search);
+    enum err err = search->has_begun ? ERR_OK : find_start(events, search);
+    if (err == ERR_OK)
+        err = backwards_find(&events->scans, search->at, next);
     if (err != ERR_OK)
         return err;
-    const uint64_t segment = events->segments->list[window->part].number;
-    if (window->top >= wal_durable_end(events->wal, segment))
-        return ERR_BUSY;
-    search->left = window_left(events, window);
-    bool used = false;
-    err = use_tags(searches, search, &used);
-    if (err == ERR_OK && !used)
-        err = use_names(searches, search, &used);
-    if (err == ERR_OK && used)
-        search->place = window->before;
-    if (err != ERR_OK || used)
+    search->has_begun = true;
+    search->at = next->number;
+    if (sieve_is_full(&search->sieve) ||
+        (search->has_moved && events->env->ops->now_ns(events->env) >= search->answer_ns))
+        return ERR_FULL;
+    err = sieve_takes_counts(&search->sieve) ? take_counts(events, search, next)
+                                             : skip_by_names(events, search, next);
+    if (err != ERR_NOTFOUND)
         return err;
-    err = window_fill(events, window, window->top - min_u64(window->top, search->window_bytes));
-    if (err != ERR_OK)
-        return err;
-    if (!search->gentle)
-        search->window_bytes = (uint32_t)min_u64(2ULL * search->window_bytes, WINDOW_BYTES_MAX);
-    searches->running = true;
-    searches->reader = search;
-    searches->salt = events->scans.salt;
-    searches->salt.segment = segment;
-    searches->layout = events->scans.layout;
-    searches->job = (struct job){.work = job_work, .done = job_done, .kind = JOB_READ};
-    events->env->ops->submit(events->env, &searches->job);
-    return ERR_OK;
+    struct reader *reader = &searches->reader;
+    reader->source = source_of_segment(search->at);
+    reader->filter = search->sieve.filter;
+    reader->skips_erased = search->sieve.what != FIND_NAMES;
+    reader_begin_background(&events->scans, reader, search->gentle);
+    /* The cursor would tell users who may read only some streams which others have a tag. */
+    reader->skips &= search->sieve.readable == NULL;
+    searches->is_in_chunk = true;
+    return read_chunk(searches, search);
 }
 
-/* If no event of the next window has one of the wanted tags, goes back to the last one that has it.
- * Not for users who may read only some streams: the cursor would tell them which others have the
- * tag. *ret_used: the window is closed. */
-static enum err use_tags(struct searches *searches, struct search *search, bool *ret_used)
+/* At the event of its cursor, or behind the last committed one. */
+static enum err find_start(struct events *events, struct search *search)
 {
-    struct segments *segments = searches->events->segments;
-    struct window *window = &searches->window;
-    const struct filter *filter = search->sieve.filter;
-    if (filter == NULL || filter->item_count != 1 || search->sieve.readable != NULL)
+    search->layout = events->scans.layout;
+    if (search->need == 0) {
+        const struct wal *wal = events->wal;
+        const struct tail_entry *end = wal_tail_entry(wal, wal_commit_idx(wal) + 1);
+        search->at = end != NULL ? backwards_number(end->at.segment, (uint32_t)end->at.offset - 1)
+                                 : backwards_number(wal_segment(wal), UINT32_MAX);
         return ERR_OK;
-    for (uint32_t i = 0; i < filter->items->tag_count; i++) {
-        const uint64_t term = term_of_tag(&segments->term_space, NULL, filter->items->tags[i]);
-        struct term_list list;
-        uint32_t last = 0;
-        enum err err = segments_find_term(segments, window->part, term, &list);
-        if (err == ERR_OK)
-            err = segments_seek_term(segments, window->part, &list, window->top, true, &last);
-        if (err != ERR_OK && err != ERR_NOTFOUND)
-            return err;
-        if (err == ERR_OK && window->top - last < search->window_bytes)
-            continue;
-        *ret_used = true;
-        search->window_bytes = WINDOW_BYTES_MIN;
-        return window_close(searches->events, window, err == ERR_OK ? last + 1ULL : 0);
     }
+    struct source source = source_of_sequence((uint32_t)search->partition, search->need - 1);
+    const enum err err = partition_seek(&events->scans, &source);
+    if (err != ERR_OK)
+        return err;
+    const struct event_address place = source_place(&events->scans, &source);
+    search->at = backwards_number(place.segment, place.position);
     return ERR_OK;
 }
 
-/* A sealed segment tells how many events have each name, when they were stored, and where they are.
- * *ret_used: that has spared reading, and the window is closed. */
-static enum err use_names(struct searches *searches, struct search *search, bool *ret_used)
+/* A sealed segment tells how many events have each name. ERR_NOTFOUND: they must be read. */
+static enum err take_counts(struct events *events, struct search *search,
+                            const struct backwards_event *next)
 {
-    struct events *events = searches->events;
-    struct window *window = &searches->window;
-    struct sieve *sieve = &search->sieve;
+    const uint64_t segment = next->number >> 32;
+    struct backwards_event last;
     struct index_names names;
     struct index_name name;
-    if (sieve_takes_counts(sieve)) {
-        enum err err = window_close(events, window, UINT64_MAX);
-        bool is_last = window->before.partition == search->place.partition &&
-                       window->before.need == search->place.need;
-        if (err != ERR_OK || !is_last)
-            return err;
-        err = window_close(events, window, 0);
-        if (err == ERR_OK)
-            err = segments_list_names(events->segments, window->part, &names);
-        *ret_used = err == ERR_OK;
-        while (*ret_used && index_names_next(&names, &name))
-            sieve_add_count(sieve, &name.count);
-        return err == ERR_NOTFOUND ? ERR_OK : err;
-    }
-    bool narrows = sieve->since_ms > 0 || sieve->until_ms < UINT64_MAX ||
-                   (sieve->filter != NULL && sieve->filter->name_count > 0);
-    const enum err err =
-        narrows ? segments_list_names(events->segments, window->part, &names) : ERR_NOTFOUND;
+    enum err err = backwards_find(&events->scans, backwards_number(segment, UINT32_MAX), &last);
+    if (err == ERR_OK)
+        err = last.number == next->number ? segments_list_names(events->segments, last.part, &names)
+                                          : ERR_NOTFOUND;
     if (err != ERR_OK)
-        return err == ERR_NOTFOUND ? ERR_OK : err;
+        return err;
+    while (index_names_next(&names, &name))
+        sieve_add_count(&search->sieve, &name.count);
+    search->at = backwards_before(segment);
+    return ERR_OK;
+}
+
+/* It also tells when they were stored, and where they are. ERR_NOTFOUND: the next one may fit. */
+static enum err skip_by_names(struct events *events, struct search *search,
+                              const struct backwards_event *next)
+{
+    const struct sieve *sieve = &search->sieve;
+    const uint32_t offset = next->event.offset;
+    struct index_names names;
+    struct index_name name;
+    const bool narrows = sieve->since_ms > 0 || sieve->until_ms < UINT64_MAX ||
+                         (sieve->filter != NULL && sieve->filter->name_count > 0);
+    const enum err err =
+        narrows ? segments_list_names(events->segments, next->part, &names) : ERR_NOTFOUND;
+    if (err != ERR_OK)
+        return err;
     struct stretches wanted = {.bytes = names.stretch_bytes};
     while (index_names_next(&names, &name))
         wanted.set |= sieve_may_want(sieve, &name) ? name.stretches : 0;
-    *ret_used = !stretches_have(&wanted, window->top);
-    return *ret_used ? window_close(events, window, stretches_next(&wanted, window->top, true))
-                     : ERR_OK;
+    if (stretches_have(&wanted, offset))
+        return ERR_NOTFOUND;
+    const uint64_t end = stretches_next(&wanted, offset, true);
+    search->at = backwards_number(next->number >> 32, (uint32_t)(end - (end > 0)));
+    return ERR_OK;
 }
 
-static void job_work(struct job *job, struct disk *disk)
+static enum err read_chunk(struct searches *searches, struct search *search)
 {
-    struct searches *searches = (struct searches *)job;
-    searches->err = sieve_read(&searches->reader->sieve, disk, &searches->salt, &searches->window);
-}
-
-static void job_done(struct job *job)
-{
-    struct searches *searches = (struct searches *)job;
-    struct events *events = searches->events;
-    struct search *search = searches->reader;
-    const uint64_t now_ns = events->env->ops->now_ns(events->env);
-    const uint64_t last_idx = wal_last_idx(events->wal);
-    const uint64_t entries = last_idx - min_u64(last_idx, searches->last_idx);
-    const uint64_t rest_ns = min_u64(REST_TIMES_MAX * (now_ns - searches->began_ns), REST_NS_MAX);
-    searches->rest_until_ns =
-        now_ns + (search->gentle ? rest_ns : min_u64(rest_ns, entries * REST_NS_PER_ENTRY));
-    searches->last_idx = last_idx;
-    searches->running = false;
-    if (searches->layout != events->scans.layout) {
-        /* What was found may be of the wrong file. netd asks again. */
-        request_fail(events->env, search->link, search->req_id, ERR_AGAIN,
-                     "bucket %u: a segment was compacted", events->config->bucket);
-        search_end(searches, search);
-    } else if (searches->err != ERR_OK) {
-        events->scans.on_damage(events->scans.ctx, searches->salt.segment);
-        fail_damaged(searches, search, searches->err);
-    } else {
-        if (erasures_count(&events->deletions->waiting) > 0)
-            sieve_drop_erased(&search->sieve, &events->deletions->waiting);
-        search->place = searches->window.before;
-        if (search->place.need == 0 || sieve_is_full(&search->sieve) || now_ns >= search->answer_ns)
-            answer(searches, search);
+    struct reader *reader = &searches->reader;
+    struct sieve *sieve = &search->sieve;
+    struct event_view event;
+    enum err err = ERR_OK;
+    while (!sieve_is_full(sieve) &&
+           (err = reader_next(&searches->events->scans, reader, &event)) == ERR_OK) {
+        sieve->reached_ms = event.timestamp_ms;
+        reader_add_cost(reader,
+                        FILTER_COST_EVENT + sieve_add(sieve, &event, reader->fetcher.record_len));
     }
+    if (err == ERR_FULL)
+        sieve->reached_ms = event.timestamp_ms;
+    search->at = reader->source.at;
+    return err == ERR_FULL || err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-static void answer(struct searches *searches, struct search *search)
+/* next NULL: it has looked at all events. */
+static void answer(struct events *events, struct search *search, const struct backwards_event *next)
 {
-    struct env *env = searches->events->env;
-    struct buf *out = env->ops->outbox(env, search->link);
+    struct msg_find_reply reply = {.req_id = search->req_id,
+                                   .reached_ms = search->sieve.reached_ms,
+                                   .found = sieve_finish(&search->sieve)};
+    if (next != NULL) {
+        reply.partition = next->event.partition;
+        reply.need = next->event.sequence + 1;
+        reply.left = thousandths_before(events, next->number);
+    }
+    struct buf *out = events->env->ops->outbox(events->env, search->link);
     if (out != NULL)
-        msg_pack_find_reply(out, &(struct msg_find_reply){.req_id = search->req_id,
-                                                          .partition = search->place.partition,
-                                                          .need = search->place.need,
-                                                          .reached_ms = search->sieve.reached_ms,
-                                                          .left = search->left,
-                                                          .found = sieve_finish(&search->sieve)});
-    search_end(searches, search);
+        msg_pack_find_reply(out, &reply);
 }
 
-static void fail_damaged(struct searches *searches, struct search *search, enum err err)
+/* Of the log, as if all older segments were equally long. */
+static uint64_t thousandths_before(const struct events *events, uint64_t number)
 {
-    const struct events *events = searches->events;
-    request_fail(events->env, search->link, search->req_id, ERR_READ,
-                 "bucket %u: the search has met a missing or corrupt part of the log (%s); "
-                 "sierradb verify locates it",
-                 events->config->bucket, err_name(err));
-    search_end(searches, search);
+    const struct lsn end = wal_durable(events->wal);
+    const uint64_t segment = number >> 32, offset = number & UINT32_MAX;
+    const uint64_t all = max_u64(wal_disk_bytes(events->wal), end.offset);
+    const uint64_t each = end.segment > 0 ? (all - end.offset) / end.segment : 0;
+    const uint64_t within = segment < end.segment ? min_u64(offset, each) : offset;
+    return min_u64(1000, 1000 * (segment * each + within) / (end.segment * each + end.offset + 1));
 }
 
 static void search_end(struct searches *searches, struct search *search)

@@ -4,14 +4,12 @@
 #include <stdlib.h>
 #include <xxhash.h>
 
-#include "bucketd/core/log/event.h"
+#include "bucketd/core/events/commit.h"
 #include "common/assert.h"
 
 /* The answer is full with so many names. One segment's file may add as many at once. */
 #define TALLIES_MAX INDEX_NAMES_MAX
 #define CELLS       (4 * (size_t)TALLIES_MAX)
-/* A window is left when looking at its events has taken so much (filter_cost): about 5 ms. */
-#define COST_MAX 5000000u
 
 _Static_assert(FIND_COUNT_MAX <= TALLIES_MAX, "each stream that is found has a tally");
 
@@ -20,9 +18,6 @@ struct tally {
     uint64_t events, bytes, first_ms, last_ms;
 };
 
-static enum err read_bytes(struct sieve *sieve, struct disk *disk, uint64_t segment, uint32_t first,
-                           uint32_t last);
-static bool passes(const struct sieve *sieve, const struct event_view *event, uint64_t *cost);
 static bool has_text(struct sieve *sieve, struct span bytes);
 static void put_lowered(struct buf *out, struct span bytes);
 static void take(struct sieve *sieve, const struct event_view *event, uint64_t len);
@@ -33,7 +28,7 @@ enum err sieve_init(struct sieve *sieve, const struct msg_find_req *req, uint64_
     *sieve = (struct sieve){.what = (enum find_what)req->what,
                             .since_ms = req->since_ms,
                             .until_ms = req->until_ms,
-                            .omit = req->omit & ~(uint64_t)PART_STREAM, /* for sieve_drop_erased */
+                            .omit = req->omit,
                             .count_max = max_u64(1, min_u64(req->count, FIND_COUNT_MAX)),
                             .bytes_max = max_u64(1, min_u64(req->bytes, SCAN_CHUNK_BYTES)),
                             .hash_seed = hash_seed,
@@ -59,8 +54,6 @@ void sieve_release(struct sieve *sieve)
     buf_release(&sieve->found);
     buf_release(&sieve->tallies);
     buf_release(&sieve->keys);
-    buf_release(&sieve->bytes);
-    buf_release(&sieve->scratch);
     buf_release(&sieve->lowered);
 }
 
@@ -72,68 +65,19 @@ bool sieve_is_full(const struct sieve *sieve)
     return sieve->count >= sieve->count_max || sieve->found.len >= sieve->bytes_max;
 }
 
-enum err sieve_read(struct sieve *sieve, struct disk *disk, const struct format_salt *salt,
-                    struct window *window)
+uint64_t sieve_add(struct sieve *sieve, const struct event_view *event, uint64_t len)
 {
-    uint32_t *positions = (uint32_t *)window->positions.ptr;
-    const uint32_t count = (uint32_t)(window->positions.len / sizeof *positions);
-    if (count == 0)
-        return ERR_CORRUPT; /* an index that has contradicted itself */
-    index_sort_positions(positions, count);
-    enum err err = read_bytes(sieve, disk, salt->segment, positions[0], positions[count - 1]);
     uint64_t cost = 0;
-    for (uint32_t i = count; err == ERR_OK && i-- > 0;) {
-        const size_t at = positions[i] - positions[0];
-        const struct span record = span_of(sieve->bytes.ptr + at, sieve->bytes.len - at);
-        struct event_view event;
-        err = wal_decode_event(salt, positions[i], record, &sieve->scratch, &event);
-        if (err != ERR_OK)
-            break;
-        if (sieve_is_full(sieve) || cost >= COST_MAX) {
-            window->before = (struct place){event.partition, event.sequence + 1};
-            break;
-        }
-        sieve->reached_ms = event.timestamp_ms;
-        if (passes(sieve, &event, &cost) &&
-            (has_text(sieve, event.payload) || has_text(sieve, event.metadata)))
-            take(sieve, &event, wal_record_len(record));
-    }
-    return err;
-}
-
-/* From the first event up to the end of the last one, which tells its length itself. */
-static enum err read_bytes(struct sieve *sieve, struct disk *disk, uint64_t segment, uint32_t first,
-                           uint32_t last)
-{
-    enum err err = fetch_read(disk, segment, last, WAL_RECORD_BEGIN, &sieve->bytes);
-    if (err != ERR_OK)
-        return err;
-    uint64_t len =
-        sieve->bytes.len == WAL_RECORD_BEGIN ? wal_record_len(buf_span(&sieve->bytes)) : 0;
-    if (len == 0 || len > EVENT_BYTES_MAX + 1024)
-        return ERR_CORRUPT;
-    len += last - first;
-    err = fetch_read(disk, segment, first, len, &sieve->bytes);
-    return err == ERR_OK && sieve->bytes.len < len ? ERR_CORRUPT : err;
-}
-
-/* All but the text. */
-static bool passes(const struct sieve *sieve, const struct event_view *event, uint64_t *cost)
-{
-    const struct filter *const filters[] = {sieve->filter, sieve->readable};
-    *cost += event->metadata.len + event->payload.len + event->tags.len;
-    if ((event->more & MORE_EMPTIED) != 0 && sieve->what != FIND_NAMES)
-        return false;
     if (event->timestamp_ms < sieve->since_ms || event->timestamp_ms > sieve->until_ms)
-        return false;
-    for (unsigned i = 0; i < 2; i++) {
-        if (filters[i] == NULL)
-            continue;
-        *cost += filter_cost(filters[i], FILTER_EVENT(event));
-        if (!filter_passes(filters[i], FILTER_EVENT(event)))
-            return false;
+        return cost;
+    if (sieve->readable != NULL) {
+        cost = filter_cost(sieve->readable, FILTER_EVENT(event));
+        if (!filter_passes(sieve->readable, FILTER_EVENT(event)))
+            return cost;
     }
-    return true;
+    if (has_text(sieve, event->payload) || has_text(sieve, event->metadata))
+        take(sieve, event, len);
+    return cost + event->metadata.len + event->payload.len;
 }
 
 static bool has_text(struct sieve *sieve, struct span bytes)
@@ -224,22 +168,6 @@ void sieve_add_count(struct sieve *sieve, const struct rec_name_count *count)
     tally->bytes += count->bytes;
     tally->first_ms = min_u64(tally->first_ms, count->first_ms);
     tally->last_ms = max_u64(tally->last_ms, count->last_ms);
-}
-
-void sieve_drop_erased(struct sieve *sieve, const struct erasures *erasures)
-{
-    struct span list = buf_span(&sieve->found);
-    struct rec_stored_event event;
-    sieve->found.len = 0;
-    for (const uint8_t *at = list.ptr; rec_next_stored_event(&list, &event) == ERR_OK;
-         at = list.ptr) {
-        if (erasures_have(erasures, (uint32_t)event.partition, event.stream, event.version)) {
-            sieve->count--;
-        } else {
-            memmove(sieve->found.ptr + sieve->found.len, at, (size_t)(list.ptr - at));
-            sieve->found.len += (size_t)(list.ptr - at);
-        }
-    }
 }
 
 struct span sieve_finish(struct sieve *sieve)

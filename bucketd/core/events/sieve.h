@@ -1,8 +1,9 @@
-/* What a search wants, and what it has found. It knows nothing of the bucket, so a job may use it.
- */
+/* What a search wants, and what it has found. */
 #pragma once
 
-#include "bucketd/core/events/window.h"
+#include "bucketd/core/index/index.h"
+#include "bucketd/core/log/log.h"
+#include "proto/filter.h"
 
 struct sieve {
     enum find_what what;
@@ -19,22 +20,19 @@ struct sieve {
     struct buf tallies, keys;
     uint32_t *cells; /* by the key's hash: its tally's number + 1; 0: empty */
 
-    struct buf bytes, scratch, lowered;
+    struct buf lowered;
 };
 
 /* ERR_INVALID: the request asks what no netd asks. It is to be released after that, too. */
 enum err sieve_init(struct sieve *sieve, const struct msg_find_req *req,
                     uint64_t hash_seed) MUST_CHECK;
 void sieve_release(struct sieve *sieve);
-/* Searches find no erased events. A job can't know those whose erasure waits. */
-void sieve_drop_erased(struct sieve *sieve, const struct erasures *erasures);
 /* The answer has no room for more. */
 bool sieve_is_full(const struct sieve *sieve);
 
-/* Reads the window's events, the newest first. Where it stops before their end, because it is full
- * or has worked for long, it moves window->before. */
-enum err sieve_read(struct sieve *sieve, struct disk *disk, const struct format_salt *salt,
-                    struct window *window) MUST_CHECK;
+/* Keeps or counts an event that has passed `filter`, if the rest fits too. len: of its record.
+ * Returns what that has cost, in the unit of filter_cost. */
+uint64_t sieve_add(struct sieve *sieve, const struct event_view *event, uint64_t len);
 
 /* --- with the names of a segment's events --- */
 /* Some of those with this name may be wanted. */

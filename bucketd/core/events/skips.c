@@ -11,8 +11,8 @@ static struct gap gap_of(const struct reader *reader, struct span found, bool mo
 static bool has_gaps(const struct reader *reader)
 {
     const struct source *source = &reader->source;
-    return source->kind != SOURCE_STREAM && !source->end_unknown &&
-           source->watermark > (source->kind == SOURCE_ORDER ? POSITION_OLD_END : 0);
+    return source->ops->skip_to_place != NULL && !source->end_unknown &&
+           source->watermark > (source->ops->spans_bucket ? POSITION_OLD_END : 0);
 }
 
 static struct gap_reader gap_reader_of(const struct reader *reader)
@@ -22,13 +22,13 @@ static struct gap_reader gap_reader_of(const struct reader *reader)
 
 static uint32_t partition_of(const struct source *source)
 {
-    return source->kind == SOURCE_ORDER ? GAP_OF_ORDER : source->partition;
+    return source->ops->spans_bucket ? GAP_OF_ORDER : source->partition;
 }
 
 /* Behind all that the source sees. */
 static uint64_t end_of(const struct source *source)
 {
-    return source->watermark + (source->kind == SOURCE_ORDER);
+    return source->watermark + source->ops->spans_bucket;
 }
 
 void skips_begin(struct partitions *partitions, struct reader *reader)
@@ -41,12 +41,7 @@ void skips_begin(struct partitions *partitions, struct reader *reader)
         !gaps_find(&partitions->gaps, &whose, partition_of(source), at, &gap))
         return;
     gap.to += PLANTED(partitions->config, PLANT_GAP_TOO_LONG) && gap.to != GAP_OPEN;
-    if (source->kind != SOURCE_ORDER)
-        source_skip_to(source, source->reverse ? gap.from : gap.to);
-    else if (source->reverse)
-        source->at = max_u64(gap.from, source->end) - 1;
-    else
-        source->at = min_u64(gap.to, source->end + 1);
+    source_skip_to(source, source->reverse ? gap.from : gap.to);
     reader->began_at = source->at;
 }
 
@@ -83,7 +78,7 @@ void skips_open_for_group(struct partitions *partitions, const struct key *key)
 static struct gap gap_of(const struct reader *reader, struct span found, bool more)
 {
     const struct source *source = &reader->source;
-    const bool by_position = source->kind == SOURCE_ORDER;
+    const bool by_position = source->ops->spans_bucket;
     const uint64_t end = end_of(source);
     struct rec_stored_event first;
     uint64_t edge; /* the gap's other end */

@@ -208,7 +208,7 @@ enum err segments_list_names(struct segments *segments, uint32_t i,
 /* index_find_term and index_seek_term in the i-th part, with terms of segments->term_space. A part
  * that is known to have no tags isn't opened. After ERR_CORRUPT the caller calls segments_rebuild,
  * and looks again. Damaged stretches between parts (hole_before) are the caller's to notice. What
- * lookups cost shows in pager->disk_reads. */
+ * lookups cost shows in pager->reads. */
 enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term,
                             struct term_list *ret_list) MUST_CHECK;
 enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_list *list,

@@ -66,13 +66,15 @@ static struct extent *extents_end(const struct pager_wait *wait)
 }
 
 /* Two thirds of the files stay open, and the jobs share the rest. */
-void pager_init(struct pager *pager, struct env *env, uint64_t files, uint64_t jobs)
+void pager_init(struct pager *pager, struct env *env, struct cache *cache, uint64_t files,
+                uint64_t jobs)
 {
     const uint64_t most = files != 0 ? files : UINT32_MAX;
     const uint32_t kept = files_room(most / 3 * 2);
     const uint64_t of_job = (most - min_u64(kept, most)) / max_u64(jobs, 1);
     *pager = (struct pager){.disk = {.ops = &paged_ops},
                             .env = env,
+                            .cache = cache,
                             .files_max = kept,
                             .misses_max = (uint32_t)max_u64(min_u64(of_job, MISSES_MAX), 1)};
     STAILQ_INIT(&pager->to_start);
@@ -450,7 +452,7 @@ static enum err paged_pread(struct disk *disk, struct file *file, uint64_t offse
                                          .from = offset,
                                          .to = offset + len};
     struct page_view view;
-    pager->disk_reads++;
+    pager->reads++;
     const enum err err = pager_read(pager, &request, &pager->scratch, &view);
     if (err != ERR_OK)
         return err;

@@ -5,7 +5,8 @@
  * may go on to find more misses. One job then reads them all, in one round trip to the disk, and
  * the work is attempted again with those bytes at hand. Outside of attempts, reads block.
  *
- * The pager keeps a bounded number of files open. Who replaces a file must call pager_forget. */
+ * The log's files are read through a cursor (cursor.h), which asks the block cache first. The
+ * pager keeps a bounded number of files open. Who replaces a file must call pager_forget. */
 #pragma once
 
 #include <sys/queue.h>
@@ -43,11 +44,12 @@ struct pager {
      * for reading. */
     struct disk disk;
     struct env *env;
+    struct cache *cache;
     struct paged_file *files;   /* NULL: none was opened yet */
     uint32_t files_max;         /* in that table */
     uint32_t misses_max;        /* of one attempt: its job may open a file for each */
     uint64_t clock;             /* counts uses of files */
-    uint64_t disk_reads;        /* counts reads through `disk`: pages of indexes, above all */
+    uint64_t reads;             /* counts those of cursors, and those through `disk` */
     uint32_t epoch;             /* counts calls of pager_forget */
     struct pager_wait *attempt; /* NULL: reads block */
     uint64_t copied_bytes;      /* by that attempt, for a scan */
@@ -74,7 +76,8 @@ struct page_view {
 
 /* files: it has at most so many open, if that is at least 12 and 3 for each job; 0: any number.
  * jobs: so many of its jobs run at a time. */
-void pager_init(struct pager *pager, struct env *env, uint64_t files, uint64_t jobs);
+void pager_init(struct pager *pager, struct env *env, struct cache *cache, uint64_t files,
+                uint64_t jobs);
 /* After all its waits. */
 void pager_release(struct pager *pager);
 void pager_wait_release(struct pager_wait *wait);

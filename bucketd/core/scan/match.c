@@ -1,6 +1,8 @@
 /* The search behind a condition (match.h): a reader that goes backwards, and never rests. */
 #include "bucketd/core/scan/match.h"
 
+#include "bucketd/core/scan/partition.h"
+
 /* Each probe for `after` lies so many times as far from the end as the one before. */
 #define PROBE_FACTOR 4U
 
@@ -44,7 +46,7 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
     }
     pager_end_repeated(scans->pager);
     reader->filter = NULL;
-    reader->fetcher.no_runs = false;
+    reader->fetcher.reads_alone = false;
     budget->cost -= min_u64(budget->cost, match.cost);
     if (counts_reads)
         budget->reads -= min_u64(budget->reads, scans_reads(scans) - reads);
@@ -118,7 +120,7 @@ static enum err is_above(struct match *match, uint64_t sequence, bool *ret_is_ab
 {
     struct event_view event;
     match->reader->source = source_of_sequence(match->request->partition, sequence);
-    match->reader->fetcher.no_runs = true;
+    match->reader->fetcher.reads_alone = true;
     const enum err err = reader_read(match->scans, match->reader, &event);
     if (err == ERR_OK)
         *ret_is_above =
@@ -129,7 +131,7 @@ static enum err is_above(struct match *match, uint64_t sequence, bool *ret_is_ab
 static void begin(struct match *match, uint64_t from, uint64_t to, uint64_t cost_max)
 {
     struct reader *reader = match->reader;
-    reader->source = (struct source){.kind = SOURCE_PARTITION,
+    reader->source = (struct source){.ops = &partition_source,
                                      .partition = match->request->partition,
                                      .reverse = true,
                                      .at = from,

@@ -3,14 +3,15 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/scan/partition.h"
 #include "bucketd/core/scan/seek.h"
 #include "bucketd/core/scan/share.h"
 #include "common/assert.h"
 
 /* The partitions are at different places of the log, so what is read ahead for one of them waits in
  * the block cache. That pays for chunks of so many events, and with so much cache for each. */
-#define RUN_EVENTS_MIN      64u
-#define RUN_CACHE_BYTES_MIN (2ull * FETCH_RUN_BYTES_MAX)
+#define AHEAD_EVENTS_MIN      64u
+#define AHEAD_CACHE_BYTES_MIN (2ull * FETCH_TOGETHER_BYTES_MAX)
 
 struct old_partition {
     uint64_t end; /* its sequences below are old */
@@ -60,7 +61,7 @@ enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *f
     if (source_is_over(source))
         return ERR_NOTFOUND;
     load_source(old, source->reverse);
-    const enum err err = source_seek(scans, &old->source, 1);
+    const enum err err = partition_seek(scans, &old->source);
     if (err != ERR_OK)
         return err;
     save_source(old);
@@ -68,8 +69,8 @@ enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *f
     cursor->positions[0] = old->source.cursor.positions[0];
     cursor->count = 1;
     fetcher->source = &old->source;
-    fetcher->no_runs = fetcher->count < RUN_EVENTS_MIN ||
-                       (ways > 1 && scans->cache_bytes < ways * RUN_CACHE_BYTES_MIN);
+    fetcher->reads_alone = fetcher->count < AHEAD_EVENTS_MIN ||
+                           (ways > 1 && scans->cache_bytes < ways * AHEAD_CACHE_BYTES_MIN);
     return ERR_OK;
 }
 
@@ -137,7 +138,7 @@ static void load_source(struct old_events *old, bool reverse)
     const struct old_partition *p = &old->partitions[first->source];
     const uint64_t position = merge_key(first->key, reverse);
     struct source *source = &old->source;
-    source->kind = SOURCE_PARTITION;
+    source->ops = &partition_source;
     source->partition = position_old_partition(position);
     source->at = position_old_sequence(position);
     source->end = reverse ? 0 : p->end - 1;
@@ -146,6 +147,8 @@ static void load_source(struct old_events *old, bool reverse)
     source->cursor.valid = p->valid;
     source->cursor.i = p->i;
     source->cursor.partition = p->events;
+    source->cursor.part_first = p->events.first_seq;
+    source->cursor.part_count = p->events.count;
     source->cursor.named = p->named;
     source->cursor.stretches = p->stretches;
 }
@@ -174,7 +177,9 @@ enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct s
                            const struct span *names, uint32_t name_count)
 {
     const uint64_t from = old->source.at;
-    const enum err err = source_skip_to_names(scans, &old->source, names, name_count);
+    uint32_t ways;
+    const enum err err =
+        partition_source.skip_to_names(scans, &old->source, names, name_count, &ways);
     save_source(old);
     if (err == ERR_OK)
         follow_skip(scans, old, source, from);
@@ -185,7 +190,7 @@ enum err old_skip(struct scans *scans, struct old_events *old, struct source *so
                   const struct log_place *place)
 {
     const uint64_t from = old->source.at;
-    const enum err err = share_skip(scans, &old->source, place);
+    const enum err err = partition_source.skip_to_place(scans, &old->source, place);
     if (err == ERR_OK)
         follow_skip(scans, old, source, from);
     return err;

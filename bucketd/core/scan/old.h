@@ -16,15 +16,16 @@ struct old_events {
 
 void old_release(struct old_events *old);
 
-/* As ordered_seek. ERR_NOTFOUND: the range has no further old event. ERR_CHANGED: call it again. */
+/* As a source's seek; also prepares the fetcher. ERR_NOTFOUND: the range has no further old event.
+ * ERR_CHANGED: call it again. */
 enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *fetcher,
                   struct source *source) MUST_CHECK;
 /* ERR_CORRUPT: this isn't the event at hand. */
 enum err old_check(struct old_events *old, const struct source *source,
                    const struct event_view *event) MUST_CHECK;
-/* As source_skip_to_names, within the partition of the event at hand. */
+/* As a source's skip_to_names, within the partition of the event at hand. */
 enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct source *source,
                            const struct span *names, uint32_t name_count) MUST_CHECK;
-/* As share_skip, likewise. */
+/* As its skip_to_place, likewise. */
 enum err old_skip(struct scans *scans, struct old_events *old, struct source *source,
                   const struct log_place *place) MUST_CHECK;

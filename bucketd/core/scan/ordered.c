@@ -3,21 +3,17 @@
 
 #include <stdlib.h>
 
+#include "bucketd/core/scan/merged.h"
 #include "bucketd/core/scan/old.h"
 #include "bucketd/core/scan/seek.h"
-#include "bucketd/core/scan/share.h"
 #include "common/assert.h"
 
-/* Behind all events of a part. */
-#define OFFSET_END UINT64_MAX
 /* For the estimate of how many events were skipped. */
 #define EVENT_BYTES_MIN 64u
 
 /* Steps don't nest, and keep nothing of this from one to the next. So all readers share it. */
 struct ordered {
-    bool is_old;          /* the event at hand is */
-    struct merge merge;   /* of slots, by offset, in the part of the source's cursor */
-    struct share *shares; /* by slot; `at` is the event that is in the merge */
+    bool is_old; /* the event at hand is */
     struct old_events old;
 };
 
@@ -25,8 +21,6 @@ static struct ordered *ordered_of(struct scans *scans);
 static enum err seek_stored(struct scans *scans, struct source *source, uint64_t count);
 static enum err find_start(struct scans *scans, struct source *source);
 static enum err cross_seam(struct scans *scans, struct source *source);
-static enum err begin_merge(struct scans *scans, uint32_t part, uint64_t offset, bool reverse);
-static enum err step_share(struct share *share, bool reverse, uint32_t *ret_offset);
 static enum err skip_stored(struct scans *scans, struct source *source, const struct span *names,
                             uint32_t name_count);
 static enum err jump(struct scans *scans, struct source *source, struct log_place place);
@@ -38,7 +32,7 @@ void ordered_set_range(struct source *source, uint64_t from, uint64_t to, bool r
 {
     const uint64_t low = max_u64(reverse ? to : from, POSITION_OLD_FIRST);
     const uint64_t high = min_u64(reverse ? from : to, reached);
-    source->kind = SOURCE_ORDER;
+    source->ops = &ordered_source;
     source->reverse = reverse;
     source->at = reverse ? high : low;
     source->end = reverse ? low : high;
@@ -47,7 +41,9 @@ void ordered_set_range(struct source *source, uint64_t from, uint64_t to, bool r
     source->passed = 0;
 }
 
-enum err ordered_seek(struct scans *scans, struct fetcher *fetcher, struct source *source)
+/* Also prepares the fetcher. */
+static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
+                     uint64_t count)
 {
     struct ordered *ordered = ordered_of(scans);
     struct source_cursor *cursor = &source->cursor;
@@ -60,7 +56,7 @@ enum err ordered_seek(struct scans *scans, struct fetcher *fetcher, struct sourc
         if (source_is_over(source))
             return ERR_NOTFOUND;
         err = is_old ? old_seek(scans, &ordered->old, fetcher, source)
-                     : seek_stored(scans, source, fetcher->count);
+                     : seek_stored(scans, source, count);
         /* One kind of events is exhausted, and the other one comes next. */
         if (err == ERR_NOTFOUND && is_old != source->reverse) {
             source->at = is_old ? POSITION_FLOOR : POSITION_OLD_END;
@@ -71,8 +67,7 @@ enum err ordered_seek(struct scans *scans, struct fetcher *fetcher, struct sourc
     }
     if (err == ERR_OK && !ordered->is_old) {
         fetcher->source = source;
-        fetcher->no_runs = false;
-        fetch_expect(scans, fetcher);
+        fetcher->reads_alone = false;
     }
     return err;
 }
@@ -83,37 +78,18 @@ static struct ordered *ordered_of(struct scans *scans)
         return scans->ordered;
     struct ordered *ordered = calloc(1, sizeof *ordered);
     ASSERT(ordered != NULL);
-    ordered->shares = calloc(share_slot_count(scans), sizeof *ordered->shares);
-    ASSERT(ordered->shares != NULL);
     scans->ordered = ordered;
     return ordered;
 }
 
-/* Takes the next offsets from the merge. One more than `count` tells where the chunk ends. */
 static enum err seek_stored(struct scans *scans, struct source *source, uint64_t count)
 {
-    struct ordered *ordered = scans->ordered;
-    struct source_cursor *cursor = &source->cursor;
-    struct merge *merge = &ordered->merge;
-    enum err err = cursor->valid ? ERR_OK : find_start(scans, source);
-    while (err == ERR_OK && merge_count(merge) == 0)
+    enum err err = source->cursor.valid ? ERR_OK : find_start(scans, source);
+    while (err == ERR_OK && merged_is_empty(scans))
         err = cross_seam(scans, source);
-    if (err != ERR_OK)
-        return err;
-    while (err == ERR_OK && merge_count(merge) > 0 && cursor->count <= count &&
-           cursor->count < SOURCE_BATCH_MAX) {
-        const struct merge_entry *first = merge_first(merge);
-        uint32_t offset;
-        cursor->positions[cursor->count++] = (uint32_t)merge_key(first->key, source->reverse);
-        err = step_share(&ordered->shares[first->source], source->reverse, &offset);
-        if (err == ERR_OK)
-            merge_move_first(merge, merge_key(offset, source->reverse));
-        else if (err == ERR_NOTFOUND)
-            merge_remove_first(merge);
-        err = err == ERR_NOTFOUND ? ERR_OK : err;
-    }
-    cursor->valid = err == ERR_OK; /* an error is met again when these events are done */
-    return ERR_OK;
+    if (err == ERR_OK)
+        merged_take(scans, source, count);
+    return err;
 }
 
 /* Where the position falls into damage, the merge begins before that, and so runs into it. */
@@ -133,9 +109,9 @@ static enum err find_start(struct scans *scans, struct source *source)
         err = share_check_seam(scans, 0, source->end_unknown);
     } else if (start->position == 0) {
         source->cursor.i = scans->segments->count - 1;
-        offset = OFFSET_END;
+        offset = MERGED_END;
     }
-    return err == ERR_OK ? begin_merge(scans, source->cursor.i, offset, source->reverse) : err;
+    return err == ERR_OK ? merged_begin(scans, source->cursor.i, offset, source->reverse) : err;
 }
 
 /* Goes on in the next part. ERR_NOTFOUND: there is none. */
@@ -149,58 +125,27 @@ static enum err cross_seam(struct scans *scans, struct source *source)
     if (err != ERR_OK || later == 0)
         return err == ERR_OK ? ERR_NOTFOUND : err;
     cursor->i = later - source->reverse;
-    return begin_merge(scans, cursor->i, source->reverse ? OFFSET_END : 0, source->reverse);
+    return merged_begin(scans, cursor->i, source->reverse ? MERGED_END : 0, source->reverse);
 }
 
-/* Of the part's events from the offset on; backwards, of those before it. The index pages of all
- * partitions come in the same round trips. */
-static enum err begin_merge(struct scans *scans, uint32_t part, uint64_t offset, bool reverse)
-{
-    struct merge *merge = &scans->ordered->merge;
-    bool waits = false;
-    merge_clear(merge);
-    for (uint32_t slot = 0; slot < share_slot_count(scans); slot++) {
-        struct share *share = &scans->ordered->shares[slot];
-        uint32_t first;
-        enum err err = share_find(scans, part, slot, offset, share);
-        if (err == ERR_OK) {
-            share->at -= !reverse;
-            err = step_share(share, reverse, &first);
-        }
-        if (err == ERR_OK)
-            merge_add(merge, slot, merge_key(first, reverse));
-        if (err == ERR_OK || err == ERR_NOTFOUND) {
-            scans_count_lookup(scans);
-            continue;
-        }
-        if (err != ERR_AGAIN && !waits)
-            return share_rebuilds(scans, part, err) ? ERR_CHANGED : err;
-        waits = true;
-        if (scans->segments->list[part].index == NULL || pager_is_full(scans->pager))
-            break;
-    }
-    return waits ? ERR_AGAIN : ERR_OK;
-}
-
-/* ERR_NOTFOUND: it has no further event. Before its first one comes UINT32_MAX. */
-static enum err step_share(struct share *share, bool reverse, uint32_t *ret_offset)
-{
-    share->at += reverse ? UINT32_MAX : 1;
-    return share->at < share->events.count ? share_offset(share, share->at, ret_offset)
-                                           : ERR_NOTFOUND;
-}
-
-enum err ordered_arrive(struct scans *scans, struct source *source, const struct event_view *event)
+/* `at` moves to the event. ERR_CHANGED: the source has come to the old events. */
+static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct source *source,
+                           struct event_view *ret_event)
 {
     const struct source_cursor *cursor = &source->cursor;
+    const enum err err = fetch_event(scans, fetcher, source_place(scans, source), ret_event);
+    if (err == ERR_AGAIN && scans->ordered->is_old) /* other events have only neighbours */
+        fetch_ahead(scans, fetcher);
+    if (err != ERR_OK)
+        return err;
     source->passed++;
     scans_note_progress(scans);
     if (scans->ordered->is_old)
-        return old_check(&scans->ordered->old, source, event);
-    return move_to(source, landmark_of(event, cursor->i, cursor->positions[cursor->at]));
+        return old_check(&scans->ordered->old, source, ret_event);
+    return move_to(source, landmark_of(ret_event, cursor->i, cursor->positions[cursor->at]));
 }
 
-/* Errors as of ordered_arrive. */
+/* Errors as of read_event. */
 static enum err move_to(struct source *source, struct landmark landmark)
 {
     if (source->reverse ? landmark.position > source->at : landmark.position < source->at)
@@ -215,8 +160,8 @@ static enum err move_to(struct source *source, struct landmark landmark)
     return source_is_over(source) ? ERR_NOTFOUND : ERR_OK;
 }
 
-enum err ordered_skip_to_names(struct scans *scans, struct source *source, const struct span *names,
-                               uint32_t name_count, uint32_t *ret_ways)
+static enum err skip_to_names(struct scans *scans, struct source *source, const struct span *names,
+                              uint32_t name_count, uint32_t *ret_ways)
 {
     struct ordered *ordered = scans->ordered;
     const uint32_t ways = ordered->is_old ? merge_count(&ordered->old.merge) : 1;
@@ -232,7 +177,6 @@ enum err ordered_skip_to_names(struct scans *scans, struct source *source, const
 static enum err skip_stored(struct scans *scans, struct source *source, const struct span *names,
                             uint32_t name_count)
 {
-    struct ordered *ordered = scans->ordered;
     struct source_cursor *cursor = &source->cursor;
     const uint32_t offset = cursor->positions[cursor->at];
     const uint64_t moves = scans->segments->moves;
@@ -242,13 +186,11 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
     if (err != ERR_OK)
         return err;
     cursor->valid = false; /* the merge is needed for the way back from the limit */
-    err = begin_merge(scans, cursor->i, limit, !source->reverse);
-    const struct merge_entry *first = merge_first(&ordered->merge);
-    if (err == ERR_OK && first == NULL)
+    err = merged_begin(scans, cursor->i, limit, !source->reverse);
+    if (err == ERR_OK && merged_is_empty(scans))
         err = ERR_CORRUPT;
     if (err == ERR_OK)
-        err =
-            seek_probe(scans, cursor->i, (uint32_t)merge_key(first->key, !source->reverse), &last);
+        err = seek_probe(scans, cursor->i, merged_first(scans, !source->reverse).offset, &last);
     if (err == ERR_AGAIN)
         return err;
     if (scans->segments->moves != moves) {
@@ -268,42 +210,32 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
     return err == ERR_CORRUPT ? err : ERR_OK;
 }
 
-enum err ordered_skip(struct scans *scans, struct source *source, const struct log_place *place)
+static enum err skip_to_place(struct scans *scans, struct source *source,
+                              const struct log_place *place)
 {
-    struct source_cursor *cursor = &source->cursor;
     if (scans->ordered->is_old)
         return old_skip(scans, &scans->ordered->old, source, place);
     if (place == NULL) {
         source->wrapped = true;
         return ERR_OK;
     }
-    for (unsigned i = cursor->at; place->part == cursor->i && i < cursor->count; i++) {
-        if (source->reverse ? cursor->positions[i] <= place->offset
-                            : cursor->positions[i] >= place->offset) {
-            source->passed += i - cursor->at;
-            cursor->at = i;
-            return ERR_NOTFOUND;
-        }
-    }
-    return jump(scans, source, *place);
+    return merged_skip_in_cursor(source, place) ? ERR_NOTFOUND : jump(scans, source, *place);
 }
 
 /* The first event from the place on is read, to know how far the source has come. */
 static enum err jump(struct scans *scans, struct source *source, struct log_place place)
 {
     struct source_cursor *cursor = &source->cursor;
-    const struct merge *merge = &scans->ordered->merge;
     const struct log_place from = source_log_place(source);
     struct landmark first;
     cursor->valid = false;
     cursor->i = place.part;
     enum err err =
-        begin_merge(scans, place.part, (uint64_t)place.offset + source->reverse, source->reverse);
-    while (err == ERR_OK && merge_count(merge) == 0)
+        merged_begin(scans, place.part, (uint64_t)place.offset + source->reverse, source->reverse);
+    while (err == ERR_OK && merged_is_empty(scans))
         err = cross_seam(scans, source);
     if (err == ERR_OK)
-        err = seek_probe(scans, cursor->i,
-                         (uint32_t)merge_key(merge_first(merge)->key, source->reverse), &first);
+        err = seek_probe(scans, cursor->i, merged_first(scans, source->reverse).offset, &first);
     if (err == ERR_CORRUPT) { /* event by event, then: the range may end before the damage */
         cursor->i = from.part;
         return ERR_NOTFOUND;
@@ -319,7 +251,7 @@ static enum err jump(struct scans *scans, struct source *source, struct log_plac
     return move_to(source, first) == ERR_CORRUPT ? ERR_CORRUPT : ERR_OK;
 }
 
-void ordered_leave(struct scans *scans, const struct source *source)
+static void leave(struct scans *scans, const struct source *source)
 {
     const struct bracket *bracket = &source->bracket;
     remember(scans, source, source->reverse ? bracket->above : bracket->below);
@@ -340,7 +272,16 @@ void ordered_release(struct scans *scans)
     if (ordered == NULL)
         return;
     old_release(&ordered->old);
-    merge_release(&ordered->merge);
-    free(ordered->shares);
     free(ordered);
 }
+
+const struct source_ops ordered_source = {
+    .unit = "position",
+    .spans_bucket = true,
+    .seek = seek,
+    .read = read_event,
+    .last_neighbour = merged_last_neighbour,
+    .skip_to_names = skip_to_names,
+    .skip_to_place = skip_to_place,
+    .leave = leave,
+};

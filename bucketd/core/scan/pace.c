@@ -47,7 +47,8 @@ void pace_begin(struct scans *scans, struct reader *reader, bool gentle)
     pace->seen_ns = max_u64(now_ns, 1);
 
     const uint64_t usual = min_u64(reader->cost_max, (uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX);
-    const uint64_t keeping_up = min_u64(pace->arrivals * ARRIVAL_COST, COST_MAX);
+    const uint64_t keeping_up =
+        reader->is_background ? 0 : min_u64(pace->arrivals * ARRIVAL_COST, COST_MAX);
     reader->cost_max = max_u64(reader->cost_max, keeping_up);
     reader->rests_at = now_ns < pace->busy_until_ns
                            ? max_u64(usual / BUSY_COST_SHARE + 1, keeping_up)
@@ -56,18 +57,19 @@ void pace_begin(struct scans *scans, struct reader *reader, bool gentle)
 
 bool pace_rests(struct scans *scans, struct reader *reader)
 {
-    if (reader->yielded > 0 || reader->cost < reader->rests_at)
+    if (reader->cost < reader->rests_at || (reader->yielded > 0 && !reader->is_background))
         return false;
     const struct source *source = &reader->source;
     const uint64_t numbers =
         source->reverse ? reader->began_at - source->at : source->at - reader->began_at;
-    const uint64_t passed = source->kind == SOURCE_ORDER ? source->passed : numbers;
+    const uint64_t passed = source->ops->spans_bucket ? source->passed : numbers;
     const uint64_t rest_ns = min_u64(passed, REST_NS_MAX / REST_NS_PER_EVENT) * REST_NS_PER_EVENT;
     reader->rests_at = UINT64_MAX;
     reader->count = 0;
     reader->resting = true;
     reader->rest_until_ns = scans->env->ops->now_ns(scans->env) + max_u64(rest_ns, REST_NS_MIN);
-    reader->rest_until_stored = *scans->pace.stored + passed / LEAD_TIMES + 1;
+    reader->rest_until_stored =
+        reader->is_background ? UINT64_MAX : *scans->pace.stored + passed / LEAD_TIMES + 1;
     TAILQ_INSERT_TAIL(&scans->pace.resting, reader, in_rest);
     return true;
 }

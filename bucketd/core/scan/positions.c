@@ -1,6 +1,7 @@
 /* From positions to the sequences of a partition, and back (positions.h). */
 #include "bucketd/core/scan/positions.h"
 
+#include "bucketd/core/scan/partition.h"
 #include "bucketd/core/scan/seek.h"
 #include "bucketd/core/scan/share.h"
 #include "common/partition_map.h"
@@ -136,7 +137,7 @@ static enum err meet(struct scans *scans, struct position_range *range, uint32_t
 {
     struct source source = source_of_sequence(partition, sequence);
     struct event_view event;
-    enum err err = source_seek(scans, &source, 1);
+    enum err err = partition_seek(scans, &source);
     if (err == ERR_OK)
         err = fetch_alone(scans, fetcher, source_place(scans, &source), 1, &event);
     if (err != ERR_OK)

@@ -2,7 +2,6 @@
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/log/event.h"
-#include "bucketd/core/scan/ordered.h"
 #include "bucketd/core/scan/pace.h"
 #include "bucketd/core/scan/share.h"
 #include "common/partition_map.h"
@@ -10,6 +9,9 @@
 /* A query's events are read alone, until so many have followed each other without a wide jump. */
 #define STREAK_MIN      4U
 #define WIDE_JUMP_BYTES 4096U
+/* Events that a background reader reads at a time while appends arrive: its chunks are short then.
+ */
+#define BUSY_READ_EVENTS 128U
 
 static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max);
 static void begin_query(struct scans *scans, struct reader *reader, uint64_t read_cost);
@@ -18,8 +20,6 @@ static enum err advance(struct scans *scans, struct reader *reader);
 static enum err seek(struct scans *scans, struct reader *reader);
 static enum err skip_to_names(struct scans *scans, struct reader *reader);
 static enum err skip_to_candidate(struct scans *scans, struct reader *reader);
-static enum err read_at_hand(struct scans *scans, struct reader *reader,
-                             struct event_view *ret_event);
 static enum err judge_by_query(struct scans *scans, struct reader *reader,
                                const struct event_view *event, bool *ret_is_wanted);
 static enum err find_deletion(struct scans *scans, struct reader *reader,
@@ -40,6 +40,22 @@ void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, ui
     pace_begin(scans, reader, gentle);
 }
 
+void reader_begin_background(struct scans *scans, struct reader *reader, bool gentle)
+{
+    begin_chunk(reader, UINT64_MAX, (uint64_t)SCAN_CHUNK_BYTES * FILTER_COST_MAX);
+    reader->is_background = reader->fetcher.cursor.bypasses_cache = true;
+    reader->skips = reader->sees_uncommitted = false;
+    if (reader->filter != NULL)
+        begin_query(scans, reader, FILTER_COST_READ);
+    pace_begin(scans, reader, gentle);
+    reader->scans_ahead = reader->rests_at == UINT64_MAX ? UINT64_MAX : BUSY_READ_EVENTS;
+}
+
+void reader_add_cost(struct reader *reader, uint64_t cost)
+{
+    add_cost(reader, cost);
+}
+
 void reader_begin_search(struct scans *scans, struct reader *reader, uint64_t cost_max,
                          uint64_t read_cost)
 {
@@ -57,11 +73,12 @@ static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max
     reader->began_at = reader->source.at;
     reader->yielded = reader->skipped = reader->cost = 0;
     reader->cost_max = cost_max;
+    reader->scans_ahead = reader->filter != NULL ? UINT64_MAX : 0;
 }
 
 static void begin_query(struct scans *scans, struct reader *reader, uint64_t read_cost)
 {
-    reader->skips = reader->filter->item_count > 0 && reader->source.kind != SOURCE_STREAM;
+    reader->skips = reader->filter->item_count > 0 && reader->source.ops->skip_to_place != NULL;
     reader->read_cost = read_cost;
     reader->owed = reader->streak = 0;
     if (reader->skips)
@@ -87,16 +104,16 @@ static void restart(struct scans *scans, struct reader *reader)
 {
     source_restart(&reader->source);
     candidates_restart(&reader->candidates);
-    fetcher_restart(&reader->fetcher);
+    cursor_restart(&reader->fetcher.cursor);
     reader->fetcher.source = &reader->source;
-    reader->fetcher.no_runs = false;
+    reader->fetcher.reads_alone = false;
     reader->reads = scans_reads(scans);
 }
 
 void reader_leave(struct scans *scans, struct reader *reader, enum err err)
 {
-    if (reader->source.kind == SOURCE_ORDER)
-        ordered_leave(scans, &reader->source);
+    if (reader->source.ops->leave != NULL)
+        reader->source.ops->leave(scans, &reader->source);
     if (err == ERR_AGAIN) /* many may wait, each with a part of a large event */
         fetcher_release(&reader->fetcher);
     pager_leave(scans->pager, err == ERR_AGAIN && !reader->resting);
@@ -108,15 +125,14 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
     for (;;) {
         enum err err = advance(scans, reader);
         if (err == ERR_OK)
-            err = read_at_hand(scans, reader, ret_event);
+            err = source->ops->read(scans, &reader->fetcher, source, ret_event);
         if (err == ERR_OK && reader->positions.is_used)
             err = positions_arrive(&reader->positions, source, ret_event);
         if (err == ERR_CHANGED)
             continue;
         if (err != ERR_OK)
             return err;
-        const bool committed =
-            source->kind == SOURCE_ORDER || ret_event->sequence < source->watermark;
+        const bool committed = ret_event->sequence < source->watermark || source->ops->spans_bucket;
         if (!committed && !source->reverse) {
             reader->met_uncommitted = true;
             return ERR_NOTFOUND;
@@ -146,25 +162,24 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
 static enum err advance(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
-    const struct filter *filter = reader->filter;
     for (;;) {
         if (source_is_over(source) || (source->watermark == 0 && !source->end_unknown))
             return ERR_NOTFOUND;
-        reader->fetcher.count = filter != NULL ? UINT64_MAX : max_u64(reader->count, 1);
+        reader->fetcher.count =
+            reader->scans_ahead > 0 ? reader->scans_ahead : max_u64(reader->count, 1);
         enum err err = source_must_seek(source) ? seek(scans, reader) : ERR_OK;
         if (err != ERR_OK)
             return err;
-        if (reader->count == 0 && source->kind == SOURCE_ORDER)
+        if (reader->count == 0 && source->ops->spans_bucket)
             return ERR_OK; /* only the event tells where the next chunk begins */
-        /* Where all that the index has is committed, there is no need to look at the event. */
-        if (reader->count == 0 &&
-            (source->kind == SOURCE_PARTITION ||
-             wal_next_seq(scans->wal, source->partition) <= source->watermark))
+        if (reader->count == 0 && source->ops->is_visible(scans, source))
             return ERR_FULL;
-        if (filter == NULL)
+        if (reader->scans_ahead == 0)
             return ERR_OK;
         if (pace_rests(scans, reader))
             return ERR_AGAIN;
+        if (reader->filter == NULL)
+            return ERR_OK;
         err = reader->skips ? skip_to_candidate(scans, reader) : skip_to_names(scans, reader);
         if (err != ERR_OK)
             return err == ERR_NOTFOUND ? ERR_OK : err;
@@ -173,9 +188,8 @@ static enum err advance(struct scans *scans, struct reader *reader)
 
 static enum err seek(struct scans *scans, struct reader *reader)
 {
-    if (reader->source.kind == SOURCE_ORDER)
-        return ordered_seek(scans, &reader->fetcher, &reader->source);
-    const enum err err = source_seek(scans, &reader->source, reader->fetcher.count);
+    struct source *source = &reader->source;
+    const enum err err = source->ops->seek(scans, &reader->fetcher, source, reader->fetcher.count);
     if (err == ERR_OK)
         fetch_expect(scans, &reader->fetcher);
     return err;
@@ -188,9 +202,7 @@ static enum err skip_to_names(struct scans *scans, struct reader *reader)
     const struct span *names = filter_names(reader->filter);
     const uint32_t count = reader->filter->name_count;
     uint32_t ways = 1;
-    const enum err err = source->kind == SOURCE_ORDER
-                             ? ordered_skip_to_names(scans, source, names, count, &ways)
-                             : source_skip_to_names(scans, source, names, count);
+    const enum err err = source->ops->skip_to_names(scans, source, names, count, &ways);
     if (err == ERR_OK)
         add_cost(reader, max_u64(FILTER_COST_PASS / ways, FILTER_COST_EVENT));
     return err;
@@ -215,40 +227,19 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
     if (err == ERR_OK && to != NULL && to->part == from.part && distance == 0)
         err = ERR_NOTFOUND;
     else if (err == ERR_OK)
-        err = source->kind == SOURCE_ORDER ? ordered_skip(scans, source, to)
-                                           : share_skip(scans, source, to);
+        err = source->ops->skip_to_place(scans, source, to);
     if (err == ERR_OK) {
-        const uint32_t ways = source->kind == SOURCE_ORDER ? share_slot_count(scans) : 1;
+        const uint32_t ways = source->ops->spans_bucket ? share_slot_count(scans) : 1;
         scans_note_progress(scans);
         add_cost(reader, (uint64_t)ways * FILTER_COST_JUMP + take_owed(scans, reader));
     } else if (err == ERR_CHANGED) {
         source_restart(source);
     } else if (err == ERR_NOTFOUND) {
-        reader->fetcher.no_runs = reader->streak < STREAK_MIN;
-        reader->fetcher.count = reader->fetcher.no_runs ? 1 : reader->fetcher.count;
+        reader->fetcher.reads_alone = reader->streak < STREAK_MIN;
+        reader->fetcher.count = reader->fetcher.reads_alone ? 1 : reader->fetcher.count;
         reader->streak += reader->streak < STREAK_MIN;
     }
     return err;
-}
-
-/* ERR_CORRUPT also where the index has led to another event; the errors of ordered_arrive. */
-static enum err read_at_hand(struct scans *scans, struct reader *reader,
-                             struct event_view *ret_event)
-{
-    struct source *source = &reader->source;
-    const enum err err =
-        fetch_event(scans, &reader->fetcher, source_place(scans, source), ret_event);
-    if (err == ERR_AGAIN)
-        fetch_ahead(scans, &reader->fetcher);
-    if (err != ERR_OK)
-        return err;
-    if (source->kind == SOURCE_ORDER)
-        return ordered_arrive(scans, source, ret_event);
-    const bool is_it =
-        source->kind == SOURCE_PARTITION
-            ? ret_event->sequence == source->at
-            : ret_event->version == source->at && span_equal(ret_event->stream, source->stream);
-    return is_it && ret_event->partition == source->partition ? ERR_OK : ERR_CORRUPT;
 }
 
 /* Errors as of find_deletion. */
@@ -302,7 +293,7 @@ static enum err find_deletion(struct scans *scans, struct reader *reader,
     if ((holed || deletions->incomplete) && scans->has_replicas)
         return ERR_CORRUPT;
     /* The merge of all partitions points into an index that may be closed by now. */
-    reader->source.cursor.valid &= reader->source.kind != SOURCE_ORDER;
+    reader->source.cursor.valid &= !reader->source.ops->spans_bucket;
     if (reader->sees_uncommitted)
         *ret_is_deleted =
             event->version < stream.first ||
@@ -358,11 +349,16 @@ static void add_cost(struct reader *reader, uint64_t cost)
 enum err reader_read(struct scans *scans, struct reader *reader, struct event_view *ret_event)
 {
     source_restart(&reader->source);
-    fetcher_restart(&reader->fetcher);
+    cursor_restart(&reader->fetcher.cursor);
     reader->fetcher.source = &reader->source;
     reader->fetcher.count = 1;
-    const enum err err = source_seek(scans, &reader->source, 1);
-    return err == ERR_OK ? read_at_hand(scans, reader, ret_event) : err;
+    enum err err = ERR_CHANGED;
+    while (err == ERR_CHANGED) {
+        err = reader->source.ops->seek(scans, &reader->fetcher, &reader->source, 1);
+        if (err == ERR_OK)
+            err = reader->source.ops->read(scans, &reader->fetcher, &reader->source, ret_event);
+    }
+    return err;
 }
 
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,

@@ -26,6 +26,8 @@ struct reader {
     bool skips_erased;
     uint64_t count; /* of the events that it may still yield; its owner may lower that */
 
+    bool is_background;        /* see reader_begin_background */
+    uint64_t scans_ahead;      /* events that are read at a time; 0: no more than it may yield */
     uint64_t yielded, skipped; /* events that were returned, and that weren't wanted */
     uint64_t began_at;         /* the source's first number */
     bool met_uncommitted;      /* it has ended at an event behind the watermark */
@@ -54,6 +56,11 @@ struct reader {
  * filter are set before. gentle: appends arrive at the asker's node, perhaps for other buckets. */
 void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, uint64_t bytes,
                   bool gentle);
+/* Begins a chunk of any number of events, most of which its owner will drop. It rests whenever
+ * appends arrive, and leaves the block cache as it is. The reader serves no other kind of chunk. */
+void reader_begin_background(struct scans *scans, struct reader *reader, bool gentle);
+/* What the owner's own look at an event has cost. */
+void reader_add_cost(struct reader *reader, uint64_t cost);
 /* Begins a search for one event, which sees the end of the log and never rests. It takes no step
  * of its own: reader_next follows at once. read_cost: of each read of a file. */
 void reader_begin_search(struct scans *scans, struct reader *reader, uint64_t cost_max,

@@ -1,14 +1,15 @@
 /* Reading a bucket's events in some order.
  *
- *   source.c      yields where the events of a partition or a stream are, by the indexes
- *   ordered.c     the same for all events by their positions, with old.c, seek.c and share.c
+ *   source.h      where events are, in some order; each kind of source has a table of functions
+ *   partition.c   the source of a partition, and stream.c that of a stream; both with listed.c
+ *   ordered.c     that of all events by their positions, with old.c, seek.c and share.c
+ *   backwards.c   that of all events from the end of the log; like ordered.c, with merged.c
  *   positions.c   a range of a partition that is given in positions
  *   candidates.c  where events may match a query, by the index of tags
- *   fetch.c       finds the bytes of one event: in the log's tail, the block cache, or a file
+ *   fetch.c       decodes one event, from the log's tail or the pager
  *   reader.c      turns a source into events: it filters them, and waits for the disk
  *   match.c       the search behind a condition, which runs at once
  *   pace.c        readers that find nothing rest while appends arrive
- *   cache.c       the block cache
  *
  * This header has what all readers of a bucket share. */
 #pragma once
@@ -16,7 +17,6 @@
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/index/catalog.h"
 #include "bucketd/core/pager/pager.h"
-#include "bucketd/core/scan/cache.h"
 
 struct pace {
     const uint64_t *stored; /* counts the bucket's events */
@@ -41,8 +41,7 @@ struct scans {
     struct segments *segments;
     const struct deletions *deletions;
     struct pager *pager;
-    struct cache *cache;
-    uint64_t cache_bytes;
+    uint64_t cache_bytes;    /* of the pager's block cache */
     struct format_salt salt; /* of the bucket */
     bool has_replicas;       /* others may have what is damaged here */
     void *ctx;
@@ -52,15 +51,15 @@ struct scans {
     uint32_t event_bytes; /* about the largest of the events that were read from files lately */
     struct pace pace;
     struct landmarks landmarks;
+    struct merged *merged;   /* NULL: nobody has read in the log's order yet */
     struct ordered *ordered; /* NULL: nobody has read by positions yet */
     uint32_t lookups;        /* in the step at hand, since its last progress */
-    uint64_t data_reads;     /* counts reads of data files */
 };
 
 /* Counts reads of any file. */
 static inline uint64_t scans_reads(const struct scans *scans)
 {
-    return scans->data_reads + scans->pager->disk_reads;
+    return scans->pager->reads;
 }
 
 /* The step has got something done that the next one needn't repeat. */

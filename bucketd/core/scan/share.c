@@ -2,6 +2,7 @@
 #include "bucketd/core/scan/share.h"
 
 #include "bucketd/core/log/decode.h"
+#include "bucketd/core/scan/partition.h"
 #include "common/partition_map.h"
 
 static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t partition,
@@ -101,31 +102,12 @@ static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequ
 {
     const uint64_t moves = scans->segments->moves;
     struct source source = source_of_sequence(partition, sequence);
-    const enum err err = source_seek(scans, &source, 1);
+    const enum err err = source.ops->seek(scans, NULL, &source, 1);
     if (err != ERR_AGAIN && scans->segments->moves != moves)
         return ERR_CHANGED;
     if (err == ERR_OK)
         *ret_part = source.cursor.i;
     return err;
-}
-
-enum err share_skip(struct scans *scans, struct source *source, const struct log_place *place)
-{
-    uint64_t sequence = source->reverse ? 0 : UINT64_MAX;
-    if (place != NULL && place->part == source->cursor.i) {
-        const enum err err = source_skip_within(scans, source, place->offset);
-        return share_rebuilds(scans, place->part, err) ? ERR_CHANGED : err;
-    }
-    if (place != NULL) {
-        const uint32_t slot = slot_of(source->partition, wal_settings(scans->wal)->bucket_count);
-        const enum err err =
-            share_next_sequence(scans, place->part, slot, (uint64_t)place->offset + source->reverse,
-                                source->end_unknown, &sequence);
-        if (err != ERR_OK)
-            return err;
-    }
-    source_skip_to(source, sequence);
-    return ERR_OK;
 }
 
 /* A damaged segment is marked as a hole on both sides, wherever its damage is. The sequences tell

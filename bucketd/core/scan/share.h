@@ -36,9 +36,5 @@ bool share_rebuilds(struct scans *scans, uint32_t part, enum err err);
  * low, but behind damage it may be too high. */
 enum err share_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
                              bool end_unknown, uint64_t *ret_sequence) MUST_CHECK;
-/* Moves a partition's source to where a search for candidates has ended, beyond the event at hand.
- * NULL: beyond its range. */
-enum err share_skip(struct scans *scans, struct source *source,
-                    const struct log_place *place) MUST_CHECK;
 /* ERR_OK: no event is missing between this part and the one before. */
 enum err share_check_seam(struct scans *scans, uint32_t part, bool end_unknown) MUST_CHECK;

@@ -1,6 +1,6 @@
-/* A source yields where events are, in the order of their numbers: the sequences of a partition or
- * the versions of a stream. It looks only at indexes. The third kind, whose numbers are the
- * positions of common/position.h, has its functions in ordered.h.
+/* A source yields where events are, in the order of their numbers: the sequences of a partition,
+ * the versions of a stream, the positions of common/position.h, or addresses in the log. A further
+ * order needs only a further table of functions.
  *
  * Errors: ERR_AGAIN of the pager; ERR_CORRUPT where the event may lie in a damaged part of the log.
  * A damaged index is rebuilt on the way. */
@@ -8,7 +8,42 @@
 
 #include "bucketd/core/scan/scan.h"
 
-enum source_kind { SOURCE_PARTITION, SOURCE_STREAM, SOURCE_ORDER };
+struct fetcher;
+struct source;
+
+struct source_ops {
+    const char *unit; /* what its numbers are called */
+    /* It has the committed events of all partitions. Only an event tells its own number, so `at` is
+     * a bound until the event at hand is read. */
+    bool spans_bucket;
+
+    /* Finds the event at hand; where the range begins outside of what there is, `at` moves to the
+     * first one in it. Up to `count` offsets stand in the cursor then. ERR_NOTFOUND: there is none.
+     */
+    enum err (*seek)(struct scans *, struct fetcher *, struct source *, uint64_t count);
+    /* Fetches the event at hand. ERR_CORRUPT also where the index has led to another one.
+     * ERR_NOTFOUND: it is beyond the range. ERR_CHANGED: the source must seek again. */
+    enum err (*read)(struct scans *, struct fetcher *, struct source *,
+                     struct event_view *ret_event);
+    /* The offset of the last event, of up to `count` from the one at hand on, that is worth reading
+     * with it, if each has about so many bytes. */
+    uint64_t (*last_neighbour)(struct scans *, const struct source *, uint64_t count,
+                               uint32_t event_bytes);
+    /* The event at hand is below the watermark, whatever it says. NULL with spans_bucket. */
+    bool (*is_visible)(const struct scans *, const struct source *);
+
+    /* Skips events whose segment tells that they have none of these names, up to the range's end.
+     * ERR_NOTFOUND: the event at hand may have such a name. *ret_ways is set where several
+     * partitions skip one by one. */
+    enum err (*skip_to_names)(struct scans *, struct source *, const struct span *names,
+                              uint32_t name_count, uint32_t *ret_ways);
+    /* Moves to a place beyond the event at hand; NULL: beyond the range. ERR_NOTFOUND: it stands at
+     * an event that must be read now. ERR_CHANGED: an index was rebuilt. A source of sparse events
+     * has no such function. */
+    enum err (*skip_to_place)(struct scans *, struct source *, const struct log_place *place);
+    /* The reader's step ends. May be NULL. */
+    void (*leave)(struct scans *, const struct source *);
+};
 
 #define FIRST_UNKNOWN UINT64_MAX
 /* Positions that are looked up together. */
@@ -23,8 +58,9 @@ struct stream_part {
 
 /* What a source has learnt from the indexes. */
 struct source_cursor {
-    bool valid; /* `i`, and `partition` or `stream`, are of the part at hand */
+    bool valid; /* `i`, its numbers, and `partition` or `stream`, are of the part at hand */
     uint32_t i;
+    uint64_t part_first, part_count;
     struct index_partition partition;
     struct index_stream stream;
     uint64_t last_version;      /* the stream's, committed or not; UINT64_MAX: not known */
@@ -56,10 +92,10 @@ struct bracket {
 };
 
 struct source {
-    enum source_kind kind;
+    const struct source_ops *ops;
     uint32_t partition;
     struct uuid partition_key; /* of a stream */
-    struct span stream;        /* borrowed */
+    struct span stream;        /* borrowed; empty in other sources */
     bool reverse;
     uint64_t at, end;   /* the number of the event at hand, and of the last one that is wanted */
     bool wrapped;       /* `at` was the last number that there is, and is done */
@@ -68,20 +104,10 @@ struct source {
     /* The versions below it are trimmed, and are skipped. FIRST_UNKNOWN: it is looked up once. */
     uint64_t first;
     struct source_cursor cursor;
-    /* SOURCE_ORDER: */
+    /* With spans_bucket: */
     struct bracket bracket; /* it outlasts a restart */
     uint64_t passed;        /* about so many events, read or skipped */
 };
-
-/* Of one event, which is stored. */
-static inline struct source source_of_sequence(uint32_t partition, uint64_t sequence)
-{
-    return (struct source){.kind = SOURCE_PARTITION,
-                           .partition = partition,
-                           .at = sequence,
-                           .end = sequence,
-                           .watermark = sequence + 1};
-}
 
 /* Forgets what it knows of the indexes, which may have changed. Also before its first use. */
 static inline void source_restart(struct source *source)
@@ -98,18 +124,13 @@ static inline bool source_is_over(const struct source *source)
            (source->reverse ? source->at < source->end : source->at > source->end);
 }
 
-/* Finds the event at hand; where the range begins outside of what there is, `at` moves to the first
- * one in it. Up to `count` positions are looked up, and stand in the cursor then. ERR_NOTFOUND:
- * there is none. */
-enum err source_seek(struct scans *scans, struct source *source, uint64_t count) MUST_CHECK;
-
-/* The cursor has no position of the event at hand: source_seek must find it. */
+/* The cursor has no position of the event at hand: it must seek. */
 static inline bool source_must_seek(const struct source *source)
 {
     return source->cursor.at == source->cursor.count;
 }
 
-/* Of the event at hand, after source_seek. */
+/* Of the event at hand, after a seek. */
 static inline struct event_address source_place(const struct scans *scans,
                                                 const struct source *source)
 {
@@ -131,22 +152,11 @@ static inline void source_next(struct source *source)
         source->at += source->reverse ? UINT64_MAX : 1;
 }
 
+/* Skips the events before this number; backwards it goes on with the one before that. Never beyond
+ * the range or the watermark. */
+void source_skip_to(struct source *source, uint64_t number);
+
 /* The segment tells that the event at hand has none of these names, nor have those up to the offset
- * *ret_limit, as of stretches_next. ERR_NOTFOUND: it may have one. For all kinds. */
+ * *ret_limit, as of stretches_next. ERR_NOTFOUND: it may have one. */
 enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
                            uint32_t name_count, uint64_t *ret_limit) MUST_CHECK;
-/* Skips events whose segment tells that they have none of these names, up to the range's end.
- * ERR_NOTFOUND: the event at hand may have such a name. */
-enum err source_skip_to_names(struct scans *scans, struct source *source, const struct span *names,
-                              uint32_t name_count) MUST_CHECK;
-/* Of a partition: skips the events before a place, which lies beyond the one at hand in its part.
- * Backwards, those behind it. ERR_AGAIN; any other error: it hasn't moved. */
-enum err source_skip_within(struct scans *scans, struct source *source, uint32_t offset) MUST_CHECK;
-/* The same up to a sequence; backwards it goes on with the one before that. Never beyond the range
- * or the watermark. */
-void source_skip_to(struct source *source, uint64_t sequence);
-
-/* The position of the last event, of up to `count` from the one at hand on, that is worth reading
- * with it: they lie at most `gap` bytes apart on average, and `bytes` in all. */
-uint32_t source_dense_end(struct scans *scans, const struct source *source, uint64_t count,
-                          uint32_t gap, uint32_t bytes);

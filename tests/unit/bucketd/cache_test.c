@@ -1,5 +1,5 @@
 /* The block cache: prefixes, bounds, second chance, and everything against a naive model. */
-#include "bucketd/core/scan/cache.h"
+#include "bucketd/core/pager/cache.h"
 
 #include <check.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* Block cache (cache.h): fixed frames found by an open-addressing table, replaced by a clock hand.
  */
-#include "bucketd/core/scan/cache.h"
+#include "bucketd/core/pager/cache.h"
 
 #include <stdlib.h>
 
