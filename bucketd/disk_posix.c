@@ -343,6 +343,14 @@ static enum err posix_truncate(struct disk *disk, struct file *file, uint64_t si
     return result_of(disk, result, "truncate", file->path);
 }
 
+static uint64_t posix_room(struct disk *disk)
+{
+    struct statfs info;
+    if (fstatfs(posix_of(disk)->dir, &info) != 0 || info.f_blocks == 0)
+        return UINT64_MAX;
+    return info.f_bavail * (uint64_t)info.f_frsize;
+}
+
 static uint8_t *posix_reserve(struct disk *disk, size_t len)
 {
     (void)disk;
@@ -454,6 +462,7 @@ static const struct disk_ops posix_ops = {
     .allocate = posix_allocate,
     .size = posix_size,
     .truncate = posix_truncate,
+    .room = posix_room,
     .reserve = posix_reserve,
     .unreserve = posix_unreserve,
     .rename = posix_rename,

@@ -1,5 +1,5 @@
 /* struct env over libuv: jobs go to its thread pool and come back as events of the loop. Flushes go
- * to a thread of their own. */
+ * to a thread of their own, and so do merges. */
 #include "bucketd/env_posix.h"
 
 #include <errno.h>
@@ -128,6 +128,9 @@ bool env_posix_do_jobs(struct env_posix *env, bool flush_awaited)
     struct job_list *flushes = &env->lanes[JOB_FLUSH].waiting;
     if (env->flusher.job == NULL && flushes->first != NULL)
         flusher_start(&env->flusher, take_first(flushes));
+    struct job_list *merges = &env->lanes[JOB_MERGE].waiting;
+    if (merges->first != NULL && env->background.job == NULL)
+        background_start(&env->background, env->loop, env->env.disk, take_first(merges));
     for (unsigned kind = 0; kind < JOB_KINDS; kind++)
         start_waiting(env, &env->lanes[kind]);
     struct job *job;
@@ -185,7 +188,8 @@ void env_posix_init(struct env_posix *env, uv_loop_t *loop, struct disk *disk,
                   [JOB_CHECK] = {.threads = 1},
                   [JOB_BUILD] = {.threads = build_threads},
                   [JOB_SPACE] = {.threads = 1},
-                  [JOB_FLUSH] = {.threads = 0}}, /* none of the pool */
+                  [JOB_FLUSH] = {.threads = 0}, /* none of the pool */
+                  [JOB_MERGE] = {.threads = 0}},
     };
     flusher_init(&env->flusher, loop, disk);
     /* libuv reads it when the first job comes. */
@@ -197,4 +201,5 @@ void env_posix_init(struct env_posix *env, uv_loop_t *loop, struct disk *disk,
 void env_posix_release(struct env_posix *env)
 {
     flusher_release(&env->flusher);
+    background_release(&env->background);
 }

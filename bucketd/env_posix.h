@@ -4,6 +4,7 @@
 
 #include <uv.h>
 
+#include "bucketd/background.h"
 #include "bucketd/core/env.h"
 #include "bucketd/flusher.h"
 
@@ -31,6 +32,7 @@ struct env_posix {
     struct env_posix_links links;
     struct env_lane lanes[JOB_KINDS];
     struct flusher flusher;
+    struct background background;
     struct job_list brief; /* submitted in this step */
     uint8_t random[256];   /* the last random_left of them weren't used yet */
     size_t random_left;

@@ -25,6 +25,9 @@
 #define LINKS_MAX 8
 /* Answers that netd hasn't taken; beyond it no request is taken in. */
 #define ANSWERS_WAITING_BYTES_MAX (8u << 20)
+/* A file of a sorted run is as large as a segment, within these bounds. */
+#define RUN_FILE_BYTES_MIN (16u << 20)
+#define RUN_FILE_BYTES_MAX (256u << 20)
 
 struct daemon;
 
@@ -180,6 +183,7 @@ static void on_format_raised(void *ctx, uint64_t format)
     struct daemon *d = ctx;
     if (format >= DATA_FORMAT_DELETION)
         bucket_allow_deletions(d->bucket);
+    bucket_set_run_content(d->bucket, run_content_in(config_run_content(&d->config), format));
 }
 
 static struct buf *find_outbox(void *ctx, uint32_t number)
@@ -314,6 +318,10 @@ static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret
         .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
         .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
         .may_have_deletions = d->args.format >= DATA_FORMAT_DELETION,
+        .run_content = run_content_in(config_run_content(c), d->args.format),
+        .run_file_bytes =
+            min_u64(max_u64(c->segment.size_bytes, RUN_FILE_BYTES_MIN), RUN_FILE_BYTES_MAX),
+        .merge_bytes_per_s = max_u64(c->runs.bytes_per_s / sharers, 1),
         .cache_bytes = (c->cache.capacity_bytes - shelf_budget(c->cache.capacity_bytes)) / sharers,
         .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
         .read_files = files - own_files,

@@ -1,7 +1,8 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/outbox.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
-  'core/division.c', 'core/division_prepare.c', 'core/dispatch.c', 'core/jobs.c', 'core/derived/derived.c',
+  'core/division.c', 'core/division_prepare.c', 'core/dispatch.c', 'core/jobs.c', 'core/merging.c',
+  'core/derived/derived.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c',
   'core/events/gate.c', 'core/events/order.c',
@@ -36,6 +37,8 @@ bucket_core_sources = [
   'core/scan/fetch.c', 'core/scan/pace.c', 'core/scan/reader.c', 'core/scan/source.c',
   'core/scan/candidates.c', 'core/scan/match.c', 'core/scan/positions.c',
   'core/scan/old.c', 'core/scan/ordered.c', 'core/scan/seek.c', 'core/scan/share.c',
+  'core/runs/bundle.c', 'core/runs/directory.c', 'core/runs/erase.c', 'core/runs/file.c', 'core/runs/merge.c',
+  'core/runs/runs.c', 'core/runs/sorter.c', 'core/runs/upkeep.c', 'core/runs/writer.c',
   'core/raft/catchup.c', 'core/raft/changes.c', 'core/raft/election.c', 'core/raft/follow.c', 'core/raft/lead.c',
   'core/raft/members.c', 'core/raft/peers.c', 'core/raft/raft.c', 'core/raft/roles.c', 'core/raft/state.c',
   'core/raft/ticks.c', 'core/raft/birth.c', 'core/raft/pair.c',
@@ -62,7 +65,7 @@ endif
 bucket_relay_lib = static_library('bucket_relay', 'relay.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 bucketd = executable('sierradb-bucketd', 'main.c', 'disk_direct.c', 'disk_posix.c', 'env_posix.c', 'flusher.c',
-  'report.c', include_directories: root, link_args: whole_program,
+  'background.c', 'report.c', include_directories: root, link_args: whole_program,
   dependencies: [uv, threads],
   link_with: [bucket_core_lib, bucket_relay_lib, link_lib, proto_lib, common_lib],
   install: true, install_dir: get_option('libexecdir') / 'sierradb')

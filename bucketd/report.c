@@ -26,6 +26,16 @@ static void report_groups(struct bucket *bucket, struct buf *out)
     buf_release(&records);
 }
 
+static void report_runs(const struct bucket_stats *s, struct buf *out)
+{
+    buf_printf(out,
+               "runs %lu\nrun_bytes %lu\nuncovered_segments %lu\nruns_damaged %lu\nmerges %lu\n"
+               "merged_bytes %lu\nmerging_segments %lu\nmerging_percent %lu\n"
+               "merging_lacks_room %d\n",
+               s->runs, s->run_bytes, s->uncovered_segments, s->runs_damaged, s->merges,
+               s->merged_bytes, s->merging_segments, s->merging_percent, s->merging_lacks_room);
+}
+
 void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
 {
     struct bucket_stats s;
@@ -58,6 +68,7 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
                s.rewritten_segments, s.freed_bytes);
     buf_printf(out, "holds %lu\noldest_hold_ms %lu\nhold_waits %lu\nhold_waiters %lu\n", s.holds,
                s.oldest_hold_ms, s.hold_waits, s.hold_waiters);
+    report_runs(&s, out);
     report_groups(bucket, out);
     struct backup_point point;
     if (bucket_get_backup_point(bucket, &point))

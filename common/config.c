@@ -81,6 +81,7 @@ void config_release(struct config *config)
         case CONFIG_path:
         case CONFIG_address:
         case CONFIG_protocol:
+        case CONFIG_content:
         case CONFIG_level:
             free(*(char **)field);
             break;
@@ -208,6 +209,8 @@ static bool set_text(struct config *config, const struct config_key *key, const 
         valid = address_parse(value, &address, &address_len);
     else if (key->type == CONFIG_protocol)
         valid = strcmp(value, "auto") == 0 || strcmp(value, "2") == 0 || strcmp(value, "3") == 0;
+    else if (key->type == CONFIG_content)
+        valid = run_content_parse(value, &(enum run_content){0});
     else if (key->type == CONFIG_level)
         valid = log_level_parse(value, &level);
     if (!valid)
@@ -291,6 +294,7 @@ enum err config_assign(struct config *config, const struct config_key *key, cons
     case CONFIG_secret:
     case CONFIG_address:
     case CONFIG_protocol:
+    case CONFIG_content:
     case CONFIG_level:
         done = set_text(config, key, value);
         break;
@@ -362,6 +366,9 @@ static void print_expected(const struct config_key *key, struct buf *out)
     case CONFIG_protocol:
         buf_printf(out, "auto, 2 or 3");
         break;
+    case CONFIG_content:
+        buf_printf(out, "auto, events, addresses or none");
+        break;
     case CONFIG_level:
         buf_printf(out, "debug, info, warn or error");
         break;
@@ -397,6 +404,7 @@ static const char *type_name(enum config_type type)
         [CONFIG_bytes] = "bytes",       [CONFIG_text] = "text",       [CONFIG_path] = "path",
         [CONFIG_secret] = "secret",     [CONFIG_address] = "IP:PORT", [CONFIG_peers] = "peers",
         [CONFIG_protocol] = "protocol", [CONFIG_level] = "level",     [CONFIG_ids] = "ids",
+        [CONFIG_content] = "text",
     };
     return names[type];
 }

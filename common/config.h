@@ -11,6 +11,7 @@
 #include "common/buf.h"
 #include "common/err.h"
 #include "common/log.h"
+#include "common/run_content.h"
 
 struct config_memory;
 
@@ -112,6 +113,10 @@ struct config {
         uint64_t uncommitted_bytes;
     } replication;
     struct {
+        char *content; /* see config_run_content */
+        uint64_t bytes_per_s;
+    } runs;
+    struct {
         uint64_t size_bytes;
         bool compression;
         uint64_t scrub_bytes_per_s;
@@ -204,3 +209,10 @@ bool config_show(const struct config *config, unsigned index, struct config_show
 void config_shown_release(struct config_shown *shown);
 /* A table of all keys: name, type, default, bounds, meaning. */
 void config_print_help(struct buf *out);
+
+static inline enum run_content config_run_content(const struct config *config)
+{
+    enum run_content content = RUN_CONTENT_AUTO;
+    (void)run_content_parse(config->runs.content, &content); /* it was checked when it was set */
+    return content;
+}

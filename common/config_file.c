@@ -302,7 +302,8 @@ static bool wants_text(const struct config_key *key)
 {
     return key->type == CONFIG_text || key->type == CONFIG_path || key->type == CONFIG_secret ||
            key->type == CONFIG_address || key->type == CONFIG_peers || key->type == CONFIG_level ||
-           key->type == CONFIG_protocol || key->type == CONFIG_bytes || key->type == CONFIG_ids;
+           key->type == CONFIG_protocol || key->type == CONFIG_content ||
+           key->type == CONFIG_bytes || key->type == CONFIG_ids;
 }
 
 /* Nothing stands behind a key, as where all keys of a section are comments. */
@@ -560,6 +561,7 @@ static void print_value(const struct config *config, const struct config_key *ke
     case CONFIG_secret:
     case CONFIG_address:
     case CONFIG_protocol:
+    case CONFIG_content:
     case CONFIG_level:
         print_quoted(*(char *const *)field, out);
         return;

@@ -16,6 +16,7 @@ enum config_type {
     CONFIG_address,
     CONFIG_peers,
     CONFIG_protocol,
+    CONFIG_content,
     CONFIG_level,
     CONFIG_ids,
 };

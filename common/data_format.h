@@ -24,6 +24,8 @@ enum data_format {
     DATA_FORMAT_ZONES,        /* zones in the list of the nodes, and placement by them */
     DATA_FORMAT_TRANSACTIONS, /* prepares in the log, events that are parts of a transaction */
     DATA_FORMAT_TAGS,         /* events with tags and their index, filters with items, conditions */
+    /* Sorted runs with copies of events: an older program would leave erased content in them. */
+    DATA_FORMAT_RUNS,
     DATA_FORMAT_END
 };
 /* The newest that this program knows. */
@@ -39,6 +41,7 @@ static inline const char *data_format_version(unsigned format)
         [DATA_FORMAT_GROWTH] = "0.2.0",       [DATA_FORMAT_DELETION] = "0.2.0",
         [DATA_FORMAT_ORDER] = "0.3.0",        [DATA_FORMAT_ZONES] = "0.3.0",
         [DATA_FORMAT_TRANSACTIONS] = "0.3.0", [DATA_FORMAT_TAGS] = "0.3.0",
+        [DATA_FORMAT_RUNS] = "0.4.0",
     };
     return format < DATA_FORMAT_END && versions[format] != 0 ? versions[format] : "a newer one";
 }

@@ -6,3 +6,6 @@
 void priority_prompt(void);
 /* It gets what others leave. Begins a session of its own, so it must not lead a process group. */
 void priority_background(void);
+/* The calling thread gives way to others, for processor and disk, but never starves: it may hold a
+ * lock of malloc or of the file system that they need. */
+void priority_low_thread(void);

@@ -21,7 +21,7 @@
 static void on_tick(uv_timer_t *timer);
 static void find_faults(struct netd *netd);
 static void find_certificate_faults(struct netd *netd);
-static void ask_for_rules(struct netd *netd, uint64_t now_ms);
+static void ask_for_format(struct netd *netd, uint64_t now_ms);
 static void end_turn(void *ctx);
 static void wake_for_order(struct netd *netd);
 static void stay_awake(uv_idle_t *awake);
@@ -218,10 +218,13 @@ static void init_formats(struct netd *netd, const struct child_args *args)
     const struct config *config = services->config;
     formats_init(&services->formats, cluster_peers(services->cluster), args->format,
                  config->network.request_timeout_ms);
+    const enum run_content content = config_run_content(config);
+    const uint64_t runs_format = content >= RUN_CONTENT_EVENTS ? DATA_FORMAT_RUNS : 0;
     positions_init(&services->positions,
                    &(struct positions_config){.formats = &services->formats,
                                               .router = services->router,
                                               .had_log = args->had_log,
+                                              .new_format = runs_format,
                                               .ctx = netd,
                                               .ask_heads = ask_heads},
                    services_now_ms(services));
@@ -229,6 +232,9 @@ static void init_formats(struct netd *netd, const struct child_args *args)
     struct span word;
     netd->has_rules =
         retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
+    netd->wanted_format = netd->has_rules ? DATA_FORMAT_DELETION : 0;
+    if (content == RUN_CONTENT_EVENTS)
+        netd->wanted_format = DATA_FORMAT_RUNS;
 }
 
 static void init_routing(struct netd *netd, const struct child_args *args)
@@ -385,8 +391,8 @@ static void on_tick(uv_timer_t *timer)
     router_tick(services->router, now);
     find_faults(netd); /* before clients_tick ends a pause in accepting */
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
-    if (netd->has_rules)
-        ask_for_rules(netd, now);
+    if (netd->wanted_format > netd->services.formats.ready)
+        ask_for_format(netd, now);
     formats_tick(&netd->services.formats);
     positions_tick(&netd->services.positions, now);
     subscriptions_tick(services->hubs, now);
@@ -438,12 +444,15 @@ static void find_certificate_faults(struct netd *netd)
     faults_add(&netd->faults, FAULT_CERTIFICATE_INVALID, span_str(text));
 }
 
-/* No command asks for the format that rules need. They wait until all nodes know it. */
-static void ask_for_rules(struct netd *netd, uint64_t now_ms)
+/* No command asks for the formats that keys need. They wait until all nodes know them, and rules
+ * don't wait for runs. */
+static void ask_for_format(struct netd *netd, uint64_t now_ms)
 {
+    struct formats *formats = &netd->services.formats;
     struct buf why = {0};
-    netd->has_rules =
-        formats_ask(&netd->services.formats, DATA_FORMAT_DELETION, now_ms, &why) != FORMAT_READY;
+    const enum format_answer answer = formats_ask(formats, netd->wanted_format, now_ms, &why);
+    if (answer == FORMAT_REFUSED && netd->has_rules)
+        (void)formats_ask(formats, DATA_FORMAT_DELETION, now_ms, &why);
     buf_release(&why);
 }
 

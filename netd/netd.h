@@ -24,7 +24,8 @@ struct netd {
     uv_idle_t awake; /* while the router gathers appends */
     uint64_t trim_at_ms;
     uint64_t spare_min; /* memory that isn't in use and can't be given back */
-    bool has_rules;     /* deletion.rules, and buckets may not apply them yet */
+    bool has_rules;     /* deletion.rules */
+    uint64_t wanted_format; /* that the configuration needs */
     bool said_bye;
     uint64_t stop_at_ms; /* loop time: leave, whatever is in flight */
 };

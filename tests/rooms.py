@@ -31,11 +31,13 @@ ROOMS = {
     "bucketd/core/log": "bucketd/core/env.h bucketd/core/planted.h",
     "bucketd/core/pager": "bucketd/core/env.h",
     "bucketd/core/index": "bucketd/core/env.h bucketd/core/log bucketd/core/pager",
-    "bucketd/core/scan": "bucketd/core/deletion bucketd/core/index bucketd/core/log bucketd/core/pager",
+    "bucketd/core/runs": "bucketd/core/env.h bucketd/core/deletion bucketd/core/index bucketd/core/log",
+    "bucketd/core/scan": "bucketd/core/deletion bucketd/core/index bucketd/core/log bucketd/core/pager"
+                         " bucketd/core/runs",
     "bucketd/core/raft": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
     "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/holds bucketd/core/index"
-                           " bucketd/core/log",
+                           " bucketd/core/log bucketd/core/runs",
     "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
                            " bucketd/core/index/segment_files.h",
     "bucketd/core/derived": "bucketd/core/deletion bucketd/core/groups bucketd/core/holds bucketd/core/index"
@@ -51,7 +53,7 @@ ROOMS = {
 
     "supervisor/node": "bucketd/core/log/format.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
-                        " bucketd/core/holds/file.h",
+                        " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h",
     "supervisor/operator": "supervisor/node supervisor/files",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"

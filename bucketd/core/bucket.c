@@ -95,6 +95,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
                                       .ctx = bucket,
                                       .on_damage = repair_on_damage},
                env);
+    merging_init(bucket);
     init_derived(bucket);
     init_events(bucket);
     init_groups(bucket);
@@ -112,6 +113,7 @@ static struct wal *new_wal(struct bucket *bucket)
         .on_durable = wal_on_durable,
         .on_roll = wal_on_roll,
         .on_space = on_room,
+        .make_room = merging_make_room,
         .memory_used = memory_used,
     };
     return wal_new(&bucket->wal_config, bucket->env, &callbacks);
@@ -149,6 +151,7 @@ static void init_events(struct bucket *bucket)
         .scans = {.env = env,
                   .wal = wal,
                   .segments = &bucket->segments,
+                  .runs = &bucket->runs,
                   .pager = &bucket->pager,
                   .has_replicas = !raft_is_alone(raft),
                   .pace = {.stored = &events->counts.stored},
@@ -256,6 +259,8 @@ void bucket_free(struct bucket *bucket)
     order_forget(&bucket->events.order);
     raft_free(bucket->raft);
     repair_release(bucket);
+    upkeep_release(&bucket->upkeep);
+    runs_release(&bucket->runs);
     segments_release(&bucket->segments);
     pager_release(&bucket->pager);
     wal_free(bucket->wal);
@@ -278,6 +283,7 @@ enum err bucket_open(struct bucket *bucket)
         err = derived_open(&bucket->derived, &recovery);
     if (err != ERR_OK)
         return err;
+    upkeep_open(&bucket->upkeep);
     commit_open(&bucket->events.partitions, recovery.damaged);
     bucket->events.damage =
         (struct lsn){.segment = recovery.segment, .offset = recovery.damage_offset};
@@ -359,6 +365,9 @@ uint64_t bucket_turn(struct bucket *bucket)
         next = min_u64(next, scrub_turn(&bucket->scrub, env->ops->now_ns(env), sealed));
     if (!bucket->stopping)
         building_turn(&bucket->segments);
+    if (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS ||
+        bucket->upkeep.owes_room)
+        next = min_u64(next, merging_turn(bucket, env->ops->now_ns(env)));
     if (bucket->events.searches != NULL && !bucket->stopping)
         next = min_u64(next, search_turn(&bucket->events));
     if (bucket->ledger.has_newest && !bucket->stopping)

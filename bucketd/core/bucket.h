@@ -10,6 +10,7 @@
 #include "common/histogram.h"
 #include "common/limits.h"
 #include "common/retention.h"
+#include "common/run_content.h"
 
 struct bucket;
 
@@ -42,6 +43,9 @@ struct bucket_config {
     uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
     struct retention_rules rules; /* their text must outlive the bucket */
     bool may_have_deletions;      /* as for groups; later: bucket_allow_deletions */
+    /* Sorted runs (runs/upkeep.h); later: bucket_set_run_content. The numbers: 0 for the usual. */
+    enum run_content run_content;
+    uint64_t run_file_bytes, merge_bytes_per_s;
 
     /* Replication; all of it may be 0 where this node is the only replica. */
     uint32_t replicas[REPLICAS_MAX]; /* nodes that held this bucket at the cluster's birth; the same
@@ -83,6 +87,9 @@ struct bucket_stats {
     uint64_t erasures_waiting, rewritten_segments, freed_bytes;
     uint64_t holds, oldest_hold_ms; /* of transactions over several keys */
     uint64_t hold_waits, hold_waiters;
+    uint64_t runs, run_bytes, uncovered_segments, merges, merged_bytes, runs_damaged;
+    uint64_t merging_segments, merging_percent; /* of the run that is being written; 0: none is */
+    bool merging_lacks_room;
     bool erasing_late, erasing_lacks_room;
 };
 
@@ -132,6 +139,9 @@ bool bucket_is_released(const struct bucket *bucket);
 
 /* The data's format allows deletions from now on, so rules apply. */
 void bucket_allow_deletions(struct bucket *bucket);
+
+/* The data's format allows other runs from now on. */
+void bucket_set_run_content(struct bucket *bucket, enum run_content content);
 
 /* Somebody else has read this segment and found damage: it is looked at, and repaired. */
 void bucket_on_damage_found(struct bucket *bucket, uint64_t segment);

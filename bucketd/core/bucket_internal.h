@@ -34,6 +34,9 @@ struct bucket {
     struct cache *cache;
     struct pager pager;
     struct segments segments;
+    struct runs runs;
+    struct upkeep upkeep;
+    uint64_t checked_round; /* of the scrubber, behind which the runs were checked */
     struct ledger ledger;
     struct deletions deletions;
     struct holds holds;
@@ -97,6 +100,13 @@ bool repair_waits(const struct bucket *bucket);
 /* A file was written anew, by a repair or without what was deleted. */
 bool repair_may_replace(void *ctx, uint64_t segment);
 void repair_on_replaced(void *ctx, uint64_t segment, struct index *index);
+
+/* --- merging.c --- */
+void merging_init(struct bucket *bucket);
+/* Returns the next wanted time. */
+uint64_t merging_turn(struct bucket *bucket, uint64_t now);
+/* For the log's callback make_room. */
+bool merging_make_room(void *ctx);
 
 /* --- deleting.c --- */
 /* Before wal_open, and after it. */

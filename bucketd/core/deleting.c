@@ -30,6 +30,7 @@ void deleting_init(struct bucket *bucket)
         .env = bucket->env,
         .wal = bucket->wal,
         .segments = &bucket->segments,
+        .upkeep = &bucket->upkeep,
         .deletions = &bucket->deletions,
         .holds = &bucket->holds,
         .within_ns = or_default(config->erase_within_ns, WITHIN_NS_DEFAULT),

@@ -57,6 +57,8 @@ struct disk_ops {
     enum err (*allocate)(struct disk *, struct file *, uint64_t offset, uint64_t len);
     enum err (*size)(struct disk *, struct file *, uint64_t *ret_size);
     enum err (*truncate)(struct disk *, struct file *, uint64_t size);
+    /* Bytes that are free on the file system; UINT64_MAX: nobody knows. */
+    uint64_t (*room)(struct disk *);
     /* Zeroed memory that takes room only where it was written to: for files of which parts are
      * read. */
     uint8_t *(*reserve)(struct disk *, size_t len);
@@ -66,7 +68,8 @@ struct disk_ops {
     enum err (*mkdir)(struct disk *, const char *path);  /* ERR_OK where it exists already */
     enum err (*sync_dir)(struct disk *,
                          const char *path); /* creations and renames in it are durable */
-    /* Calls each(ctx, name) for every entry but . and .., in ascending order of names. */
+    /* Calls each(ctx, name) for every entry but . and .., in ascending order of names. It must
+     * not change the directory. */
     enum err (*list)(struct disk *, const char *path, void (*each)(void *ctx, const char *name),
                      void *ctx);
 };
@@ -82,8 +85,9 @@ enum job_kind {
     JOB_BUILD, /* indexes, summaries, repaired segments: may take long */
     JOB_SPACE, /* room for the log */
     JOB_FLUSH, /* of the log */
+    JOB_MERGE, /* of sorted runs: at a low priority, and one at a time */
 };
-#define JOB_KINDS 5u
+#define JOB_KINDS 6u
 
 /* `work` runs in a thread of the pool and may touch only the job itself, what it points at that
  * nobody else changes meanwhile, and the disk. `done` runs in the core's thread afterwards; the job

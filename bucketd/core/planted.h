@@ -55,6 +55,11 @@ enum planted {
     PLANT_ERASED_SENT_AGAIN,        /* erased content is sent to other replicas from memory */
     PLANT_SHELF_UNTRIMMED,       /* the shelf misses that an append trims its stream */
     PLANT_SHELF_FIRST_LOST,      /* a query puts a trimmed stream there as if it were whole */
+    PLANT_RUN_NOT_ERASED,           /* a round leaves the runs as they are */
+    PLANT_RUN_MERGED_NOT_ERASED,    /* ... what an unfinished merge has written */
+    PLANT_MERGE_IN_ROUND,           /* a merge copies content that its round has yet to erase */
+    PLANT_RUN_SHOWS_ERASED,         /* a copy in a run is shown although its erasure waits */
+    PLANT_RUN_UNTRIMMED,            /* a read misses that a bundle's stream is trimmed */
     PLANT_IDLE_SEGMENT_STAYS,       /* a round doesn't leave the newest segment */
     /* Of positions. */
     PLANT_LANES,                  /* a bucket takes any position, not only those of its lane */

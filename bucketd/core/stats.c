@@ -1,6 +1,21 @@
 /* The counters of a bucket, and how long transactions take until they are committed. */
 #include "bucketd/core/bucket_internal.h"
 
+static void get_run_stats(const struct bucket *bucket, struct bucket_stats *stats)
+{
+    const struct runs *runs = &bucket->runs;
+    const struct upkeep *upkeep = &bucket->upkeep;
+    stats->runs = runs->count;
+    stats->run_bytes = runs->bytes;
+    stats->uncovered_segments = upkeep_uncovered(upkeep);
+    stats->merges = upkeep->merges;
+    stats->merged_bytes = upkeep->merged_bytes;
+    stats->runs_damaged = runs->damaged;
+    stats->merging_lacks_room = upkeep->lacks_room;
+    stats->merging_segments = runs->next.to - runs->next.from;
+    stats->merging_percent = 100 * max_u64(upkeep->merged_hash, run_hash_end(&runs->next)) >> 32;
+}
+
 void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stats)
 {
     const struct events_counts *counts = &bucket->events.counts;
@@ -43,6 +58,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
         since_ms != 0 && since_ms + bucket->reclaim.config.within_ns / NS_PER_MS <
                              bucket->env->ops->clock_ms(bucket->env);
     ret_stats->erasing_lacks_room = bucket->reclaim.lacks_room;
+    get_run_stats(bucket, ret_stats);
 }
 
 void bucket_get_groups(struct bucket *bucket, size_t count, struct buf *out)

@@ -12,19 +12,18 @@ static bool has_format(const struct positions *positions);
 static bool has_held_enough(const struct positions *positions, uint64_t now_ms);
 static void advance(struct positions *positions, uint64_t now_ms);
 static void find_out(struct positions *positions, uint64_t now_ms);
+static void begin_new_store(struct positions *positions, uint64_t now_ms);
 static void raise_format(struct positions *positions, uint64_t now_ms);
 static void enter(struct positions *positions, enum positions_state state);
 
 void positions_init(struct positions *positions, const struct positions_config *config,
                     uint64_t now_ms)
 {
-    *positions = (struct positions){.config = *config};
+    *positions = (struct positions){.config = *config, .format = DATA_FORMAT_ORDER};
     if (config->formats->ready >= DATA_FORMAT_ORDER)
         enter(positions, POSITIONS_ON);
     else if (config->formats->peers == NULL && !config->had_log)
-        enter(positions, POSITIONS_RAISING); /* no other disk can have events */
-    if (positions->state == POSITIONS_RAISING)
-        raise_format(positions, now_ms);
+        begin_new_store(positions, now_ms); /* no other disk can have events */
 }
 
 bool positions_admit_append(struct positions *positions, uint64_t now_ms)
@@ -58,8 +57,7 @@ void positions_on_heads(struct positions *positions, enum heads_found found, uin
     if (positions->state != POSITIONS_UNDECIDED)
         return;
     if (found == HEADS_EMPTY) {
-        enter(positions, POSITIONS_RAISING);
-        raise_format(positions, now_ms);
+        begin_new_store(positions, now_ms);
     } else if (found == HEADS_EVENTS || positions->config.had_log) {
         /* Only the buckets of a new disk are likely to be just starting. */
         enter(positions, POSITIONS_OFF);
@@ -125,12 +123,21 @@ static void find_out(struct positions *positions, uint64_t now_ms)
     }
 }
 
+static void begin_new_store(struct positions *positions, uint64_t now_ms)
+{
+    const struct positions_config *config = &positions->config;
+    if (formats_who_knows(config->formats, config->new_format) == KNOWN_BY_ALL)
+        positions->format = max_u64(positions->format, config->new_format);
+    enter(positions, POSITIONS_RAISING);
+    raise_format(positions, now_ms);
+}
+
 /* A position that this netd has learned shows that some node has found the format ready. */
 static void raise_format(struct positions *positions, uint64_t now_ms)
 {
     const struct positions_config *config = &positions->config;
     struct buf why = {0};
-    if (formats_ask(config->formats, DATA_FORMAT_ORDER, now_ms, &why) == FORMAT_READY ||
+    if (formats_ask(config->formats, positions->format, now_ms, &why) == FORMAT_READY ||
         (has_format(positions) && router_clock(config->router)->position != 0))
         enter(positions, POSITIONS_ON);
     buf_release(&why);

@@ -25,7 +25,8 @@ enum heads_found { HEADS_EMPTY, HEADS_EVENTS, HEADS_FAILED };
 struct positions_config {
     struct formats *formats;
     struct router *router;
-    bool had_log; /* the disk wasn't empty when this netd started */
+    bool had_log;        /* the disk wasn't empty when this netd started */
+    uint64_t new_format; /* that a new store gets, if it is higher and all nodes know it */
     void *ctx;
     /* Asks all buckets whether they are empty. positions_on_heads follows, but not from within. */
     void (*ask_heads)(void *ctx);
@@ -34,6 +35,7 @@ struct positions_config {
 struct positions {
     struct positions_config config;
     enum positions_state state;
+    uint64_t format;        /* that is raised */
     bool asking;            /* a round of heads is under way */
     uint64_t ask_at_ms;     /* no round begins before */
     uint64_t hold_until_ms; /* appends wait for the end of this state so long; 0: none has waited */

@@ -89,7 +89,7 @@ static enum err read_open(struct disk *disk, const char *path, enum open_mode mo
                           struct file **ret_file)
 {
     const struct disk_read *read = (struct disk_read *)disk;
-    if (mode != OPEN_READ)
+    if (mode != OPEN_READ && mode != OPEN_RANDOM)
         return ERR_IO;
     if (read->later != NULL && strcmp(path, read->later) == 0)
         return ERR_NOTFOUND;

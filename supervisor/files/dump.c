@@ -12,6 +12,7 @@
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/format.h"
 #include "bucketd/core/log/log.h"
+#include "bucketd/core/runs/format.h"
 #include "common/buf.h"
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
@@ -19,6 +20,7 @@
 #include "supervisor/files/dump_json.h"
 #include "supervisor/files/dump_prepares.h"
 #include "supervisor/files/escaped.h"
+#include "supervisor/files/run_files.h"
 
 #define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
 
@@ -80,6 +82,8 @@ static int dump_file(struct dump *dump, const char *path)
     err = disk->ops->pread(disk, file, 0, &header, sizeof header, &got);
     if (err == ERR_OK && got == sizeof header && header.magic == SEGMENT_MAGIC)
         status = dump_segment(dump, path, disk, file, &header);
+    else if (err == ERR_OK && header.magic == RUN_MAGIC)
+        status = run_files_dump(path, dump->json);
     else if (err == ERR_OK)
         status = dump_whole(disk, file, header.magic, path, dump->json);
     disk->ops->close(disk, file);

@@ -14,6 +14,7 @@
 #include "common/stream_name.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/escaped.h"
+#include "supervisor/files/run_files.h"
 #include "supervisor/files/running.h"
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/files/verify_index.h"
@@ -73,6 +74,9 @@ static void check_entry(struct walk *walk, const struct wal_entry *entry);
 static void check_event(struct walk *walk, const struct event_view *event, uint32_t position);
 static void check_stream(struct walk *walk, const struct event_view *event, uint64_t offset);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
+static void on_corrupt_run(void *ctx, const char *name);
+static void run_problem(struct walk *walk, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 static void problem(struct walk *walk, uint64_t offset, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 static void problem_in(struct walk *walk, const char *file, uint64_t offset, const char *format,
@@ -106,6 +110,8 @@ enum err verify_bucket(struct verify_bucket *out)
     enum err err = walk.disk->ops->list(walk.disk, "segments", numbers_each, &numbers);
     if (err == ERR_OK || err == ERR_NOTFOUND)
         err = walk_segments(&walk, &numbers);
+    if (err == ERR_OK)
+        run_files_verify(walk.disk, on_corrupt_run, &walk);
     if (walk.summary != NULL)
         index_summary_free(walk.summary);
     out->streams = verify_streams_count(walk.streams);
@@ -534,6 +540,23 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
         walk->out->harmless++; /* what the other copy tells, or the segment before */
     else
         walk->hole = walk->out->end_damaged = true;
+}
+
+/* It is told with its first segment. */
+static void on_corrupt_run(void *ctx, const char *name)
+{
+    struct walk *walk = ctx;
+    walk->segment = strtoull(name, NULL, 10);
+    run_problem(walk, "the sorted run %s is corrupt; a read or scrubbing will rebuild it", name);
+}
+
+static void run_problem(struct walk *walk, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    walk->out->harmless++;
+    problem_in(walk, VERIFY_RUNS, 0, format, args);
+    va_end(args);
 }
 
 static void problem(struct walk *walk, uint64_t offset, const char *format, ...)

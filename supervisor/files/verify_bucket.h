@@ -7,10 +7,12 @@
 
 /* So many problems are kept and printed for each bucket; all are counted. */
 #define VERIFY_PROBLEMS_MAX 50u
+/* Sorted runs lie beside the segments. The text of the problem names the file. */
+#define VERIFY_RUNS "runs"
 
 struct verify_problem {
     uint64_t segment, offset;
-    const char *file; /* in the segment's directory; static */
+    const char *file; /* in the segment's directory, or VERIFY_RUNS; static */
     char *what;
 };
 
@@ -20,8 +22,8 @@ struct verify_bucket {
     struct uuid cluster_id;
     const char *dir;
     uint32_t node, replica_count;
-    bool listed; /* the node has a list of nodes: the log is a replica's, and may be empty */
-    bool had_log;                               /* meta.json knows of a log here */
+    bool listed;  /* the node has a list of nodes: the log is a replica's, and may be empty */
+    bool had_log; /* meta.json knows of a log here */
     void (*on_read)(void *ctx, uint64_t bytes); /* so many more were read */
     void *ctx;
 

@@ -40,6 +40,7 @@ static const uint8_t spare[] = {TERM, LINK, RESTARTS, PID, LEADER, UPTIME, FSYNC
 static void fill_row(const json_t *process, char row[COLUMNS][TABLE_CELL_LEN]);
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out);
 static void print_erasures(const json_t *process, unsigned columns, struct buf *out);
+static void print_merges(const json_t *process, unsigned columns, struct buf *out);
 
 static const char *text_of(const json_t *object, const char *name)
 {
@@ -81,6 +82,8 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
     for (size_t i = 0; i < json_array_size(processes); i++)
         print_erasures(json_array_get(processes, i), columns, out);
     for (size_t i = 0; i < json_array_size(processes); i++)
+        print_merges(json_array_get(processes, i), columns, out);
+    for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
 }
 
@@ -116,6 +119,24 @@ static void print_erasures(const json_t *process, unsigned columns, struct buf *
         text_print(out, columns,
                    "! %s can't remove what was deleted: free enough disk space for one segment",
                    text_of(process, "name"));
+}
+
+static void print_merges(const json_t *process, unsigned columns, struct buf *out)
+{
+    const json_t *stats = json_object_get(process, "stats");
+    json_int_t segments = json_integer_value(json_object_get(stats, "merging_segments"));
+    json_int_t uncovered = json_integer_value(json_object_get(stats, "uncovered_segments"));
+    if (json_integer_value(json_object_get(stats, "merging_lacks_room")) != 0)
+        text_print(out, columns,
+                   "note: %s: loads are slower, because the disk has no room for sorted runs; free "
+                   "some, or see runs.content",
+                   text_of(process, "name"));
+    else if (segments > 0)
+        text_print(out, columns,
+                   "%s: merging a sorted run of %lld segments, %lld %% done; %lld not yet in a run",
+                   text_of(process, "name"), (long long)segments,
+                   (long long)json_integer_value(json_object_get(stats, "merging_percent")),
+                   (long long)uncovered);
 }
 
 void status_print_groups(const json_t *process, unsigned columns, struct buf *out)

@@ -298,9 +298,12 @@ static void print_problems(const struct verify_bucket *bucket)
     for (size_t i = 0; i < bucket->list_count; i++) {
         const struct verify_problem *problem = &bucket->list[i];
         char dir[32];
-        printf("%s/%s/%s, offset %" PRIu64 ": %s\n", bucket->dir,
-               wal_segment_dir(problem->segment, dir), problem->file, problem->offset,
-               problem->what);
+        if (strcmp(problem->file, VERIFY_RUNS) == 0)
+            printf("%s/segments/%s: %s\n", bucket->dir, problem->file, problem->what);
+        else
+            printf("%s/%s/%s, offset %" PRIu64 ": %s\n", bucket->dir,
+                   wal_segment_dir(problem->segment, dir), problem->file, problem->offset,
+                   problem->what);
     }
     if (bucket->problems > bucket->list_count)
         printf("bucket %" PRIu32 ": and %" PRIu64 " more\n", bucket->bucket,

@@ -8,6 +8,7 @@ import contextlib
 import functools
 import os
 import random
+import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -25,6 +26,7 @@ from tests.bench.stores import (
     settle,
     times,
 )
+from tests.bench.threads import merge_threads, standing_still
 from tests.support.groups import Group
 from tests.support.node import process_rss, wait_for
 
@@ -52,7 +54,7 @@ def measure(bench, kinds) -> None:
     parts = [
         (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *long_streams()]),
         (kinds, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *against_fewer_streams(), *with_small_cache(),
-                            *single_events(), *from_disk(), *filtered_readers()]),
+                            *single_events(), *from_disk(), *writers_beside_merges(), *filtered_readers()]),
         (nodes, LARGE, {"config": MANY_SEGMENTS}, list(writers_beside_readers("1,000 segments"))),
     ]
     for taking_part, streams, options, rows in parts:
@@ -68,7 +70,9 @@ def filled(bench, kind, streams, **options):
     with bench.open(kind, **options) as store:
         bench.say(f"{store.name}: storing {streams:,} streams")
         store.fill_orders(streams)
+        began = time.monotonic()
         settle(store)
+        bench.say(f"{store.name}: idle after {time.monotonic() - began:.0f} s")
         yield store
 
 
@@ -160,6 +164,7 @@ def in_memory(streams, loaders, cyclers):
                    functools.partial(serve_in_turn, streams, work, clients))
     if streams == LARGE:
         yield f"{streams:,} streams: memory of all processes", memory
+        yield f"{streams:,} streams: disk space", disk_space
 
 
 def memory(bench, stores, name):
@@ -168,6 +173,13 @@ def memory(bench, stores, name):
         children = store.node.children()
         total = sum(map(process_rss, [store.pid, *children.values()])) - process_rss(children["netd"], "RssShmem")
         bench.record(name, "MiB", store, {"rate": total / 2**20})
+
+
+def disk_space(bench, stores, name):
+    for store in on_disk(stores):
+        bench.record(name, "MiB", store, {"rate": store.disk_bytes() / 2**20})
+        if isinstance(store, SierraDB):
+            bench.record(f"{name} of sorted runs", "MiB", store, {"rate": store.node.total("run_bytes") / 2**20})
 
 
 def against_fewer_streams():
@@ -297,6 +309,34 @@ def writers_beside_readers(store_text):
         after_cold_starts(bench, nodes_of(stores), name, "times", slowdown)
 
     yield f"{store_text} from the disk: p99 of 4 writers beside 16 readers, to their p99 alone", run
+
+
+def writers_beside_merges():
+    """All buckets build their runs from nothing, as after an upgrade. For as long as all of them do, their merges run
+    and stand still in turn."""
+
+    def all_merge(store):
+        stats = [process["stats"] for process in store.node.status()["processes"] if "events" in process]
+        return all(each["merging_segments"] or each["uncovered_segments"] >= 2 for each in stats)
+
+    def run(bench, stores, name):
+        seconds = bench.options.seconds / bench.options.slices
+        for store in (store for store in stores if type(store) is SierraDB):
+            store.restart_with_runs("none")
+            settle(store)
+            store.restart_with_runs("auto")
+            threads = wait_for("merges in all buckets", functools.partial(merge_threads, store.node))
+            turns = []
+            while not turns or all_merge(store):
+                beside = store.append(4, 1, seconds)
+                with standing_still(threads):
+                    turns.append((beside, store.append(4, 1, seconds)))
+            for what, unit, key in ("rate", "of their rate alone", "rate"), ("p99", "times", "p99_ms"):
+                ratio = statistics.median(beside[key] / alone[key] for beside, alone in turns)
+                bench.record(f"{name}: {what}", unit, store, {"rate": ratio})
+            settle(store)
+
+    yield f"{LARGE:,} streams, 4 writers beside merges", run
 
 
 def filtered_readers():

@@ -164,6 +164,7 @@ def settle(store):
         before = cpu_seconds(store.pid)
         time.sleep(0.5)
         return cpu_seconds(store.pid) - before < 0.02
+    wait_for(f"{store.name} has merged its runs", lambda: not store.is_merging(), 900.0, 0.5)
     wait_for(f"{store.name} is idle", idle, 60.0)
 
 
@@ -244,6 +245,9 @@ class Store:
 
     def version(self):
         return self.name
+
+    def is_merging(self):
+        return False
 
     def files(self):
         return [os.path.join(folder, name) for folder, _, names in os.walk(self.folder) for name in names
@@ -371,6 +375,14 @@ class SierraDB(RespStore):
 
     def version(self):
         return self.name + " " + self.node.cli("--version").stdout.split()[1]
+
+    def is_merging(self):
+        return self.node.is_merging()
+
+    def restart_with_runs(self, content):
+        self.stop()
+        self.config = self.config | {"runs.content": content}
+        self.start()
 
     def __exit__(self, *args):
         try:

@@ -11,6 +11,7 @@ fuzz_targets = [
   ['messages', ['messages_fuzz.c'], [proto_lib, common_lib], 5000],
   ['segment', ['segment_fuzz.c', '../unit/bucketd/mem_disk.c'], [bucket_core_lib, common_lib], 300],
   ['index', ['index_fuzz.c', '../unit/bucketd/mem_disk.c'], [bucket_core_lib, common_lib], 300],
+  ['run', ['run_fuzz.c', '../unit/bucketd/mem_disk.c'], [bucket_core_lib, common_lib], 2000],
   ['groups', ['groups_fuzz.c'], [bucket_core_lib, proto_lib, common_lib], 5000],
 ]
 fuzz_dependencies = [threads, lz4, xxhash, isal, crypto, msgpack, yaml, jansson]

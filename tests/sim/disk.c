@@ -414,6 +414,15 @@ static enum err disk_list(struct disk *base, const char *path,
     return ERR_OK;
 }
 
+static uint64_t disk_room(struct disk *base)
+{
+    const struct sim_disk *disk = (struct sim_disk *)base;
+    if (disk->capacity_blocks == UINT64_MAX)
+        return UINT64_MAX;
+    return (disk->capacity_blocks - min_u64(disk->capacity_blocks, disk->used_blocks)) *
+           DISK_BLOCK_BYTES;
+}
+
 const struct disk_ops sim_disk_ops = {
     .open = disk_open,
     .close = disk_close,
@@ -426,6 +435,7 @@ const struct disk_ops sim_disk_ops = {
     .allocate = disk_allocate,
     .size = disk_size,
     .truncate = disk_truncate,
+    .room = disk_room,
     .reserve = disk_reserve,
     .unreserve = disk_unreserve,
     .rename = disk_rename,

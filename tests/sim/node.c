@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bucketd/core/bucket_internal.h"
 #include "common/assert.h"
 
 /* A job from its submission to its end. */
@@ -355,6 +356,9 @@ static void bury(struct node *node)
     node->link_count = 0;
     for (unsigned i = 0; i < NODE_PEERS_MAX; i++)
         buf_release(&node->peers[i]);
+    node->counters.merges += node->bucket->upkeep.merges;
+    node->counters.merge_deaths += node->bucket->runs.next.to != 0;
+    node->counters.damaged_runs += node->bucket->runs.damaged;
     bucket_free(node->bucket);
     node->bucket = NULL;
     if (sim_disk_handles(node->disk) != 0)

@@ -40,6 +40,7 @@ struct node_callbacks {
 
 struct node_counters {
     uint64_t disk_ops, starts, power_cuts, kills, fatals, stops, io_errors, recovery_deaths;
+    uint64_t merges, merge_deaths, damaged_runs; /* of processes that have ended */
 };
 
 /* A clock that shows local_ns at the true time at_ns and runs fast by drift_ppm millionths. */

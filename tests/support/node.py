@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -251,6 +252,18 @@ class Node:
 
     def status(self):
         return json.loads(self.cli("status", "--json", "-d", self.dir).stdout)
+
+    def total(self, metric):
+        """The sum over all its labels; 0 if this version has no such metric."""
+        text = self.cli("metrics", "-d", self.dir).stdout
+        return sum(map(int, re.findall(rf"^sierradb_{metric}(?:{{.*}})? (\d+)$", text, re.M)))
+
+    def is_merging(self):
+        """Sorted runs are being merged, or will be at once."""
+        stats = [process.get("stats", {}) for process in self.status()["processes"]]
+        return self.config.get("runs.content") != "none" and any(
+            each.get("merging_segments") or (each.get("uncovered_segments", 0) >= 2 and not each["merging_lacks_room"])
+            for each in stats)
 
     def data_format(self):
         with open(os.path.join(self.dir, "meta.json"), encoding="utf-8") as file:

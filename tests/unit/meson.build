@@ -148,6 +148,10 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['deletion', ['bucketd/deletion_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['runs', ['bucketd/runs_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
+  ['runs_fault', ['bucketd/runs_fault_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['purge', ['bucketd/purge_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['expiry', ['bucketd/expiry_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
@@ -186,7 +190,7 @@ endforeach
 # Real threads and files; a build with -Db_sanitize=thread is what it is for.
 test('threads', executable('threads_test',
     'bucketd/threads_test.c', '../../bucketd/disk_direct.c', '../../bucketd/disk_posix.c',
-    '../../bucketd/env_posix.c', '../../bucketd/flusher.c',
+    '../../bucketd/env_posix.c', '../../bucketd/flusher.c', '../../bucketd/background.c',
     include_directories: root, link_with: [bucket_core_lib, proto_lib, common_lib],
     dependencies: [uv, threads, lz4, xxhash, isal, crypto, msgpack]),
   suite: 'unit', env: test_env, timeout: test_timeout_s)

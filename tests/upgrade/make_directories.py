@@ -334,6 +334,22 @@ def tagged(build: str, port: int, folder: str) -> None:
         maker.pack("tagged", answers, unacknowledged={group.key: rest})
 
 
+def merged(build: str, port: int, folder: str) -> None:
+    """Format 13: sorted runs of events, some of them compressed, from which erasures have taken content."""
+    config = SMALL | {"bucket.count": 1, "partition.count": 2, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
+        node, streams = maker.cluster.nodes[0], [f"cart-{number}" for number in range(40)]
+        while len(node.segments()[0]) < 6:
+            maker.store([["XADD", name, "*", "event_name", "Added", "payload", name]] for name in streams)
+            maker.store([[["XADD", "large", "*", "payload", os.urandom(2500).hex()]]])
+        wait_for("runs", lambda: node.total("runs") and not node.is_merging())
+        maker.store([[["XTRIM", "cart-1", "MINID", "4"]], [["XDEL", "cart-2", "3-1"]], [["DEL", "cart-3"]]])
+        wait_gone(node)
+        answers = maker.answers()
+        node.kill()
+        maker.pack("merged", answers)
+
+
 def placement(node: ClusterNode) -> list[list[list[object]]]:
     """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
     report = wait_for("a report", node.report)
@@ -342,5 +358,6 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 
 def make(build: str, port: int, folder: str) -> None:
-    for kind in single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged:
+    for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
+                 merged):
         kind(build, port, folder)

@@ -15,6 +15,7 @@ import make_directories
 import mixed
 import positions
 import rolling
+import runs
 import tags
 import transactions
 import zones
@@ -24,9 +25,10 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "transactions",
-         "tags", "mixed"]
+         "tags", "runs", "mixed"]
 QUICK_PARTS = PARTS[:2]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
+BEFORE_RUNS = BY_VERSION["0.3.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -72,6 +74,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{release.version}/transactions", release, transactions.run, release)
         case "tags":
             yield case(f"{BEFORE_TAGS.version}/tags", BEFORE_TAGS, tags.run, BEFORE_TAGS)
+        case "runs":
+            yield case(f"{BEFORE_RUNS.version}/runs", BEFORE_RUNS, runs.run, BEFORE_RUNS)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:

@@ -186,7 +186,7 @@ def test_one_of_many_claims_wins(node: Node, keys: tuple[str, str]) -> None:
 
 @pytest.mark.slow
 def test_a_condition_alone_raises_the_format(start: Callable[..., Node]) -> None:
-    node = start()
+    node = start({"runs.content": "addresses"})
     with node.client() as client:
         client.ok(*add("{k}"))
         assert node.data_format() < TAGS_FORMAT

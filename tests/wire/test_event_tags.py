@@ -261,7 +261,7 @@ def test_restarts_dumps_and_backups_keep_tags(start: Start, tmp_path: Path) -> N
             assert {stream: tags_of(client, stream) for stream in stored} == stored
             assert len(client.ok("XRANGE", "$tag-all", "-", "+")) == 96
         each.stop()
-        assert each.data_format() == TAGS_FORMAT and each.verify()[0]
+        assert each.data_format() >= TAGS_FORMAT and each.verify()[0]
 
 
 @pytest.mark.slow

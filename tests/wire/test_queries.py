@@ -424,7 +424,7 @@ def test_a_group_shares_the_events_of_a_tag(node: Node, client: Client, tag: str
 @pytest.mark.slow
 def test_a_group_of_a_tag_raises_the_format(start: Callable[..., Node]) -> None:
     """Reads don't: they store nothing."""
-    with start() as node, node.client() as client:
+    with start({"runs.content": "addresses"}) as node, node.client() as client:
         assert query(client, "{k}", "TAGS", "a") == (False, 0, []) and client.ok("XRANGE", "$tag-a", "-", "+") == []
         assert node.data_format() < 12
         Group(client, "$tag-a").create()

@@ -15,11 +15,6 @@ MIB = 1 << 20
 STREAMS = [f"order-{number}" for number in range(20)]
 
 
-def total(node, metric):
-    text = node.cli("metrics", "-d", node.dir).stdout
-    return sum(map(int, re.findall(rf"^sierradb_{metric}(?:{{.*}})? (\d+)$", text, re.M)))
-
-
 def fill(client, versions, *options, streams=STREAMS):
     for version in versions:
         replies = client.pipeline([("XADD", stream, *options, "*", "n", f"{stream}/{version}") for stream in streams])
@@ -27,12 +22,12 @@ def fill(client, versions, *options, streams=STREAMS):
 
 
 def hits_of_loads(node, versions, streams=STREAMS):
-    before = total(node, "read_cache_hits_total")
+    before = node.total("read_cache_hits_total")
     with node.client() as client:
         for stream in streams:
             assert [fields[1] for _, fields in client.ok("XRANGE", stream, "-", "+")] == [
                 f"{stream}/{version}".encode() for version in versions]
-    return total(node, "read_cache_hits_total") - before
+    return node.total("read_cache_hits_total") - before
 
 
 def test_the_first_load_of_a_new_stream_is_a_hit(node, client):
@@ -75,13 +70,13 @@ def test_loads_of_a_long_stream_dont_fill_it(start):
     node = start()
     with node.client() as client:
         fill(client, range(1000), streams=["long"])
-        assert total(node, "read_cache_bytes") < 130 * 250
+        assert node.total("read_cache_bytes") < 130 * 250
         assert len(client.ok("XRANGE", "long", "-", "+")) == 1000
-        once = total(node, "read_cache_bytes")
+        once = node.total("read_cache_bytes")
         for _ in range(10):
             assert len(client.ok("XRANGE", "long", "-", "+")) == 1000
             assert len(client.ok("XRANGE", "long", "900", "950")) == 51
-        assert total(node, "read_cache_bytes") == once
+        assert node.total("read_cache_bytes") == once
 
 
 @pytest.mark.slow
@@ -91,12 +86,12 @@ def test_every_replica_has_new_streams(tmp_path, next_port):
         with cluster.nodes[0].client() as client:
             fill(client, range(10))
         for node in cluster.nodes:
-            wait_for("it has committed all", lambda node=node: total(node, "read_cache_bytes") == total(
-                cluster.nodes[0], "read_cache_bytes") > 200 * 150, every=0.1)
+            wait_for("it has committed all", lambda node=node: node.total("read_cache_bytes") == cluster.nodes[0].total(
+                "read_cache_bytes") > 200 * 150, every=0.1)
             # Nothing is read before: where a busy machine delays heartbeats, the bucket replies, and adds nothing.
-            cached = total(node, "read_cache_bytes")
+            cached = node.total("read_cache_bytes")
             wait_for("all loads hit", lambda node=node: hits_of_loads(node, range(10)) == len(STREAMS), every=0.1)
-            assert total(node, "read_cache_bytes") == cached
+            assert node.total("read_cache_bytes") == cached
 
 
 def random_step(chance, lengths):
@@ -133,8 +128,8 @@ def test_replies_equal_those_of_a_node_without_it(start, capacity):
         for _ in range(3000):
             commands = random_step(chance, lengths)
             assert replies_of(cached, commands) == replies_of(plain, commands), commands
-    assert total(nodes[0], "read_cache_hits_total") > 500
-    assert total(nodes[1], "read_cache_hits_total") == 0
+    assert nodes[0].total("read_cache_hits_total") > 500
+    assert nodes[1].total("read_cache_hits_total") == 0
 
 
 def fill_large(node, mib):
@@ -185,5 +180,5 @@ def test_by_default_it_gives_way_to_other_programs(start):
                 fill(client, range(10))
             assert hits_of_loads(node, range(10)) == len(STREAMS)
         assert "memory is short" in node.log_text()
-        wait_for("it may grow again", lambda: total(node, "read_cache_limit_bytes") > 500 * MIB, every=0.1)
+        wait_for("it may grow again", lambda: node.total("read_cache_limit_bytes") > 500 * MIB, every=0.1)
         assert group.kills() == 0

@@ -54,13 +54,25 @@ void erasures_add_below(struct erasures *erasures, uint32_t partition, struct sp
 
 void erasures_add_all(struct erasures *erasures, const struct erasures *other)
 {
-    for (size_t at = 0; at < other->records.len;) {
-        const struct record *record = (const void *)(other->records.ptr + at);
-        const struct span stream = span_of(record->name, record->name_len);
-        struct record *own = take(erasures, record->partition, stream, record->version);
-        own->below = max_u64(own->below, record->below);
-        at += record_len(stream.len);
-    }
+    uint32_t partition;
+    struct span stream;
+    for (size_t at = 0; erasures_copy_next(erasures, other, &at, &partition, &stream);)
+        continue;
+}
+
+bool erasures_copy_next(struct erasures *erasures, const struct erasures *other, size_t *at,
+                        uint32_t *ret_partition, struct span *ret_stream)
+{
+    if (*at >= other->records.len)
+        return false;
+    const struct record *record = (const void *)(other->records.ptr + *at);
+    const struct span stream = span_of(record->name, record->name_len);
+    struct record *own = take(erasures, record->partition, stream, record->version);
+    own->below = max_u64(own->below, record->below);
+    *at += record_len(stream.len);
+    *ret_partition = record->partition;
+    *ret_stream = stream;
+    return true;
 }
 
 void erasures_drop_older(struct erasures *erasures)

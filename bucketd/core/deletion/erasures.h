@@ -20,6 +20,10 @@ void erasures_add_below(struct erasures *erasures, uint32_t partition, struct sp
                         uint64_t below);
 /* Adds all of another set. */
 void erasures_add_all(struct erasures *erasures, const struct erasures *other);
+/* Adds the one of another set that stands at *at, from 0 on, and moves on to the next. False: there
+ * is none. The stream's name is a view into `other`. */
+bool erasures_copy_next(struct erasures *erasures, const struct erasures *other, size_t *at,
+                        uint32_t *ret_partition, struct span *ret_stream);
 /* Forgets what was added before the present round. */
 void erasures_drop_older(struct erasures *erasures);
 

@@ -290,6 +290,7 @@ static struct query *query_new(struct events *events, uint32_t link, uint64_t re
     query->reader.source.ops = &partition_source;
     query->reader.source.stream.len = 0;
     query->reader.source.first = FIRST_UNKNOWN;
+    query->reader.source.avoids_runs = false;
     query->prev = NULL;
     query->next = events->queries;
     if (query->next != NULL)

@@ -86,8 +86,7 @@ enum err store_own(struct events *events, uint32_t partition, const struct uuid 
 {
     uint32_t i, position;
     struct index_stream found = {.partition_key = *key};
-    enum err err = segments_find_stream(events->segments, partition, event->stream,
-                                        events->segments->count, &i, &found, NULL);
+    enum err err = runs_find_stream(events->scans.runs, partition, event->stream, &i, &found, NULL);
     if (err == ERR_OK || err == ERR_NOTFOUND)
         err = uuid_equal(&found.partition_key, key) ? ERR_OK : ERR_EXISTS;
     if (err == ERR_OK)

@@ -215,13 +215,14 @@ static enum err find_listed(struct events *events, const struct begun_stream *st
     struct index_stream found;
     if (is_deletions(&key, name))
         return ERR_NOTFOUND;
-    enum err err =
-        segments_find_stream(segments, partition, name, segments->count, &i, &found, NULL);
+    enum err err = runs_find_stream(events->scans.runs, partition, name, &i, &found, NULL);
     if (err != ERR_OK)
         return err == ERR_AGAIN ? err : ERR_OK;
     uint64_t first = deletions_first(events->deletions, partition, name, found.first);
     if (first == found.first_version + found.count)
         return ERR_NOTFOUND;
+    if (i == RUNS_NO_PART)
+        return ERR_OK;
     struct lsn end = committed_end(events);
     /* A single replica begins a segment before all of the last one is committed. */
     while (first < found.first_version && segments->list[i].number > end.segment) {

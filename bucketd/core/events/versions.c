@@ -249,8 +249,8 @@ static enum err look_up_stream(struct events *events, uint64_t partition, struct
 {
     uint32_t i;
     struct index_stream found;
-    enum err err = segments_find_stream(events->segments, (uint32_t)partition, stream->stream,
-                                        events->segments->count, &i, &found, NULL);
+    enum err err =
+        runs_find_stream(events->scans.runs, (uint32_t)partition, stream->stream, &i, &found, NULL);
     if (err == ERR_OK) {
         stream->ends = (struct stream_ends){found.first, found.first_version + found.count};
         stream->owner = found.partition_key;

@@ -5,7 +5,7 @@
  *   walk.c       lists all streams, by the hashes of their names
  *   find.c       looks a stream, a version, a sequence or an event up in all of them
  *   building.c   makes further indexes, such as that of events' names, one at a time
- *   summaries.c  what whole runs of older segments hold, so that most needn't be looked at */
+ *   summaries.c  what whole groups of older segments hold, so that most needn't be looked at */
 #pragma once
 
 #include "bucketd/core/index/begun.h"
@@ -29,6 +29,8 @@ struct segment {
     uint64_t used;       /* clock of the last use, for the bound on index_bytes */
     uint64_t begins_at;  /* its checkpoint's `reached` + 1; 0: that wasn't read yet */
     uint64_t ends_at;    /* no event up to its end has a higher position; 0: unknown */
+    uint64_t edition;    /* as in its header, if has_edition */
+    bool has_edition;
     bool wanted[SEGMENT_FILES]; /* it was asked for, and isn't made yet, or can't be */
 };
 
@@ -154,13 +156,10 @@ struct index *segments_open_index(struct segments *segments);
 enum err segments_find_stream(struct segments *segments, uint32_t partition, struct span stream,
                               uint32_t below, uint32_t *ret_i, struct index_stream *ret_stream,
                               bool *holed) MUST_CHECK;
-/* A hint: the stream will be looked up in each of the parts from `from` on and before `below`. */
-void segments_expect_stream(const struct segments *segments, uint32_t partition, struct span stream,
-                            uint32_t from, uint32_t below);
-/* After ERR_AGAIN: the pages that lead to the stream's parts before `below`, back to this version,
- * are read in the same round trip. */
-void segments_prefetch_stream(struct segments *segments, uint32_t partition, struct span stream,
-                              uint32_t below, uint64_t version);
+/* The same for the parts from `from` on. */
+enum err segments_find_stream_from(struct segments *segments, uint32_t from, uint32_t partition,
+                                   struct span stream, uint32_t below, uint32_t *ret_i,
+                                   struct index_stream *ret_stream, bool *holed) MUST_CHECK;
 /* Finds the part that holds a version, which is known to lie in the parts from `from` on and before
  * `below`. The versions are the first ones that may be in `from` and that are in `below`. Looks at
  * a few parts, however many there are. ERR_CORRUPT: none has it. */
@@ -182,6 +181,8 @@ enum err segments_start(struct segments *segments, uint64_t segment, uint32_t pa
 /* The part that has the first event at or above a position, likewise unchecked. ERR_AGAIN. */
 enum err segments_guess_position(struct segments *segments, uint64_t position,
                                  uint32_t *ret_i) MUST_CHECK;
+/* Of the i-th part's file (struct segment_header). Errors as of wal_header_peek; ERR_AGAIN. */
+enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_edition) MUST_CHECK;
 /* How many parts, from the oldest on, are known to have no event above a position. It reads
  * nothing, and knows only the rolls since the start and the last one before it. */
 uint32_t segments_count_up_to(const struct segments *segments, uint64_t position);

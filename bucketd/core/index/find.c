@@ -5,15 +5,6 @@
 
 #include "common/assert.h"
 
-/* Parts of a stream whose pages are read in one round trip, at most. */
-#define PREFETCH_PARTS_MAX 32u
-
-/* A search through the parts, newest first. A part whose pages must come from the disk counts as
- * one without the key. So the search goes on and finds further pages to read, but its result is
- * void. */
-static enum err search_stream(struct segments *segments, uint32_t partition, struct span stream,
-                              uint32_t *left, struct index_stream *ret_stream, bool *holed,
-                              bool *waits);
 static uint32_t pick_part(const struct version_range *range, uint64_t version, unsigned step);
 static enum err next_part(struct segments *segments, enum err err, uint32_t *left, bool *holed,
                           bool *waits);
@@ -22,53 +13,30 @@ enum err segments_find_stream(struct segments *segments, uint32_t partition, str
                               uint32_t below, uint32_t *ret_i, struct index_stream *ret_stream,
                               bool *holed)
 {
+    return segments_find_stream_from(segments, 0, partition, stream, below, ret_i, ret_stream,
+                                     holed);
+}
+
+/* A part whose pages must come from the disk counts as one without the key. So the search goes on
+ * and finds further pages to read, but its result is void. */
+enum err segments_find_stream_from(struct segments *segments, uint32_t from, uint32_t partition,
+                                   struct span stream, uint32_t below, uint32_t *ret_i,
+                                   struct index_stream *ret_stream, bool *holed)
+{
     bool waits = false;
-    enum err err = search_stream(segments, partition, stream, &below, ret_stream, holed, &waits);
-    if (waits)
-        return ERR_AGAIN;
-    if (err == ERR_OK)
-        *ret_i = below - 1;
-    return err;
-}
-
-void segments_expect_stream(const struct segments *segments, uint32_t partition, struct span stream,
-                            uint32_t from, uint32_t below)
-{
-    struct index *indexes[INDEX_EXPECTED_MAX];
-    ASSERT(below - from <= INDEX_EXPECTED_MAX);
-    for (uint32_t i = from; i < below; i++)
-        indexes[i - from] = segments->list[i].index;
-    index_expect_stream(indexes, below - from, partition, stream);
-}
-
-void segments_prefetch_stream(struct segments *segments, uint32_t partition, struct span stream,
-                              uint32_t below, uint64_t version)
-{
-    struct index_stream found;
-    bool waits = true;
-    for (unsigned parts = 0; parts < PREFETCH_PARTS_MAX; parts++, below--) {
-        if (search_stream(segments, partition, stream, &below, &found, NULL, &waits) != ERR_OK ||
-            found.first_version <= version)
-            return;
-    }
-}
-
-/* It is found in the last of the `left` parts. */
-static enum err search_stream(struct segments *segments, uint32_t partition, struct span stream,
-                              uint32_t *left, struct index_stream *ret_stream, bool *holed,
-                              bool *waits)
-{
-    while (*left > 0) {
-        if (summaries_skip_stream(segments, partition, stream, left, waits))
+    while (below > from) {
+        if (summaries_skip_stream(segments, partition, stream, &below, &waits))
             continue;
         struct index *index;
-        enum err err = segments_index(segments, *left - 1, &index);
+        enum err err = segments_index(segments, below - 1, &index);
         if (err == ERR_OK)
             err = index_find_stream(index, partition, stream, ret_stream);
-        if (err == ERR_OK || (err = next_part(segments, err, left, holed, waits)) != ERR_OK)
-            return err;
+        if (err == ERR_OK && !waits)
+            *ret_i = below - 1;
+        if (err == ERR_OK || (err = next_part(segments, err, &below, holed, &waits)) != ERR_OK)
+            return waits ? ERR_AGAIN : err;
     }
-    return holed != NULL && *holed ? ERR_CORRUPT : ERR_NOTFOUND;
+    return waits ? ERR_AGAIN : holed != NULL && *holed ? ERR_CORRUPT : ERR_NOTFOUND;
 }
 
 enum err segments_find_version(struct segments *segments, uint32_t partition, struct span stream,
@@ -79,8 +47,8 @@ enum err segments_find_version(struct segments *segments, uint32_t partition, st
     for (unsigned step = 0; left.from < left.below; step++) {
         uint32_t i, count = segments->count, end = pick_part(&left, version, step) + 1;
         bool holed = false;
-        enum err err =
-            segments_find_stream(segments, partition, stream, end, &i, ret_stream, &holed);
+        enum err err = segments_find_stream_from(segments, left.from, partition, stream, end, &i,
+                                                 ret_stream, &holed);
         /* An index that was made anew may have come out as more parts. */
         left.below += segments->count - count;
         end += segments->count - count;
@@ -193,6 +161,23 @@ enum err segments_guess_position(struct segments *segments, uint64_t position, u
             below = middle;
     }
     *ret_i = from;
+    return ERR_OK;
+}
+
+enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_edition)
+{
+    struct segment *segment = &segments->list[i];
+    if (!segment->has_edition) {
+        struct format_salt salt = segments->salt;
+        struct segment_header header;
+        salt.segment = segment->number;
+        const enum err err = wal_header_peek(&segments->config.pager->disk, &salt, &header);
+        if (err != ERR_OK)
+            return err;
+        segment->edition = header.edition;
+        segment->has_edition = true;
+    }
+    *ret_edition = segment->edition;
     return ERR_OK;
 }
 

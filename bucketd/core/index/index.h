@@ -126,11 +126,6 @@ enum err index_find_stream(struct index *index, uint32_t partition, struct span 
                            struct index_stream *ret_stream) MUST_CHECK;
 enum err index_find_partition(struct index *index, uint32_t partition,
                               struct index_partition *ret_partition) MUST_CHECK;
-/* A hint: index_find_stream will look into these indexes. Each lookup is a chain of dependent reads
- * of memory; here the chains of all indexes advance together, so their cache misses overlap. */
-#define INDEX_EXPECTED_MAX 32u
-void index_expect_stream(struct index *const *indexes, unsigned count, uint32_t partition,
-                         struct span stream);
 /* i-th event of the stream (partition) in this segment, i < count. */
 enum err index_stream_position(struct index *index, const struct index_stream *stream, uint32_t i,
                                uint32_t *ret_position) MUST_CHECK;

@@ -264,6 +264,12 @@ enum err wal_peek_reached(struct disk *disk, uint64_t segment, uint64_t *ret_rea
     return err;
 }
 
+enum err wal_peek_chain(struct disk *disk, uint64_t segment, uint64_t *ret_chain)
+{
+    return peek_checkpoint(disk, segment, offsetof(struct checkpoint, last_chain), ret_chain,
+                           sizeof *ret_chain);
+}
+
 /* --- writing --- */
 
 struct segment_header wal_header_make(const struct wal_config *config, uint64_t segment,

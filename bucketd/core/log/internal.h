@@ -138,6 +138,7 @@ struct wal {
     uint64_t disk_bytes;
     bool flushing, disk_full, damaged, failed, brief;
     bool tried;   /* to get space for a record, though the disk is full */
+    bool awaits_room; /* see make_room */
     bool no_room; /* the flush in flight found none: it is tried again, and nothing else is taken */
     bool votes_only; /* damaged, but VOTE records can be written behind the damage */
     bool opening;    /* in wal_open: space is prepared at once, not by jobs */

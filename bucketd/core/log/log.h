@@ -188,6 +188,9 @@ struct wal_callbacks {
     void (*on_roll)(void *ctx, uint64_t new_segment);
     /* Preparing space has ended, well or not: ask wal_fits again for what is waiting. */
     void (*on_space)(void *ctx);
+    /* The disk has no room. True: some is being made, and wal_on_room_made will follow; records
+     * wait until then. May be NULL. */
+    bool (*make_room)(void *ctx);
     /* How much of what is kept in memory for the open segment is used up, in percent: from 100 on
      * the segment is full, too. NULL: only its size counts. */
     unsigned (*memory_used)(void *ctx);
@@ -376,6 +379,7 @@ bool wal_disk_full(const struct wal *wal);
 bool wal_stuck(const struct wal *wal);
 /* Tries again after ERR_FULL: call now and then (bucket_turn does so every 200 ms). */
 void wal_retry_space(struct wal *wal);
+void wal_on_room_made(struct wal *wal);
 
 /* Bytes that are in the log but perhaps not yet in the file (open group, group in flight): empty
  * span where [offset, offset + len) of this segment isn't wholly among them. */
@@ -450,6 +454,8 @@ enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partiti
                            uint32_t bucket_count, uint64_t *ret_next_seq) MUST_CHECK;
 /* The same for wal_reached. */
 enum err wal_peek_reached(struct disk *disk, uint64_t segment, uint64_t *ret_reached) MUST_CHECK;
+/* The same for the chain. */
+enum err wal_peek_chain(struct disk *disk, uint64_t segment, uint64_t *ret_chain) MUST_CHECK;
 /* The header of the salt's segment. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
                          struct segment_header *ret_header) MUST_CHECK;

@@ -82,7 +82,7 @@ static bool may_grow(const struct wal *wal, enum wal_room room)
 
 void wal_space_poll(struct wal *wal)
 {
-    if (wal->failed || wal->damaged || wal->disk_full)
+    if (wal->failed || wal->damaged || wal->disk_full || wal->awaits_room)
         return;
     uint64_t used = batch_next_offset(&wal->open->batch);
     uint64_t wanted = min_u64(used + wal->step, wal->data_limit);
@@ -114,12 +114,20 @@ void wal_retry_space(struct wal *wal)
         wal->disk_full = false;
 }
 
+void wal_on_room_made(struct wal *wal)
+{
+    wal->awaits_room = false;
+    wal_retry_space(wal);
+    wal->callbacks.on_space(wal->callbacks.ctx);
+    wal_space_poll(wal);
+}
+
 /* A record needs space up to `need` in the job's file. The job's end brings a turn, and in it the
  * record may ask again. So on a full disk, records get one job between two calls of
  * wal_retry_space. */
 static enum err await_space(struct wal *wal, const struct wal_space_job *job, uint64_t need)
 {
-    if (!job->running && !(wal->disk_full && wal->tried)) {
+    if (!job->running && !wal->awaits_room && !(wal->disk_full && wal->tried)) {
         wal->tried = wal->disk_full;
         if (job == &wal->ahead)
             space_ahead(wal, need, true);
@@ -332,6 +340,11 @@ static void space_done(struct wal *wal, struct wal_space_job *job, uint64_t *zer
     wal->disk_bytes += job->reached;
     wal->disk_bytes -= *zeroed;
     *zeroed = job->reached;
+    if (job->result == ERR_FULL && !wal->opening && wal->callbacks.make_room != NULL &&
+        wal->callbacks.make_room(wal->callbacks.ctx)) {
+        wal->awaits_room = true;
+        return;
+    }
     wal_set_full(wal, job->result == ERR_FULL);
     if (!wal->opening && wal->callbacks.on_space != NULL)
         wal->callbacks.on_space(wal->callbacks.ctx);

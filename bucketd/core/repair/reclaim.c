@@ -92,7 +92,7 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
         step(reclaim, now);
     if (reclaim->phase == RECLAIM_IDLE)
         return max_u64(reclaim->due_ns, reclaim->not_before_ns);
-    bool waits = reclaim->running || reclaim->wait.pending || reclaim->phase == RECLAIM_LEAVE;
+    bool waits = reclaim->running || reclaim->wait.pending || reclaim->phase <= RECLAIM_RUNS;
     return waits ? UINT64_MAX : max_u64(now, reclaim->not_before_ns);
 }
 
@@ -153,6 +153,15 @@ static void step(struct reclaim *reclaim, uint64_t now)
                          &reclaim->goal) != ERR_OK)
             reclaim->failed = ERR_IO;
         keep_open_prepares(reclaim);
+        if (reclaim->erases)
+            upkeep_erase(reclaim->config.upkeep, &reclaim->config.deletions->waiting);
+        reclaim->phase = RECLAIM_RUNS;
+    }
+    if (reclaim->phase == RECLAIM_RUNS) {
+        const enum err err = reclaim->erases ? upkeep_erased(reclaim->config.upkeep) : ERR_OK;
+        if (err == ERR_AGAIN)
+            return;
+        reclaim->failed = reclaim->failed != ERR_OK ? reclaim->failed : err;
         begin_segment(reclaim, reclaim->erases || reclaim->trims ? 0 : reclaim->end);
     }
     if (reclaim->phase == RECLAIM_PLAN)
@@ -291,7 +300,7 @@ static enum err plan_stream(struct reclaim *reclaim)
 {
     const struct deletions *deletions = reclaim->config.deletions;
     const struct stream_cursor *cursor = &reclaim->cursor;
-    struct segments *segments = reclaim->config.segments;
+    struct runs *runs = reclaim->config.upkeep->config.runs;
     struct emptying *emptying = &reclaim->emptying;
     const struct span name = stream_cursor_name(cursor);
     const uint64_t from = cursor->stream.first_version, end = from + cursor->stream.count;
@@ -300,8 +309,7 @@ static enum err plan_stream(struct reclaim *reclaim)
     struct index_stream newest;
     uint32_t i = 0;
     const enum err err = reclaim->trims && below < end
-                             ? segments_find_stream(segments, cursor->partition, name,
-                                                    segments->count, &i, &newest, NULL)
+                             ? runs_find_stream(runs, cursor->partition, name, &i, &newest, NULL)
                              : ERR_NOTFOUND;
     if (err == ERR_AGAIN)
         return err;

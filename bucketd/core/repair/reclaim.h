@@ -2,13 +2,14 @@
  *
  * A round carries out all deletions that are committed when it begins:
  *   1. The log leaves its newest segment, so that all their events stand in sealed ones.
- *   2. For each segment, its index tells which of its events are erased or trimmed. It is written
+ *   2. With erasures, the sorted runs lose their content. No merge runs during a round.
+ *   3. For each segment, its index tells which of its events are erased or trimmed. It is written
  *      anew (emptying.h) if it has erased content, or if half of its events with content are
  *      trimmed. With erasures also if it has entries that were cut: their appends were usually
  *      repeated, so they hold the same content. So do settled prepares. One that is open keeps its
  *      content, and the next round with erasures looks at its segment again.
- *   3. With erasures, the logs that were set aside are removed.
- *   4. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
+ *   4. With erasures, the logs that were set aside are removed.
+ *   5. segments/erased says so (deletion/erased.h), and other replicas get older entries only from
  *      the files from now on.
  * A crash, a repair or a full disk only makes the round come again. */
 #pragma once
@@ -16,11 +17,13 @@
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/holds/holds.h"
 #include "bucketd/core/repair/emptying.h"
+#include "bucketd/core/runs/upkeep.h"
 
 struct reclaim_config {
     struct env *env;
     struct wal *wal;
     struct segments *segments;
+    struct upkeep *upkeep; /* of the runs */
     struct deletions *deletions;
     const struct holds *holds;
     uint64_t within_ns, bytes_per_s;
@@ -38,6 +41,7 @@ struct reclaim_config {
 enum reclaim_phase {
     RECLAIM_IDLE,
     RECLAIM_LEAVE,   /* the newest segment */
+    RECLAIM_RUNS,    /* they are rewritten */
     RECLAIM_PLAN,    /* which events of a segment are deleted */
     RECLAIM_EMPTY,   /* jobs read it and write the new file */
     RECLAIM_RELEASE, /* a job closes its files */

@@ -6,6 +6,8 @@
 /* In the unit of filter_cost: of looking a term up, and of each offset that a seek compares. */
 #define COST_LOOKUP 100U
 #define COST_STEP   10U
+/* Whose lookups of a term overlap. */
+#define EXPECTED_PARTS 32U
 
 struct term {
     uint64_t hash;
@@ -176,7 +178,7 @@ static enum err walk_parts(struct walk *walk)
     }
 }
 
-/* Moves to its beginning, or to the end of its run if the summary rules that out. */
+/* Moves to its beginning, or to the end of its group if the summary rules that out. */
 static enum err enter_next_part(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
@@ -198,7 +200,7 @@ static enum err enter_next_part(struct walk *walk)
     return ERR_OK;
 }
 
-/* ERR_NOTFOUND: each item has a tag that the run lacks. ERR_AGAIN. */
+/* ERR_NOTFOUND: each item has a tag that the group lacks. ERR_AGAIN. */
 static enum err ask_summary(struct walk *walk, struct index_summary *summary)
 {
     const struct candidates *candidates = walk->candidates;
@@ -222,7 +224,7 @@ static void expect_parts(const struct walk *walk, uint32_t next)
 {
     const struct candidates *candidates = walk->candidates;
     const struct segments *segments = walk->scans->segments;
-    const uint32_t first = next - next % INDEX_EXPECTED_MAX, last = first + INDEX_EXPECTED_MAX - 1;
+    const uint32_t first = next - next % EXPECTED_PARTS, last = first + EXPECTED_PARTS - 1;
     const bool enters_group = next == (walk->reverse ? last : first) ||
                               candidates->gap_to.part == candidates->gap_from.part;
     if (enters_group && candidates->terms.len > 0)

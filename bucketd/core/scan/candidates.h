@@ -2,7 +2,7 @@
  *
  * An item with tags is an intersection of lists of offsets (index/terms.h): one for each tag, and
  * the union of its names' lists. An item without tags may match wherever name.nidx has its names.
- * Summaries rule out whole runs of segments. A candidate proves nothing: the event decides. */
+ * Summaries rule out whole groups of segments. A candidate proves nothing: the event decides. */
 #pragma once
 
 #include "bucketd/core/scan/scan.h"

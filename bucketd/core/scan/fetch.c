@@ -42,6 +42,7 @@ void fetcher_release(struct fetcher *fetcher)
 {
     cursor_release(&fetcher->cursor);
     buf_release(&fetcher->scratch);
+    run_search_release(&fetcher->bundles);
 }
 
 /* The usual case: a record that was checked before. False: the bytes don't hold all of it. */
@@ -83,11 +84,23 @@ enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_
     return fetch_event(scans, fetcher, place, ret_event);
 }
 
+enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
+                    struct event_view *ret_event)
+{
+    if (!decode_checked(fetcher, record, ret_event))
+        return ERR_CORRUPT;
+    if (erasures_count(&scans->deletions->waiting) > 0 &&
+        !PLANTED(wal_settings(scans->wal), PLANT_RUN_SHOWS_ERASED))
+        deletions_hide(scans->deletions, ret_event);
+    return ERR_OK;
+}
+
 void fetch_expect(struct scans *scans, struct fetcher *fetcher)
 {
     const struct source_cursor *cursor = &fetcher->source->cursor;
-    cursor_expect(scans->pager, &fetcher->cursor, source_place(scans, fetcher->source).segment,
-                  cursor->positions, cursor->count);
+    if (cursor->copies == NULL)
+        cursor_expect(scans->pager, &fetcher->cursor, source_place(scans, fetcher->source).segment,
+                      cursor->positions, cursor->count);
 }
 
 void fetch_ahead(struct scans *scans, struct fetcher *fetcher)
@@ -103,6 +116,8 @@ void fetch_ahead(struct scans *scans, struct fetcher *fetcher)
         if (plan.is_sequential || pager_is_full(scans->pager) || source_is_over(&ahead) ||
             (source_must_seek(&ahead) && ahead.ops->seek(scans, fetcher, &ahead, left) != ERR_OK))
             return;
+        if (ahead.cursor.copies != NULL)
+            continue;
         plan.place = source_place(scans, &ahead);
         plan.count = fetcher->reads_alone ? 0 : left;
         cursor_prefetch(scans->pager, plan.place.segment, plan.place.position, WAL_RECORD_BEGIN,

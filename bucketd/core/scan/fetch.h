@@ -22,7 +22,8 @@ struct fetcher {
 
     uint32_t record_len; /* of the last event, as it is stored */
     struct page_cursor cursor;
-    struct buf scratch; /* decompressed data */
+    struct buf scratch;        /* decompressed data */
+    struct run_search bundles; /* of a stream's source */
 };
 
 /* Gives memory beyond `keep` bytes for each buffer back. */
@@ -36,6 +37,9 @@ enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_
 /* The same without a source. count: so many may be wanted from it on, as they stand in the log. */
 enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                      uint64_t count, struct event_view *ret_event) MUST_CHECK;
+/* The same from a record that the source has at hand, and has checked. ERR_CORRUPT. */
+enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
+                    struct event_view *ret_event) MUST_CHECK;
 /* After a seek: the offsets in the source's cursor will be fetched. */
 void fetch_expect(struct scans *scans, struct fetcher *fetcher);
 /* After ERR_AGAIN: the source's next events are read in the same round trip. */

@@ -11,6 +11,14 @@
 static enum err locate(struct scans *scans, const struct listing *listing, struct fetcher *fetcher,
                        struct source *source, struct index **ret_index);
 
+/* A part that has its offsets with it needs no index. */
+static enum err open_part(struct scans *scans, const struct source *source,
+                          struct index **ret_index)
+{
+    const struct source_cursor *cursor = &source->cursor;
+    return cursor->offsets != NULL ? ERR_OK : segments_index(scans->segments, cursor->i, ret_index);
+}
+
 /* The offset of the event that comes so many after the one at hand. */
 static enum err offset_after(struct index *index, const struct listing *listing,
                              const struct source *source, uint32_t steps, uint32_t *ret_offset)
@@ -63,7 +71,7 @@ static enum err locate(struct scans *scans, const struct listing *listing, struc
             continue;
         }
         if (err == ERR_OK)
-            err = segments_index(segments, cursor->i, ret_index);
+            err = open_part(scans, source, ret_index);
         if (err == ERR_OK)
             err = offset_after(*ret_index, listing, source, 0, &cursor->positions[0]);
         if (err != ERR_CORRUPT || !cursor->valid)
@@ -88,7 +96,7 @@ uint64_t listed_last_neighbour(struct scans *scans, const struct listing *listin
     uint32_t end = start, offset;
     struct index *index = NULL;
     count = min_u64(count, left_in_part(listing, source));
-    if (count == 1 || segments_index(scans->segments, source->cursor.i, &index) != ERR_OK)
+    if (count == 1 || open_part(scans, source, &index) != ERR_OK)
         return end;
     for (uint32_t steps = 1;
          steps < count && offset_after(index, listing, source, steps, &offset) == ERR_OK; steps++) {

@@ -281,8 +281,8 @@ static enum err find_deletion(struct scans *scans, struct reader *reader,
     struct index_stream stream;
     bool holed = false;
     uint32_t part;
-    const enum err err = segments_find_stream(segments, event->partition, event->stream,
-                                              segments->count, &part, &stream, &holed);
+    const enum err err =
+        runs_find_stream(scans->runs, event->partition, event->stream, &part, &stream, &holed);
     if (err != ERR_AGAIN && segments->moves != moves) {
         source_restart(&reader->source);
         return ERR_CHANGED;

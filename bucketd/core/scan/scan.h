@@ -17,6 +17,7 @@
 #include "bucketd/core/deletion/deletions.h"
 #include "bucketd/core/index/catalog.h"
 #include "bucketd/core/pager/pager.h"
+#include "bucketd/core/runs/runs.h"
 
 struct pace {
     const uint64_t *stored; /* counts the bucket's events */
@@ -39,6 +40,7 @@ struct scans {
     struct env *env;
     struct wal *wal;
     struct segments *segments;
+    struct runs *runs;
     const struct deletions *deletions;
     struct pager *pager;
     uint64_t cache_bytes;    /* of the pager's block cache */

@@ -68,8 +68,12 @@ struct source_cursor {
     struct stretches stretches; /* where there may be events with one of the names */
     unsigned count, at;         /* of the positions */
     uint32_t positions[SOURCE_BATCH_MAX];
-    uint32_t expected_from; /* the oldest part that segments_expect_stream has been told of */
-    unsigned later_count;   /* newer parts of the stream, the newest one first */
+    /* Of a stream: */
+    uint64_t covered_versions; /* those below it lie in segments that runs cover; 0: not known */
+    const uint32_t *offsets;   /* of the part's events, if a bundle lists them, and no index */
+    const uint8_t *copies;     /* the offsets lead into these bytes; NULL: into the part's file */
+    bool is_indexed;           /* the part was searched for in a run's segments */
+    unsigned later_count;      /* newer parts of the stream, the newest one first */
     struct stream_part later[SOURCE_PARTS_MAX];
 };
 
@@ -103,6 +107,7 @@ struct source {
     bool end_unknown;   /* events behind the watermark may be lost in damage */
     /* The versions below it are trimmed, and are skipped. FIRST_UNKNOWN: it is looked up once. */
     uint64_t first;
+    bool avoids_runs; /* they have failed it */
     struct source_cursor cursor;
     /* With spans_bucket: */
     struct bracket bracket; /* it outlasts a restart */
@@ -114,6 +119,8 @@ static inline void source_restart(struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
     cursor->valid = false;
+    cursor->offsets = NULL;
+    cursor->copies = NULL;
     cursor->named = cursor->count = cursor->at = cursor->later_count = 0;
 }
 

@@ -1,12 +1,24 @@
-/* Where the events of a stream are (stream.h). */
+/* Where the events of a stream are (stream.h).
+ *
+ * The way begins at the stream's newest part, which alone tells who owns it and where it ends, and
+ * leads back through the segments that no run covers. Below those, the runs' bundles have each
+ * event or its address, or tell which segments to search. */
 #include "bucketd/core/scan/stream.h"
 
 #include "bucketd/core/scan/listed.h"
 
-static enum err find_newest(struct scans *scans, struct source *source);
+/* These return ERR_CHANGED where the runs can't be used. */
+static enum err find_part(struct scans *scans, struct run_search *search, struct source *source);
+static enum err find_newest(struct scans *scans, struct run_search *search, struct source *source);
+static enum err find_newest_in_runs(struct scans *scans, struct run_search *search,
+                                    struct source *source);
 static bool skip_trimmed(struct scans *scans, struct source *source);
-static enum err step_to_later(struct scans *scans, struct source *source);
-static enum err step_to_earlier(struct scans *scans, struct source *source);
+static enum err step_to_later(struct scans *scans, uint32_t covered, struct source *source);
+static enum err step_to_earlier(struct scans *scans, struct run_search *search,
+                                struct source *source);
+static enum err find_covered(struct scans *scans, struct run_search *search, struct source *source);
+static enum err take_items(struct scans *scans, struct run_search *search,
+                           const struct run_hit *hit, struct source *source);
 
 static bool holds_at(const struct source *source)
 {
@@ -14,37 +26,66 @@ static bool holds_at(const struct source *source)
     return source->at >= part->first_version && source->at - part->first_version < part->count;
 }
 
-/* Moves the cursor to the part that holds the version. The way begins at the stream's newest part,
- * which alone tells who owns it and where it ends. */
+static enum err find_in(struct scans *scans, struct source *source,
+                        const struct version_range *range)
+{
+    return segments_find_version(scans->segments, source->partition, source->stream, source->at,
+                                 range, &source->cursor.i, &source->cursor.stream);
+}
+
+/* Moves the cursor to the part that holds the version. */
 static enum err find_version(struct scans *scans, struct fetcher *fetcher, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    (void)fetcher;
-    const uint32_t parts = scans->segments->count;
-    enum err err = cursor->valid ? ERR_OK : find_newest(scans, source);
-    cursor->valid = err == ERR_OK;
-    while (err == ERR_OK && !holds_at(source) && scans->segments->count == parts)
-        err = source->at < cursor->stream.first_version ? step_to_earlier(scans, source)
-                                                        : step_to_later(scans, source);
-    if (err == ERR_AGAIN && !source->reverse)
-        segments_prefetch_stream(scans->segments, source->partition, source->stream,
-                                 cursor->valid ? cursor->i : parts, source->at);
+    struct run_search *search = &fetcher->bundles;
+    enum err err = find_part(scans, search, source);
+    if (err == ERR_CHANGED || (err != ERR_AGAIN && search->covered > 0 && scans->segments->holed)) {
+        source->avoids_runs = true;
+        cursor->valid = false;
+        err = find_part(scans, search, source);
+    }
     cursor->valid = err == ERR_OK;
     cursor->part_first = cursor->stream.first_version;
     cursor->part_count = cursor->stream.count;
     return err;
 }
 
-static enum err find_newest(struct scans *scans, struct source *source)
+static enum err find_part(struct scans *scans, struct run_search *search, struct source *source)
+{
+    struct source_cursor *cursor = &source->cursor;
+    const uint32_t parts = scans->segments->count;
+    enum err err = cursor->valid ? ERR_OK : find_newest(scans, search, source);
+    while (err == ERR_OK && !holds_at(source) && scans->segments->count == parts) {
+        cursor->offsets = NULL;
+        cursor->copies = NULL;
+        if (source->at < cursor->covered_versions)
+            return find_covered(scans, search, source);
+        err = source->at < cursor->stream.first_version
+                  ? step_to_earlier(scans, search, source)
+                  : step_to_later(scans, search->covered, source);
+    }
+    return err;
+}
+
+static enum err find_newest(struct scans *scans, struct run_search *search, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
     const struct index_stream *found = &cursor->stream;
+    const struct run_hit *hit;
     bool holed = false;
-    cursor->later_count = 0;
-    cursor->expected_from = UINT32_MAX;
-    const enum err err =
-        segments_find_stream(scans->segments, source->partition, source->stream,
-                             scans->segments->count, &cursor->i, &cursor->stream, &holed);
+    cursor->covered_versions = cursor->later_count = 0;
+    cursor->is_indexed = false;
+    cursor->offsets = NULL;
+    cursor->copies = NULL;
+    runs_begin_search(scans->runs, search, source->partition, source->stream, !source->avoids_runs);
+    enum err err = segments_find_stream_from(scans->segments, search->covered, source->partition,
+                                             source->stream, scans->segments->count, &cursor->i,
+                                             &cursor->stream, &holed);
+    /* The bundles of a whole stream come in the same round trip. */
+    if (err == ERR_AGAIN && source->at == 0 && runs_search(scans->runs, search, 0, &hit) != ERR_OK)
+        return err;
+    if (err == ERR_NOTFOUND && search->covered > 0)
+        err = find_newest_in_runs(scans, search, source);
     if (err != ERR_OK)
         return err;
     if (!uuid_equal(&found->partition_key, &source->partition_key))
@@ -66,6 +107,23 @@ static enum err find_newest(struct scans *scans, struct source *source)
     return last < source->end ? ERR_NOTFOUND : ERR_OK;
 }
 
+/* The cursor stands at a part without events then, behind the covered ones. */
+static enum err find_newest_in_runs(struct scans *scans, struct run_search *search,
+                                    struct source *source)
+{
+    struct source_cursor *cursor = &source->cursor;
+    const struct run_hit *hit;
+    const enum err err = runs_search(scans->runs, search, source->at, &hit);
+    if (err != ERR_OK && (err != ERR_NOTFOUND || search->hits.len == 0))
+        return err;
+    cursor->i = search->covered - 1;
+    cursor->stream = runs_stream_of(&BUF_ITEMS(struct run_hit, &search->hits)->bundle);
+    cursor->covered_versions = cursor->stream.first_version;
+    if (PLANTED(wal_settings(scans->wal), PLANT_RUN_UNTRIMMED))
+        cursor->stream.first = 0;
+    return ERR_OK;
+}
+
 /* Narrows the range to what is left of its stream. False: nothing of the range is. A source keeps
  * what it has met first, as it does with its watermark. */
 static bool skip_trimmed(struct scans *scans, struct source *source)
@@ -82,7 +140,7 @@ static bool skip_trimmed(struct scans *scans, struct source *source)
 
 /* The version lies behind the part at hand: in the next one that was met on the way here, or before
  * that. */
-static enum err step_to_later(struct scans *scans, struct source *source)
+static enum err step_to_later(struct scans *scans, uint32_t covered, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
     if (cursor->later_count == 0)
@@ -94,50 +152,127 @@ static enum err step_to_later(struct scans *scans, struct source *source)
         cursor->later_count--;
         return ERR_OK;
     }
-    const struct version_range range = {.from = cursor->i + 1,
-                                        .below = later->i,
-                                        .from_version = source->at,
-                                        .below_version = later->found.first_version};
-    return segments_find_version(scans->segments, source->partition, source->stream, source->at,
-                                 &range, &cursor->i, &cursor->stream);
+    return find_in(scans, source,
+                   &(struct version_range){.from = (uint32_t)max_u64(cursor->i + 1, covered),
+                                           .below = later->i,
+                                           .from_version = source->at,
+                                           .below_version = later->found.first_version});
 }
 
 /* The version lies before the part at hand. If it is near, each segment on the way is asked once,
  * and the parts are remembered for a source that comes back through them. Otherwise it is searched
- * for. */
-static enum err step_to_earlier(struct scans *scans, struct source *source)
+ * for. Where the way reaches the runs, the cursor stays, and knows which versions they cover. */
+static enum err step_to_earlier(struct scans *scans, struct run_search *search,
+                                struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
     const struct stream_part here = {cursor->i, cursor->stream};
-    struct stream_part found;
     const unsigned room = SOURCE_PARTS_MAX - cursor->later_count;
     const bool is_near = room > 1 && here.found.first_version - source->at <=
                                          SOURCE_PARTS_MAX * max_u64(here.found.count, 2);
-    const struct version_range range = {.below = here.i, .below_version = here.found.first_version};
+    const struct run_hit *hit = NULL;
     bool holed = false;
-    if (is_near && !source->reverse && here.i <= cursor->expected_from) {
-        cursor->expected_from = here.i - (uint32_t)min_u64(here.i, INDEX_EXPECTED_MAX);
-        segments_expect_stream(scans->segments, source->partition, source->stream,
-                               cursor->expected_from, here.i);
+    enum err err;
+    if (is_near) {
+        err =
+            segments_find_stream_from(scans->segments, search->covered, source->partition,
+                                      source->stream, here.i, &cursor->i, &cursor->stream, &holed);
+        if (err == ERR_NOTFOUND && search->covered > 0) {
+            cursor->stream = here.found;
+            cursor->covered_versions = here.found.first_version;
+            err = ERR_OK;
+        }
+    } else {
+        err = runs_search(scans->runs, search, UINT64_MAX, &hit);
+        cursor->covered_versions = err == ERR_OK ? hit->bundle.next : 0;
+        if (err == ERR_NOTFOUND || (err == ERR_OK && source->at >= cursor->covered_versions))
+            err = find_in(scans, source,
+                          &(struct version_range){search->covered, here.i, cursor->covered_versions,
+                                                  here.found.first_version});
     }
-    const enum err err =
-        is_near ? segments_find_stream(scans->segments, source->partition, source->stream, here.i,
-                                       &found.i, &found.found, &holed)
-                : segments_find_version(scans->segments, source->partition, source->stream,
-                                        source->at, &range, &found.i, &found.found);
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
     if (!source->reverse || cursor->later_count == 0)
         cursor->later[cursor->later_count++] = here;
-    cursor->i = found.i;
-    cursor->stream = found.found;
+    return ERR_OK;
+}
+
+/* The bundle has an item for the version, or knows between which segments and versions it lies. */
+static enum err find_covered(struct scans *scans, struct run_search *search, struct source *source)
+{
+    const struct source_cursor *cursor = &source->cursor;
+    const struct run_hit *hit = NULL;
+    const enum err err = runs_search(scans->runs, search, source->at, &hit);
+    if (err != ERR_OK || source->at >= hit->bundle.next)
+        return err == ERR_AGAIN ? err : ERR_CHANGED;
+    if (source->at >= hit->bundle.next - hit->bundle.count)
+        return take_items(scans, search, hit, source);
+    struct version_range range = {(uint32_t)hit->run->from, (uint32_t)hit->run->to,
+                                  hit->bundle.begin, hit->bundle.next};
+    /* It has just left a segment of this run. */
+    const struct index_stream *left = &cursor->stream;
+    const bool is_inside = cursor->is_indexed && cursor->i >= range.from && cursor->i < range.below;
+    if (is_inside && source->at < left->first_version) {
+        range.below = cursor->i;
+        range.below_version = left->first_version;
+    } else if (is_inside) {
+        range.from = cursor->i + 1;
+        range.from_version = left->first_version + left->count;
+    }
+    source->cursor.is_indexed = true;
+    return find_in(scans, source, &range);
+}
+
+/* Two copies, or two addresses in one file. */
+static bool are_alike(const struct run_address *a, const struct run_address *b)
+{
+    return a->zero != 0 ? b->zero != 0
+                        : b->zero == 0 && a->segment == b->segment && a->edition == b->edition;
+}
+
+/* The items around the version's that are like it become the cursor's part. */
+static enum err take_items(struct scans *scans, struct run_search *search,
+                           const struct run_hit *hit, struct source *source)
+{
+    struct source_cursor *cursor = &source->cursor;
+    const uint64_t oldest = hit->bundle.next - hit->bundle.count;
+    enum err err = runs_unpack(scans->runs, search, hit);
+    if (err != ERR_OK)
+        return err;
+    const struct run_address *all = BUF_ITEMS(struct run_address, &search->addresses);
+    const struct run_address *item = all + (source->at - oldest), *from = item, *to = item + 1;
+    while (from > all && are_alike(item, from - 1))
+        from--;
+    while (to < all + hit->bundle.count && are_alike(item, to))
+        to++;
+    const bool is_copy = item->zero != 0;
+    uint64_t edition = 0;
+    if (!is_copy && (item->segment < hit->run->from || item->segment >= hit->run->to))
+        return ERR_CHANGED;
+    cursor->i = is_copy ? (uint32_t)hit->run->to - 1 : item->segment;
+    cursor->is_indexed = false;
+    err = is_copy ? ERR_OK : segments_edition(scans->segments, cursor->i, &edition);
+    if (err == ERR_AGAIN)
+        return err;
+    if (!is_copy && (err != ERR_OK || (uint32_t)edition != item->edition)) {
+        runs_on_void_address(scans->runs, hit->run);
+        return find_in(scans, source,
+                       &(struct version_range){cursor->i, cursor->i + 1, 0, hit->bundle.next});
+    }
+    cursor->stream.first_version = oldest + (uint64_t)(from - all);
+    cursor->stream.count = (uint32_t)(to - from);
+    cursor->offsets = BUF_ITEMS(uint32_t, &search->offsets) + (from - all);
+    cursor->copies = is_copy ? search->items.ptr : NULL;
     return ERR_OK;
 }
 
 static enum err offset_of(struct index *index, const struct source_cursor *cursor, uint32_t i,
                           uint32_t *ret_offset)
 {
-    return index_stream_position(index, &cursor->stream, i, ret_offset);
+    if (cursor->offsets == NULL)
+        return index_stream_position(index, &cursor->stream, i, ret_offset);
+    *ret_offset = cursor->offsets[i];
+    return ERR_OK;
 }
 
 static const struct listing listing = {.find_part = find_version, .offset_of = offset_of};
@@ -150,16 +285,25 @@ static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source
     return listed_seek(scans, &listing, fetcher, source, count);
 }
 
+/* Where a bundle's item doesn't lead to the event, the segments have the last word. */
 static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct source *source,
                            struct event_view *ret_event)
 {
-    const enum err err = listed_fetch(scans, fetcher, source, ret_event);
-    if (err != ERR_OK)
+    const struct source_cursor *cursor = &source->cursor;
+    const uint8_t *copy =
+        cursor->copies != NULL ? cursor->copies + cursor->positions[cursor->at] : NULL;
+    enum err err = copy != NULL
+                       ? fetch_copy(scans, fetcher, span_of(copy, load_u32(copy)), ret_event)
+                       : listed_fetch(scans, fetcher, source, ret_event);
+    if (err == ERR_OK &&
+        (ret_event->version != source->at || !span_equal(ret_event->stream, source->stream) ||
+         ret_event->partition != source->partition))
+        err = ERR_CORRUPT;
+    if (err != ERR_CORRUPT || cursor->offsets == NULL)
         return err;
-    const bool is_it = ret_event->version == source->at &&
-                       span_equal(ret_event->stream, source->stream) &&
-                       ret_event->partition == source->partition;
-    return is_it ? ERR_OK : ERR_CORRUPT;
+    source->avoids_runs = true;
+    source_restart(source);
+    return ERR_CHANGED;
 }
 
 static uint64_t last_neighbour(struct scans *scans, const struct source *source, uint64_t count,
@@ -180,8 +324,9 @@ static enum err skip_to_names(struct scans *scans, struct source *source, const 
     struct index *index = NULL;
     struct index_partition part;
     *ret_ways = 1;
-    enum err err =
-        name_count > 0 ? segments_index(scans->segments, source->cursor.i, &index) : ERR_NOTFOUND;
+    if (name_count == 0 || source->cursor.offsets != NULL)
+        return ERR_NOTFOUND;
+    enum err err = segments_index(scans->segments, source->cursor.i, &index);
     if (err == ERR_OK)
         err = index_find_partition(index, source->partition, &part);
     if (err != ERR_OK || part.first_seq + part.count > source->watermark)

@@ -86,6 +86,8 @@ static void damage_index(struct cl_node *node, struct prng *prng)
         kind = "groups";
     if (cl_has(node->cluster, CL_TAGS) && prng_chance(prng, 400000))
         kind = "tag.tidx";
+    if (node->node.config.run_content != RUN_CONTENT_NONE && prng_chance(prng, 400000))
+        kind = ".run";
     cl_files_find(node, kind, &files);
     if (files.count == 0)
         return;

@@ -295,6 +295,8 @@ static void print_totals(const struct cl_totals *sum, double seconds, double cpu
            oracle->changes, oracle->one_to_three, oracle->released, sum->zones_lost);
     printf("deletions=%lu emptied=%lu searches=%lu\n", oracle->deletions, oracle->emptied,
            oracle->searches);
+    printf("merges=%lu in_merges=%lu damaged_runs=%lu\n", node->merges, node->merge_deaths,
+           node->damaged_runs);
     printf("promises=%lu ordered=%lu divisions=%lu\n", oracle->promises, oracle->ordered,
            oracle->divisions);
     printf("transactions=%lu repeated=%lu refused=%lu late=%lu waits=%lu overdue=%lu\n",

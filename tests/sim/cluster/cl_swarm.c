@@ -65,6 +65,7 @@ static void obey_options(struct cl_swarm *swarm, const struct cl_options *option
 static void draw_config(struct cl_swarm *swarm, struct prng *prng);
 static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng);
 static void draw_deletions(struct cl_swarm *swarm, struct prng *prng);
+static void draw_runs(struct cl_swarm *swarm, int plant, struct prng *prng);
 static void draw_network(struct cl_swarm *swarm, struct prng *prng);
 static void draw_processes(struct cl_swarm *swarm, struct prng *prng);
 static void draw_disks(struct cl_swarm *swarm, struct prng *prng);
@@ -139,6 +140,7 @@ void cl_swarm_draw(struct cl_swarm *swarm, const struct cl_options *options)
     swarm->config.skips_cost = PICK(&of_limits, 1, 1, 1000, 0);
     swarm->config.read_files = PICK(&of_limits, 0, 0, 0, 24);
     swarm->config.read_jobs = 3;
+    draw_runs(swarm, options->plant, &of_limits);
 #ifdef PLANTED_BUGS
     swarm->config.planted = cl_planted_bug(options);
 #endif
@@ -200,6 +202,18 @@ static void draw_deletions(struct cl_swarm *swarm, struct prng *prng)
         if (prng_chance(prng, 250000))
             config->rules.list[config->rules.count++] = rules[i];
     }
+}
+
+/* Files are so small, and merges so slow, that crashes and rounds meet merges half done. */
+static void draw_runs(struct cl_swarm *swarm, int plant, struct prng *prng)
+{
+    struct bucket_config *config = &swarm->config;
+    config->run_content = (enum run_content)PICK(prng, RUN_CONTENT_NONE, RUN_CONTENT_ADDRESSES,
+                                                 RUN_CONTENT_EVENTS, RUN_CONTENT_EVENTS);
+    config->run_file_bytes = PICK(prng, 512, 4096, 64 << 10);
+    config->merge_bytes_per_s = PICK(prng, 10, 100, 10000) * 1000;
+    if (plant >= PLANT_RUN_NOT_ERASED && plant <= PLANT_RUN_UNTRIMMED)
+        config->run_content = RUN_CONTENT_EVENTS;
 }
 
 static void draw_config(struct cl_swarm *swarm, struct prng *prng)
@@ -459,6 +473,8 @@ void cl_swarm_print(const struct cl_swarm *swarm, struct buf *out)
                swarm->restart_ns_max / MS, swarm->power_mean_ns / MS, swarm->power_all_mean_ns / MS,
                swarm->pause_mean_ns / MS, swarm->crashes_max, swarm->drift_ppm_max,
                swarm->jump_ns_max / MS, swarm->disk.sync_ns_max / US, swarm->disk.threads);
+    buf_printf(out, "  run_content=%d run_file=%lu merge_bytes_per_s=%lu\n", config->run_content,
+               config->run_file_bytes, config->merge_bytes_per_s);
     if (swarm->faults[CL_DELETE])
         buf_printf(out, "  within_ms=%lu erase_bytes_per_s=%lu erasures<=%lu rules=%u\n",
                    config->erase_within_ns / MS, config->erase_bytes_per_s, config->erasures_max,

@@ -306,6 +306,9 @@ static void sum_up(struct cluster *cluster)
         totals->node.kills += counters->kills;
         totals->node.fatals += counters->fatals;
         totals->node.stops += counters->stops;
+        totals->node.merges += counters->merges;
+        totals->node.merge_deaths += counters->merge_deaths;
+        totals->node.damaged_runs += counters->damaged_runs;
         totals->node.io_errors += counters->io_errors;
         totals->node.recovery_deaths += counters->recovery_deaths;
     }

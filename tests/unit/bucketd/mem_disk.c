@@ -241,12 +241,17 @@ static enum err mem_op(struct mem_disk *mem)
     return mem->ops == mem->fail_at ? mem->fail_with : ERR_OK;
 }
 
-static enum err mem_room(const struct mem_disk *mem, size_t more)
+static size_t mem_used(const struct mem_disk *mem)
 {
     size_t used = 0;
     for (size_t i = 0; i < mem->live->count; i++)
         used += mem->inodes[mem->live->list[i].inode]->live.len;
-    return mem->capacity != 0 && used + more > mem->capacity ? ERR_FULL : ERR_OK;
+    return used;
+}
+
+static enum err mem_room(const struct mem_disk *mem, size_t more)
+{
+    return mem->capacity != 0 && mem_used(mem) + more > mem->capacity ? ERR_FULL : ERR_OK;
 }
 
 static enum err mem_grow(struct mem_disk *mem, struct mem_inode *inode, uint64_t size)
@@ -397,6 +402,12 @@ static enum err mem_truncate(struct disk *disk, struct file *file, uint64_t size
     return ERR_OK;
 }
 
+static uint64_t mem_free_bytes(struct disk *disk)
+{
+    const struct mem_disk *mem = (struct mem_disk *)disk;
+    return mem->capacity != 0 ? mem->capacity - min_u64(mem->capacity, mem_used(mem)) : UINT64_MAX;
+}
+
 static uint8_t *mem_reserve(struct disk *disk, size_t len)
 {
     (void)disk;
@@ -493,6 +504,7 @@ static const struct disk_ops mem_ops = {
     .allocate = mem_allocate,
     .size = mem_size,
     .truncate = mem_truncate,
+    .room = mem_free_bytes,
     .reserve = mem_reserve,
     .unreserve = mem_unreserve,
     .rename = mem_rename,

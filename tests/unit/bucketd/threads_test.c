@@ -1,5 +1,5 @@
 /* The bucket's core with real threads under it: libuv's pool, real files, small segments and
- * caches, so that flushes, preallocation, sealing, summaries and cold reads overlap all the time.
+ * caches, so that flushes, preallocation, sealing, summaries, merges and cold reads overlap.
  * Made for ThreadSanitizer, and true without it: every append and read is answered, and a second
  * start has everything.
  *
@@ -87,6 +87,8 @@ static struct bucket_config config_of_test(void)
         .transaction_bytes_max = 64u << 10,
         .cache_bytes = 256u << 10,
         .index_cache_bytes = 512u << 10,
+        .run_content = RUN_CONTENT_EVENTS,
+        .run_file_bytes = 256u << 10,
     };
 }
 

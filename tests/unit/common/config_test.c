@@ -213,7 +213,7 @@ static const struct {
     {"nodes:\n- nodes: []\n",
      "f.yaml:2: nodes[0]: nodes: unknown key; expected one of dir, run_dir, log_level, append, "
      "bucket, cache, cluster, deletion, groups, heartbeat, http, network, node, partition, "
-     "replication, segment, sync, threads, supervisor, nodes\n"},
+     "replication, runs, segment, sync, threads, supervisor, nodes\n"},
 };
 
 START_TEST(parse_errors_name_line_key_and_expectation)

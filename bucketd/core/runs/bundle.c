@@ -1,0 +1,109 @@
+/* Reads and writes the bytes of a bundle (bundle.h). */
+#include "bucketd/core/runs/bundle.h"
+
+#include <lz4.h>
+
+#include "common/limits.h"
+#include "common/varint.h"
+
+/* Items are stored as they are if they are few or short, or lose less than this part. The log has
+ * tried each event alone. */
+#define COMPRESSED_ITEMS_MIN 3U
+#define COMPRESSED_BYTES_MIN 256U
+#define COMPRESSED_GAIN_PART 8U
+
+static bool are_whole(struct span items, uint32_t count);
+
+enum err bundle_read(struct span *slot, struct bundle *ret_bundle)
+{
+    if (slot->len == 0 || slot->ptr[0] == 0)
+        return ERR_NOTFOUND;
+    struct varint_reader at = {.at = slot->ptr + 1, .end = slot->ptr + slot->len};
+    struct bundle bundle = {.name = span_of(varint_take_bytes(&at, slot->ptr[0]), slot->ptr[0])};
+    const uint64_t flagged = varint_take(&at);
+    bundle.first = varint_take(&at);
+    bundle.begin = varint_take(&at);
+    const uint64_t versions = varint_take(&at), count = varint_take(&at);
+    const uint64_t items_len = varint_take(&at), stored_len = varint_take(&at);
+    const size_t key_len = flagged % 2 * sizeof(struct uuid);
+    const uint8_t *key = varint_take_bytes(&at, key_len);
+    bundle.stored = span_of(varint_take_bytes(&at, stored_len), stored_len);
+    bundle.next = bundle.begin + versions;
+    if (at.bad || bundle.name.len > STREAM_ID_LEN_MAX || flagged / 2 > UINT16_MAX ||
+        bundle.next < max_u64(max_u64(bundle.begin, bundle.first), 1) ||
+        count > min_u64(versions, BUNDLE_ITEMS_MAX) || items_len > BUNDLE_BYTES_MAX ||
+        stored_len > items_len)
+        return ERR_CORRUPT;
+    memcpy(&bundle.partition_key, key, key_len);
+    bundle.partition = (uint32_t)(flagged / 2);
+    bundle.count = (uint32_t)count;
+    bundle.items_len = (uint32_t)items_len;
+    *slot = span_of(at.at, (size_t)(at.end - at.at));
+    *ret_bundle = bundle;
+    return ERR_OK;
+}
+
+enum err bundle_unpack(struct bundle *bundle, struct buf *out)
+{
+    const struct span stored = bundle->stored;
+    const int len = (int)bundle->items_len;
+    uint8_t *to = buf_reserve(out, bundle->items_len + 1); /* no items need an address, too */
+    if (stored.len < bundle->items_len) {
+        if (LZ4_decompress_safe((const char *)stored.ptr, (char *)to, (int)stored.len, len) != len)
+            return ERR_CORRUPT;
+    } else if (len > 0) {
+        memcpy(to, stored.ptr, stored.len);
+    }
+    if (!are_whole(span_of(to, bundle->items_len), bundle->count))
+        return ERR_CORRUPT;
+    out->len += bundle->items_len;
+    bundle->stored = span_of(to, bundle->items_len);
+    return ERR_OK;
+}
+
+void bundle_keep(struct bundle *bundle, uint64_t count, size_t bytes)
+{
+    struct span *items = &bundle->stored;
+    for (; bundle->count > count || items->len > bytes; bundle->count--) {
+        const size_t len = bundle_item_len(items->ptr);
+        *items = span_of(items->ptr + len, items->len - len);
+    }
+    bundle->items_len = (uint32_t)items->len;
+}
+
+void bundle_write(struct buf *out, const struct bundle *bundle, bool compresses)
+{
+    const bool has_key = !uuid_is_nil(&bundle->partition_key);
+    struct span stored = bundle->stored;
+    char packed[BUNDLE_BYTES_MAX];
+    if (compresses && bundle->count >= COMPRESSED_ITEMS_MIN && stored.len >= COMPRESSED_BYTES_MIN) {
+        const int len = LZ4_compress_default((const char *)stored.ptr, packed, (int)stored.len,
+                                             (int)(stored.len - stored.len / COMPRESSED_GAIN_PART));
+        stored = len > 0 ? span_of(packed, (size_t)len) : stored;
+    }
+    const uint64_t numbers[] = {2ULL * bundle->partition + has_key,
+                                bundle->first,
+                                bundle->begin,
+                                bundle->next - bundle->begin,
+                                bundle->count,
+                                bundle->items_len,
+                                stored.len};
+    *buf_extend(out, 1) = (uint8_t)bundle->name.len;
+    buf_append_span(out, bundle->name);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
+        varint_append(out, numbers[i]);
+    if (has_key)
+        buf_append(out, &bundle->partition_key, sizeof bundle->partition_key);
+    buf_append_span(out, stored);
+}
+
+static bool are_whole(struct span items, uint32_t count)
+{
+    for (; count > 0; count--) {
+        const size_t len = items.len >= sizeof(struct run_address) ? bundle_item_len(items.ptr) : 0;
+        if (len < sizeof(struct run_address) || len > items.len)
+            return false;
+        items = span_of(items.ptr + len, items.len - len);
+    }
+    return items.len == 0;
+}

@@ -1,0 +1,180 @@
+/* The directory of the runs: which files a start takes, and the removal of all others.
+ *
+ * A crash may have left the inputs of a merge beside its output, or both in part. Then that merge
+ * goes on where it was. */
+#include "bucketd/core/runs/runs.h"
+
+#include <stdio.h>
+
+struct found {
+    struct runs *runs;
+    bool are_wanted, has_copies;
+    size_t names;      /* in the directory */
+    struct buf pieces; /* struct run: files of one run that follow each other */
+};
+
+/* The hashes that a piece must have, and how far it may reach. */
+struct need {
+    uint64_t from, to_max;
+    uint64_t hash_from;
+    bool is_complete; /* up to the last hash */
+};
+
+static void on_name(void *ctx, const char *name);
+static bool fits(const struct found *found, const struct run_file *file);
+static void take_chain(struct found *found);
+static struct run *find_widest(const struct found *found, struct need need);
+
+bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
+{
+    struct disk *disk = runs->segments->config.env->disk;
+    struct found found = {.runs = runs, .are_wanted = are_wanted, .has_copies = has_copies};
+    const enum err err = disk->ops->list(disk, RUNS_DIR, on_name, &found);
+    take_chain(&found);
+    for (size_t i = 0; i < BUF_COUNT(struct run, &found.pieces); i++)
+        runs_release_run(runs, BUF_ITEMS(struct run, &found.pieces) + i);
+    buf_release(&found.pieces);
+    size_t taken = 0;
+    for (uint32_t i = 0; i <= runs->count; i++)
+        taken += run_file_count(runs_any(runs, i));
+    return (err != ERR_OK && err != ERR_NOTFOUND) || taken < found.names;
+}
+
+/* Names ascend, so the files of a run come together and in their order. */
+static void on_name(void *ctx, const char *name)
+{
+    struct found *found = ctx;
+    struct env *env = found->runs->segments->config.env;
+    struct run_file *file = NULL;
+    char path[RUN_PATH_LEN];
+    const int len = snprintf(path, sizeof path, RUNS_DIR "/%s", name);
+    found->names++;
+    if (!found->are_wanted || (size_t)len >= sizeof path || strcmp(path + len - 4, ".run") != 0)
+        return;
+    const enum err err = run_file_open(env->disk, path, &file);
+    if (err != ERR_OK) {
+        log_warn(env->log, "run.damaged", "file=%s error=%s effect=\"built anew\"", path,
+                 err_name(err));
+        found->runs->damaged++;
+        return;
+    }
+    if (!fits(found, file)) {
+        run_file_free(file);
+        return;
+    }
+    const struct run_header *header = &file->header;
+    const size_t count = BUF_COUNT(struct run, &found->pieces);
+    struct run *last = count > 0 ? BUF_ITEMS(struct run, &found->pieces) + count - 1 : NULL;
+    if (last == NULL || last->from != header->id.from || last->to != header->id.to ||
+        run_hash_end(last) != header->hash_from) {
+        last = (void *)buf_extend(&found->pieces, sizeof *last);
+        *last = (struct run){.from = header->id.from, .to = header->id.to};
+    }
+    run_add_file(last, file);
+}
+
+/* The chain proves that the log has the same events, however often its files were written anew. */
+static bool fits(const struct found *found, const struct run_file *file)
+{
+    const struct segments *segments = found->runs->segments;
+    const struct run_header *header = &file->header;
+    char path[RUN_PATH_LEN];
+    uint64_t chain = 0;
+    run_file_path(header, path);
+    return strcmp(path, file->path) == 0 && (header->has_copies != 0) == found->has_copies &&
+           uuid_equal(&header->id.cluster_id, &segments->salt.cluster_id) &&
+           header->id.bucket == segments->salt.bucket &&
+           header->id.disk_id == wal_disk_id(segments->config.wal) &&
+           header->id.to <= segments->list[segments->count - 1].number &&
+           wal_peek_chain(segments->config.env->disk, header->id.to, &chain) == ERR_OK &&
+           chain == header->chain;
+}
+
+static struct run take(struct run *piece)
+{
+    const struct run run = *piece;
+    *piece = (struct run){0};
+    return run;
+}
+
+static void take_chain(struct found *found)
+{
+    struct runs *runs = found->runs;
+    struct need need = {.to_max = UINT64_MAX, .is_complete = true};
+    while (runs->count < RUNS_MAX - 1) {
+        need.from = runs_end(runs);
+        struct run *run = find_widest(found, need);
+        struct run *begun = find_widest(found, (struct need){need.from, UINT64_MAX, 0, false});
+        if (runs->next.to == 0 && begun != NULL && (run == NULL || begun->to > run->to)) {
+            runs->next = take(begun);
+            runs->kept = runs->count;
+            need.to_max = runs->next.to;
+            need.hash_from = run_hash_end(&runs->next);
+        } else if (run != NULL) {
+            runs->list[runs->count++] = take(run);
+        } else {
+            break;
+        }
+    }
+    if (runs->next.to > runs_end(runs) + RUNS_MERGED_SEGMENTS_MAX) /* an input is lost */
+        runs_void(runs, runs->next.from);
+    runs_drop_void(runs);
+}
+
+static struct run *find_widest(const struct found *found, struct need need)
+{
+    struct run *widest = NULL;
+    for (size_t i = 0; i < BUF_COUNT(struct run, &found->pieces); i++) {
+        struct run *piece = BUF_ITEMS(struct run, &found->pieces) + i;
+        if (piece->files.len > 0 && piece->from == need.from && piece->to <= need.to_max &&
+            run_file_at(piece, 0)->header.hash_from <= need.hash_from &&
+            (run_hash_end(piece) == RUN_HASH_END) == need.is_complete)
+            widest = piece;
+    }
+    return widest;
+}
+
+/* --- leftovers --- */
+
+struct leftovers {
+    const struct runs *runs;
+    struct buf paths; /* each with its terminator */
+};
+
+static bool is_listed(const struct runs *runs, const char *path)
+{
+    const char *hash = strrchr(path, '-');
+    for (uint32_t i = 0; hash != NULL && i <= runs->count; i++) {
+        const struct run *run = runs_any(runs, i);
+        const size_t k = run_find_file(run, strtoull(hash + 1, NULL, 16));
+        if (k < run_file_count(run) && strcmp(run_file_at(run, k)->path, path) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void note_leftover(void *ctx, const char *name)
+{
+    struct leftovers *leftovers = ctx;
+    const size_t before = leftovers->paths.len;
+    buf_printf(&leftovers->paths, RUNS_DIR "/%s", name);
+    buf_append_zeros(&leftovers->paths, 1);
+    if (is_listed(leftovers->runs, (const char *)leftovers->paths.ptr + before))
+        leftovers->paths.len = before;
+}
+
+enum err runs_sweep(const struct runs *runs, struct disk *disk)
+{
+    struct leftovers leftovers = {.runs = runs};
+    enum err err = disk->ops->list(disk, RUNS_DIR, note_leftover, &leftovers);
+    if (err == ERR_NOTFOUND)
+        return ERR_OK;
+    for (size_t at = 0; at < leftovers.paths.len;) {
+        const char *path = (const char *)leftovers.paths.ptr + at;
+        const enum err removed = disk->ops->unlink(disk, path);
+        err = removed == ERR_OK || removed == ERR_NOTFOUND ? err : removed;
+        at += strlen(path) + 1;
+    }
+    buf_release(&leftovers.paths);
+    return err == ERR_OK ? disk->ops->sync_dir(disk, RUNS_DIR) : err;
+}

@@ -1,0 +1,135 @@
+/* Rewrites the slots of streams with erased events (erase.h). */
+#include "bucketd/core/runs/erase.h"
+
+#include "bucketd/core/log/event.h"
+
+struct erasing {
+    struct disk *disk;
+    struct file *handle;
+    const struct run_file *file;
+    struct run_erasures *batch;
+    struct buf old, items, kept, new;
+    bool has_written;
+};
+
+static enum err erase_hash(struct erasing *erasing, uint32_t hash);
+static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items);
+static enum err empty_items(struct erasing *erasing, struct bundle *bundle);
+
+bool run_erasures_take(struct run_erasures *batch, const struct format_salt *salt,
+                       const struct erasures *waiting, size_t *at)
+{
+    uint32_t partition;
+    struct span stream;
+    batch->set.seed = waiting->seed;
+    if (!erasures_copy_next(&batch->set, waiting, at, &partition, &stream))
+        return false;
+    const uint32_t hash = run_hash(salt, partition, stream);
+    const size_t count = BUF_COUNT(uint32_t, &batch->hashes);
+    if (count == 0 || BUF_ITEMS(uint32_t, &batch->hashes)[count - 1] != hash)
+        BUF_PUSH(uint32_t, &batch->hashes, hash);
+    return true;
+}
+
+void run_erasures_clear(struct run_erasures *batch)
+{
+    erasures_clear(&batch->set);
+    buf_release(&batch->hashes);
+    batch->written_bytes = 0;
+}
+
+enum err run_erase(struct disk *disk, const struct run_file *file, struct run_erasures *batch)
+{
+    struct erasing erasing = {.disk = disk, .file = file, .batch = batch};
+    enum err err = ERR_OK;
+    for (size_t i = 0; err == ERR_OK && i < BUF_COUNT(uint32_t, &batch->hashes); i++) {
+        const uint32_t hash = BUF_ITEMS(uint32_t, &batch->hashes)[i];
+        if (hash < file->header.hash_from || hash >= file->header.hash_end)
+            continue;
+        if (erasing.handle == NULL)
+            err = disk->ops->open(disk, file->path, OPEN_WRITE, &erasing.handle);
+        if (err == ERR_OK)
+            err = erase_hash(&erasing, hash);
+    }
+    if (err == ERR_OK && erasing.has_written)
+        err = disk->ops->sync(disk, erasing.handle);
+    if (erasing.handle != NULL)
+        disk->ops->close(disk, erasing.handle);
+    buf_release(&erasing.old);
+    buf_release(&erasing.items);
+    buf_release(&erasing.kept);
+    buf_release(&erasing.new);
+    return err;
+}
+
+/* Also if nothing changes: an earlier try may have reached only the page cache. */
+static enum err erase_hash(struct erasing *erasing, uint32_t hash)
+{
+    struct disk *disk = erasing->disk;
+    const struct run_file *file = erasing->file;
+    struct run_page page;
+    struct run_slot slot;
+    struct span bundles = {0};
+    uint32_t number;
+    if (!run_file_find_page(file, hash, &number))
+        return ERR_OK;
+    enum err err = run_file_read_page(disk, erasing->handle, file, number, &page);
+    if (err != ERR_OK || !run_page_find(&page, hash, &slot))
+        return err;
+    erasing->old.len = 0;
+    err = run_file_read_slot(disk, erasing->handle, file, slot, &erasing->old, &bundles);
+    if (err == ERR_OK)
+        err = rewrite_slot(erasing, bundles, true);
+    /* An event without content may be the longer one, and the others may compress less well. */
+    if (err == ERR_OK && erasing->new.len > slot.len)
+        err = rewrite_slot(erasing, bundles, false);
+    if (err != ERR_OK || erasing->new.len > slot.len)
+        return err != ERR_OK ? err : ERR_CORRUPT;
+    buf_append_zeros(&erasing->new, slot.len - erasing->new.len);
+    run_slot_seal(file->base, slot, erasing->new.ptr);
+    erasing->has_written = true;
+    erasing->batch->written_bytes += align_up(slot.len, FORMAT_BLOCK);
+    return disk->ops->pwrite(disk, erasing->handle, slot.offset, erasing->new.ptr, slot.len);
+}
+
+static enum err rewrite_slot(struct erasing *erasing, struct span bundles, bool keeps_items)
+{
+    struct bundle bundle;
+    enum err err;
+    erasing->new.len = 0;
+    buf_append_zeros(&erasing->new, sizeof(uint32_t));
+    while ((err = bundle_read(&bundles, &bundle)) == ERR_OK &&
+           (err = empty_items(erasing, &bundle)) == ERR_OK) {
+        bundle_keep(&bundle, keeps_items ? BUNDLE_ITEMS_MAX : 0, BUNDLE_BYTES_MAX);
+        bundle_write(&erasing->new, &bundle, erasing->batch->compresses);
+    }
+    return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
+/* Leaves it unpacked. No chain is ever computed from a copy. */
+static enum err empty_items(struct erasing *erasing, struct bundle *bundle)
+{
+    struct buf *kept = &erasing->kept;
+    erasing->items.len = kept->len = 0;
+    const enum err err = bundle_unpack(bundle, &erasing->items);
+    if (err != ERR_OK)
+        return err;
+    const uint8_t *item = bundle->stored.ptr;
+    for (uint64_t version = bundle->next - bundle->count; version < bundle->next; version++) {
+        const size_t len = bundle_item_len(item);
+        struct event_read event;
+        if (load_u32(item) == 0 ||
+            !erasures_have(&erasing->batch->set, bundle->partition, bundle->name, version)) {
+            buf_append(kept, item, len);
+        } else if (event_read(span_of(item, len), &event)) {
+            uint8_t *to = buf_reserve(kept, len + EVENT_BYTES_BOUND);
+            store_u32(to, (uint32_t)event_write_emptied(to, &event, 0));
+            kept->len += load_u32(to);
+        } else {
+            return ERR_CORRUPT;
+        }
+        item += len;
+    }
+    bundle->stored = buf_span(kept);
+    return ERR_OK;
+}

@@ -1,0 +1,73 @@
+/* Reads one file of a run (format.h), on any disk and in any thread. Nothing is believed before its
+ * checksum is.
+ *
+ * Errors: ERR_CORRUPT, and those of the disk. */
+#pragma once
+
+#include "bucketd/core/env.h"
+#include "bucketd/core/runs/bundle.h"
+
+struct run_file {
+    struct run_header header;
+    char path[RUN_PATH_LEN];
+    uint32_t base; /* of its CRCs */
+    uint32_t page_count;
+    uint32_t *first_hashes;        /* by page */
+    struct directory_page **pages; /* by page; those that lookups keep in memory (runs.c) */
+};
+
+struct run_slot {
+    uint32_t offset, len;
+};
+
+uint32_t run_hash(const struct format_salt *salt, uint32_t partition, struct span stream);
+void run_file_path(const struct run_header *header, char path[static RUN_PATH_LEN]);
+uint32_t run_file_base(const struct run_header *header);
+uint32_t run_header_crc(const struct run_header *header, struct span first_hashes);
+static inline uint64_t run_file_bytes(const struct run_file *file)
+{
+    return file->header.directory + file->page_count * (sizeof(struct run_page) + sizeof(uint32_t));
+}
+
+/* The header says whose file it is: the caller compares that. */
+enum err run_file_open(struct disk *disk, const char *path, struct run_file **ret_file) MUST_CHECK;
+/* None of its pages is in memory. */
+void run_file_free(struct run_file *file);
+
+/* The page that has this hash, if any does. False: none can. */
+bool run_file_find_page(const struct run_file *file, uint32_t hash, uint32_t *ret_number);
+enum err run_file_read_page(struct disk *disk, struct file *handle, const struct run_file *file,
+                            uint32_t number, struct run_page *page) MUST_CHECK;
+bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *ret_slot);
+/* Appends the slot. *ret_bundles is a view of what is behind its CRC. */
+enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
+                            struct run_slot slot, struct buf *out,
+                            struct span *ret_bundles) MUST_CHECK;
+/* Puts the CRC into a slot's bytes. */
+void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes);
+
+/* All bundles of a file in their order, from a hash on. It keeps no file open. */
+struct run_reader {
+    const struct run_file *file;
+    uint64_t hash_from;
+    uint64_t hash;       /* of the last bundle */
+    uint64_t read_bytes; /* counts those of its slots */
+
+    uint32_t next_page, next_slot;
+    struct run_page page;
+    struct buf window;
+    uint32_t window_offset;
+    struct span bundles; /* what is left of the slot at hand */
+};
+
+/* The reader is zeroed, or was used before. */
+void run_reader_begin(struct run_reader *reader, const struct run_file *file, uint64_t hash);
+/* The view lives until the next call. ERR_NOTFOUND: the file has ended; a missing one is corrupt.
+ */
+enum err run_reader_next(struct run_reader *reader, struct disk *disk,
+                         struct bundle *ret_bundle) MUST_CHECK;
+void run_reader_release(struct run_reader *reader);
+
+/* Checks the bundles from *hash on, about so many bytes of them, and moves *hash behind those. */
+enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t bytes,
+                        uint64_t *hash) MUST_CHECK;

@@ -1,0 +1,80 @@
+/* The files of sorted runs: little-endian.
+ *
+ * A run is a derived copy of consecutive sealed segments, in which each stream lies in one piece: a
+ * bundle (bundle.h). It is sorted by the top 32 bits of the streams' hashes, and split into files
+ * by ranges of them.
+ *
+ *   segments/runs/<first segment>-<end segment>-<first hash>.run
+ *   +------------------+ 0
+ *   | run_header       |
+ *   +------------------+
+ *   | slots            |  one for each hash:  crc u32 | its bundles, nearly always one | zeros
+ *   +------------------+ directory (4 KiB aligned)
+ *   | run_page[]       |  hash and offset of each slot
+ *   +------------------+
+ *   | u32[]            |  the first hash of each page
+ *   +------------------+
+ *
+ * An erasure rewrites slots in place. Nothing else in a file ever changes.
+ *
+ * Every CRC is salted with cluster, bucket, disk id, the file's ranges, and its own offset. */
+#pragma once
+
+#include "bucketd/core/log/format.h"
+
+#define RUN_MAGIC   0x534e555242445253ULL /* "SRDBRUNS" */
+#define RUN_VERSION 1U
+/* With the segments: it goes where they go. */
+#define RUNS_DIR     "segments/runs"
+#define RUN_PATH_LEN 64U
+#define RUN_HASH_END (UINT64_C(1) << 32)
+
+/* Which run of which log a file belongs to. */
+struct run_id {
+    struct uuid cluster_id;
+    uint64_t bucket, disk_id;
+    uint64_t from, to; /* it covers the segments from..to - 1 */
+};
+
+struct run_header {
+    uint64_t magic;
+    uint32_t version;
+    uint32_t crc; /* of this struct with this field 0, and of the pages' first hashes */
+    struct run_id id;
+    uint64_t hash_from, hash_end;
+    uint64_t chain; /* of the log at the end of its segments, whichever editions they are of */
+    uint32_t directory, slots;
+    uint32_t has_copies; /* 0: it has only addresses, and so no content of events */
+    uint32_t reserved;
+    uint64_t items;        /* in all bundles */
+    uint64_t copied_bytes; /* of the records that were copied, as the log stores them */
+};
+_Static_assert(sizeof(struct run_header) == 120, "fixed layout");
+
+struct run_entry {
+    uint32_t hash, offset;
+};
+
+#define RUN_PAGE_SLOTS 510U
+struct run_page {
+    uint32_t crc; /* of the rest */
+    uint32_t count;
+    struct run_entry entries[RUN_PAGE_SLOTS + 1]; /* one more tells where the last slot ends */
+};
+_Static_assert(sizeof(struct run_page) == FORMAT_BLOCK, "fixed layout");
+
+/* An item of a bundle is an event's record, with its length in the place of its CRC. Or it is this.
+ */
+struct run_address {
+    uint32_t zero;
+    uint32_t segment, offset;
+    uint32_t edition; /* the low bits of the segment's: in another one, the offset is void */
+};
+_Static_assert(sizeof(struct run_address) == 16, "fixed layout");
+
+/* A bundle has the newest items that fit both limits. A larger event has only its address. */
+#define BUNDLE_ITEMS_MAX      128U
+#define BUNDLE_BYTES_MAX      (32U << 10)
+#define BUNDLE_COPY_BYTES_MAX (4U << 10)
+/* Only names that were made to collide come near it. */
+#define RUN_SLOT_BYTES_MAX (1U << 20)

@@ -1,0 +1,175 @@
+/* Takes the bundles of each hash from all inputs, and joins those of one stream (merge.h). */
+#include "bucketd/core/runs/merge.h"
+
+#include "common/assert.h"
+
+/* A stream on its way to the output. Its memory serves one after the other. */
+struct joined {
+    struct bundle bundle; /* without its views */
+    uint8_t name[STREAM_ID_LEN_MAX];
+    struct buf items;
+};
+
+static enum err begin(struct run_merge *merge, struct disk *disk);
+static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
+static enum err join(struct run_merge *merge, struct bundle bundle, size_t *count);
+static enum err advance(struct merge_input *input, struct disk *disk);
+
+static uint64_t lowest_hash(const struct run_merge *merge)
+{
+    uint64_t hash = RUN_HASH_END;
+    for (uint32_t i = 0; i < merge->input_count; i++)
+        hash = min_u64(hash, merge->inputs[i].hash);
+    return hash;
+}
+
+static uint64_t bytes_read(const struct run_merge *merge)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < merge->input_count; i++)
+        bytes += merge->inputs[i].reader.read_bytes + merge->inputs[i].sorter.read_bytes;
+    return bytes;
+}
+
+struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings)
+{
+    const struct segments *segments = runs->segments;
+    const uint64_t hash = run_hash_end(&runs->next);
+    const size_t count = runs->count - runs->kept + (runs->next.to - runs_end(runs));
+    struct run_merge *merge = calloc(1, sizeof *merge + count * sizeof *merge->inputs);
+    ASSERT(merge != NULL);
+    merge->settings = *settings;
+    merge->writer.header = (struct run_header){.id = {.cluster_id = segments->salt.cluster_id,
+                                                      .bucket = segments->salt.bucket,
+                                                      .disk_id = wal_disk_id(segments->config.wal),
+                                                      .from = runs->next.from,
+                                                      .to = runs->next.to},
+                                               .hash_from = hash,
+                                               .has_copies = settings->has_copies};
+    for (const struct run *run = runs->list + runs->kept; run < runs->list + runs->count; run++) {
+        struct merge_input *input = &merge->inputs[merge->input_count++];
+        input->run = run;
+        input->next_file = run_find_file(run, hash);
+        run_reader_begin(&input->reader, run_file_at(run, input->next_file++), hash);
+    }
+    for (uint64_t segment = runs_end(runs); segment < runs->next.to; segment++) {
+        struct sorter *sorter = &merge->inputs[merge->input_count++].sorter;
+        *sorter = (struct sorter){.salt = segments->salt,
+                                  .hash_from = hash,
+                                  .memory_bytes = settings->memory_bytes,
+                                  .copies = settings->has_copies,
+                                  .is_cancelled = &merge->is_cancelled};
+        sorter->salt.segment = segment;
+    }
+    return merge;
+}
+
+void run_merge_free(struct run_merge *merge)
+{
+    if (merge == NULL)
+        return;
+    for (uint32_t i = 0; i < merge->input_count; i++) {
+        run_reader_release(&merge->inputs[i].reader);
+        sorter_release(&merge->inputs[i].sorter);
+    }
+    for (size_t i = 0; i < BUF_COUNT(struct joined, &merge->streams); i++)
+        buf_release(&BUF_ITEMS(struct joined, &merge->streams)[i].items);
+    buf_release(&merge->streams);
+    run_writer_release(&merge->writer);
+    if (merge->file != NULL)
+        run_file_free(merge->file);
+    free(merge);
+}
+
+enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t bytes)
+{
+    const uint64_t before = bytes_read(merge);
+    enum err err = merge->writer.handle == NULL ? begin(merge, disk) : ERR_OK;
+    bool is_full = false;
+    merge->read_bytes = 0;
+    while (err == ERR_OK && lowest_hash(merge) < RUN_HASH_END && !is_full &&
+           merge->read_bytes < bytes) {
+        merge->hash = lowest_hash(merge);
+        err = merge->is_cancelled ? ERR_AGAIN : merge_hash(merge, disk, merge->hash);
+        merge->read_bytes = bytes_read(merge) - before;
+        is_full = run_writer_is_full(&merge->writer, merge->settings.file_bytes);
+    }
+    if (err != ERR_OK)
+        return err;
+    if (is_full || lowest_hash(merge) == RUN_HASH_END)
+        return run_writer_finish(&merge->writer, lowest_hash(merge), &merge->file);
+    return run_writer_flush(&merge->writer);
+}
+
+static enum err begin(struct run_merge *merge, struct disk *disk)
+{
+    struct run_header *header = &merge->writer.header;
+    enum err err = wal_peek_chain(disk, header->id.to, &header->chain);
+    for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
+        err = advance(&merge->inputs[i], disk);
+        merge->failed = err != ERR_OK ? &merge->inputs[i] : NULL;
+    }
+    return err == ERR_OK ? run_writer_open(&merge->writer, disk) : err;
+}
+
+static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
+{
+    size_t count = 0;
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
+        struct merge_input *input = &merge->inputs[i];
+        while (input->hash == hash && (err = join(merge, input->bundle, &count)) == ERR_OK &&
+               (err = advance(input, disk)) == ERR_OK)
+            continue;
+        merge->failed = err != ERR_OK ? input : NULL;
+    }
+    for (size_t i = 0; err == ERR_OK && i < count; i++) {
+        struct joined *stream = BUF_ITEMS(struct joined, &merge->streams) + i;
+        stream->bundle.name.ptr = stream->name;
+        stream->bundle.stored = buf_span(&stream->items);
+        err = run_writer_add(&merge->writer, (uint32_t)hash, stream->bundle,
+                             merge->settings.compresses);
+    }
+    return err;
+}
+
+/* With what older inputs have of its stream. So far, *count streams have its hash. */
+static enum err join(struct run_merge *merge, struct bundle bundle, size_t *count)
+{
+    size_t i = 0;
+    for (const struct joined *at = BUF_ITEMS(struct joined, &merge->streams); i < *count; i++) {
+        if (at[i].bundle.partition == bundle.partition &&
+            span_equal(span_of(at[i].name, at[i].bundle.name.len), bundle.name))
+            break;
+    }
+    if (i == BUF_COUNT(struct joined, &merge->streams))
+        buf_append_zeros(&merge->streams, sizeof(struct joined));
+    struct joined *stream = BUF_ITEMS(struct joined, &merge->streams) + i;
+    const bool follows = i < *count && stream->bundle.next == bundle.begin;
+    const bool is_gapless = follows && bundle.count == bundle.next - bundle.begin;
+    *count += i == *count;
+    memcpy(stream->name, bundle.name.ptr, bundle.name.len);
+    stream->items.len = is_gapless ? stream->items.len : 0;
+    const enum err err = bundle_unpack(&bundle, &stream->items);
+    bundle.count += is_gapless ? stream->bundle.count : 0;
+    bundle.begin = follows ? stream->bundle.begin : bundle.begin;
+    stream->bundle = bundle;
+    return err;
+}
+
+static enum err advance(struct merge_input *input, struct disk *disk)
+{
+    const struct run *run = input->run;
+    const uint64_t before = input->hash;
+    enum err err = run != NULL ? run_reader_next(&input->reader, disk, &input->bundle)
+                               : sorter_next(&input->sorter, disk, &input->bundle);
+    while (run != NULL && err == ERR_NOTFOUND && input->next_file < run_file_count(run)) {
+        run_reader_begin(&input->reader, run_file_at(run, input->next_file++), 0);
+        err = run_reader_next(&input->reader, disk, &input->bundle);
+    }
+    if (err != ERR_OK && err != ERR_NOTFOUND)
+        return err;
+    input->hash = run != NULL ? input->reader.hash : input->sorter.hash;
+    input->hash = err == ERR_OK ? input->hash : RUN_HASH_END;
+    return input->hash >= before ? ERR_OK : ERR_CORRUPT;
+}

@@ -1,0 +1,336 @@
+/* The list of a bucket's runs, their directories in memory, and lookups (runs.h). */
+#include "bucketd/core/runs/runs.h"
+
+#include <inttypes.h>
+
+#include "common/assert.h"
+
+/* Directories count as index cache. They leave this part of it to the segments' indexes. */
+#define OTHER_INDEXES_PART 4U
+/* A void address costs about as much as merging so many items. */
+#define VOID_READ_ITEMS 4U
+#define VOID_READS_MIN  1024U
+#define KEPT_BYTES_MAX  (256U << 10)
+
+struct directory_page {
+    TAILQ_ENTRY(directory_page) by_age;
+    struct directory_page **owner;
+    struct run_page page;
+};
+
+static enum err look_into(struct runs *runs, struct run_search *search, struct run *run);
+static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t hash,
+                          struct run_slot *ret_slot);
+static void free_page(struct runs *runs, struct directory_page *page);
+static void free_file(struct runs *runs, struct run_file *file);
+static void drop_from(struct runs *runs, uint32_t count);
+
+size_t run_find_file(const struct run *run, uint64_t hash)
+{
+    size_t low = 0, high = run_file_count(run);
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (run_file_at(run, middle)->header.hash_end <= hash)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+void run_add_file(struct run *run, struct run_file *file)
+{
+    buf_append(&run->files, (const void *)&file, sizeof(void *));
+}
+
+void runs_init(struct runs *runs, struct segments *segments)
+{
+    *runs = (struct runs){.segments = segments, .void_from = UINT64_MAX};
+    TAILQ_INIT(&runs->pages);
+}
+
+void runs_release(struct runs *runs)
+{
+    runs_release_run(runs, &runs->next);
+    drop_from(runs, 0);
+    run_search_release(&runs->search);
+}
+
+/* --- lookups --- */
+
+static bool is_merged(const struct runs *runs, uint32_t hash)
+{
+    return hash < run_hash_end(&runs->next);
+}
+
+/* While the log has holes, the segments' parts aren't numbered as the segments are. */
+void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t partition,
+                       struct span stream, bool may_use)
+{
+    search->covered = search->left = 0;
+    search->hits.len = search->unpacked_next = 0;
+    if (!may_use || !runs_have_files(runs) || runs->segments->holed ||
+        runs->void_from != UINT64_MAX)
+        return;
+    buf_clear(&search->slots, KEPT_BYTES_MAX);
+    search->partition = partition;
+    search->stream = stream;
+    search->hash = run_hash(&runs->segments->salt, partition, stream);
+    const bool merged = is_merged(runs, search->hash);
+    search->left = merged ? runs->kept + 1 : runs->count;
+    search->covered = (uint32_t)(merged ? runs->next.to : runs_end(runs));
+}
+
+enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
+                     const struct run_hit **ret_hit)
+{
+    bool waits = false;
+    for (size_t i = 0;;) {
+        for (; i < BUF_COUNT(struct run_hit, &search->hits); i++) {
+            const struct run_hit *hit = BUF_ITEMS(struct run_hit, &search->hits) + i;
+            if (hit->bundle.begin > version)
+                continue;
+            *ret_hit = hit;
+            return waits ? ERR_AGAIN : ERR_OK;
+        }
+        if (search->left == 0 || (waits && version == UINT64_MAX))
+            return waits ? ERR_AGAIN : ERR_NOTFOUND;
+        const bool is_next = --search->left == runs->kept && is_merged(runs, search->hash);
+        struct run *run = is_next ? &runs->next : &runs->list[search->left];
+        const enum err err = look_into(runs, search, run);
+        waits |= err == ERR_AGAIN;
+        if (err != ERR_OK && err != ERR_AGAIN) {
+            runs_on_damage(runs, run, err);
+            return waits ? ERR_AGAIN : ERR_CHANGED;
+        }
+    }
+}
+
+/* Adds a hit if the run has the stream. */
+static enum err look_into(struct runs *runs, struct run_search *search, struct run *run)
+{
+    struct run_file *file = run_file_at(run, run_find_file(run, search->hash));
+    struct disk *disk = &runs->segments->config.pager->disk;
+    struct run_hit hit = {.run = run};
+    struct run_slot slot = {0};
+    struct span bundles = {0};
+    struct file *handle;
+    enum err err = find_slot(runs, file, search->hash, &slot);
+    if (err != ERR_OK || slot.len == 0)
+        return err;
+    err = disk->ops->open(disk, file->path, OPEN_READ, &handle);
+    if (err != ERR_OK)
+        return err;
+    err = run_file_read_slot(disk, handle, file, slot, &search->slots, &bundles);
+    disk->ops->close(disk, handle);
+    if (err != ERR_OK)
+        return err;
+    while ((err = bundle_read(&bundles, &hit.bundle)) == ERR_OK) {
+        if (hit.bundle.partition == search->partition &&
+            span_equal(hit.bundle.name, search->stream)) {
+            hit.stored_at = (size_t)(hit.bundle.stored.ptr - search->slots.ptr);
+            BUF_PUSH(struct run_hit, &search->hits, hit);
+            break;
+        }
+    }
+    return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
+/* Leaves *ret_slot as it is if there is none. All pages are as likely to be needed again, so the
+ * oldest one gives way. */
+static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t hash,
+                          struct run_slot *ret_slot)
+{
+    struct segments *segments = runs->segments;
+    struct disk *disk = &segments->config.pager->disk;
+    uint32_t number;
+    if (!run_file_find_page(file, hash, &number))
+        return ERR_OK;
+    if (file->pages[number] != NULL) {
+        (void)run_page_find(&file->pages[number]->page, hash, ret_slot);
+        return ERR_OK;
+    }
+    struct file *handle;
+    enum err err = disk->ops->open(disk, file->path, OPEN_READ, &handle);
+    if (err != ERR_OK)
+        return err;
+    struct directory_page *page = malloc(sizeof *page);
+    ASSERT(page != NULL);
+    err = run_file_read_page(disk, handle, file, number, &page->page);
+    disk->ops->close(disk, handle);
+    if (err != ERR_OK) {
+        free(page);
+        return err;
+    }
+    (void)run_page_find(&page->page, hash, ret_slot);
+    page->owner = &file->pages[number];
+    file->pages[number] = page;
+    TAILQ_INSERT_TAIL(&runs->pages, page, by_age);
+    runs->page_bytes += sizeof *page;
+    segments->index_bytes += sizeof *page;
+    const uint64_t most = segments->config.index_bytes_max;
+    if (runs->page_bytes > most - most / OTHER_INDEXES_PART)
+        free_page(runs, TAILQ_FIRST(&runs->pages));
+    return ERR_OK;
+}
+
+enum err runs_unpack(struct runs *runs, struct run_search *search, const struct run_hit *hit)
+{
+    if (search->unpacked_next == hit->bundle.next)
+        return ERR_OK;
+    struct bundle bundle = hit->bundle;
+    bundle.stored.ptr = search->slots.ptr + hit->stored_at;
+    search->items.len = search->offsets.len = search->addresses.len = search->unpacked_next = 0;
+    const enum err err = bundle_unpack(&bundle, &search->items);
+    if (err != ERR_OK) {
+        runs_on_damage(runs, hit->run, err);
+        return ERR_CHANGED;
+    }
+    uint32_t *offsets = (void *)buf_extend(&search->offsets, bundle.count * sizeof *offsets);
+    struct run_address *addresses =
+        (void *)buf_extend(&search->addresses, bundle.count * sizeof *addresses);
+    for (uint32_t i = 0, at = 0; i < bundle.count; i++) {
+        memcpy(&addresses[i], search->items.ptr + at, sizeof *addresses);
+        offsets[i] = addresses[i].zero == 0 ? addresses[i].offset : at;
+        at += (uint32_t)bundle_item_len(search->items.ptr + at);
+    }
+    search->unpacked_next = bundle.next;
+    return ERR_OK;
+}
+
+void run_search_release(struct run_search *search)
+{
+    buf_release(&search->hits);
+    buf_release(&search->slots);
+    buf_release(&search->items);
+    buf_release(&search->offsets);
+    buf_release(&search->addresses);
+}
+
+enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span stream,
+                          uint32_t *ret_i, struct index_stream *ret_stream, bool *holed)
+{
+    struct segments *segments = runs->segments;
+    struct run_search *search = &runs->search;
+    const struct run_hit *hit = NULL;
+    runs_begin_search(runs, search, partition, stream, true);
+    enum err err = segments_find_stream_from(segments, search->covered, partition, stream,
+                                             segments->count, ret_i, ret_stream, holed);
+    if (err != ERR_NOTFOUND || search->covered == 0)
+        return err;
+    err = runs_search(runs, search, UINT64_MAX, &hit);
+    if (err == ERR_CHANGED)
+        return segments_find_stream(segments, partition, stream, segments->count, ret_i, ret_stream,
+                                    holed);
+    if (err == ERR_OK) {
+        *ret_i = RUNS_NO_PART;
+        *ret_stream = runs_stream_of(&hit->bundle);
+    }
+    return err;
+}
+
+void runs_on_void_address(struct runs *runs, struct run *run)
+{
+    if (++run->void_reads % VOID_READS_MIN != 0)
+        return;
+    uint64_t items = 0;
+    for (size_t i = 0; i < run_file_count(run); i++)
+        items += run_file_at(run, i)->header.items;
+    if (run->void_reads < items / VOID_READ_ITEMS || runs->next.to != 0)
+        return;
+    log_info(runs->segments->config.env->log, "run.outdated",
+             "from=%" PRIu64 " to=%" PRIu64 " effect=\"built anew\"", run->from, run->to);
+    runs_void(runs, run->from);
+}
+
+void runs_on_damage(struct runs *runs, const struct run *run, enum err err)
+{
+    if (runs->is_rewritten || runs->void_from <= run->from)
+        return;
+    log_warn(runs->segments->config.env->log, "run.damaged",
+             "from=%" PRIu64 " to=%" PRIu64
+             " error=%s effect=\"reads use the segments until it is built anew\"",
+             run->from, run->to, err_name(err));
+    runs->damaged++;
+    runs_void(runs, run->from);
+}
+
+/* --- the list --- */
+
+/* The runs that a merge has begun to replace can't do without what it has written. */
+void runs_drop_void(struct runs *runs)
+{
+    uint32_t count = runs->count;
+    while (count > 0 && runs->list[count - 1].to > runs->void_from)
+        count--;
+    if (runs->next.to > runs->void_from) {
+        count = runs->next.files.len > 0 ? (uint32_t)min_u64(count, runs->kept) : count;
+        runs_release_run(runs, &runs->next);
+    }
+    drop_from(runs, count);
+    runs->void_from = UINT64_MAX;
+    runs_tidy(runs);
+}
+
+void runs_add_merged(struct runs *runs, struct run_file *file)
+{
+    run_add_file(&runs->next, file);
+    if (file->header.hash_end == RUN_HASH_END) {
+        drop_from(runs, runs->kept);
+        runs->list[runs->count++] = runs->next;
+        runs->next = (struct run){0};
+    }
+    runs_tidy(runs);
+}
+
+void runs_tidy(struct runs *runs)
+{
+    for (uint32_t i = runs->kept; runs->next.to != 0 && i < runs->count; i++) {
+        struct run *run = &runs->list[i];
+        const size_t replaced = run_find_file(run, run_hash_end(&runs->next));
+        for (size_t k = 0; k < replaced; k++)
+            free_file(runs, run_file_at(run, k));
+        buf_consume(&run->files, replaced * sizeof(void *));
+    }
+    runs->bytes = runs->copied_bytes = 0;
+    for (uint32_t i = 0; i <= runs->count; i++) {
+        const struct run *run = runs_any(runs, i);
+        for (size_t k = 0; k < run_file_count(run); k++) {
+            runs->bytes += run_file_bytes(run_file_at(run, k));
+            runs->copied_bytes += run_file_at(run, k)->header.copied_bytes;
+        }
+    }
+}
+
+void runs_release_run(struct runs *runs, struct run *run)
+{
+    for (size_t i = 0; i < run_file_count(run); i++)
+        free_file(runs, run_file_at(run, i));
+    buf_release(&run->files);
+    *run = (struct run){0};
+}
+
+static void drop_from(struct runs *runs, uint32_t count)
+{
+    while (runs->count > count)
+        runs_release_run(runs, &runs->list[--runs->count]);
+}
+
+static void free_file(struct runs *runs, struct run_file *file)
+{
+    for (uint32_t i = 0; i < file->page_count; i++) {
+        if (file->pages[i] != NULL)
+            free_page(runs, file->pages[i]);
+    }
+    pager_forget(runs->segments->config.pager, file->path);
+    run_file_free(file);
+}
+
+static void free_page(struct runs *runs, struct directory_page *page)
+{
+    TAILQ_REMOVE(&runs->pages, page, by_age);
+    runs->page_bytes -= sizeof *page;
+    runs->segments->index_bytes -= sizeof *page;
+    *page->owner = NULL;
+    free(page);
+}

@@ -1,0 +1,112 @@
+/* Files of sorted runs with any bytes: reading, checking and erasing never go beyond a buffer, and
+ * end.
+ *
+ * The first byte chooses: raw bytes as a slot, or edits of a whole file, each {offset u16, value}.
+ * The file is signed again, so that the edits get past its CRCs. */
+#include "bucketd/core/log/decode.h"
+#include "bucketd/core/log/event.h"
+#include "bucketd/core/runs/erase.h"
+#include "bucketd/core/runs/writer.h"
+#include "tests/unit/bucketd/mem_disk.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
+
+#define STREAMS 6U
+
+static void read_slot(struct span slot)
+{
+    struct buf items = {0};
+    struct buf out = {0};
+    struct bundle bundle;
+    while (bundle_read(&slot, &bundle) == ERR_OK && bundle_unpack(&bundle, &items) == ERR_OK) {
+        bundle_keep(&bundle, bundle.count / 2, BUNDLE_BYTES_MAX);
+        bundle_write(&out, &bundle, true);
+    }
+    buf_release(&items);
+    buf_release(&out);
+}
+
+/* The i-th stream has i copies and an address. Every second one is compressed. */
+static struct run_file *write_file(struct disk *disk, struct run_erasures *batch)
+{
+    struct run_writer writer = {.header = {.id = {.to = 2}, .has_copies = 1}};
+    struct run_file *file = NULL;
+    ASSERT(disk->ops->mkdir(disk, "segments") == ERR_OK);
+    ASSERT(run_writer_open(&writer, disk) == ERR_OK);
+    for (uint32_t i = 0; i < STREAMS; i++) {
+        const struct span name = span_of(&"abcdefgh"[i], 2);
+        struct buf items = {0};
+        for (uint32_t version = 0; version < i; version++) {
+            const struct wal_event event = {
+                .version = version,
+                .stream = name,
+                .payload = span_str("a payload, a payload, a payload, a payload, a payload")};
+            uint8_t *to = buf_reserve(&items, EVENT_BYTES_BOUND + 100);
+            store_u32(to,
+                      (uint32_t)event_write(to, &(struct event_place){.count = 1}, &event, NULL));
+            items.len += load_u32(to);
+        }
+        buf_append_zeros(&items, sizeof(struct run_address));
+        const struct bundle bundle = {
+            .name = name, .next = i + 1, .count = i + 1, .stored = buf_span(&items)};
+        ASSERT(run_writer_add(&writer, i / 2, bundle, i % 2 == 1) == ERR_OK);
+        erasures_add(&batch->set, 0, name, 0);
+        BUF_PUSH(uint32_t, &batch->hashes, i);
+        buf_release(&items);
+    }
+    ASSERT(run_writer_finish(&writer, RUN_HASH_END, &file) == ERR_OK);
+    run_writer_release(&writer);
+    return file;
+}
+
+static void edit_file(struct buf *bytes, const struct run_file *file, struct span edits)
+{
+    const uint32_t directory = file->header.directory;
+    struct run_page page;
+    struct run_header header;
+    memcpy(&page, bytes->ptr + directory, sizeof page);
+    const uint32_t end = page.entries[page.count].offset;
+    for (size_t at = 0; at + 3 <= edits.len; at += 3) {
+        const uint32_t place = load_u16(edits.ptr + at) % (end + 48);
+        bytes->ptr[place < end ? place : directory + place - end] = edits.ptr[at + 2];
+    }
+    memcpy(&header, bytes->ptr, sizeof header);
+    const uint32_t base = run_file_base(&header);
+    for (uint32_t i = 0; i < page.count; i++) {
+        const uint32_t offset = page.entries[i].offset;
+        run_slot_seal(base, (struct run_slot){offset, page.entries[i + 1].offset - offset},
+                      bytes->ptr + offset);
+    }
+    run_slot_seal(base, (struct run_slot){directory, sizeof page}, bytes->ptr + directory);
+    header.crc = run_header_crc(&header, span_of(bytes->ptr + bytes->len - 4, 4));
+    memcpy(bytes->ptr, &header, sizeof header);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    if (len == 0)
+        return 0;
+    if (bytes[0] % 4 == 0) {
+        read_slot(span_of(bytes + 1, len - 1));
+        return 0;
+    }
+    struct mem_disk *mem = mem_disk_new();
+    struct run_erasures batch = {.compresses = true};
+    struct run_file *whole = write_file(&mem->disk, &batch);
+    struct run_file *file = NULL;
+    edit_file(mem_disk_bytes(mem, whole->path), whole,
+              span_of(bytes + 1, min_u64(len - 1, 3ULL * (bytes[0] / 4 % 8))));
+    if (run_file_open(&mem->disk, whole->path, &file) == ERR_OK) {
+        uint64_t hash = 0;
+        const bool is_whole = run_file_check(&mem->disk, file, UINT64_MAX, &hash) == ERR_OK;
+        const bool is_erased = run_erase(&mem->disk, file, &batch) == ERR_OK;
+        hash = 0;
+        ASSERT(!is_whole || !is_erased ||
+               run_file_check(&mem->disk, file, UINT64_MAX, &hash) == ERR_OK);
+        run_file_free(file);
+    }
+    run_file_free(whole);
+    run_erasures_clear(&batch);
+    mem_disk_free(mem);
+    return 0;
+}

@@ -1,0 +1,252 @@
+/* Sorted runs under faults: power cuts and errors at each operation, corruption, a full disk. */
+#include "tests/unit/bucketd/runs_model.h"
+#include "tests/unit/run.h"
+
+/* The same streams on another disk, which it takes. */
+static struct model *model_on(const struct model *model, struct mem_disk *mem,
+                              enum run_content content)
+{
+    struct model *copy = malloc(sizeof *copy);
+    ck_assert_ptr_nonnull(copy);
+    *copy = *model;
+    model_open(copy, bucket_run_on(mem), content);
+    copy->run->appended = model->run->appended;
+    return copy;
+}
+
+static void model_free_crashed(struct model *model)
+{
+    free_crashed(model->run);
+    free(model);
+}
+
+/* Runs of 6 and 2 segments, and two more segments: the next merge takes all. */
+static struct model *before_a_wide_merge(void)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    for (uint64_t segments = 2; segments <= 9; segments++) {
+        model_fill(model, segments);
+        let_pass(model->run, QUIET_NS);
+    }
+    model->run->bucket->upkeep.not_before_ns = UINT64_MAX;
+    model_fill(model, 11);
+    ck_assert(runs_of(model)->count == 2 && stats_of(model->run).uncovered_segments == 2);
+    return model;
+}
+
+START_TEST(a_merge_replaces_its_inputs_file_by_file)
+{
+    struct model *model = before_a_wide_merge();
+    struct bucket_run *run = model->run;
+    uint64_t most = 0;
+    run->bucket->upkeep.not_before_ns = 0;
+    while (runs_of(model)->count > 1) {
+        let_pass(run, 100000);
+        most = max_u64(most, run_dir_of(run->mem, (struct span){0}).bytes);
+        model_check(model);
+    }
+    let_pass(run, QUIET_NS);
+    model_check_merged(model);
+    ck_assert_uint_lt(most, stats_of(run).run_bytes * 3 / 2);
+    model_free(model);
+}
+END_TEST
+
+/* No cut costs a run that was complete, or a file that the merge had finished. */
+START_TEST(a_power_cut_at_each_operation_of_a_merge)
+{
+    struct model *model = before_a_wide_merge();
+    unsigned resumed = 0;
+    for (uint64_t at = 1;; at++) {
+        struct model *cut = model_on(model, mem_disk_copy(model->run->mem), RUN_CONTENT_EVENTS);
+        cut->run->mem->crash_at = cut->run->mem->ops + at;
+        let_pass(cut->run, QUIET_NS);
+        const bool has_crashed = cut->run->mem->crashed;
+        const uint64_t reached = run_hash_end(&runs_of(cut)->next);
+        struct model *after =
+            model_on(model, mem_disk_crash(cut->run->mem, at), RUN_CONTENT_EVENTS);
+        const struct runs *runs = runs_of(after);
+        ck_assert_uint_ge(runs_end(runs), 8);
+        ck_assert(runs_end(runs) == 10 || run_hash_end(&runs->next) >= reached);
+        resumed += runs->next.to != 0;
+        model_check(after);
+        let_pass(after->run, QUIET_NS);
+        model_check_merged(after);
+        model_check(after);
+        ck_assert_uint_eq(stats_of(after->run).runs_damaged, 0);
+        model_free(after);
+        model_free_crashed(cut);
+        if (!has_crashed)
+            break;
+    }
+    ck_assert_uint_gt(resumed, 20);
+    model_free(model);
+}
+END_TEST
+
+/* Whenever the bucket has noted the erasure as done, no power cut brings the content back. */
+START_TEST(a_fault_at_each_operation_of_an_erasure)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_fill(model, 5);
+    let_pass(model->run, QUIET_NS);
+    model_erase(model, 4, 0);
+    for (uint64_t at = 1, ops = 1; at <= ops; at++) {
+        struct model *hit = model_on(model, mem_disk_copy(model->run->mem), RUN_CONTENT_EVENTS);
+        struct mem_disk *mem = hit->run->mem;
+        const uint64_t before = mem->ops;
+        *(_i == 0 ? &mem->crash_at : &mem->fail_at) = before + at;
+        mem->fail_with = ERR_IO;
+        mem->fail_drops = true;
+        for (unsigned step = 0; step < 1000 && !mem->fatal; step++)
+            let_pass(hit->run, QUIET_NS / 1000);
+        ops = max_u64(ops, mem->ops - before + mem->crashed);
+        struct model *after = model_on(model, mem_disk_crash(mem, at % 3 * at), RUN_CONTENT_EVENTS);
+        ck_assert(stats_of(after->run).erasures_waiting > 0 || !is_in_runs(after, 4, 0));
+        model_check(after);
+        let_pass(after->run, QUIET_NS);
+        ck_assert(stats_of(after->run).erasures_waiting == 0 && !is_in_runs(after, 4, 0));
+        model_check_merged(after);
+        model_free(after);
+        model_free_crashed(hit);
+    }
+    model_free(model);
+}
+END_TEST
+
+/* By a start, a read or the scrubber. The padding before the directory is never read. */
+START_TEST(corruption_anywhere_is_found_and_costs_no_event)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_fill(model, 3);
+    let_pass(model->run, QUIET_NS);
+    const struct run_file *file = run_file_at(runs_of(model)->list, 0);
+    const uint64_t offsets[] = {0,
+                                offsetof(struct run_header, chain),
+                                sizeof file->header,
+                                sizeof file->header + 100,
+                                file->header.directory + 9,
+                                run_file_bytes(file) - 1};
+    for (unsigned i = 0; i < sizeof offsets / sizeof *offsets; i++) {
+        struct mem_disk *mem = mem_disk_copy(model->run->mem);
+        mem_disk_bytes(mem, file->path)->ptr[offsets[i]] ^= 1;
+        struct bucket_run *run = bucket_run_on(mem);
+        struct model damaged = *model;
+        run->config.scrub_bytes_per_s = _i == 1 ? 1U << 30 : 0;
+        model_open(&damaged, run, RUN_CONTENT_EVENTS);
+        if (_i == 0)
+            model_check(&damaged);
+        let_pass(run, QUIET_NS);
+        ck_assert_uint_eq(stats_of(run).runs_damaged, 1);
+        model_check_merged(&damaged);
+        model_check(&damaged);
+        ck_assert_uint_eq(stats_of(run).runs_damaged, 1);
+        bucket_run_free(run);
+    }
+    model_free(model);
+}
+END_TEST
+
+/* As where somebody has put the segments of an older copy back, and the log has gone on. */
+START_TEST(runs_of_other_events_are_not_taken)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_append(model, 0, SMALL_BYTES);
+    struct model *other = model_on(model, mem_disk_copy(model->run->mem), RUN_CONTENT_EVENTS);
+    other->run->appended += 1000;
+    struct model *both[] = {model, other};
+    for (unsigned i = 0; i < 2; i++) {
+        model_fill(both[i], 3);
+        let_pass(both[i]->run, QUIET_NS);
+    }
+    const char *path = run_file_at(runs_of(model)->list, 0)->path;
+    const struct buf *theirs = mem_disk_bytes(other->run->mem, path);
+    mem_disk_resize(model->run->mem, path, theirs->len);
+    memcpy(mem_disk_bytes(model->run->mem, path)->ptr, theirs->ptr, theirs->len);
+    restart(model->run);
+    ck_assert_uint_eq(runs_of(model)->count, 0);
+    model_check(model);
+    model_free(other);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(a_damaged_segment_keeps_no_other_event_out_of_runs)
+{
+    struct model *model = model_new(RUN_CONTENT_NONE);
+    char text[MARK_LEN];
+    model_fill(model, 5);
+    const struct span mark = mark_of(model->streams[0].ids[0], text);
+    struct buf *bytes = mem_disk_bytes(model->run->mem, "segments/0000000000/data.evts");
+    *(uint8_t *)memmem(bytes->ptr, bytes->len, mark.ptr, mark.len) ^= 1;
+    mem_disk_bytes(model->run->mem, "segments/0000000002/stream.sidx")->ptr[FORMAT_BLOCK] ^= 1;
+    model_restart(model, RUN_CONTENT_EVENTS);
+    let_pass(model->run, QUIET_NS);
+    model_check_merged(model);
+    ck_assert_int_eq(bucket_run_scan(model->run, 0, "s0", 0, false, 1).err, ERR_READ);
+    for (uint32_t i = 0; i < MODEL_STREAMS; i++)
+        model_check_range(model, i, i == 0, false, MODEL_VERSIONS);
+    model_free(model);
+}
+END_TEST
+
+/* Also if no time passes, in which the bucket could look at the disk. */
+START_TEST(runs_cost_no_append_its_room)
+{
+    uint64_t stored[2];
+    for (unsigned has_runs = 0; has_runs < 2; has_runs++) {
+        struct model *model = model_new(has_runs ? RUN_CONTENT_EVENTS : RUN_CONTENT_NONE);
+        struct bucket_run *run = model->run;
+        model_fill(model, 9);
+        let_pass(run, QUIET_NS);
+        const uint64_t run_bytes = stats_of(run).run_bytes;
+        ck_assert((run_bytes > 0) == has_runs);
+        run->mem->capacity = UINT32_MAX;
+        run->mem->capacity -= run->disk_ops.room(&run->mem->disk) - (has_runs ? 0 : 200000);
+        run->mem->capacity += has_runs ? 200000 - run_bytes : 0;
+        for (uint32_t i = 0; model_try(model, i % MODEL_STREAMS, 600); i++)
+            let_pass(run, _i == 0 ? 0 : WITHIN_NS / 8);
+        ck_assert_uint_eq(run_dir_of(run->mem, (struct span){0}).files, 0);
+        stored[has_runs] = stats_of(run).events;
+        model_check(model);
+        run->mem->capacity = 0;
+        let_pass(run, 5 * QUIET_NS);
+        ck_assert((stats_of(run).runs > 0) == has_runs);
+        model_free(model);
+    }
+    ck_assert_uint_ge(stored[1], stored[0]);
+}
+END_TEST
+
+/* Another bucket may need the room, and has no way to tell this one. */
+START_TEST(an_idle_bucket_gives_up_its_runs_on_a_disk_that_fills)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    struct bucket_run *run = model->run;
+    model_fill(model, 9);
+    let_pass(run, QUIET_NS);
+    run->mem->capacity = UINT32_MAX;
+    run->mem->capacity -= run->disk_ops.room(&run->mem->disk) - run->config.run_file_bytes;
+    const uint64_t merged = stats_of(run).merged_bytes;
+    let_pass(run, 1100 * NS_PER_MS);
+    ck_assert_uint_eq(run_dir_of(run->mem, (struct span){0}).files, 0);
+    let_pass(run, 100 * WITHIN_NS);
+    ck_assert(stats_of(run).merging_lacks_room && stats_of(run).merged_bytes == merged);
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("runs_fault");
+    tcase_add_test(tcase, a_merge_replaces_its_inputs_file_by_file);
+    SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_merge));
+    SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_an_erasure, 0, 2));
+    tcase_add_loop_test(tcase, corruption_anywhere_is_found_and_costs_no_event, 0, 2);
+    tcase_add_test(tcase, runs_of_other_events_are_not_taken);
+    tcase_add_test(tcase, a_damaged_segment_keeps_no_other_event_out_of_runs);
+    tcase_add_loop_test(tcase, runs_cost_no_append_its_room, 0, 2);
+    tcase_add_test(tcase, an_idle_bucket_gives_up_its_runs_on_a_disk_that_fills);
+    return run_case(tcase);
+}

@@ -1,0 +1,259 @@
+/* Sorted runs in one bucket: what readers get, what a load costs, and what runs take. */
+#include "tests/unit/bucketd/runs_model.h"
+#include "tests/unit/run.h"
+
+static void do_anything(struct model *model, struct prng *prng)
+{
+    /* A few streams get far more events than a bundle holds. */
+    const uint32_t i = (uint32_t)prng_below(prng, prng_chance(prng, 700000) ? 2 : MODEL_STREAMS);
+    const struct model_stream *stream = &model->streams[i];
+    const uint64_t what = prng_below(prng, 1000), version = prng_below(prng, stream->next + 1);
+    if (what < 800)
+        model_append(model, i, prng_chance(prng, 20000) ? LARGE_BYTES : SMALL_BYTES);
+    else if (what < 810 && version < stream->next)
+        model_erase(model, i, version);
+    else if (what < 815)
+        model_trim(model, i, i == 0 ? version / 8 : version);
+    else if (what < 818)
+        restart(model->run);
+    else if (what < 850)
+        let_pass(model->run, prng_chance(prng, 50000) ? WITHIN_NS : 100000);
+    else
+        model_check_range(model, i, prng_chance(prng, 200000) ? UINT64_MAX : version,
+                          prng_chance(prng, 500000), prng_range(prng, 1, 400));
+}
+
+START_TEST(readers_get_what_was_stored_whatever_runs_there_are)
+{
+    struct prng prng = {.state = (uint64_t)_i + 1};
+    struct model *model = model_new(_i % 2 == 0 ? RUN_CONTENT_EVENTS : RUN_CONTENT_ADDRESSES);
+    model->run->mem->cold = _i / 2 % 2 == 1;
+    model->run->config.compression = _i / 4 % 2 == 1;
+    model->run->config.index_cache_bytes = _i % 3 == 2 ? 64U << 10 : 1U << 30;
+    restart(model->run);
+    for (unsigned step = 0; step < 1500; step++)
+        do_anything(model, &prng);
+    let_pass(model->run, QUIET_NS);
+    model_check(model);
+    model_check_merged(model);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, 0);
+    model_free(model);
+}
+END_TEST
+
+/* One job for the directories, and one for the bundles. */
+START_TEST(a_cold_load_reads_no_covered_segment)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    struct bucket_run *run = model->run;
+    for (uint64_t segments = 2; segments <= 9; segments++) {
+        model_fill(model, segments);
+        let_pass(run, QUIET_NS);
+    }
+    ck_assert(runs_of(model)->count == 2 && runs_end(runs_of(model)) == 8);
+    restart(run);
+    run->mem->cold = true;
+    run->index_opens = run->data_reads = 0;
+    run->mem->reads = (struct mem_reads){0};
+    model_check_range(model, MODEL_STREAMS / 2, 0, false, MODEL_VERSIONS);
+    ck_assert_uint_le(run->data_reads, 2); /* of an event in the open segment */
+    ck_assert_uint_le(run->mem->reads.jobs, 2 + run->data_reads);
+    model_check_range(model, MODEL_STREAMS / 2, UINT64_MAX, true, MODEL_VERSIONS);
+    ck_assert_uint_eq(run->mem->reads.blocking + run->index_opens, 0);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(the_check_of_a_version_reads_no_covered_index)
+{
+    struct model *model = model_new(_i == 0 ? RUN_CONTENT_EVENTS : RUN_CONTENT_ADDRESSES);
+    bucket_run_append(model->run, 0, "old", 1);
+    model_fill(model, 7);
+    let_pass(model->run, QUIET_NS);
+    ck_assert_uint_eq(stats_of(model->run).uncovered_segments, 0);
+    restart(model->run);
+    model->run->index_opens = 0;
+    bucket_run_append(model->run, 0, "old", 1);
+    bucket_run_append(model->run, 0, "new", 1);
+    ck_assert_uint_eq(bucket_run_scan(model->run, 0, "old", 0, false, 10).last, 1);
+    ck_assert_uint_eq(model->run->index_opens, 0);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(a_log_without_runs_gets_them_at_the_configured_rate)
+{
+    struct model *model = model_new(RUN_CONTENT_NONE);
+    model_fill(model, 40);
+    ck_assert_uint_eq(stats_of(model->run).runs, 0);
+    model->run->config.merge_bytes_per_s = 100000;
+    model_restart(model, RUN_CONTENT_EVENTS);
+    let_pass(model->run, WITHIN_NS);
+    const uint64_t bytes = stats_of(model->run).merged_bytes;
+    ck_assert(bytes >= 100000 && bytes < 100000 + 2 * model->run->config.run_file_bytes);
+    model_check(model);
+    let_pass(model->run, 60 * WITHIN_NS);
+    model_check_merged(model);
+    ck_assert_uint_lt(stats_of(model->run).merged_bytes, 4 * stats_of(model->run).disk_bytes);
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(runs_of_other_content_are_replaced)
+{
+    struct model *model = model_new(RUN_CONTENT_ADDRESSES);
+    model_fill(model, 6);
+    const enum run_content contents[] = {RUN_CONTENT_EVENTS, RUN_CONTENT_ADDRESSES,
+                                         RUN_CONTENT_EVENTS, RUN_CONTENT_NONE};
+    for (unsigned i = 0; i < 4; i++) {
+        if (i == 0)
+            bucket_set_run_content(model->run->bucket, contents[i]);
+        else
+            model_restart(model, contents[i]);
+        let_pass(model->run, QUIET_NS);
+        ck_assert(is_in_runs(model, 0, 0) == (contents[i] == RUN_CONTENT_EVENTS));
+        ck_assert((run_dir_of(model->run->mem, (struct span){0}).files == 0) == (i == 3));
+        model_check(model);
+    }
+    model_free(model);
+}
+END_TEST
+
+static int compare_numbers(const void *a, const void *b)
+{
+    return (*(const uint64_t *)a > *(const uint64_t *)b) -
+           (*(const uint64_t *)a < *(const uint64_t *)b);
+}
+
+/* Gives the first two streams names of one hash. */
+static void name_alike(struct model *model)
+{
+    const uint32_t count = 300000;
+    uint64_t *all = malloc(count * sizeof *all);
+    ck_assert_ptr_nonnull(all);
+    for (uint32_t i = 0; i < count; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "n%u", i);
+        all[i] = (uint64_t)run_hash(&model->run->bucket->salt, 0, span_str(name)) << 32 | i;
+    }
+    qsort(all, count, sizeof *all, compare_numbers);
+    uint32_t at = 0;
+    while (all[at] >> 32 != all[at + 1] >> 32)
+        ck_assert_uint_lt(++at, count - 1);
+    for (uint32_t k = 0; k < 2; k++)
+        snprintf(model->streams[k].name, sizeof model->streams[k].name, "n%u",
+                 (uint32_t)all[at + k]);
+    free(all);
+}
+
+START_TEST(streams_of_one_hash_stay_apart)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    name_alike(model);
+    model_fill(model, 9);
+    let_pass(model->run, QUIET_NS);
+    model_erase(model, 1, 0);
+    let_pass(model->run, QUIET_NS);
+    ck_assert(is_in_runs(model, 0, 0) && !is_in_runs(model, 1, 0) && is_in_runs(model, 1, 1));
+    model_check(model);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, 0);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(an_erasure_rewrites_only_its_bundles)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_fill(model, 9);
+    let_pass(model->run, QUIET_NS);
+    const uint64_t merged = stats_of(model->run).merged_bytes;
+    model_trim(model, 2, 2);
+    model_erase(model, 2, 0); /* what was trimmed can still be erased */
+    model_erase(model, 3, 1);
+    model_check(model);
+    ck_assert(is_in_runs(model, 2, 0) && is_in_runs(model, 3, 1));
+    let_pass(model->run, QUIET_NS);
+    ck_assert(!is_in_runs(model, 2, 0) && !is_in_runs(model, 3, 1) && is_in_runs(model, 3, 0));
+    ck_assert_uint_lt(stats_of(model->run).merged_bytes, merged + merged / 8);
+    restart(model->run);
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(runs_shrink_with_the_log)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model->run->config.segment_bytes = 128U << 10;
+    restart(model->run);
+    model_fill(model, 8);
+    let_pass(model->run, QUIET_NS);
+    const uint64_t before = runs_of(model)->copied_bytes;
+    for (uint32_t i = 0; i < MODEL_STREAMS; i++)
+        model_trim(model, i, model->streams[i].next - 1);
+    let_pass(model->run, 2 * QUIET_NS);
+    ck_assert_uint_le(runs_of(model)->copied_bytes, before / 4);
+    const uint64_t merged = stats_of(model->run).merged_bytes;
+    let_pass(model->run, 10 * QUIET_NS);
+    ck_assert_uint_eq(stats_of(model->run).merged_bytes, merged);
+    model_check_merged(model);
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(addresses_that_compaction_has_moved_are_renewed_when_that_pays)
+{
+    struct model *model = model_new(RUN_CONTENT_ADDRESSES);
+    model_fill(model, 9);
+    for (uint64_t version = 0; version < model->streams[0].next; version++)
+        model_erase(model, 0, version);
+    let_pass(model->run, QUIET_NS);
+    const uint64_t merges = stats_of(model->run).merges;
+    model_check(model);
+    ck_assert_uint_gt(runs_of(model)->list[0].void_reads, 0);
+    for (unsigned times = 0; stats_of(model->run).merges == merges; times++) {
+        ck_assert_uint_lt(times, 50);
+        model_check(model);
+        let_pass(model->run, WITHIN_NS);
+    }
+    model_check(model);
+    ck_assert_uint_eq(runs_of(model)->list[0].void_reads, 0);
+    ck_assert_uint_eq(stats_of(model->run).runs_damaged, 0);
+    model_free(model);
+}
+END_TEST
+
+START_TEST(directories_stay_within_the_index_cache)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_fill(model, 17);
+    let_pass(model->run, QUIET_NS);
+    ck_assert_uint_gt(run_file_count(runs_of(model)->list), 8);
+    model->run->config.index_cache_bytes = 20000;
+    restart(model->run);
+    model_check(model);
+    const struct runs *runs = runs_of(model);
+    ck_assert(runs->page_bytes > 0 && runs->page_bytes <= runs->segments->index_bytes);
+    ck_assert_uint_le(runs->segments->index_bytes, 20000);
+    model_free(model);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("runs");
+    tcase_add_loop_test(tcase, readers_get_what_was_stored_whatever_runs_there_are, 5, 7);
+    SLOW(tcase_add_loop_test(tcase, readers_get_what_was_stored_whatever_runs_there_are, 8, 32));
+    tcase_add_test(tcase, a_cold_load_reads_no_covered_segment);
+    tcase_add_loop_test(tcase, the_check_of_a_version_reads_no_covered_index, 0, 2);
+    tcase_add_test(tcase, a_log_without_runs_gets_them_at_the_configured_rate);
+    tcase_add_test(tcase, runs_of_other_content_are_replaced);
+    tcase_add_test(tcase, streams_of_one_hash_stay_apart);
+    tcase_add_test(tcase, an_erasure_rewrites_only_its_bundles);
+    tcase_add_test(tcase, runs_shrink_with_the_log);
+    tcase_add_test(tcase, addresses_that_compaction_has_moved_are_renewed_when_that_pays);
+    tcase_add_test(tcase, directories_stay_within_the_index_cache);
+    return run_case(tcase);
+}

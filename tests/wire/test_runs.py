@@ -1,0 +1,203 @@
+"""Sorted runs on a real node: what they hold, what operators see of them, and that nothing depends on them."""
+
+import json
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from support.loopback import LoopbackCluster, Ports
+from support.marks import Marks, on_disk, wait_gone
+from support.node import StartError, wait_for
+from support.resp import Error
+
+MIB = 1 << 20
+RUNS_FORMAT = 13
+# Without compression, marks can be found in files.
+SMALL = {"bucket.count": 1, "segment.size_bytes": 128 << 10, "segment.compression": False, "deletion.streams": "*",
+         "deletion.within_ms": 1000}
+
+
+def folder_of(node):
+    return Path(node.dir) / "buckets/00000/segments/runs"
+
+
+def files_of(node):
+    return sorted(folder_of(node).glob("*.run"))
+
+
+def wait_merged(node):
+    wait_for("the merges have ended", lambda: node.total("runs") and not node.is_merging(), every=0.05)
+    wait_for("their inputs are removed", lambda: len(files_of(node)) == node.total("runs"), every=0.05)
+
+
+def filled(node, count=2400):
+    marks = Marks([f"person-{number}" for number in range(count // 12)], count)
+    with node.client() as client:
+        marks.store(client)
+    wait_merged(node)
+    return marks
+
+
+def restart(node, **config):
+    node.stop()
+    node.config |= {key.replace("__", "."): value for key, value in config.items()}
+    node.start()
+
+
+def shown(node, marks):
+    with node.client() as client:
+        return marks.shown(client)
+
+
+def dumped(node, path):
+    return [json.loads(line) for line in node.cli("dump", "--json", path).stdout.splitlines()]
+
+
+def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
+    node = start(SMALL)
+    marks = filled(node)
+    assert node.data_format() == RUNS_FORMAT
+    assert node.total("run_bytes") == sum(path.stat().st_size for path in files_of(node))
+    assert node.total("merges_total") > 0 and node.total("uncovered_segments") < 2
+    assert set(range(600)) <= on_disk(folder_of(node))
+    with node.client() as client:
+        marks.erase(client, range(0, marks.count, 7))
+    wait_gone(node)
+    assert on_disk(node.dir) == marks.kept()
+    assert set(range(600)) - marks.erased <= on_disk(folder_of(node))
+    restart(node)
+    assert shown(node, marks) == marks.kept()
+    assert node.total("runs_damaged_total") == 0
+
+
+@pytest.mark.slow
+def test_the_key_chooses_what_runs_hold(start):
+    node = start(SMALL | {"runs.content": "addresses"})
+    marks = filled(node)
+    assert node.data_format() < RUNS_FORMAT and not on_disk(folder_of(node))
+    address_bytes = node.total("run_bytes")
+    restart(node, runs__content="auto")
+    assert shown(node, marks) == marks.kept()
+    assert node.data_format() < RUNS_FORMAT and node.total("merges_total") == 0
+
+    restart(node, runs__content="events")
+    wait_for("runs of events", lambda: on_disk(folder_of(node)))
+    wait_merged(node)
+    assert node.data_format() == RUNS_FORMAT and node.total("run_bytes") > 4 * address_bytes
+    assert shown(node, marks) == marks.kept()
+
+    restart(node, runs__content="none")
+    wait_for("no runs", lambda: not files_of(node))
+    assert shown(node, marks) == marks.kept()
+    assert "note:" not in node.cli("status", "-d", node.dir).stdout
+
+
+def test_a_wrong_word_names_the_right_ones(start):
+    with pytest.raises(StartError, match="SIERRADB_RUNS_CONTENT.*auto, events, addresses or none"):
+        start({"runs.content": "adresses"})
+
+
+@pytest.mark.slow
+def test_status_shows_a_merge(start):
+    node = start(SMALL | {"runs.bytes_per_s": "64KiB"})
+    with node.client() as client:
+        Marks([f"person-{number}" for number in range(500)], 10_000).store(client)
+    line = r"bucketd-0: merging a sorted run of \d+ segments, \d+ % done; \d+ not yet in a run"
+    wait_for("a merge", lambda: re.search(line, node.cli("status", "-d", node.dir).stdout))
+    assert node.total("merging_segments") >= 2
+
+
+@pytest.mark.slow
+def test_dump_lists_the_streams_of_a_run(start):
+    node = start(SMALL)
+    marks = filled(node)
+    header, *bundles = dumped(node, files_of(node)[0])
+    assert (header["type"], header["content"], header["first_segment"]) == ("run", "events", 0)
+    assert sorted(bundle["stream"] for bundle in bundles) == sorted(marks.streams)
+    assert sum(bundle["events"] for bundle in bundles) == header["items"]
+    assert node.cli("dump", files_of(node)[0]).stdout.startswith("sorted run of events: bucket 0, segments 0..")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("damage", ["header", "bundle", "directory", "end", "removed"])
+def test_a_damaged_run_is_rebuilt_and_no_reader_notices(start, damage):
+    node = start(SMALL)
+    marks = filled(node)
+    node.stop()
+    assert node.verify()[0]
+    path = files_of(node)[0]
+    data = bytearray(path.read_bytes())
+    if damage == "removed":
+        path.unlink()
+    else:
+        if damage == "end":
+            del data[len(data) // 2:]
+        else:
+            data[{"header": 40, "bundle": len(data) // 2, "directory": -4000}[damage]] ^= 1
+        path.write_bytes(data)
+        assert f"the sorted run {path.name} is corrupt" in node.verify()[1]
+        assert node.cli("dump", path, check=False).returncode == 1
+    node.start()
+    assert shown(node, marks) == marks.kept()
+    wait_for("a new run", lambda: node.total("merges_total"))
+    wait_merged(node)
+    assert node.total("runs_damaged_total") == ("event=run.damaged" in node.log_text()) == (damage != "removed")
+    node.stop()
+    assert "corrupt" not in node.verify()[1]
+
+
+@pytest.mark.slow
+def test_a_backup_has_no_runs_and_a_restored_node_builds_its_own(start, tmp_path):
+    node = start(SMALL)
+    marks = filled(node)
+    node.cli("backup", "-d", node.dir, tmp_path / "backups")
+    assert not list(tmp_path.rglob("*.run"))
+    restored = start(SMALL, wait=None)
+    node.cli("restore", "-d", restored.dir, next(tmp_path.glob("backups/2*")))
+    wait_merged(restored.start())
+    assert on_disk(folder_of(restored)) and shown(restored, marks) == marks.kept()
+
+
+@pytest.mark.slow
+def test_each_replica_of_a_new_cluster_has_runs_and_erases_from_them(tmp_path, next_port):
+    with LoopbackCluster(tmp_path, Ports(*(next_port() for _ in Ports._fields)), config=SMALL) as cluster:
+        cluster.start()
+        marks = filled(cluster.nodes[0])
+        for node in cluster.nodes:
+            wait_for("runs of events", lambda node=node: set(range(600)) <= on_disk(folder_of(node)))
+        with cluster.nodes[1].client() as client:
+            marks.erase(client, range(0, marks.count, 7))
+        wait_gone(cluster.nodes[1])
+        assert [on_disk(node.dir) for node in cluster.nodes] == [marks.kept()] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
+def test_runs_never_cost_an_append_its_disk_space(start):
+    def fill_disk(content):
+        """How many events fit, and the most that runs took."""
+        node = start({"segment.size_bytes": MIB, "runs.content": content}, wait=None)
+        os.mkdir(node.dir)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "sierradb-test", node.dir], check=True)
+        try:
+            count = run_bytes = 0
+            with node.start().client() as client:
+                while True:
+                    replies = client.pipeline([("XADD", f"s-{n}", "*", "p", os.urandom(2000)) for n in range(1000)])
+                    count += sum(not isinstance(reply, Error) for reply in replies)
+                    if any(isinstance(reply, Error) for reply in replies):
+                        break
+                    if content != "none" and count <= 20_000:
+                        wait_for("the merges have ended", lambda: not node.is_merging())
+                        run_bytes = node.total("run_bytes")
+            assert not list(Path(node.dir).rglob("*.run"))
+            assert content == "none" or "no room for sorted runs" in node.cli("status", "-d", node.dir).stdout
+            return count, run_bytes
+        finally:
+            node.kill()
+            subprocess.run(["umount", "-l", node.dir], check=True)
+
+    (alone, _), (beside_runs, run_bytes) = fill_disk("none"), fill_disk("auto")
+    assert run_bytes > 20 * MIB and beside_runs >= alone - 1000  # the last pipeline reaches the buckets in any order
