@@ -339,9 +339,10 @@ def merged(build: str, port: int, folder: str) -> None:
     config = SMALL | {"bucket.count": 1, "partition.count": 2, "deletion.streams": "*"}
     with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
         node, streams = maker.cluster.nodes[0], [f"cart-{number}" for number in range(40)]
+        large = os.urandom(2500).hex()  # too large for a copy
         while len(node.segments()[0]) < 6:
             maker.store([["XADD", name, "*", "event_name", "Added", "payload", name]] for name in streams)
-            maker.store([[["XADD", "large", "*", "payload", os.urandom(2500).hex()]]])
+            maker.store([[["XADD", "large", "*", "payload", large]]] * 8)
         wait_for("runs", lambda: node.total("runs") and not node.is_merging())
         maker.store([[["XTRIM", "cart-1", "MINID", "4"]], [["XDEL", "cart-2", "3-1"]], [["DEL", "cart-3"]]])
         wait_gone(node)

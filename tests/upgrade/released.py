@@ -57,4 +57,5 @@ UNRELEASED = [
     Release("format-10", "2f7de4fd6e0c1e86eaeab4b4512cd502327b7db0"),
     Release("format-11", "7f3162e3ff25173a07f1f0c01ed589822c6252dc"),
     Release("format-12", "87bcb6800e3a79b06d2f3ec4f808f990396fc6e2"),
+    Release("format-13", "496096d22dcc379ebad2c22aeec4c3b2ef1437f6"),
 ]

@@ -106,7 +106,7 @@ def test_100_backups_under_load_are_each_a_beginning_of_all(start: Start, tmp_pa
         assert read_all(client) == stored
     for one in made:
         assert_cut(one, stored)
-    assert made[-1]["linked_files"] > 0 or all(len(paths) == 1 for paths in node.segments().values())
+    assert made[-1]["linked_files"] > 0 or not list(Path(made[-2]["path"]).glob("buckets/*/segments/*1/data.evts"))
     for one in made[4::19]:
         assert node.cli("verify", one["path"]).returncode == 0
         with restore(start, one["path"])[0].start() as restored, restored.client() as client:
