@@ -154,7 +154,8 @@ static void step(struct reclaim *reclaim, uint64_t now)
             reclaim->failed = ERR_IO;
         keep_open_prepares(reclaim);
         if (reclaim->erases)
-            upkeep_erase(reclaim->config.upkeep, &reclaim->config.deletions->waiting);
+            upkeep_erase(reclaim->config.upkeep, &reclaim->config.deletions->waiting,
+                         reclaim->config.bytes_per_s);
         reclaim->phase = RECLAIM_RUNS;
     }
     if (reclaim->phase == RECLAIM_RUNS) {

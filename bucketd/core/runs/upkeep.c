@@ -18,7 +18,7 @@
 #define MEMORY_PART      16U
 #define MEMORY_BYTES_MIN (4U << 10)
 #define MEMORY_BYTES_MAX (8U << 20)
-/* For so long after an append, merges and erasures run at this part of their rate. */
+/* For so long after an append, merges run at this part of their rate. */
 #define BUSY_NS   (NS_PER_S / 10)
 #define BUSY_PART 4U
 /* Other buckets and programs fill the disk, too, and tell nobody. */
@@ -101,9 +101,10 @@ void upkeep_set_content(struct upkeep *upkeep, enum run_content content)
     upkeep->config.content = content;
 }
 
-void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures)
+void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64_t bytes_per_s)
 {
     upkeep->erasures = erasures;
+    upkeep->erase_bytes_per_s = bytes_per_s;
     upkeep->erasures_at = PLANTED(settings_of(upkeep), PLANT_RUN_NOT_ERASED) ? SIZE_MAX : 0;
     upkeep->ends_erasure = false;
 }
@@ -192,20 +193,21 @@ static uint64_t start_next(struct upkeep *upkeep, uint64_t now, bool may_merge)
 {
     const bool erases = upkeep->erasures != NULL;
     const bool sweeps = upkeep->has_leftovers && now >= upkeep->sweep_ns;
-    const bool is_time = now >= upkeep->not_before_ns;
     if (!erases && sweeps) {
         start(upkeep, UPKEEP_SWEEP, now);
-    } else if (erases && (is_time || upkeep->pause_ns > 0 || upkeep->owes_room)) {
-        upkeep->pause_ns = 0;
+    } else if (erases && (now >= upkeep->erase_ns || upkeep->owes_room)) {
         upkeep->ends_erasure = !fill_batch(upkeep);
         start(upkeep, upkeep->ends_erasure ? UPKEEP_SWEEP : UPKEEP_ERASE, now);
-    } else if (may_merge && is_time && !upkeep->has_leftovers && plan_merge(upkeep)) {
+    } else if (may_merge && now >= upkeep->not_before_ns && !upkeep->has_leftovers &&
+               plan_merge(upkeep)) {
         start(upkeep, UPKEEP_MERGE, now);
     } else if (may_merge && now >= upkeep->check_ns && find_checked(upkeep)) {
         start(upkeep, UPKEEP_CHECK, now);
     } else {
         uint64_t next = upkeep->has_leftovers && !erases ? upkeep->sweep_ns : UINT64_MAX;
-        if ((erases || may_merge) && now < upkeep->not_before_ns)
+        if (erases)
+            next = min_u64(next, upkeep->erase_ns);
+        if (may_merge && now < upkeep->not_before_ns)
             next = min_u64(next, upkeep->not_before_ns);
         if (may_merge && upkeep->check_from != UINT64_MAX)
             next = min_u64(next, upkeep->check_ns);
@@ -400,7 +402,8 @@ static void on_done(struct job *job)
         pager_forget(segments_of(upkeep)->config.pager, RUNS_DIR); /* reads may hold old slots */
         if (upkeep->err != ERR_OK)
             runs_on_damage(config->runs, upkeep->failed, upkeep->err);
-        upkeep->not_before_ns = paced_until(upkeep, upkeep->batch.written_bytes);
+        upkeep->erase_ns =
+            upkeep->began_ns + upkeep->batch.written_bytes * NS_PER_S / upkeep->erase_bytes_per_s;
         run_erasures_clear(&upkeep->batch);
     } else {
         if (upkeep->err != ERR_OK)

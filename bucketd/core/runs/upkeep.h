@@ -33,7 +33,7 @@ struct upkeep {
     enum upkeep_work work; /* of the job that runs */
     enum err err;          /* its result */
     uint64_t began_ns;
-    uint64_t not_before_ns; /* the next piece of a merge or an erasure */
+    uint64_t not_before_ns; /* the next piece of a merge */
     uint64_t pause_ns;      /* after the last failure; 0: there was none since a success */
     uint64_t log_bytes;     /* at the last turn */
     uint64_t busy_until_ns; /* the log has grown lately */
@@ -50,8 +50,9 @@ struct upkeep {
 
     const struct erasures *erasures; /* NULL: no round waits */
     size_t erasures_at;
-    bool ends_erasure; /* the sweep that runs does */
-    enum err erased;   /* the result for the round */
+    uint64_t erase_bytes_per_s, erase_ns; /* of the next batch */
+    bool ends_erasure;                    /* the sweep that runs does */
+    enum err erased;                      /* the result for the round */
     struct run_erasures batch;
     const struct run *failed; /* the oldest run in which the batch has failed */
 
@@ -77,9 +78,9 @@ void upkeep_set_content(struct upkeep *upkeep, enum run_content content);
 /* Returns the next wanted time. */
 uint64_t upkeep_turn(struct upkeep *upkeep, uint64_t now, struct upkeep_state state);
 
-/* Begins to take these events out of all runs. The set may grow meanwhile, but not shrink. No merge
- * may run until their segments have lost them, too. */
-void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures);
+/* Begins to take these events out of all runs, at the round's own rate. The set may grow meanwhile,
+ * but not shrink. No merge may run until their segments have lost them, too. */
+void upkeep_erase(struct upkeep *upkeep, const struct erasures *erasures, uint64_t bytes_per_s);
 /* ERR_AGAIN: not yet. ERR_OK: no file of a run has their content, not even after a power cut. */
 static inline enum err upkeep_erased(const struct upkeep *upkeep)
 {
