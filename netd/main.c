@@ -5,11 +5,11 @@
 #include "common/assert.h"
 #include "common/priority.h"
 #include "common/sandbox.h"
-#include "netd/netd.h"
+#include "netd/loop.h"
 #include "netd/peers/join.h"
 
 struct daemon {
-    struct netd netd;
+    struct netd_loop running;
     struct child_args args;
     struct config config;
     struct log log;
@@ -37,36 +37,6 @@ static enum err on_link_listen(void *ctx, uint64_t link, uint64_t peer_index, ui
     return ERR_INVALID;
 }
 
-static void on_bucket_state(void *ctx, uint64_t bucket, enum bucket_state state, bool held)
-{
-    struct netd *netd = ctx;
-    if (bucket >= netd->services.config->bucket.count)
-        return;
-    router_bucket_state(netd->services.router, (uint32_t)bucket, state);
-    cluster_on_bucket_state(netd->services.cluster, (uint32_t)bucket, state, held);
-}
-
-static void on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot)
-{
-    struct netd *netd = ctx;
-    if (bucket < netd->services.config->bucket.count)
-        cluster_on_bucket_ended(netd->services.cluster, (uint32_t)bucket, boot);
-}
-
-static void on_format_raised(void *ctx, uint64_t format)
-{
-    struct netd *netd = ctx;
-    formats_on_raised(&netd->services.formats, format);
-    cluster_on_format(netd->services.cluster, format);
-}
-
-static void on_growth(void *ctx, const struct msg *msg)
-{
-    struct netd *netd = ctx;
-    cluster_on_growth(netd->services.cluster, msg);
-    netd->services.formats.peers = cluster_peers(netd->services.cluster);
-}
-
 static void on_report(void *ctx, struct msg_report_reply *ret_report)
 {
     struct netd *netd = ctx;
@@ -80,7 +50,9 @@ static void on_stop(void *ctx, uint64_t deadline_ms)
 
 static void on_stats(void *ctx, struct buf *out)
 {
-    netd_print_stats(ctx, out);
+    struct netd_loop *running = ctx;
+    netd_print_stats(&running->netd, out);
+    buf_printf(out, "certificate_expiry_s %lu\n", running->sockets.tls.expires_s);
 }
 
 /* A node that joins starts this program once for that alone, so that the supervisor needn't talk to
@@ -106,35 +78,36 @@ int main(int argc, char **argv)
     sandbox_deny_io_uring();
     int error = uv_loop_init(&daemon->loop);
     ASSERT(error == 0);
-    if (netd_init(&daemon->netd, &daemon->loop, &daemon->config, &daemon->log, &daemon->args) !=
+    struct netd_loop *running = &daemon->running;
+    if (netd_loop_init(running, &daemon->loop, &daemon->config, &daemon->log, &daemon->args) !=
         ERR_OK)
         return 1;
     int fd = daemon->args.config_fd + 1;
-    netd_map_shelves(&daemon->netd, fd, daemon->args.shelves);
-    clients_listen(&daemon->netd.clients, fd + (int)daemon->args.shelves, daemon->args.ports);
+    netd_map_shelves(&running->netd, fd, daemon->args.shelves);
+    clients_listen(&running->netd.clients, fd + (int)daemon->args.shelves, daemon->args.ports);
     struct child_callbacks callbacks = {
-        .ctx = &daemon->netd,
+        .ctx = &running->netd,
         .on_link_listen = on_link_listen,
         .on_link_dial = on_link_dial,
-        .on_bucket_state = on_bucket_state,
-        .on_bucket_ended = on_bucket_ended,
-        .on_format_raised = on_format_raised,
-        .on_growth = on_growth,
+        .on_bucket_state = netd_on_bucket_state,
+        .on_bucket_ended = netd_on_bucket_ended,
+        .on_format_raised = netd_on_format_raised,
+        .on_growth = netd_on_growth,
         .on_report = on_report,
         .on_stop = on_stop,
         .on_stats = on_stats,
     };
     sandbox_enter_netd(&daemon->config, &daemon->log);
     daemon->opener.fd = daemon->args.opener_fd;
-    daemon->netd.clients.tls.opener = daemon->netd.clients.accounts.opener = &daemon->opener;
-    daemon->netd.clients.senders = senders_new(uv_available_parallelism());
+    running->sockets.tls.opener = running->sockets.accounts_file.opener = &daemon->opener;
+    running->sockets.senders = senders_new(running->env.env.processors);
     enum err err =
-        child_open(&daemon->loop, &daemon->args, &daemon->log, &callbacks, &daemon->netd.child);
+        child_open(&daemon->loop, &daemon->args, &daemon->log, &callbacks, &running->child);
     if (err != ERR_OK) {
         log_error(&daemon->log, "start.failed", "error=%s", err_name(err));
         return 1;
     }
-    child_ready(daemon->netd.child, 0);
+    child_ready(running->child, 0);
     uv_run(&daemon->loop, UV_RUN_DEFAULT);
     return 0;
 }

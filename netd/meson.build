@@ -4,11 +4,30 @@ certificate_lib = static_library('certificate', 'tls/certificate.c',
 # The clients' protocol.
 resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
   include_directories: root, link_with: common_lib)
+# What ECLUSTER answers.
+cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/zone_notes.c',
+  include_directories: root, link_with: [proto_lib, common_lib])
 # With hooks for planted bugs: the simulator compiles these again.
 netd_planted_sources = files('routing/far.c', 'routing/route.c',
   'transactions/plan.c', 'transactions/transaction.c')
-# The parts without sockets, loops and clocks: unit tests link these alone.
+# All that decides, without sockets, loops and clocks. Whoever links netd.c or the peers brings what env/env.h lists.
 netd_core_lib = static_library('netd_core',
+  'netd.c', 'services.c',
+  'clients/accounts.c', 'clients/client.c', 'clients/clients.c', 'clients/login.c',
+  'cluster/changes.c', 'cluster/formats.c', 'cluster/moves.c', 'cluster/positions.c', 'cluster/relay.c',
+  'cluster/report.c',
+  'commands/acl.c', 'commands/append.c', 'commands/block.c', 'commands/cluster.c', 'commands/command.c',
+  'commands/connection.c', 'commands/info.c', 'commands/keys.c', 'commands/lookup.c', 'commands/multi.c',
+  'commands/group_acks.c', 'commands/group_claims.c', 'commands/group_info.c', 'commands/group_read.c',
+  'commands/group_work.c', 'commands/groups.c',
+  'commands/query.c', 'commands/range.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c',
+  'commands/streams.c', 'commands/stream_report.c', 'commands/subscribe.c', 'commands/table.c',
+  'commands/doubts.c', 'commands/unknown.c',
+  'commands/deletion.c', 'commands/find.c', 'commands/ordered.c', 'commands/ordered_read.c',
+  'commands/exec_appends.c', 'commands/exec_conditions.c', 'commands/mistakes.c',
+  'commands/exec_keys.c', 'commands/transactions.c', 'commands/watch.c',
+  'commands/pubsub.c', 'commands/sentinel.c', 'commands/act_table.c',
+  'peers/gossip.c', 'peers/listing.c', 'peers/peers.c', 'peers/refusals.c',
   'clients/channels.c', 'cluster/contact.c', 'cluster/ranks.c',
   'clients/arrivals.c', 'clients/replies.c', 'clients/seen.c', 'clients/strangers.c', 'clients/times.c',
   'clients/transaction.c', 'clients/watches.c',
@@ -29,39 +48,20 @@ netd_core_lib = static_library('netd_core',
   netd_planted_sources,
   'users/acts.c', 'users/redis_names.c', 'users/refusals.c', 'users/twins.c', 'users/user.c', 'users/users.c',
   include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],
-  link_with: [resp_lib, proto_lib, common_lib])
+  link_with: [cluster_view_lib, resp_lib, proto_lib, common_lib])
 # The users file: netd reads it, and so does --check-config.
-users_file_lib = static_library('users_file', 'clients/users_file.c', 'commands/act_table.c',
+users_file_lib = static_library('users_file', 'clients/users_file.c',
   include_directories: root, dependencies: [crypto, xxhash], link_with: [netd_core_lib, common_lib])
-# Connections and sessions with the other nodes.
-peers_lib = static_library('peers',
-  'discovery/mdns.c', 'discovery/socket.c',
-  'peers/dial.c', 'peers/gossip.c', 'peers/join.c', 'peers/listing.c', 'peers/peers.c', 'peers/refusals.c',
-  'peers/sockets.c', 'peers/wire.c',
+# The real env, and connections to the other nodes.
+peers_lib = static_library('peers', 'env/posix.c',
+  'discovery/mdns.c', 'discovery/socket.c', 'peers/dial.c', 'peers/join.c', 'peers/sockets.c', 'peers/wire.c',
   include_directories: root, dependencies: [uv, xxhash, ssl],
   link_with: [netd_core_lib, proto_lib, common_lib])
-# What ECLUSTER answers.
-cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/zone_notes.c',
-  include_directories: root, link_with: [proto_lib, common_lib])
-netd_lib = static_library('netd', 'netd.c', 'services.c', 'shelves.c',
-  'clients/accounts.c', 'clients/client.c', 'clients/clients.c', 'clients/listener.c', 'clients/login.c',
-  'clients/opening.c', 'clients/senders.c',
-  'cluster/changes.c', 'cluster/formats.c', 'cluster/moves.c', 'cluster/positions.c', 'cluster/relay.c',
-  'cluster/report.c',
-  'commands/acl.c', 'commands/append.c', 'commands/block.c', 'commands/cluster.c', 'commands/command.c',
-  'commands/connection.c', 'commands/info.c', 'commands/keys.c', 'commands/lookup.c', 'commands/multi.c',
-  'commands/group_acks.c', 'commands/group_claims.c', 'commands/group_info.c', 'commands/group_read.c',
-  'commands/group_work.c', 'commands/groups.c',
-  'commands/query.c', 'commands/range.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c',
-  'commands/streams.c', 'commands/stream_report.c', 'commands/subscribe.c', 'commands/table.c',
-  'commands/doubts.c', 'commands/unknown.c',
-  'commands/deletion.c', 'commands/find.c', 'commands/ordered.c', 'commands/ordered_read.c',
-  'commands/exec_appends.c', 'commands/exec_conditions.c', 'commands/mistakes.c',
-  'commands/exec_keys.c', 'commands/transactions.c', 'commands/watch.c',
-  'commands/pubsub.c', 'commands/sentinel.c', 'routing/links.c', 'tls/server.c',
+netd_lib = static_library('netd', 'loop.c', 'shelves.c',
+  'clients/accounts_file.c', 'clients/connection.c', 'clients/listener.c', 'clients/opening.c', 'clients/senders.c',
+  'clients/sockets.c', 'routing/links.c', 'tls/server.c',
   include_directories: root, dependencies: [uv, ssl],
-  link_with: [certificate_lib, users_file_lib, peers_lib, netd_core_lib, cluster_view_lib, link_lib, proto_lib,
-    common_lib])
+  link_with: [certificate_lib, users_file_lib, peers_lib, netd_core_lib, link_lib, proto_lib, common_lib])
 netd = executable('sierradb-netd', 'main.c', link_args: whole_program,
   include_directories: root, dependencies: [uv, nng, threads, msgpack, yaml, isal, crypto, ssl, xxhash],
   link_with: [netd_lib], install: true, install_dir: get_option('libexecdir') / 'sierradb')

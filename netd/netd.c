@@ -1,31 +1,16 @@
 /* The network daemon: joins its parts, runs the end of each turn, stops. */
 #include "netd/netd.h"
 
-#include <malloc.h>
-#include <sched.h>
-#include <stdio.h>
-
-#include "common/clock.h"
 #include "common/data_format.h"
-#include "common/heap.h"
 #include "common/partition_map.h"
 #include "common/retention.h"
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
 #include "netd/commands/sentinel.h"
 
-#define TICK_MS 50u
-/* How often the heap is looked at. */
-#define TRIM_MS 1000u
-
-static void on_tick(uv_timer_t *timer);
 static void find_faults(struct netd *netd);
-static void find_certificate_faults(struct netd *netd);
 static void ask_for_format(struct netd *netd, uint64_t now_ms);
-static void end_turn(void *ctx);
-static void wake_for_order(struct netd *netd);
-static void stay_awake(uv_idle_t *awake);
-static void give_back_memory(struct netd *netd, uint64_t now_ms);
+static uint64_t next_wait_ms(const struct netd *netd);
 static void send_calls(struct netd *netd);
 static void leave_if_quiet(struct netd *netd);
 
@@ -105,16 +90,21 @@ static void random_id(void *ctx, uint8_t bytes[static 16])
 static struct clock_reading read_clocks(void *ctx)
 {
     const struct netd *netd = ctx;
+    struct netd_env *env = netd->world.env;
     return (struct clock_reading){
-        .wall_ns = clock_wall_ns(),
-        .monotonic_ns = config_has_others(netd->services.config) ? uv_hrtime() : 0};
+        .wall_ns = netd_env_wall_ns(env),
+        .monotonic_ns = config_has_others(netd->services.config) ? netd_env_ns(env) : 0};
+}
+
+static struct buf *supervisor_outbox(void *ctx)
+{
+    const struct netd *netd = ctx;
+    return netd->world.supervisor_outbox(netd->world.ctx);
 }
 
 static void on_link_state(void *ctx, uint64_t link, bool up)
 {
-    struct netd *netd = ctx;
-    if (netd->child != NULL)
-        child_link_state(netd->child, link, up);
+    msg_pack_link_state(supervisor_outbox(ctx), &(struct msg_link_state){.link = link, .up = up});
 }
 
 static void tail_submit(void *ctx, uint32_t partition, struct call *call)
@@ -153,8 +143,8 @@ static struct buf *tail_push_room(void *ctx, void *owner)
 static void tail_damaged(void *ctx, uint32_t partition, struct span text)
 {
     struct netd *netd = ctx;
-    log_warn(netd->log, "tail.read_failed", "partition=%u error=\"%.*s\"", partition, (int)text.len,
-             text.len > 0 ? (const char *)text.ptr : "");
+    log_warn(netd->world.log, "tail.read_failed", "partition=%u error=\"%.*s\"", partition,
+             (int)text.len, text.len > 0 ? (const char *)text.ptr : "");
 }
 
 static void on_heads(void *ctx)
@@ -177,21 +167,15 @@ static void ask_heads(void *ctx)
     order_wake(&netd->services.order, &netd->heads.waiter);
 }
 
-static struct buf *supervisor_outbox(void *ctx)
-{
-    struct netd *netd = ctx;
-    return child_outbox(netd->child);
-}
-
 /* --- The daemon --- */
 
 static enum err open_cluster(struct netd *netd, struct config *config,
                              const struct child_args *args)
 {
     struct services *services = &netd->services;
-    struct cluster_config cluster = {.loop = services->loop,
+    struct cluster_config cluster = {.env = services->env,
                                      .config = config,
-                                     .log = netd->log,
+                                     .log = netd->world.log,
                                      .links = netd->links,
                                      .router = services->router,
                                      .faults = &netd->faults,
@@ -241,7 +225,7 @@ static void init_routing(struct netd *netd, const struct child_args *args)
 {
     struct services *services = &netd->services;
     const struct config *config = services->config;
-    services->router = router_new(config, netd->log, args->boot, uv_available_parallelism(),
+    services->router = router_new(config, netd->world.log, args->boot, services->env->processors,
                                   &(struct router_callbacks){
                                       .ctx = netd,
                                       .outbox = process_outbox,
@@ -255,22 +239,25 @@ static void init_routing(struct netd *netd, const struct child_args *args)
                                       .read_clocks = read_clocks,
                                   });
     services->coordinator = coordinator_new(&(struct coordinator_config){.config = config,
-                                                                         .log = netd->log,
+                                                                         .log = netd->world.log,
                                                                          .router = services->router,
                                                                          .ctx = services,
                                                                          .random = random_id});
 }
 
-enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, const struct log *log,
+enum err netd_init(struct netd *netd, const struct netd_world *world, struct config *config,
                    const struct child_args *args)
 {
     struct services *services = &netd->services;
-    *netd = (struct netd){.log = log};
+    struct netd_env *env = world->env;
+    const struct log *log = world->log;
+    *netd = (struct netd){.world = *world};
     *services = (struct services){
-        .loop = loop, .config = config, .clients = &netd->clients, .started_ms = uv_now(loop)};
+        .env = env, .config = config, .clients = &netd->clients, .started_ms = netd_env_ms(env)};
     struct uuid id = uuid_random(services_random(services, 16));
     uuid_format(&id, services->node_id);
-    netd->clients = (struct clients){.loop = loop,
+    netd->clients = (struct clients){.env = env,
+                                     .io = world->io,
                                      .config = config,
                                      .log = log,
                                      .start = command_start,
@@ -278,7 +265,7 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
                                      .accounts.acts = &command_acts};
     clients_init(&netd->clients, load_u64(services_random(services, 8)));
     find_faults(netd);
-    netd->links = links_new(loop, config, log, args->boot,
+    netd->links = links_new(env, config, log, args->boot,
                             &(struct links_callbacks){
                                 .ctx = netd,
                                 .on_link_state = on_link_state,
@@ -304,13 +291,37 @@ enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, co
         return err;
     init_formats(netd, args);
     sentinel_tick(services, services->started_ms);
-    heap_tune();
-    uv_idle_init(loop, &netd->awake);
-    uv_timer_init(loop, &netd->tick);
-    netd->tick.data = netd;
-    uv_timer_start(&netd->tick, on_tick, TICK_MS, TICK_MS);
-    turns_start(&netd->turns, loop, end_turn, netd);
     return ERR_OK;
+}
+
+void netd_on_bucket_state(void *ctx, uint64_t bucket, enum bucket_state state, bool held)
+{
+    struct netd *netd = ctx;
+    if (bucket >= netd->services.config->bucket.count)
+        return;
+    router_bucket_state(netd->services.router, (uint32_t)bucket, state);
+    cluster_on_bucket_state(netd->services.cluster, (uint32_t)bucket, state, held);
+}
+
+void netd_on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot)
+{
+    struct netd *netd = ctx;
+    if (bucket < netd->services.config->bucket.count)
+        cluster_on_bucket_ended(netd->services.cluster, (uint32_t)bucket, boot);
+}
+
+void netd_on_format_raised(void *ctx, uint64_t format)
+{
+    struct netd *netd = ctx;
+    formats_on_raised(&netd->services.formats, format);
+    cluster_on_format(netd->services.cluster, format);
+}
+
+void netd_on_growth(void *ctx, const struct msg *msg)
+{
+    struct netd *netd = ctx;
+    cluster_on_growth(netd->services.cluster, msg);
+    netd->services.formats.peers = cluster_peers(netd->services.cluster);
 }
 
 void netd_stop(struct netd *netd, uint64_t deadline_ms)
@@ -318,7 +329,7 @@ void netd_stop(struct netd *netd, uint64_t deadline_ms)
     netd->stop_at_ms = services_now_ms(&netd->services) + deadline_ms;
     clients_stop(&netd->clients);
     cluster_stop(netd->services.cluster);
-    log_info(netd->log, "stop.begun", "clients=%lu", netd->clients.count);
+    log_info(netd->world.log, "stop.begun", "clients=%lu", netd->clients.count);
 }
 
 static void print_times_and_refusals(const struct clients *clients, struct buf *out)
@@ -366,11 +377,10 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                stats->connections, stats->rejected, done->commands, clients->requests.errors,
                done->appends, done->events_appended, done->events_read, hubs_pushed(hubs),
                stats->bytes_in, stats->bytes_out, router.frames, router.frame_appends,
-               router.resent, router.queued_appends, router.queued_bytes, services_memory_bytes(),
-               router.shown);
+               router.resent, router.queued_appends, router.queued_bytes,
+               netd->world.env->ops->memory_bytes(netd->world.env), router.shown);
     buf_printf(out, "conditions_held %lu\nconditions_failed %lu\ncondition_reads %lu\n",
                done->conditions_held, done->conditions_failed, router.condition_reads);
-    buf_printf(out, "certificate_expiry_s %lu\n", clients->tls.expires_s);
     buf_printf(out, "position_ahead_us %lu\n",
                node_clock_ahead_ns(router_clock(netd->services.router), read_clocks(netd)) / 1000);
     buf_printf(out, "order_lag_ms %lu\n",
@@ -383,9 +393,8 @@ void netd_print_stats(struct netd *netd, struct buf *out)
     cluster_print_stats(netd->services.cluster, out);
 }
 
-static void on_tick(uv_timer_t *timer)
+void netd_tick(struct netd *netd)
 {
-    struct netd *netd = timer->data;
     const struct services *services = &netd->services;
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
@@ -402,46 +411,12 @@ static void on_tick(uv_timer_t *timer)
     block_tick(&netd->services, now);
     sentinel_tick(&netd->services, now);
     lines_tick(&netd->services.lines, now, config_has_others(services->config));
-    if (now >= netd->trim_at_ms)
-        give_back_memory(netd, now);
 }
 
 static void find_faults(struct netd *netd)
 {
-    const struct clients *clients = &netd->clients;
-    struct span why;
     netd->faults.bits = 0;
-    enum accounts_state users = accounts_get_state(&clients->accounts, &why);
-    if (users != ACCOUNTS_FINE)
-        faults_add(&netd->faults, users == ACCOUNTS_STALE ? FAULT_USERS_STALE : FAULT_LOCKED_OUT,
-                   why);
-    find_certificate_faults(netd);
-    const char *full = NULL;
-    if (!clients->accepting && clients->accept_warning_at_ms != 0)
-        full = "netd can't accept connections: it lacks file descriptors or memory";
-    else if (clients->count >= clients->max && clients->max < clients->config->network.max_clients)
-        full = "clients use all file descriptors: raise the limit (ulimit -Hn, LimitNOFILE)";
-    else if (clients->count >= clients->max)
-        full = "network.max_clients is reached: raise it, or close idle connections";
-    if (full != NULL)
-        faults_add(&netd->faults, FAULT_NO_CONNECTIONS, span_str(full));
-}
-
-static void find_certificate_faults(struct netd *netd)
-{
-    const struct tls_server *tls = &netd->clients.tls;
-    struct span why;
-    enum tls_state state = tls_server_get_state(tls, &why);
-    if (state != TLS_FINE)
-        faults_add(&netd->faults,
-                   state == TLS_STALE ? FAULT_CERTIFICATE_STALE : FAULT_NO_CERTIFICATE, why);
-    uint64_t now_s = clock_wall_ms() / 1000;
-    if (tls->context == NULL || (tls->begins_s <= now_s && now_s < tls->expires_s))
-        return;
-    char text[FAULT_WHY_LEN];
-    snprintf(text, sizeof text, "renew %s, or correct this machine's clock",
-             netd->clients.config->network.tls_cert_file);
-    faults_add(&netd->faults, FAULT_CERTIFICATE_INVALID, span_str(text));
+    netd->world.io->find_faults(&netd->clients, &netd->faults);
 }
 
 /* No command asks for the formats that keys need. They wait until all nodes know them, and rules
@@ -456,32 +431,14 @@ static void ask_for_format(struct netd *netd, uint64_t now_ms)
     buf_release(&why);
 }
 
-/* Resident, but not in use. The heap keeps what lies below anything that is still in use: most of
- * what a crowd of clients had that has left. */
-static uint64_t spare_bytes(void)
+/* Calls leave before replies are written: the buckets can work meanwhile. */
+uint64_t netd_end_turn(struct netd *netd)
 {
-    struct mallinfo2 heap = mallinfo2();
-    uint64_t resident = services_memory_bytes(), used = heap.uordblks + heap.hblkhd;
-    return resident > used ? resident - used : 0;
-}
-
-static void give_back_memory(struct netd *netd, uint64_t now_ms)
-{
-    uint64_t spare = spare_bytes();
-    netd->trim_at_ms = now_ms + TRIM_MS;
-    if (spare >= netd->spare_min + HEAP_SPARE_BYTES) {
-        malloc_trim(0);
-        netd->spare_min = spare_bytes();
-    }
-    netd->spare_min = min_u64(netd->spare_min, spare);
-}
-
-/* The end of a turn. Calls leave before replies are written: the buckets can work meanwhile. */
-static void end_turn(void *ctx)
-{
-    struct netd *netd = ctx;
     struct clients *clients = &netd->clients;
     struct order *order = &netd->services.order;
+    const uint64_t due_ms = cluster_due_ms(netd->services.cluster);
+    if (due_ms != 0 && services_now_ms(&netd->services) >= due_ms)
+        cluster_hurry(netd->services.cluster);
     do {
         order_run(order, services_now_ms(&netd->services));
         bool room = router_take_room_made(netd->services.router);
@@ -493,36 +450,25 @@ static void end_turn(void *ctx)
         clients_write(clients, dirty);
     } while (clients->dirty != NULL || order_has_work(order));
     send_calls(netd);
-    wake_for_order(netd);
     leave_if_quiet(netd);
-    uint64_t format = netd->child != NULL ? formats_take_question(&netd->services.formats) : 0;
+    uint64_t format = formats_take_question(&netd->services.formats);
     if (format != 0)
-        child_need_format(netd->child, format);
-    if (netd->child != NULL)
-        child_flush(netd->child);
-    if (router_is_gathering(netd->services.router)) {
-        uv_idle_start(&netd->awake, stay_awake);
-        sched_yield(); /* those who are waited for may need this processor */
-    } else {
-        uv_idle_stop(&netd->awake);
-    }
+        msg_pack_format_needed(supervisor_outbox(netd),
+                               &(struct msg_format_needed){.format = format});
+    return next_wait_ms(netd);
 }
 
-/* A round of promises may be due before anything else happens. */
-static void wake_for_order(struct netd *netd)
+/* A round of promises, or the replicas' ticks, may be due before anything else happens. */
+static uint64_t next_wait_ms(const struct netd *netd)
 {
     const struct order *order = &netd->services.order;
-    const uint64_t now_ms = services_now_ms(&netd->services);
-    const uint64_t due_ms = order_has_work(order) ? now_ms : order_due_ms(order);
-    if (due_ms != 0)
-        turns_set_wait(&netd->turns, max_u64(due_ms, now_ms) - now_ms);
-}
-
-/* While this is started, the loop looks for events, but doesn't sleep: its timers count
- * milliseconds. */
-static void stay_awake(uv_idle_t *awake)
-{
-    (void)awake;
+    const uint64_t due[] = {order_due_ms(order), cluster_due_ms(netd->services.cluster)};
+    uint64_t wait_ms = order_has_work(order) ? 0 : UINT64_MAX;
+    for (size_t i = 0; i < sizeof due / sizeof *due; i++) {
+        if (due[i] != 0)
+            wait_ms = min_u64(wait_ms, due[i] - min_u64(due[i], services_now_ms(&netd->services)));
+    }
+    return wait_ms;
 }
 
 /* Calls leave before answers to clients: buckets and nodes work while those are written. */
@@ -530,10 +476,10 @@ static void send_calls(struct netd *netd)
 {
     struct call *call;
     struct msg reply;
-    uint64_t now_ns = uv_hrtime();
+    uint64_t now_ns = netd_env_ns(netd->world.env);
     while ((call = router_take_shown(netd->services.router, now_ns, &reply)) != NULL) {
         call->done(call, &reply);
-        now_ns = uv_hrtime();
+        now_ns = netd_env_ns(netd->world.env);
     }
     router_flush(netd->services.router, services_now_ms(&netd->services), now_ns);
     links_flush_all(netd->links);
@@ -543,13 +489,12 @@ static void send_calls(struct netd *netd)
 static void leave_if_quiet(struct netd *netd)
 {
     struct clients *clients = &netd->clients;
-    if (!clients->stopping || netd->said_bye || netd->child == NULL)
+    if (!clients->stopping || netd->has_stopped)
         return;
     if (services_now_ms(&netd->services) < netd->stop_at_ms &&
         !(clients_are_quiet(clients) && cluster_flushed(netd->services.cluster)))
         return;
     clients_hang_up(clients);
-    netd->said_bye = true;
-    log_debug(netd->log, "stop.done", "clients=%lu", clients->count);
-    child_bye(netd->child);
+    netd->has_stopped = true;
+    log_debug(netd->world.log, "stop.done", "clients=%lu", clients->count);
 }

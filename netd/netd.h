@@ -1,41 +1,57 @@
 /* The network daemon: clients in, calls to buckets out, answers back. One thread decides. Joins
- * the folders beside this file and runs the end of each turn. */
+ * the folders beside this file and runs the end of each turn.
+ *
+ * Pure: loop.h runs it in a real process, and the simulator in its own world. */
 #pragma once
 
 #include "netd/routing/links.h"
 #include "netd/services.h"
-#include "proto/child.h"
+#include "proto/child_args.h"
 #include "proto/faults.h"
-#include "proto/turns.h"
+
+#define NETD_TICK_MS 50u
+
+/* What it gets from whoever runs it. */
+struct netd_world {
+    struct netd_env *env;
+    struct clients_io *io;
+    const struct log *log;
+    void *ctx;
+    /* Where messages for the supervisor are packed. Not called by netd_init. */
+    struct buf *(*supervisor_outbox)(void *ctx);
+};
 
 struct netd {
     struct services services;
     struct clients clients;
-    const struct log *log;
-    struct child *child; /* set once the supervisor's link is open */
+    struct netd_world world;
     struct links *links;
     struct faults faults; /* as of the last tick */
-    struct turns turns;
-    uv_timer_t tick;
     struct {
         struct order_waiter waiter;
         struct store_end end;
-    } heads; /* that show whether the store is new */
-    uv_idle_t awake; /* while the router gathers appends */
-    uint64_t trim_at_ms;
-    uint64_t spare_min; /* memory that isn't in use and can't be given back */
-    bool has_rules;     /* deletion.rules */
+    } heads;                /* that show whether the store is new */
+    bool has_rules;         /* deletion.rules */
     uint64_t wanted_format; /* that the configuration needs */
-    bool said_bye;
-    uint64_t stop_at_ms; /* loop time: leave, whatever is in flight */
+    uint64_t stop_at_ms;    /* loop time: leave, whatever is in flight */
+    bool has_stopped;       /* its process is to end */
 };
 
-/* Listens for other nodes and clients. ERR_IO: it can't; the log says why. A list of
+/* Listens for other nodes. ERR_IO: it can't; the log says why. A list of
  * nodes changes config->listed, and a single node's first one the secret. */
-enum err netd_init(struct netd *netd, uv_loop_t *loop, struct config *config, const struct log *log,
+enum err netd_init(struct netd *netd, const struct netd_world *world, struct config *config,
                    const struct child_args *args) MUST_CHECK;
-/* Takes no more requests, answers what is in flight, then says bye. */
+/* Every NETD_TICK_MS. */
+void netd_tick(struct netd *netd);
+/* After whatever has happened. Returns the ms within which the next turn must come; UINT64_MAX:
+ * with the next tick. */
+uint64_t netd_end_turn(struct netd *netd);
+
+/* --- From the supervisor, as proto/child.h has them; ctx is the netd --- */
+void netd_on_bucket_state(void *ctx, uint64_t bucket, enum bucket_state state, bool held);
+void netd_on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot);
+void netd_on_format_raised(void *ctx, uint64_t format);
+void netd_on_growth(void *ctx, const struct msg *msg);
+/* Takes no more requests, and answers what is in flight. */
 void netd_stop(struct netd *netd, uint64_t deadline_ms);
-/* Uses the shelves that stand from this descriptor on, one for each bucket that may run here. */
-void netd_map_shelves(struct netd *netd, int fd, unsigned count);
 void netd_print_stats(struct netd *netd, struct buf *out);

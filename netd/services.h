@@ -4,6 +4,7 @@
 #include "netd/clients/clients.h"
 #include "netd/cluster/positions.h"
 #include "netd/cluster/relay.h"
+#include "netd/env/env.h"
 #include "netd/order/order.h"
 #include "netd/routing/router.h"
 #include "netd/subscriptions/line.h"
@@ -22,7 +23,7 @@ struct blocked {
 };
 
 struct services {
-    uv_loop_t *loop;
+    struct netd_env *env;
     const struct config *config;
     struct clients *clients;
     struct router *router;
@@ -47,8 +48,17 @@ struct services {
     size_t random_left;
 };
 
-/* Loop time in ms; random bytes from a refilled buffer; this process's memory. */
-uint64_t services_now_ms(const struct services *services);
+/* Loop time. */
+static inline uint64_t services_now_ms(const struct services *services)
+{
+    return netd_env_ms(services->env);
+}
+
+/* The time of day. */
+static inline uint64_t services_wall_ms(const struct services *services)
+{
+    return netd_env_wall_ns(services->env) / 1000000;
+}
+
+/* From a refilled buffer. */
 const uint8_t *services_random(struct services *services, size_t len);
-/* Resident, and this process's own: without its code and the buckets' read caches. */
-uint64_t services_memory_bytes(void);

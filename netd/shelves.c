@@ -1,5 +1,5 @@
 /* Maps the shelves of this node's buckets. */
-#include "netd/netd.h"
+#include "netd/loop.h"
 #include "proto/shelf_map.h"
 
 void netd_map_shelves(struct netd *netd, int fd, unsigned count)

@@ -108,16 +108,6 @@ void child_log_begun(struct child *child)
     msg_pack_log_begun(link_outbox(child->link), &begun);
 }
 
-void child_link_state(struct child *child, uint64_t link, bool up)
-{
-    msg_pack_link_state(link_outbox(child->link), &(struct msg_link_state){.link = link, .up = up});
-}
-
-void child_need_format(struct child *child, uint64_t format)
-{
-    msg_pack_format_needed(link_outbox(child->link), &(struct msg_format_needed){.format = format});
-}
-
 /* The supervisor closes the link when it has read bye. */
 void child_bye(struct child *child)
 {

@@ -4,38 +4,13 @@
 #pragma once
 
 #include "common/config.h"
+#include "proto/child_args.h"
 #include "proto/link.h"
 
 struct child;
 
 /* Exit status of a child that wants to be started again at once: nothing went wrong. */
 #define CHILD_EXIT_AGAIN 75
-
-/* What the supervisor put on the command line:
- *   sierradb-bucketd --index 3 --boot 17 --supervisor-boot 1 --age 1764000000000
- *     --supervisor /…/run/sup-b3.17.ipc --config-fd 3 --parent 4711
- *     --cluster 0c3f…  (its id) --had-log 1 --format 1 --shelves 1 --ports 0
- *     --listed 0 --sharers 4 --directory 0 [--opener] */
-struct child_args {
-    uint64_t index; /* bucket number; 0 for netd */
-    uint64_t boot, supervisor_boot;
-    uint64_t age_ms; /* when this node started, ms since the epoch: smaller is older */
-    const char *supervisor_path;
-    struct uuid cluster_id;
-    bool had_log; /* this bucket has said child_log_begun before; netd: any has */
-    uint64_t format; /* of the data directory: common/data_format.h */
-    bool listed;     /* meta.json has a list of the nodes: a bucket is a replica then */
-    unsigned sharers; /* buckets that share this node's caches; 1 at least */
-    /* The number of a data directory that has joined a cluster, or is about to; else 0. */
-    uint64_t directory;
-    /* A packed message behind the configuration, or nothing. netd gets `nodes` or `join_req`. */
-    struct buf attached;
-    int config_fd;
-    /* Further descriptors stand behind config_fd: shelves (proto/shelf_map.h), then sockets that
-     * listen for clients. */
-    unsigned shelves, ports;
-    int opener_fd; /* behind those (common/opener.h); -1: it has no files to ask for */
-};
 
 struct child_callbacks {
     void *ctx;
@@ -75,9 +50,6 @@ bool child_is_up(const struct child *child);
 void child_ready(struct child *child, uint64_t recovery_us);
 /* From now on an empty directory of this bucket is a lost log: the supervisor writes that down. */
 void child_log_begun(struct child *child);
-void child_link_state(struct child *child, uint64_t link, bool up);
-/* The data directory must have this format; on_format_raised follows. */
-void child_need_format(struct child *child, uint64_t format);
 /* Sends bye, and _exit(0) when the supervisor has read it. */
 void child_bye(struct child *child);
 /* The bucket's copy is gone: says so, and ends as with child_bye. */

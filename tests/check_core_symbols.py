@@ -19,7 +19,7 @@ DENIED = re.compile(r"""^(?:
     # randomness
     s?rand(om)?(_r)?|[dejlmn]rand48|arc4random.*|getrandom|getentropy|RAND_.*|
     # threads and processes
-    pthread_.*|thrd_.*|mtx_.*|cnd_.*|sem_.*|fork|vfork|clone|exec.*|posix_spawn.*|wait(pid|id|3|4)?|
+    pthread_.*|thrd_.*|mtx_.*|cnd_.*|sem_.*|fork|vfork|clone|exec[lv].*|fexecve|posix_spawn.*|wait(pid|id|3|4)?|
     system|popen|kill|raise|signal|sigaction|getpid|syscall|
     # loops and links
     uv_.*|nng_.*|epoll_.*|poll|ppoll|select|pselect|eventfd|

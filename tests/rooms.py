@@ -13,20 +13,21 @@ ROOMS = {
     "proto": "",
 
     "netd/resp": "",
-    "netd/discovery": "",
-    "netd/peers": "netd/discovery",
-    "netd/routing": "bucketd/core/planted.h",
+    "netd/env": "",
+    "netd/discovery": "netd/env",
+    "netd/peers": "netd/env netd/discovery",
+    "netd/routing": "netd/env bucketd/core/planted.h",
     "netd/order": "netd/routing",
     "netd/transactions": "netd/routing bucketd/core/planted.h",
     "netd/users": "",
     "netd/subscriptions": "netd/order netd/routing netd/resp",
     "netd/cluster": "netd/routing netd/peers",
     "netd/tls": "",
-    "netd/clients": "netd/tls netd/users netd/subscriptions netd/routing netd/resp",
+    "netd/clients": "netd/env netd/tls netd/users netd/subscriptions netd/routing netd/resp",
     "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/order"
                      " netd/transactions netd/routing netd/resp",
     "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp"
-            " netd/transactions",
+            " netd/transactions netd/env",
 
     "bucketd/core/log": "bucketd/core/env.h bucketd/core/planted.h",
     "bucketd/core/pager": "bucketd/core/env.h",

@@ -9,17 +9,12 @@
 #include "common/lines.h"
 #include "netd/clients/client.h"
 #include "netd/clients/clients.h"
-#include "netd/clients/users_file.h"
 #include "netd/users/twins.h"
 
-/* A file counts once it hasn't changed between two looks: nobody is still writing it. */
-#define LOOK_MS 250u
 /* Changed users that are named in the log; the rest is counted. */
 #define CHANGES_MAX 100u
 
-static void look(struct clients *clients);
 static void log_warnings(const struct clients *clients, const struct users *users);
-static void take_over(struct clients *clients, struct users *users);
 static void log_changes(const struct log *log, const struct users *before, const struct users *now);
 static void end(struct client *client);
 static void log_refusal(const struct log *log, const struct refusal *refusal, uint64_t count);
@@ -33,7 +28,6 @@ void accounts_init(struct clients *clients)
     if (accounts->in_file) {
         accounts->refusals = calloc(1, sizeof *accounts->refusals);
         ASSERT(accounts->refusals != NULL);
-        look(clients);
     }
     /* Without a file, or with one that can't be used: then only the operator gets in. */
     if (accounts->users == NULL) {
@@ -52,61 +46,10 @@ void accounts_init(struct clients *clients)
 void accounts_tick(struct clients *clients)
 {
     struct accounts *accounts = &clients->accounts;
-    uint64_t now_ms = uv_now(clients->loop);
-    if (!accounts->in_file || now_ms < accounts->look_at_ms)
-        return;
-    accounts->look_at_ms = now_ms + LOOK_MS;
+    uint64_t now_ms = netd_env_ms(clients->env);
     struct refusal refusal;
-    while (refusals_due(accounts->refusals, now_ms, &refusal))
+    while (accounts->in_file && refusals_due(accounts->refusals, now_ms, &refusal))
         log_refusal(clients->log, &refusal, refusal.count);
-    look(clients);
-}
-
-static bool is_same(const struct stat *a, const struct stat *b)
-{
-    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size &&
-           a->st_mode == b->st_mode && a->st_uid == b->st_uid &&
-           memcmp(&a->st_mtim, &b->st_mtim, sizeof a->st_mtim) == 0 &&
-           memcmp(&a->st_ctim, &b->st_ctim, sizeof a->st_ctim) == 0;
-}
-
-/* Reads the file if it is another one than before. */
-static void look(struct clients *clients)
-{
-    struct accounts *accounts = &clients->accounts;
-    const char *path = clients->config->network.users_file;
-    struct stat status = {0};
-    bool there = stat(path, &status) == 0;
-    bool settled = accounts->users == NULL || is_same(&status, &accounts->seen);
-    bool known = is_same(&status, &accounts->read) && (there || accounts->wrong.len > 0);
-    accounts->seen = status;
-    if (!settled || (known && !accounts->tries_again))
-        return;
-    accounts->read = status;
-    struct users_file file;
-    struct buf error = {0};
-    enum err err = users_file_read(clients->config, accounts->opener, accounts->acts,
-                                   &accounts->read, &file, &error);
-    bool is_told = err == ERR_AGAIN && accounts->tries_again;
-    accounts->tries_again = err == ERR_AGAIN;
-    accounts->wrong.len = 0;
-    if (err == ERR_OK) {
-        accounts->hash = file.hash;
-        log_warnings(clients, file.users);
-        take_over(clients, file.users);
-        accounts->locked_out = !users_admit_anybody(file.users);
-        if (accounts->locked_out)
-            buf_printf(&error, USERS_ADMIT_NOBODY);
-    }
-    accounts->locked_out |= accounts->users == NULL;
-    if (error.len > 0)
-        buf_printf(&accounts->wrong, "%s: %.*s; %s", path, (int)error.len, (const char *)error.ptr,
-                   accounts->locked_out ? "until it is right, only the operator gets in"
-                                        : "the users stay as they were");
-    if (error.len > 0 && !is_told)
-        log_error(clients->log, "users.refused", "reason=\"%.*s\"", (int)accounts->wrong.len,
-                  (const char *)accounts->wrong.ptr);
-    buf_release(&error);
 }
 
 static void log_warnings(const struct clients *clients, const struct users *users)
@@ -127,10 +70,11 @@ static void log_warnings(const struct clients *clients, const struct users *user
                  clients->config->network.client_address);
 }
 
-static void take_over(struct clients *clients, struct users *users)
+void accounts_take_over(struct clients *clients, struct users *users)
 {
     struct accounts *accounts = &clients->accounts;
     struct users *before = accounts->users;
+    log_warnings(clients, users);
     accounts->users = users;
     uint64_t ended = 0;
     for (struct client *client = clients->first; client != NULL; client = client->next) {
@@ -226,7 +170,7 @@ void accounts_refused(const struct client *client, struct span user, const char 
     snprintf(refusal.user, sizeof refusal.user, "%s", known != NULL ? known->name : "?");
     snprintf(refusal.what, sizeof refusal.what, "%s", command != NULL ? command : "");
     const struct refusal *first =
-        refusals_add(clients->accounts.refusals, &refusal, uv_now(clients->loop));
+        refusals_add(clients->accounts.refusals, &refusal, netd_env_ms(clients->env));
     if (first != NULL)
         log_refusal(clients->log, first, 1);
 }

@@ -1,28 +1,20 @@
-/* Who clients are, with network.users_file: looks at the file, and takes over what has changed. A
+/* Who clients are, with network.users_file: takes over what has changed in the file. A
  * connection whose user has lost a right, or the password that it logged in with, ends; all others
  * go on, with their new rights. */
 #pragma once
-
-#include <sys/stat.h>
 
 #include "netd/users/refusals.h"
 #include "netd/users/users.h"
 
 struct client;
 struct clients;
-struct opener;
 
 struct accounts {
     const struct acts *acts; /* set by the caller of clients_init */
-    struct opener *opener;   /* set when the sandbox is entered */
     struct users *users;     /* without a file: `default` alone */
     bool in_file;            /* network.users_file is set */
     uint64_t hash;           /* of the text that they are made of: nodes compare it */
     struct refusals *refusals;
-    uint64_t look_at_ms;
-    /* As it was when it was read, and when it was looked at last. */
-    struct stat read, seen;
-    bool tries_again; /* it couldn't be opened just now */
     struct buf wrong; /* with the file; empty: nothing */
     bool locked_out;  /* none of the users in force can log in */
 };
@@ -33,7 +25,10 @@ enum accounts_state {
     ACCOUNTS_LOCKED_OUT, /* nobody but the operator can log in */
 };
 
+/* After the file was read for the first time, if there is one. */
 void accounts_init(struct clients *clients);
+/* These users, which it takes, are in force from now on. */
+void accounts_take_over(struct clients *clients, struct users *users);
 /* Every 100 ms or more often. */
 void accounts_tick(struct clients *clients);
 /* *ret_why: a sentence that names the file, valid until the next tick; empty if all is fine. */

@@ -1,20 +1,16 @@
-/* One connection. */
+/* One client. */
 #include "netd/clients/client.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
-#include <sys/ioctl.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include "common/assert.h"
 #include "common/limits.h"
 #include "netd/clients/clients.h"
-#include "netd/clients/opening.h"
 #include "netd/users/user.h"
 
-#define READ_BYTES     (64u << 10)
-#define READ_BYTES_MIN 4096u
+#define READ_BYTES (64u << 10)
 /* Requests of one connection that may wait for answers. */
 #define PENDING_MAX 4096u
 #define READS_MAX   256u
@@ -31,10 +27,6 @@
 /* A client that takes nothing of its answers for so long doesn't delay a stop. */
 #define UNREAD_MS 1000u
 
-static void on_poll(uv_poll_t *handle, int status, int events);
-static bool open_up(struct client *client);
-static void read_input(struct client *client);
-static ssize_t read_tls(struct client *client, void *to, size_t room);
 static void on_done(struct replies *replies, bool moved);
 static void hold(struct client *client);
 static void count_unread(struct client *client);
@@ -45,9 +37,8 @@ static uint64_t unsent(const struct client *client);
 static bool is_answered(const struct client *client);
 static void refuse(struct client *client, const char *error, bool close_after);
 static void demand_tls(struct client *client);
-static void on_closed(uv_handle_t *handle);
 
-struct client *client_new(struct clients *clients, int fd, const char *address)
+struct client *client_new(struct clients *clients, void *connection, int fd, const char *address)
 {
     struct client *client = calloc(1, sizeof *client);
     ASSERT(client != NULL);
@@ -55,14 +46,14 @@ struct client *client_new(struct clients *clients, int fd, const char *address)
     client->replies.client = client;
     client->replies.pool = &clients->requests;
     client->replies.on_done = on_done;
+    client->connection = connection;
     client->fd = fd;
     client->id = ++clients->next_id;
-    client->since_ms = client->last_ms = uv_now(clients->loop);
+    client->since_ms = client->last_ms = netd_env_ms(clients->env);
     client_reset_proto(client);
     client->linearizable = clients->config->network.linearizable_reads;
     client->last_command = "";
     client->input_done = true;
-    client->is_open = !certificate_is_configured(clients->config);
     /* A few answers show what is usual here. */
     client->replies.read_bytes = clients->config->append.max_event_bytes;
     snprintf(client->address, sizeof client->address, "%s", address);
@@ -73,9 +64,6 @@ struct client *client_new(struct clients *clients, int fd, const char *address)
     clients->first = client;
     clients->count++;
     clients->stats.connections++;
-    int error = uv_poll_init_socket(clients->loop, &client->poll, fd);
-    ASSERT(error == 0);
-    client->poll.data = client;
     watch(client);
     return client;
 }
@@ -146,8 +134,6 @@ bool client_get_output(struct client *client, struct sending *ret_sending)
         client->transaction.unseen = UNSEEN_NONE;
     *ret_sending = (struct sending){
         .client = client,
-        .fd = client->fd,
-        .tls = client->tls,
         .bytes = span_of(client->replies.out.ptr + client->out_sent, unsent(client))};
     return true;
 }
@@ -161,7 +147,7 @@ void client_on_sent(struct client *client, const struct sending *sending)
         return;
     client->clients->stats.bytes_out += sending->sent;
     client->out_sent += sending->sent;
-    client->sent_ms = uv_now(client->clients->loop);
+    client->sent_ms = netd_env_ms(client->clients->env);
 }
 
 void client_go_on(struct client *client)
@@ -213,30 +199,23 @@ void client_reap(struct client *client)
     if (client->next != NULL)
         client->next->prev = client->prev;
     clients->count--;
-    uv_poll_stop(&client->poll);
-    uv_close((uv_handle_t *)&client->poll, on_closed);
-    client_hang_up(client);
-    tls_free(client->tls);
-    close(client->fd);
+    clients->io->close(client);
 }
 
-void client_hang_up(struct client *client)
+void client_free(struct client *client)
 {
-    /* If input is left unread, the kernel answers with a reset, and the client may lose the last
-     * reply. */
-    uint8_t discarded[4096];
-    if (client->tls != NULL)
-        tls_end(client->tls);
-    shutdown(client->fd, SHUT_WR);
-    for (unsigned i = 0; i < 64 && recv(client->fd, discarded, sizeof discarded, MSG_DONTWAIT) > 0;
-         i++)
-        continue;
+    resp_reader_free(client->reader);
+    session_release(&client->session);
+    transaction_end(&client->transaction);
+    buf_release(&client->replies.out);
+    user_release(client->account);
+    free(client);
 }
 
 bool client_is_quiet(const struct client *client)
 {
     const struct request *first = client->replies.first;
-    if (client->write_blocked && uv_now(client->clients->loop) >= client->sent_ms + UNREAD_MS)
+    if (client->write_blocked && netd_env_ms(client->clients->env) >= client->sent_ms + UNREAD_MS)
         return true;
     return (first == NULL || first->asleep) &&
            (unsent(client) == 0 || client->subscriptions != NULL);
@@ -277,7 +256,7 @@ static void hold(struct client *client)
     uint64_t bytes =
         client->closing ? 0 : resp_reader_held(client->reader) + client->transaction.bytes;
     arrivals_hold(&client->clients->arrivals, &client->arrival, bytes,
-                  uv_now(client->clients->loop));
+                  netd_env_ms(client->clients->env));
 }
 
 static void on_done(struct replies *replies, bool moved)
@@ -415,68 +394,37 @@ static void count_unread(struct client *client)
     client->unread = unread;
 }
 
-static void on_poll(uv_poll_t *handle, int status, int events)
+bool client_on_events(struct client *client, int events)
 {
-    struct client *client = handle->data;
     if (client->closing)
-        return;
-    if (status < 0 || (events & UV_DISCONNECT) != 0) {
+        return false;
+    if ((events & CLIENT_DISCONNECT) != 0) {
         client_close(client);
-        return;
+        return false;
     }
-    if ((events & UV_WRITABLE) != 0)
+    if ((events & CLIENT_WRITABLE) != 0)
         client_mark(client, false);
-    if ((events & UV_READABLE) == 0)
-        return;
+    if ((events & CLIENT_READABLE) == 0)
+        return false;
+    if (may_read(client) && arrivals_admit(&client->clients->arrivals, &client->arrival))
+        return true;
     /* No input is wanted now. The poll is stopped only when input shows, so that a short wait costs
      * no system call. */
-    if (!may_read(client) || !arrivals_admit(&client->clients->arrivals, &client->arrival)) {
-        client->events &= ~UV_READABLE;
-        if (client->events != 0)
-            uv_poll_start(&client->poll, client->events, on_poll);
-        else
-            uv_poll_stop(&client->poll);
-        return;
-    }
-    if (client->is_open || open_up(client))
-        read_input(client);
+    client->events &= ~CLIENT_READABLE;
+    client->clients->io->watch(client);
+    return false;
 }
 
-/* False: there is nothing to read yet. */
-static bool open_up(struct client *client)
+uint8_t *client_input_room(struct client *client, size_t least, size_t *ret_room)
 {
-    enum err err = opening_go_on(client);
-    if (err == ERR_AGAIN)
-        return false;
-    if (err != ERR_OK) {
-        client_close(client);
-        return false;
-    }
-    client->is_open = true;
-    if (client->wants_tls) {
-        client->authenticated = false;
-        if (!client->stranger.counted)
-            strangers_add(&client->clients->strangers, &client->stranger);
-        client_set_limits(client);
-    }
-    return true;
-}
-
-static void read_input(struct client *client)
-{
-    size_t room;
     bool plenty = client->authenticated && !arrivals_are_full(&client->clients->arrivals);
-    size_t want = plenty ? READ_BYTES : client->tls != NULL ? TLS_RECORD_BYTES : READ_BYTES_MIN;
-    uint8_t *to = resp_reader_room(client->reader, want, &room);
-    ssize_t len = client->tls == NULL ? recv(client->fd, to, room, MSG_DONTWAIT)
-                                      : read_tls(client, to, room);
-    if (len < 0) {
-        if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR)
-            client_close(client);
-        return;
-    }
-    client->last_ms = uv_now(client->clients->loop);
-    client->replies.read_ns = uv_hrtime();
+    return resp_reader_room(client->reader, plenty ? READ_BYTES : least, ret_room);
+}
+
+void client_on_input(struct client *client, size_t len)
+{
+    client->last_ms = netd_env_ms(client->clients->env);
+    client->replies.read_ns = netd_env_ns(client->clients->env);
     client->is_trimmed = false;
     if (len == 0 && client->replies.blocked > 0) {
         client_close(client); /* nobody waits for the event any more */
@@ -489,26 +437,18 @@ static void read_input(struct client *client)
         client_mark(client, false);
         return;
     }
-    client->clients->stats.bytes_in += (uint64_t)len;
-    resp_reader_fed(client->reader, (size_t)len);
+    client->clients->stats.bytes_in += len;
+    resp_reader_fed(client->reader, len);
     client->input_done = false;
     client_process(client);
-    client->stranger_bytes += client->authenticated ? 0 : (uint64_t)len;
-    if (client->stranger_bytes > STRANGER_INPUT_BYTES && !client->authenticated)
+    if (client_count_input(client, len))
         client_close(client);
 }
 
-/* What carries no data counts, too, while the client is a stranger. */
-static ssize_t read_tls(struct client *client, void *to, size_t room)
+bool client_count_input(struct client *client, uint64_t bytes)
 {
-    ssize_t len = tls_read(client->tls, to, room);
-    uint64_t received = tls_received(client->tls);
-    uint64_t data = len > 0 ? (uint64_t)len : 0;
-    client->stranger_bytes += client->authenticated ? 0 : received - client->tls_received - data;
-    client->tls_received = received;
-    if (len < 0 && client->stranger_bytes > STRANGER_INPUT_BYTES && !client->authenticated)
-        errno = EPROTO;
-    return len;
+    client->stranger_bytes += client->authenticated ? 0 : bytes;
+    return client->stranger_bytes > STRANGER_INPUT_BYTES && !client->authenticated;
 }
 
 /* Polls the socket for what is needed. Only this function begins to poll for input. */
@@ -518,27 +458,24 @@ static void watch(struct client *client)
     if (client->closing)
         return;
     if (may_read(client))
-        events |= UV_READABLE;
+        events |= CLIENT_READABLE;
     if (client->end_of_input)
-        events &= ~UV_READABLE;
+        events &= ~CLIENT_READABLE;
     /* Where further commands are held, its input isn't read: its end must be noticed all the same.
      */
     const bool holds = client->held_args != NULL || (!client->input_done && !client->no_more);
     if (client->replies.blocked > 0 && holds)
-        events |= UV_DISCONNECT;
+        events |= CLIENT_DISCONNECT;
     else
-        events &= ~UV_DISCONNECT;
+        events &= ~CLIENT_DISCONNECT;
     if (client->write_blocked)
-        events |= UV_WRITABLE;
+        events |= CLIENT_WRITABLE;
     else
-        events &= ~UV_WRITABLE;
+        events &= ~CLIENT_WRITABLE;
     if (events == client->events)
         return;
     client->events = events;
-    if (events != 0)
-        uv_poll_start(&client->poll, events, on_poll);
-    else
-        uv_poll_stop(&client->poll);
+    client->clients->io->watch(client);
 }
 
 /* Bytes that were sent count as long as they are in the buffer: they use memory. */
@@ -570,10 +507,8 @@ static uint64_t unsent(const struct client *client)
 /* The output answers all that the client has sent. What it sends next may depend on that. */
 static bool is_answered(const struct client *client)
 {
-    int unread = 0;
     return client->replies.first == NULL && client->held_args == NULL &&
-           resp_reader_buffered(client->reader) == 0 && ioctl(client->fd, FIONREAD, &unread) == 0 &&
-           unread == 0;
+           resp_reader_buffered(client->reader) == 0 && !client->clients->io->has_input(client);
 }
 
 static void refuse(struct client *client, const char *error, bool close_after)
@@ -596,15 +531,4 @@ static void demand_tls(struct client *client)
     struct request *request = request_new(&client->replies, CLASS_LOCAL, client->proto);
     request_fail(request, err_code(ERR_DENIED),
                  span_str("this node requires TLS (network.tls_only)"));
-}
-
-static void on_closed(uv_handle_t *handle)
-{
-    struct client *client = handle->data;
-    resp_reader_free(client->reader);
-    session_release(&client->session);
-    transaction_end(&client->transaction);
-    buf_release(&client->replies.out);
-    user_release(client->account);
-    free(client);
 }

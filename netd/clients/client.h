@@ -1,12 +1,11 @@
-/* One connection: its socket, reader, requests in order and output. Everything a turn produced for
- * a client is sent at once at the turn's end. */
+/* One client: its reader, requests in order and output. Everything a turn produced for it is sent
+ * at once at the turn's end. Its socket lies behind io.h. */
 #pragma once
-
-#include <uv.h>
 
 #include "common/buf.h"
 #include "netd/clients/arrivals.h"
 #include "netd/clients/channels.h"
+#include "netd/clients/io.h"
 #include "netd/clients/replies.h"
 #include "netd/clients/seen.h"
 #include "netd/clients/senders.h"
@@ -14,7 +13,6 @@
 #include "netd/clients/transaction.h"
 #include "netd/resp/resp.h"
 #include "netd/subscriptions/subscription.h"
-#include "netd/tls/server.h"
 
 struct clients;
 
@@ -22,13 +20,11 @@ struct client {
     struct client *prev, *next; /* of all clients */
     struct client *dirty_next, *stalled_next;
     struct clients *clients;
-    uv_poll_t poll;
-    int fd;
-    SSL *tls;              /* NULL: plain */
-    uint64_t tls_received; /* bytes, as far as they are counted */
-    bool is_open;          /* it is known whether it speaks TLS, and hands are shaken */
-    bool wants_tls;        /* it is plain, and must not be: all that it gets is an error */
-    int events;                     /* what poll watches */
+    void *connection;  /* io.h's own */
+    int fd;            /* as CLIENT LIST shows it */
+    bool is_encrypted;
+    bool wants_tls;    /* it is plain, and must not be: all that it gets is an error */
+    int events;        /* enum client_event: what its socket is watched for */
     uint64_t id, since_ms, last_ms; /* loop time */
     struct resp_reader *reader;
 
@@ -73,8 +69,18 @@ struct client {
     const char *last_command;
 };
 
-/* Takes over the connected socket. address: of its other end. */
-struct client *client_new(struct clients *clients, int fd, const char *address);
+/* address: of the connection's other end. */
+struct client *client_new(struct clients *clients, void *connection, int fd, const char *address);
+/* After io.h's `close`. */
+void client_free(struct client *client);
+/* Its socket is ready for these (enum client_event). True: input is wanted now. */
+bool client_on_events(struct client *client, int events);
+/* Where to read to: at least `least` bytes. */
+uint8_t *client_input_room(struct client *client, size_t least, size_t *ret_room);
+/* So many bytes were read into that room. 0: the input has ended. */
+void client_on_input(struct client *client, size_t len);
+/* It has sent so many more bytes. True: that is too much without a login. */
+bool client_count_input(struct client *client, uint64_t bytes);
 /* Ends it at the end of this turn; nothing more is read or written. */
 void client_close(struct client *client);
 /* It may stay, or it goes. */
@@ -89,10 +95,8 @@ bool client_get_output(struct client *client, struct sending *ret_sending);
 void client_on_sent(struct client *client, const struct sending *sending);
 /* There may be room in its output again: goes on with what waits for that. */
 void client_go_on(struct client *client);
-/* Frees what client_close ended. */
+/* Lets go of what client_close ended. */
 void client_reap(struct client *client);
-/* Tells the client that nothing more comes, before its socket is closed. */
-void client_hang_up(struct client *client);
 /* Gives back the buffers of a client that was silent for a while. */
 void client_trim(struct client *client, uint64_t now_ms);
 /* It is silent in the middle of a command or a transaction, and others wait for the memory. */

@@ -20,20 +20,15 @@ static struct client *client_of(struct arrival *arrival)
 
 void clients_init(struct clients *clients, uint64_t hash_seed)
 {
-    for (unsigned i = 0; i < LISTENERS_MAX; i++)
-        clients->listeners[i].fd = -1;
     TAILQ_INIT(&clients->trials);
     arrivals_init(&clients->arrivals);
-    tls_server_tick(&clients->tls, clients->config, clients->log, uv_now(clients->loop));
-    clients_limit(clients);
-    operator_key_read(clients->config->run_dir, clients->operator_key);
+    clients->io->open(clients);
     accounts_init(clients);
-    strangers_init(&clients->strangers, clients->max, hash_seed, uv_now(clients->loop));
+    strangers_init(&clients->strangers, clients->max, hash_seed, netd_env_ms(clients->env));
 }
 
 struct client *clients_process(struct clients *clients, bool room)
 {
-    clients->handshakes = 0;
     wake_arrivals(clients);
     struct client *dirty = clients->dirty;
     clients->dirty = NULL;
@@ -56,22 +51,19 @@ void clients_write(struct clients *clients, struct client *dirty)
         /* An answer that came without a bucket may have made it ready since it was processed. */
         if (client->wake && !client->closing)
             client_mark(client, true);
-        if (client->closing && !client->is_dirty) {
+        if (client->closing && !client->is_dirty)
             client_reap(client);
-            clients_resume_accept(clients);
-        }
     }
     if (clients->requests.answered.len > 0)
-        replies_sent(&clients->requests, uv_hrtime());
+        replies_sent(&clients->requests, netd_env_ns(clients->env));
 }
 
 void clients_tick(struct clients *clients)
 {
-    uint64_t now_ms = uv_now(clients->loop);
+    uint64_t now_ms = netd_env_ms(clients->env);
     accounts_tick(clients);
     login_tick(clients);
-    tls_server_tick(&clients->tls, clients->config, clients->log, now_ms);
-    clients_resume_accept(clients);
+    clients->io->tick(clients);
     struct arrival *silent;
     while ((silent = arrivals_silent(&clients->arrivals, now_ms)) != NULL)
         client_give_up(client_of(silent));
@@ -94,7 +86,7 @@ void clients_stall(struct clients *clients, struct client *client)
 static void wake_arrivals(struct clients *clients)
 {
     struct arrival *arrival;
-    while ((arrival = arrivals_next(&clients->arrivals, uv_now(clients->loop))) != NULL)
+    while ((arrival = arrivals_next(&clients->arrivals, netd_env_ms(clients->env))) != NULL)
         client_mark(client_of(arrival), false);
 }
 
@@ -119,7 +111,7 @@ static void send_output(struct clients *clients, struct client *dirty)
     }
     struct sending *list = (struct sending *)bytes->ptr;
     size_t count = bytes->len / sizeof *list;
-    senders_send(clients->senders, list, count);
+    clients->io->send(clients, list, count);
     for (size_t i = 0; i < count; i++)
         client_on_sent(list[i].client, &list[i]);
     buf_clear(bytes, SENDINGS_KEEP_BYTES);
@@ -128,7 +120,7 @@ static void send_output(struct clients *clients, struct client *dirty)
 void clients_stop(struct clients *clients)
 {
     clients->stopping = true;
-    clients_stop_listening(clients);
+    clients->io->stop(clients);
 }
 
 bool clients_are_quiet(const struct clients *clients)
@@ -154,7 +146,7 @@ uint64_t clients_dismiss_waiting(struct clients *clients)
 void clients_hang_up(struct clients *clients)
 {
     for (struct client *client = clients->first; client != NULL; client = client->next)
-        client_hang_up(client);
+        clients->io->hang_up(client);
 }
 
 /* Idle connections hold no buffers, so that ten thousand of them cost little. */

@@ -1,18 +1,16 @@
-/* All connections of clients: accepts them, limits them, and does their part of each turn. Commands
- * are started by a callback (clients.start). */
+/* All connections of clients: limits them, and does their part of each turn. Commands are started
+ * by a callback (clients.start). */
 #pragma once
-
-#include <uv.h>
 
 #include "common/config.h"
 #include "common/log.h"
 #include "common/operator_key.h"
 #include "netd/clients/accounts.h"
 #include "netd/clients/arrivals.h"
+#include "netd/clients/io.h"
 #include "netd/clients/replies.h"
-#include "netd/clients/senders.h"
 #include "netd/clients/strangers.h"
-#include "netd/tls/server.h"
+#include "netd/env/env.h"
 
 struct resp_arg;
 
@@ -21,12 +19,10 @@ struct client_stats {
     uint64_t surplus[SURPLUS_COUNT]; /* strangers that had to go, by enum surplus */
 };
 
-/* Of network.client_address and network.sentinel_address, and of ::1 for each. */
-#define LISTENERS_MAX 4u
-
 struct clients {
     /* Set by the caller of clients_init. */
-    uv_loop_t *loop;
+    struct netd_env *env;
+    struct clients_io *io;
     const struct config *config;
     const struct log *log;
     /* Starts a command. False: it has to wait, and is tried again. */
@@ -45,23 +41,12 @@ struct clients {
     char operator_key[OPERATOR_KEY_LEN + 1]; /* empty: there is none */
     struct client *dirty;                    /* want something done at the end of this turn */
     struct client *stalled;                  /* wait for room in a bucket's append queue */
-    struct senders *senders;                 /* NULL: the loop's thread sends alone */
     struct buf sendings;                     /* struct sending: what this turn sends */
     struct request_pool requests;
     uint64_t trim_at_ms;
     bool stopping; /* no further request is taken */
     struct client_stats stats;
-
-    struct tls_server tls;
-    unsigned handshakes; /* in this turn */
-    uint64_t handshake_warning_at_ms;
-    struct listener {
-        int fd; /* -1: not listening */
-        bool is_sentinel;
-        uv_poll_t poll;
-    } listeners[LISTENERS_MAX];
-    bool accepting;
-    uint64_t accept_warning_at_ms, full_warning_at_ms;
+    uint64_t full_warning_at_ms;
 };
 
 void clients_init(struct clients *clients, uint64_t hash_seed);
@@ -84,13 +69,3 @@ bool clients_are_quiet(const struct clients *clients);
 uint64_t clients_dismiss_waiting(struct clients *clients);
 /* Tells all of them that nothing more comes. */
 void clients_hang_up(struct clients *clients);
-
-/* --- listener.c --- */
-/* Accepts from the sockets that stand from this descriptor on: the supervisor holds them, too, so
- * clients wait while netd is started again (supervisor/node/ports.h). */
-void clients_listen(struct clients *clients, int fd, unsigned count);
-void clients_stop_listening(struct clients *clients);
-/* A client went away, or time has passed: there may be room for another. */
-void clients_resume_accept(struct clients *clients);
-/* Clients must not take the files that links to other nodes and processes need. */
-void clients_limit(struct clients *clients);

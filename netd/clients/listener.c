@@ -10,9 +10,8 @@
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/limits.h"
-#include "netd/clients/client.h"
-#include "netd/clients/clients.h"
 #include "netd/clients/login.h"
+#include "netd/clients/sockets.h"
 
 /* A pause in accepting is logged at most this often. */
 #define ACCEPT_WARNING_MS 10000u
@@ -55,11 +54,12 @@ void clients_limit(struct clients *clients)
 
 void clients_listen(struct clients *clients, int fd, unsigned count)
 {
+    struct sockets *sockets = sockets_of(clients);
     for (unsigned i = 0; i < min_u64(count, LISTENERS_MAX); i++) {
-        struct listener *listener = &clients->listeners[i];
+        struct listener *listener = &sockets->listeners[i];
         listener->fd = fd + (int)i;
         listener->is_sentinel = is_sentinel_port(clients->config, listener->fd);
-        int error = uv_poll_init(clients->loop, &listener->poll, listener->fd);
+        int error = uv_poll_init(sockets->loop, &listener->poll, listener->fd);
         ASSERT(error == 0);
         listener->poll.data = clients;
     }
@@ -68,8 +68,9 @@ void clients_listen(struct clients *clients, int fd, unsigned count)
 
 void clients_stop_listening(struct clients *clients)
 {
+    struct sockets *sockets = sockets_of(clients);
     for (unsigned i = 0; i < LISTENERS_MAX; i++) {
-        struct listener *listener = &clients->listeners[i];
+        struct listener *listener = &sockets->listeners[i];
         if (listener->fd < 0)
             continue;
         uv_poll_stop(&listener->poll);
@@ -81,10 +82,11 @@ void clients_stop_listening(struct clients *clients)
 
 void clients_resume_accept(struct clients *clients)
 {
-    for (unsigned i = 0; !clients->accepting && i < LISTENERS_MAX; i++)
-        if (clients->listeners[i].fd >= 0)
-            uv_poll_start(&clients->listeners[i].poll, UV_READABLE, on_connection);
-    clients->accepting = true;
+    struct sockets *sockets = sockets_of(clients);
+    for (unsigned i = 0; !sockets->accepting && i < LISTENERS_MAX; i++)
+        if (sockets->listeners[i].fd >= 0)
+            uv_poll_start(&sockets->listeners[i].poll, UV_READABLE, on_connection);
+    sockets->accepting = true;
 }
 
 /* The configuration gives the two addresses different ports. */
@@ -103,7 +105,8 @@ static bool is_sentinel_port(const struct config *config, int fd)
 static void on_connection(uv_poll_t *handle, int status, int events)
 {
     struct clients *clients = handle->data;
-    const struct listener *listener = clients->listeners;
+    struct sockets *sockets = sockets_of(clients);
+    const struct listener *listener = sockets->listeners;
     while (&listener->poll != handle)
         listener++;
     (void)events;
@@ -129,13 +132,14 @@ static void on_connection(uv_poll_t *handle, int status, int events)
 
 static void pause_accept(struct clients *clients, int error)
 {
-    clients->accepting = false;
+    struct sockets *sockets = sockets_of(clients);
+    sockets->accepting = false;
     for (unsigned i = 0; i < LISTENERS_MAX; i++)
-        if (clients->listeners[i].fd >= 0)
-            uv_poll_stop(&clients->listeners[i].poll);
-    if (uv_now(clients->loop) < clients->accept_warning_at_ms)
+        if (sockets->listeners[i].fd >= 0)
+            uv_poll_stop(&sockets->listeners[i].poll);
+    if (netd_env_ms(clients->env) < sockets->accept_warning_at_ms)
         return;
-    clients->accept_warning_at_ms = uv_now(clients->loop) + ACCEPT_WARNING_MS;
+    sockets->accept_warning_at_ms = netd_env_ms(clients->env) + ACCEPT_WARNING_MS;
     log_warn(clients->log, "accept.paused", "clients=%lu error=\"%s\"", clients->count,
              strerror(error));
 }
@@ -156,7 +160,7 @@ static void accept_one(struct clients *clients, const struct listener *listener,
     }
     address_print((const struct sockaddr *)address, true, text);
     tune(fd);
-    struct client *client = client_new(clients, fd, text);
+    struct client *client = connection_open(clients, fd, text);
     client->at_sentinel_port = listener->is_sentinel;
     login_init(client, address, own_machine, full);
     login_make_room(clients);

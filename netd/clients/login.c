@@ -39,9 +39,9 @@ static bool is_near(const struct client *client)
 void login_note_full(struct clients *clients)
 {
     clients->stats.rejected++;
-    if (uv_now(clients->loop) < clients->full_warning_at_ms)
+    if (netd_env_ms(clients->env) < clients->full_warning_at_ms)
         return;
-    clients->full_warning_at_ms = uv_now(clients->loop) + FULL_WARNING_MS;
+    clients->full_warning_at_ms = netd_env_ms(clients->env) + FULL_WARNING_MS;
     log_warn(clients->log, "clients.full",
              "limit=%lu effect=\"new connections are refused (network.max_clients)\"",
              clients->max);
@@ -193,7 +193,7 @@ void login_make_room(struct clients *clients)
 void login_tick(struct clients *clients)
 {
     struct stranger *stranger;
-    strangers_tick(&clients->strangers, uv_now(clients->loop));
+    strangers_tick(&clients->strangers, netd_env_ms(clients->env));
     login_make_room(clients);
     /* Nothing was started behind the login that waits. */
     while ((stranger = strangers_refusal_due(&clients->strangers)) != NULL)

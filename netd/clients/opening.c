@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <sys/socket.h>
 
-#include "netd/clients/clients.h"
+#include "netd/clients/sockets.h"
 
 #define HANDSHAKES_MAX 4u
 /* More than any client needs before its first command. */
@@ -19,12 +19,14 @@ static void warn(struct client *client, const char *reason);
 
 enum err opening_go_on(struct client *client)
 {
-    enum err err = client->tls == NULL ? look_at_first_byte(client) : ERR_OK;
-    return err == ERR_OK && client->tls != NULL ? shake_hands(client) : err;
+    struct connection *connection = connection_of(client);
+    enum err err = connection->tls == NULL ? look_at_first_byte(client) : ERR_OK;
+    return err == ERR_OK && connection->tls != NULL ? shake_hands(client) : err;
 }
 
 static enum err look_at_first_byte(struct client *client)
 {
+    struct connection *connection = connection_of(client);
     struct clients *clients = client->clients;
     uint8_t first;
     ssize_t len = recv(client->fd, &first, 1, MSG_PEEK | MSG_DONTWAIT);
@@ -36,11 +38,11 @@ static enum err look_at_first_byte(struct client *client)
         client->wants_tls = clients->config->network.tls_only && !client->own_machine;
         return ERR_OK;
     }
-    if (clients->tls.context == NULL) {
+    if (sockets_of(clients)->tls.context == NULL) {
         warn(client, "the certificate can't be served");
         return ERR_PROTOCOL;
     }
-    client->tls = tls_new(&clients->tls, client->fd);
+    connection->tls = tls_new(&sockets_of(clients)->tls, client->fd);
     return ERR_OK;
 }
 
@@ -48,18 +50,19 @@ static enum err look_at_first_byte(struct client *client)
  * count as its time to log in. */
 static enum err shake_hands(struct client *client)
 {
+    struct connection *connection = connection_of(client);
     struct clients *clients = client->clients;
     const char *why;
-    bool is_first = tls_received(client->tls) == 0;
-    if (clients->handshakes == HANDSHAKES_MAX) {
+    bool is_first = tls_received(connection->tls) == 0;
+    if (sockets_of(clients)->handshakes == HANDSHAKES_MAX) {
         strangers_renew(&clients->strangers, &client->stranger);
         return ERR_AGAIN;
     }
-    clients->handshakes++;
-    enum err err = tls_shake_hands(client->tls, &why);
+    sockets_of(clients)->handshakes++;
+    enum err err = tls_shake_hands(connection->tls, &why);
     if (is_first || err == ERR_OK)
         strangers_renew(&clients->strangers, &client->stranger);
-    if (err == ERR_AGAIN && tls_received(client->tls) > HANDSHAKE_BYTES_MAX) {
+    if (err == ERR_AGAIN && tls_received(connection->tls) > HANDSHAKE_BYTES_MAX) {
         why = "it is too long";
         err = ERR_PROTOCOL;
     }
@@ -72,9 +75,9 @@ static enum err shake_hands(struct client *client)
 static void warn(struct client *client, const char *reason)
 {
     struct clients *clients = client->clients;
-    if (uv_now(clients->loop) < clients->handshake_warning_at_ms)
+    if (netd_env_ms(clients->env) < sockets_of(clients)->handshake_warning_at_ms)
         return;
-    clients->handshake_warning_at_ms = uv_now(clients->loop) + WARNING_MS;
+    sockets_of(clients)->handshake_warning_at_ms = netd_env_ms(clients->env) + WARNING_MS;
     log_warn(clients->log, "client.no_handshake", "address=%s reason=\"%s\"", client->address,
              reason);
 }

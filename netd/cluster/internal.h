@@ -64,9 +64,8 @@ struct cluster {
     uint32_t broken_count, broken_cap;
     bool stopping;
 
-    uv_timer_t patience;
     uint64_t patience_ms;
-    bool patient; /* the timer runs */
+    uint64_t due_ms; /* cluster_due_ms */
 
     bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
     struct buf gossip;

@@ -41,7 +41,7 @@ void moves_on_roster(struct cluster *cluster)
         moves->holders = calloc(cluster->bucket_count, sizeof *moves->holders);
         ASSERT(moves->wanted != NULL && moves->holders != NULL);
         moves->fed = VIEW_NONE;
-        moves->ticked_ms = uv_now(cluster->config.loop);
+        moves->ticked_ms = netd_env_ms(cluster->config.env);
         for (uint32_t i = 0; i < cluster->bucket_count; i++)
             cluster->locals[i].placed = cluster->locals[i].held;
     }

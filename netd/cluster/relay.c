@@ -25,7 +25,6 @@ static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive);
 static void on_gone(void *ctx, uint32_t node);
 static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip);
 static void be_patient(struct cluster *cluster);
-static void on_patience_end(uv_timer_t *timer);
 static void pass_to_local(struct cluster *cluster, uint32_t bucket, const struct msg_relay *m);
 static void pass_to_peer(struct cluster *cluster, uint32_t bucket, const struct msg_relay *m);
 static void on_replica_state(struct cluster *cluster, uint32_t bucket,
@@ -42,7 +41,7 @@ enum err cluster_new(const struct cluster_config *config, struct cluster **ret_c
     cluster->config = *config;
     cluster->self = c->node.index;
     cluster->bucket_count = c->bucket.count;
-    cluster->started_ms = uv_now(config->loop);
+    cluster->started_ms = netd_env_ms(config->env);
     cluster->rules = report_hash_rules(c);
     roster_take_records(&cluster->roster, config->nodes);
     c->listed = roster_size(&cluster->roster);
@@ -69,8 +68,6 @@ enum err cluster_new(const struct cluster_config *config, struct cluster **ret_c
         config_print_peer(&c->network.peers.list[cluster->self], &cluster->self_name);
     if (cluster_is_listed(cluster))
         moves_on_roster(cluster);
-    uv_timer_init(config->loop, &cluster->patience);
-    cluster->patience.data = cluster;
     cluster->gossip_now = true;
     *ret_cluster = cluster;
     return ERR_OK;
@@ -98,7 +95,7 @@ static enum err open_peers(struct cluster *cluster)
                                         .on_growth = on_growth,
                                         .on_join = changes_on_join,
                                         .on_moved = changes_on_moved};
-    return peers_new(config->loop, &peers_config, &callbacks, &cluster->peers);
+    return peers_new(config->env, &peers_config, &callbacks, &cluster->peers);
 }
 
 struct peers *cluster_peers(const struct cluster *cluster)
@@ -158,17 +155,18 @@ static void pass_to_local(struct cluster *cluster, uint32_t bucket, const struct
 
 static void be_patient(struct cluster *cluster)
 {
-    if (cluster->patient)
-        return;
-    cluster->patient = true;
-    uv_timer_start(&cluster->patience, on_patience_end, cluster->patience_ms, 0);
+    if (cluster->due_ms == 0)
+        cluster->due_ms = netd_env_ms(cluster->config.env) + cluster->patience_ms;
 }
 
-/* The turn that follows sends what has waited. */
-static void on_patience_end(uv_timer_t *timer)
+uint64_t cluster_due_ms(const struct cluster *cluster)
 {
-    struct cluster *cluster = timer->data;
-    cluster->patient = false;
+    return cluster->due_ms;
+}
+
+void cluster_hurry(struct cluster *cluster)
+{
+    cluster->due_ms = 0;
     peers_hurry(cluster->peers);
     links_hurry(cluster->config.links);
 }
@@ -215,7 +213,7 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
         moves_on_silences(cluster, gossip->silences);
     struct node_clock *clock = router_clock(cluster->config.router);
     node_clock_learn(clock, gossip->clock);
-    node_clock_hear(clock, node, gossip->wall_ns, uv_hrtime());
+    node_clock_hear(clock, node, gossip->wall_ns, netd_env_ns(cluster->config.env));
     for (unsigned i = 0; i < info.bucket_count; i++) {
         const struct rec_gossip_bucket *heard = &info.buckets[i];
         if (heard->bucket < cluster->bucket_count && heard->leader <= NODE_COUNT_MAX)
@@ -416,7 +414,7 @@ void cluster_on_growth(struct cluster *cluster, const struct msg *msg)
 
 void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
 {
-    uint64_t now = uv_now(cluster->config.loop);
+    uint64_t now = netd_env_ms(cluster->config.env);
     if (cluster->peers == NULL || now < cluster->tick_at_ms)
         return;
     cluster->tick_at_ms = now + TICK_MS;

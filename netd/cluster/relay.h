@@ -15,7 +15,7 @@
 struct cluster;
 
 struct cluster_config {
-    uv_loop_t *loop;
+    struct netd_env *env;
     struct config *config; /* `listed` and the secret are kept up to date in it */
     const struct log *log;
     struct links *links;
@@ -55,6 +55,10 @@ void cluster_on_bucket_ended(struct cluster *cluster, uint32_t bucket, uint64_t 
 /* commands: handled since the start. users: a hash of their file. Called every 100 ms or more
  * often. */
 void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users);
+/* Loop time at which routine ticks that wait must leave; 0: none waits. */
+uint64_t cluster_due_ms(const struct cluster *cluster);
+/* They leave with the next flush. */
+void cluster_hurry(struct cluster *cluster);
 /* The end of a turn. */
 void cluster_flush(struct cluster *cluster);
 /* This node is about to leave: the others are told. */

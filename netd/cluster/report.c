@@ -1,5 +1,4 @@
 /* What this node tells the others of itself, and what it shows of the cluster. */
-#include "common/clock.h"
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
@@ -204,7 +203,7 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
     node->version = span_str(SIERRADB_VERSION);
     node->boot = cluster->config.boot;
     node->age_ms = cluster->config.age_ms;
-    node->since_ms = uv_now(cluster->config.loop) - cluster->started_ms;
+    node->since_ms = netd_env_ms(cluster->config.env) - cluster->started_ms;
     node->health = health_of(cluster);
     node->load = cluster->load;
     node->users = cluster->users;
@@ -215,7 +214,7 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
 static void view_peer(const struct cluster *cluster, const struct peer_info *info,
                       struct rec_report_node *node)
 {
-    uint64_t now = uv_now(cluster->config.loop);
+    uint64_t now = netd_env_ms(cluster->config.env);
     node->name = info->name;
     node->address = info->address;
     node->found = info->found;
@@ -245,7 +244,8 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
 static void view_clocks(const struct cluster *cluster, struct cluster_view *view)
 {
     struct node_clock *clock = router_clock(cluster->config.router);
-    struct clock_reading now = {.wall_ns = clock_wall_ns(), .monotonic_ns = uv_hrtime()};
+    struct clock_reading now = {.wall_ns = netd_env_wall_ns(cluster->config.env),
+                                .monotonic_ns = netd_env_ns(cluster->config.env)};
     for (uint32_t i = 0; i < view->node_count; i++) {
         int64_t skew_ms = node_clock_skew_ns(clock, i, now) / 1000000;
         view->nodes[i].clock_ahead_ms = skew_ms > 0 ? (uint64_t)skew_ms : 0;

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/clock.h"
 #include "common/data_format.h"
 #include "common/event_tags.h"
 #include "common/json_quote.h"
@@ -157,7 +156,7 @@ static enum handled add_event(struct request *request, const struct append_args 
         handled = add_tags(request, event->tags, error);
     if (handled != HANDLED_LATER)
         return handled;
-    uint64_t now_ms = clock_wall_ms();
+    uint64_t now_ms = services_wall_ms(services);
     rec_pack_new_event(
         &request->bytes,
         &(struct rec_new_event){

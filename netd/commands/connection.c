@@ -1,5 +1,6 @@
 /* What clients say about their connection: HELLO, AUTH, CLIENT, PING, ECHO, QUIT, RESET, SELECT,
  * ECONSISTENCY. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "netd/clients/login.h"
@@ -421,7 +422,7 @@ static enum handled client_info(struct client *client, struct request *request, 
 
 static void print_client(const struct client *client, struct buf *out)
 {
-    uint64_t now = uv_now(client->clients->loop);
+    uint64_t now = netd_env_ms(client->clients->env);
     buf_printf(out,
                "id=%lu addr=%s fd=%d name=%s age=%lu idle=%lu flags=N db=0 sub=%u psub=%u multi=-1 "
                "pending=%u omem=%zu "
@@ -431,7 +432,7 @@ static void print_client(const struct client *client, struct buf *out)
                client_subscribed(client) - client->channels.pattern_count,
                client->channels.pattern_count, client->replies.pending,
                client->replies.out.len - client->out_sent, client->last_command, client->user,
-               client->lib_name, client->lib_version, client->proto, client->tls != NULL);
+               client->lib_name, client->lib_version, client->proto, client->is_encrypted);
 }
 
 static enum handled client_on_off(struct request *request, struct args *args)

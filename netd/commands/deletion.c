@@ -3,7 +3,6 @@
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 
-#include "common/clock.h"
 #include "common/data_format.h"
 #include "common/json_quote.h"
 #include "netd/commands/append.h"
@@ -148,7 +147,7 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
 {
     struct services *services = lookup->request->services;
     const struct uuid own_key = deletions_key(key->partition);
-    const uint64_t now_ms = clock_wall_ms();
+    const uint64_t now_ms = services_wall_ms(services);
     struct buf *body = &lookup->body;
     rec_pack_new_event(body, &(struct rec_new_event){
                                  .event_id = uuid_event_id(now_ms, uuid_hash(&own_key),

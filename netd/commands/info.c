@@ -1,5 +1,4 @@
 /* INFO and DBSIZE: figures of netd, and of all buckets, each asked once. */
-#include <unistd.h>
 
 #include "common/limits.h"
 #include "netd/commands/group_work.h"
@@ -160,7 +159,7 @@ static void render_text(struct request *request)
     if ((request->info_sections & SECTION_CLIENTS) != 0)
         print_clients(services, &text);
     if ((request->info_sections & SECTION_MEMORY) != 0) {
-        uint64_t bytes = services_memory_bytes();
+        uint64_t bytes = services->env->ops->memory_bytes(services->env);
         buf_printf(&text, "# Memory\r\nused_memory:%lu\r\nused_memory_rss:%lu\r\n\r\n", bytes,
                    bytes);
     }
@@ -200,7 +199,7 @@ static void print_server(const struct services *services, const char *mode, stru
         "process_id:%d\r\nrun_id:%s\r\ntcp_address:%s\r\nuptime_in_seconds:%lu\r\nuptime_in_"
         "days:%lu\r\n"
         "bucket_count:%u\r\npartition_count:%u\r\npositions:%s\r\n\r\n",
-        SIERRADB_VERSION, mode, 8 * sizeof(void *), getpid(), services->node_id,
+        SIERRADB_VERSION, mode, 8 * sizeof(void *), services->env->process_id, services->node_id,
         services->config->network.client_address, uptime, uptime / 86400,
         services->config->bucket.count, services->config->partition.count,
         positions_are_on(&services->positions) ? "on" : "off");

@@ -325,8 +325,7 @@ static struct asker asker_of(const struct client *client)
         .sentinel = client->at_sentinel_port ? own.sentinel : own.client,
     };
     struct sockaddr_storage dialled = {0};
-    socklen_t len = sizeof dialled;
-    if (getsockname(client->fd, (struct sockaddr *)&dialled, &len) != 0)
+    if (!client->clients->io->get_dialled(client, &dialled))
         return asker;
     const struct span ip = address_ip((const struct sockaddr *)&dialled);
     inet_ntop(ip.len == sizeof(struct in_addr) ? AF_INET : AF_INET6, ip.ptr, asker.dialled_ip,

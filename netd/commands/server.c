@@ -1,7 +1,7 @@
 /* COMMAND, HELP, CONFIG GET, TIME. INFO and DBSIZE: info.c. */
 #include <fnmatch.h>
+#include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "netd/commands/command.h"
 
@@ -64,16 +64,15 @@ enum handled cmd_help(struct request *request, struct args *args)
 
 enum handled cmd_time(struct request *request, struct args *args)
 {
-    struct timespec now;
     char text[32];
     if (!args_end(args))
         return HANDLED_FAILED;
     struct buf *out = request_out(request);
-    clock_gettime(CLOCK_REALTIME, &now);
+    uint64_t now_us = netd_env_wall_ns(request->services->env) / 1000;
     resp_array(out, 2);
-    snprintf(text, sizeof text, "%ld", (long)now.tv_sec);
+    snprintf(text, sizeof text, "%lu", now_us / 1000000);
     resp_bulk_str(out, text);
-    snprintf(text, sizeof text, "%ld", (long)now.tv_nsec / 1000);
+    snprintf(text, sizeof text, "%lu", now_us % 1000000);
     resp_bulk_str(out, text);
     return HANDLED_DONE;
 }

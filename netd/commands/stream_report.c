@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/clock.h"
 #include "netd/commands/group_work.h"
 #include "netd/resp/entry.h"
 
@@ -257,7 +256,7 @@ static bool write_pending(struct group_work *work, bool with_consumer)
 {
     struct buf *out = &work->report->out;
     struct rec_group_pending pending;
-    uint64_t outcome, count = 0, now_ms = clock_wall_ms();
+    uint64_t outcome, count = 0, now_ms = services_wall_ms(work->request->services);
     if (!group_outcome(work, &outcome)) {
         group_end(work);
         return false;
@@ -282,7 +281,7 @@ static void write_consumer(struct group_work *work)
 {
     const struct rec_group_consumer *consumer = &work->report->consumer;
     struct buf *out = &work->report->out;
-    uint64_t now_ms = clock_wall_ms();
+    uint64_t now_ms = services_wall_ms(work->request->services);
     resp_map(out, work->request->proto, 5);
     resp_bulk_str(out, "name");
     resp_bulk(out, consumer->name);

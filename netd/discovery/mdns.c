@@ -13,6 +13,7 @@
 #include "netd/discovery/schedule.h"
 #include "netd/discovery/socket.h"
 #include "netd/discovery/table.h"
+#include "netd/env/posix.h"
 
 #define RETRY_MS 10000u
 /* Changes of interfaces come in crowds. */
@@ -90,9 +91,10 @@ static uint64_t next_random(struct mdns *mdns)
     return mdns->random;
 }
 
-struct mdns *mdns_new(uv_loop_t *loop, const struct config *config, const struct log *log,
+struct mdns *mdns_new(struct netd_env *env, const struct config *config, const struct log *log,
                       const struct uuid *cluster_id)
 {
+    uv_loop_t *loop = netd_env_loop(env);
     struct mdns *mdns = calloc(1, sizeof *mdns);
     ASSERT(mdns != NULL);
     *mdns = (struct mdns){.loop = loop,

@@ -10,14 +10,14 @@
 #pragma once
 
 #include <sys/socket.h>
-#include <uv.h>
 
 #include "common/config.h"
 #include "common/uuid.h"
+#include "netd/env/env.h"
 
 struct mdns;
 
-struct mdns *mdns_new(uv_loop_t *loop, const struct config *config, const struct log *log,
+struct mdns *mdns_new(struct netd_env *env, const struct config *config, const struct log *log,
                       const struct uuid *cluster_id);
 /* Frees itself as the loop runs on. */
 void mdns_close(struct mdns *mdns);

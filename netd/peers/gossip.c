@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/clock.h"
 #include "common/data_format.h"
 #include "common/placement.h"
 #include "netd/peers/internal.h"
@@ -15,9 +14,9 @@
 _Static_assert(PEER_REFUSAL_COUNT <= sizeof((struct peers_totals *)0)->refused / sizeof(uint64_t),
                "every reason has its counter");
 
-static uint64_t now_us(void)
+static uint64_t now_us(const struct peers *peers)
 {
-    return uv_hrtime() / 1000;
+    return netd_env_ns(peers->env) / 1000;
 }
 
 /* In a large cluster most nodes have no bucket in common with this one. They hear at once of what
@@ -79,7 +78,7 @@ void peers_set_clock(struct peers *peers, uint64_t clock)
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 {
     const struct endpoints *own = &peers->endpoints;
-    uint64_t now = now_us();
+    uint64_t now = now_us(peers);
     peers->body.len = 0;
     msg_pack_gossip(&peers->body, &(struct msg_gossip){
                                       .age = peers->own.age_ms,
@@ -97,7 +96,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .rules = peers->rules,
                                       .silences = buf_span(&peers->silences),
                                       .faults = peers->faults,
-                                      .wall_ns = clock_wall_ns(),
+                                      .wall_ns = netd_env_wall_ns(peers->env),
                                       .clock = peers->clock,
                                       .client_host = span_str(own->client.host),
                                       .client_port = own->client.port,
@@ -110,7 +109,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 
 static void measure_rtt(struct peer_node *node, const struct msg_gossip *gossip)
 {
-    uint64_t now = now_us();
+    uint64_t now = now_us(node->peers);
     node->stamp_us = gossip->stamp_us;
     node->stamp_at_us = now;
     uint64_t since = now - gossip->echo_stamp_us;

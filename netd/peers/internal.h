@@ -60,7 +60,7 @@ struct peer_node {
 };
 
 struct peers {
-    uv_loop_t *loop;
+    struct netd_env *env;
     const struct config *config;
     const struct log *log;
     struct peers_callbacks callbacks;
@@ -90,7 +90,7 @@ struct peers {
 
 /* --- listing.c --- */
 /* 16 random bytes. */
-struct uuid peers_new_nonce(void);
+struct uuid peers_new_nonce(struct peers *peers);
 /* Makes a place for each node of the list, or else of the configuration, and dials it. */
 void peers_take_nodes(struct peers *peers);
 /* A machine says this of itself, but the list gives its index to another one. */

@@ -1,7 +1,4 @@
 /* Which nodes there are, and where: from the list, the configuration, and what nodes say. */
-#include <errno.h>
-#include <sys/random.h>
-
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
@@ -16,14 +13,10 @@ static void name_node(struct peer_node *node, const struct roster_entry *entry);
 static bool read_message(struct peers *peers, const struct peer_head *head, struct span frame,
                          struct msg *ret_msg);
 
-struct uuid peers_new_nonce(void)
+struct uuid peers_new_nonce(struct peers *peers)
 {
     struct uuid nonce;
-    ssize_t len;
-    do
-        len = getrandom(nonce.bytes, sizeof nonce.bytes, 0);
-    while (len < 0 && errno == EINTR);
-    ASSERT(len == sizeof nonce.bytes);
+    peers->env->ops->random(peers->env, nonce.bytes, sizeof nonce.bytes);
     return nonce;
 }
 
@@ -54,9 +47,9 @@ static struct peer_node *place_of(struct peers *peers, uint32_t index)
         return node;
     node->peers = peers;
     node->node = index;
-    node->changed_ms = uv_now(peers->loop);
+    node->changed_ms = netd_env_ms(peers->env);
     node->heartbeat_ms = peers->config->heartbeat.interval_ms;
-    peer_session_init(&node->session, &peers->own, peers->hello_key, index, peers_new_nonce());
+    peer_session_init(&node->session, &peers->own, peers->hello_key, index, peers_new_nonce(peers));
     peers->node_count = (uint32_t)max_u64(peers->node_count, index + 1);
     if (peers->mdns != NULL)
         mdns_add_node(peers->mdns, index);

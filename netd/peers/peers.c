@@ -46,7 +46,7 @@ static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_V
 static void tick_node(struct peer_node *node, uint64_t now_ms);
 static void free_nodes(struct peers *peers);
 
-enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
+enum err peers_new(struct netd_env *env, const struct peers_config *config,
                    const struct peers_callbacks *callbacks, struct peers **ret_peers)
 {
     const struct config *c = config->config;
@@ -54,7 +54,7 @@ enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
     struct peers *peers = calloc(1, sizeof *peers);
     ASSERT(peers != NULL);
     *peers = (struct peers){
-        .loop = loop,
+        .env = env,
         .config = c,
         .log = config->log,
         .callbacks = *callbacks,
@@ -69,12 +69,12 @@ enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
         .sends = config->format,
         .endpoints = endpoints_of_config(c),
         .roster = config->roster != NULL ? config->roster : &none,
-        .ticked_ms = uv_now(loop),
+        .ticked_ms = netd_env_ms(env),
     };
     peers->hello_key = peer_hello_key_new(&peers->own);
     peers->nodes = calloc(NODE_COUNT_MAX, sizeof *peers->nodes); /* untouched pages cost nothing */
     ASSERT(peers->nodes != NULL);
-    enum err err = peer_wire_new(loop, c, config->log,
+    enum err err = peer_wire_new(env, c, config->log,
                                  &(struct peer_wire_callbacks){
                                      .ctx = peers,
                                      .on_frame = on_frame,
@@ -95,7 +95,7 @@ enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
     if (config->format >= DATA_FORMAT_TLS)
         peer_wire_tls_only(peers->wire);
     if (c->network.mdns)
-        peers->mdns = mdns_new(loop, c, config->log, &config->cluster_id);
+        peers->mdns = mdns_new(env, c, config->log, &config->cluster_id);
     peers_take_nodes(peers);
     *ret_peers = peers;
     return ERR_OK;
@@ -197,7 +197,7 @@ void peers_set_format(struct peers *peers, uint64_t format)
 
 void peers_tick(struct peers *peers)
 {
-    uint64_t now_ms = uv_now(peers->loop), gap_ms = now_ms - peers->ticked_ms;
+    uint64_t now_ms = netd_env_ms(peers->env), gap_ms = now_ms - peers->ticked_ms;
     peers->ticked_ms = now_ms;
     if (peers->mdns != NULL)
         mdns_tick(peers->mdns);
@@ -262,7 +262,7 @@ static void push(struct peer_node *node)
         bool tls = peer_wire_is_tls(wire, node->node);
         if (node->hello_due) {
             node->hello_due = false;
-            node->hello_ms = uv_now(peers->loop);
+            node->hello_ms = netd_env_ms(peers->env);
             len = peer_session_seal_hello(&node->session, tls,
                                           peer_wire_room(wire, node->node, PEER_HELLO_BYTES_MAX));
         } else if (!node->alive) {
@@ -270,7 +270,7 @@ static void push(struct peer_node *node)
         } else {
             if (node->gossip_due) {
                 node->gossip_due = false;
-                node->gossip_ms = uv_now(peers->loop);
+                node->gossip_ms = netd_env_ms(peers->env);
                 body = peers_make_gossip(peers, node);
             } else if (node->list_due || node->holds.len > 0) {
                 body = peers_take_notes(node);
@@ -327,7 +327,7 @@ static void on_refused(void *ctx, uint32_t number)
 {
     struct peers *peers = ctx;
     struct peer_node *node = &peers->nodes[number];
-    bool waited = uv_now(peers->loop) - node->changed_ms >= GONE_MS;
+    bool waited = netd_env_ms(peers->env) - node->changed_ms >= GONE_MS;
     if (node->alive || node->gone || node->stats.sessions == 0 || !waited)
         return;
     node->gone = true;
@@ -395,8 +395,8 @@ static enum peer_refusal on_hello(struct peer_node *node, struct peer_source *so
         peer_wire_demand_tls(wire, node->node);
         return PEER_OK;
     }
-    enum peer_refusal refusal =
-        peer_session_on_hello(&node->session, head, tls, body, peers_new_nonce(), &result, &hello);
+    enum peer_refusal refusal = peer_session_on_hello(
+        &node->session, head, tls, body, peers_new_nonce(node->peers), &result, &hello);
     if (refusal == PEER_REFUSED_SETTINGS)
         peers_take_refusal(node, &hello);
     if (refusal != PEER_OK)
@@ -501,7 +501,7 @@ static bool refuse(struct peers *peers, struct peer_source *source, struct peer_
 
 static void believe(struct peer_node *node, struct peer_source *source)
 {
-    node->heard_ms = uv_now(node->peers->loop);
+    node->heard_ms = netd_env_ms(node->peers->env);
     node->source = source;
     peer_source_believe(source);
 }
@@ -515,7 +515,7 @@ static void begin_session(struct peer_node *node, const struct msg_peer_hello *h
     node->alive = true;
     node->gone = false;
     node->boot = node->last_boot = node->session.boot;
-    node->changed_ms = uv_now(peers->loop);
+    node->changed_ms = netd_env_ms(peers->env);
     node->hello_due = node->gossip_due = true;
     buf_clear(&node->refusal, 0);
     node->stats.sessions++;
@@ -548,7 +548,7 @@ static void end_session(struct peer_node *node, const char *why)
 {
     if (!node->session.open)
         return;
-    peer_session_end(&node->session, peers_new_nonce());
+    peer_session_end(&node->session, peers_new_nonce(node->peers));
     session_over(node, why);
     node->hello_due = node->connected;
 }
@@ -559,7 +559,7 @@ static void session_over(struct peer_node *node, const char *why)
     struct peers *peers = node->peers;
     ASSERT(node->alive);
     node->alive = node->has_told = false;
-    node->changed_ms = uv_now(peers->loop);
+    node->changed_ms = netd_env_ms(peers->env);
     node->gossip_due = node->list_due = false;
     node->holds.len = 0;
     node->rtt_us = node->stamp_us = 0;

@@ -18,9 +18,8 @@
  * peers_flush, peers_set_gossip or peers_close. */
 #pragma once
 
-#include <uv.h>
-
 #include "common/roster.h"
+#include "netd/env/env.h"
 #include "netd/peers/endpoints.h"
 #include "proto/messages.h"
 
@@ -113,7 +112,7 @@ struct peers_totals {
 
 /* Listens on network.cluster_address and begins to dial. ERR_IO: it can't listen; the log says why.
  */
-enum err peers_new(uv_loop_t *loop, const struct peers_config *config,
+enum err peers_new(struct netd_env *env, const struct peers_config *config,
                    const struct peers_callbacks *callbacks, struct peers **ret_peers) MUST_CHECK;
 /* No callback follows. Sockets and memory go as the loop runs on; at the end of a process that
  * isn't worth waiting for. */

@@ -13,7 +13,7 @@ void peers_has_data(struct peers *peers)
 static void keep_refusal(struct peer_node *node, struct buf text, bool refuses_us,
                          const char *event)
 {
-    uint64_t now_ms = uv_now(node->peers->loop);
+    uint64_t now_ms = netd_env_ms(node->peers->env);
     bool logged = span_equal(buf_span(&text), buf_span(&node->refusal)) &&
                   now_ms - node->refusal_logged_ms < PEER_WARNING_MS;
     buf_release(&node->refusal);
@@ -51,7 +51,7 @@ bool peers_is_refused(const struct peer_node *node)
 {
     const struct peers *peers = node->peers;
     return node->refusal.len > 0 &&
-           uv_now(peers->loop) - node->refused_ms <= peers->config->heartbeat.timeout_ms;
+           netd_env_ms(peers->env) - node->refused_ms <= peers->config->heartbeat.timeout_ms;
 }
 
 /* --- Strangers --- */
@@ -61,7 +61,7 @@ void peers_count_refusal(struct peers *peers, const char *address, const struct 
 {
     uint64_t quiet;
     peers->refused[refusal]++;
-    if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(uv_now(peers->loop), 1),
+    if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(netd_env_ms(peers->env), 1),
                           &quiet))
         log_event(peers->log, ordinary ? LOG_INFO : LOG_WARN, "peer.refused",
                   "source=%s reason=%s said_node=%d quiet=%lu", address, peer_refusal_name(refusal),
@@ -74,7 +74,7 @@ void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_re
     uint64_t quiet;
     if (node == PEER_NOBODY)
         peers_count_refusal(peers, address, NULL, refusal, false);
-    else if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(uv_now(peers->loop), 1),
+    else if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(netd_env_ms(peers->env), 1),
                                &quiet))
         log_warn(peers->log, "peer.unproven",
                  "node=%u address=%s explanation=\"who answers there has another cluster.secret, "

@@ -61,9 +61,10 @@ static void close_source(struct peer_source *source);
 static void source_closed(uv_handle_t *handle);
 static void listener_closed(uv_handle_t *handle);
 
-enum err peer_wire_new(uv_loop_t *loop, const struct config *config, const struct log *log,
+enum err peer_wire_new(struct netd_env *env, const struct config *config, const struct log *log,
                        const struct peer_wire_callbacks *callbacks, struct peer_wire **ret_wire)
 {
+    uv_loop_t *loop = netd_env_loop(env);
     struct peer_wire *wire = calloc(1, sizeof *wire);
     ASSERT(wire != NULL);
     *wire = (struct peer_wire){

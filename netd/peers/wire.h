@@ -18,6 +18,8 @@
  * large, and close. So if a node closes a connection without having sent a byte, the next try at
  * the same address is plain. Who listens sees by the first bytes what comes.
  *
+ * The simulator links its own implementation of this header.
+ *
  * Why not nng under these, too: its TCP listener takes no new peer, ever again, after one client
  * that connects, shuts down its writing side and resets (1.5.2: the handshake's write fails with
  * EPIPE, which the accepting loop takes for its own socket's end). Any stranger could cut a node
@@ -25,9 +27,10 @@
  * changes threads four times on its way. */
 #pragma once
 
-#include <uv.h>
+#include <sys/socket.h>
 
 #include "common/config.h"
+#include "netd/env/env.h"
 #include "netd/peers/session.h"
 
 #define PEER_NOBODY UINT32_MAX
@@ -66,7 +69,7 @@ struct peer_wire_stats {
 };
 
 /* Listens on network.cluster_address. */
-enum err peer_wire_new(uv_loop_t *loop, const struct config *config, const struct log *log,
+enum err peer_wire_new(struct netd_env *env, const struct config *config, const struct log *log,
                        const struct peer_wire_callbacks *callbacks,
                        struct peer_wire **ret_wire) MUST_CHECK;
 /* Dials this node from now on: by its name, which is borrowed and may be NULL, and by hints. Called

@@ -6,6 +6,7 @@
 
 #include "common/address.h"
 #include "netd/peers/frame.h"
+#include "netd/env/posix.h"
 #include "netd/peers/tls.h"
 #include "netd/peers/wire.h"
 

@@ -5,6 +5,8 @@
 
 #include "common/assert.h"
 #include "common/placement.h"
+#include "netd/env/posix.h"
+#include "proto/link.h"
 
 struct local_link {
     struct links *links;
@@ -31,12 +33,12 @@ static void on_down(void *ctx, struct link *link);
 static void on_message(void *ctx, struct link *link, const struct msg *msg);
 static void lost(struct local_link *local);
 
-struct links *links_new(uv_loop_t *loop, const struct config *config, const struct log *log,
+struct links *links_new(struct netd_env *env, const struct config *config, const struct log *log,
                         uint64_t own_boot, const struct links_callbacks *callbacks)
 {
     struct links *links = calloc(1, sizeof *links + config->bucket.count * sizeof links->locals[0]);
     ASSERT(links != NULL);
-    links->loop = loop;
+    links->loop = netd_env_loop(env);
     links->config = config;
     links->log = log;
     links->own_boot = own_boot;

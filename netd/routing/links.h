@@ -1,9 +1,11 @@
 /* The links to this node's own buckets. The supervisor introduces each new process of a bucket; its
- * link is up until the process ends. The only part of this folder that knows the event loop. */
+ * link is up until the process ends. links.c has the real ones, and is the only part of this folder
+ * that knows the event loop. The simulator links its own. */
 #pragma once
 
 #include "common/config.h"
-#include "proto/link.h"
+#include "netd/env/env.h"
+#include "proto/messages.h"
 
 struct links;
 
@@ -16,7 +18,7 @@ struct links_callbacks {
     void (*on_message)(void *ctx, uint32_t bucket, const struct msg *msg);
 };
 
-struct links *links_new(uv_loop_t *loop, const struct config *config, const struct log *log,
+struct links *links_new(struct netd_env *env, const struct config *config, const struct log *log,
                         uint64_t own_boot, const struct links_callbacks *callbacks);
 /* The supervisor's introduction to a bucket's new process. */
 void links_dial(struct links *links, uint32_t bucket, uint64_t link, uint64_t peer_boot,

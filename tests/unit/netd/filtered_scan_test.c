@@ -4,10 +4,12 @@
 
 #include "netd/clients/client.h"
 #include "netd/commands/command.h"
+#include "netd/env/posix.h"
 #include "tests/unit/netd/one_client.h"
 #include "tests/unit/run.h"
 
 static uv_loop_t loop;
+static struct netd_env_posix env;
 static struct config config;
 static struct log logger;
 static struct clients clients;
@@ -30,11 +32,12 @@ static void on_bucket(void *ctx, uint32_t bucket)
 static void setup(void)
 {
     ck_assert_int_eq(uv_loop_init(&loop), 0);
+    netd_env_posix_init(&env, &loop);
     config_init(&config);
     config.bucket.count = config.partition.count = config.node.count = 1;
     config.replication.factor = 1;
     clients = (struct clients){.config = &config};
-    services = (struct services){.loop = &loop, .config = &config, .clients = &clients};
+    services = (struct services){.env = &env.env, .config = &config, .clients = &clients};
     services.router = router_new(&config, &logger, 7, 2,
                                  &(struct router_callbacks){.outbox = on_outbox,
                                                             .flush = on_bucket,

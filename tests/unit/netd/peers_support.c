@@ -52,6 +52,7 @@ void test_cluster_init(struct test_cluster *cluster, unsigned count)
     for (unsigned i = 0; i < count; i++)
         close(fds[i]);
     ASSERT(uv_loop_init(&cluster->loop) == 0);
+    netd_env_posix_init(&cluster->env, &cluster->loop);
     ASSERT(uv_timer_init(&cluster->loop, &cluster->deadline) == 0);
     cluster->deadline.data = cluster;
 }
@@ -156,7 +157,7 @@ void test_node_start(struct test_cluster *cluster, uint32_t index, uint64_t boot
         .boot = boot,
         .age_ms = 1000 + index,
     };
-    ASSERT(peers_new(&cluster->loop, &config, &callbacks, &node->peers) == ERR_OK);
+    ASSERT(peers_new(&cluster->env.env, &config, &callbacks, &node->peers) == ERR_OK);
     ASSERT(uv_timer_init(&cluster->loop, &node->timer) == 0);
     ASSERT(uv_prepare_init(&cluster->loop, &node->prepare) == 0);
     node->timer.data = node->prepare.data = node;

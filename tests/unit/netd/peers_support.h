@@ -2,6 +2,7 @@
  * benchmark. */
 #pragma once
 
+#include "netd/env/posix.h"
 #include "netd/peers/peers.h"
 
 #define TEST_NODES_MAX 5u
@@ -31,6 +32,7 @@ struct test_node {
 
 struct test_cluster {
     uv_loop_t loop;
+    struct netd_env_posix env;
     unsigned count;
     unsigned ports[TEST_NODES_MAX];
     char peers[512]; /* network.peers */

@@ -406,7 +406,7 @@ START_TEST(a_port_in_use_is_an_error)
     struct peers_config config = {.config = &node->config, .log = &node->log, .boot = 1};
     struct peers_callbacks callbacks = {.ctx = node};
     struct peers *second;
-    ck_assert_int_eq(peers_new(&cluster.loop, &config, &callbacks, &second), ERR_IO);
+    ck_assert_int_eq(peers_new(&cluster.env.env, &config, &callbacks, &second), ERR_IO);
     ck_assert(test_text_has(&node->log_text, "peers.listen_failed"));
 }
 END_TEST

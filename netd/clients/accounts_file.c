@@ -1,0 +1,65 @@
+/* Follows network.users_file (sockets.h). */
+#include "netd/clients/sockets.h"
+#include "netd/clients/users_file.h"
+
+/* A file counts once it hasn't changed between two looks: nobody is still writing it. */
+#define LOOK_MS 250U
+
+static void take_file(struct clients *clients, struct accounts_file *source);
+
+static bool is_same(const struct stat *a, const struct stat *b)
+{
+    return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size &&
+           a->st_mode == b->st_mode && a->st_uid == b->st_uid &&
+           memcmp(&a->st_mtim, &b->st_mtim, sizeof a->st_mtim) == 0 &&
+           memcmp(&a->st_ctim, &b->st_ctim, sizeof a->st_ctim) == 0;
+}
+
+void accounts_file_tick(struct clients *clients)
+{
+    const struct accounts *accounts = &clients->accounts;
+    struct accounts_file *source = &sockets_of(clients)->accounts_file;
+    const char *path = clients->config->network.users_file;
+    const uint64_t now_ms = netd_env_ms(clients->env);
+    if (path[0] == '\0' || now_ms < source->look_at_ms)
+        return;
+    source->look_at_ms = now_ms + LOOK_MS;
+    struct stat status = {0};
+    const bool there = stat(path, &status) == 0;
+    const bool settled = accounts->users == NULL || is_same(&status, &source->seen);
+    const bool known = is_same(&status, &source->read) && (there || accounts->wrong.len > 0);
+    source->seen = status;
+    if (!settled || (known && !source->tries_again))
+        return;
+    source->read = status;
+    take_file(clients, source);
+}
+
+static void take_file(struct clients *clients, struct accounts_file *source)
+{
+    struct accounts *accounts = &clients->accounts;
+    struct users_file file;
+    struct buf error = {0};
+    const enum err err = users_file_read(clients->config, source->opener, accounts->acts,
+                                         &source->read, &file, &error);
+    const bool is_told = err == ERR_AGAIN && source->tries_again;
+    source->tries_again = err == ERR_AGAIN;
+    accounts->wrong.len = 0;
+    if (err == ERR_OK) {
+        accounts->hash = file.hash;
+        accounts_take_over(clients, file.users);
+        accounts->locked_out = !users_admit_anybody(file.users);
+        if (accounts->locked_out)
+            buf_printf(&error, USERS_ADMIT_NOBODY);
+    }
+    accounts->locked_out |= accounts->users == NULL;
+    if (error.len > 0)
+        buf_printf(&accounts->wrong, "%s: %.*s; %s", clients->config->network.users_file,
+                   (int)error.len, (const char *)error.ptr,
+                   accounts->locked_out ? "until it is right, only the operator gets in"
+                                        : "the users stay as they were");
+    if (error.len > 0 && !is_told)
+        log_error(clients->log, "users.refused", "reason=\"%.*s\"", (int)accounts->wrong.len,
+                  (const char *)accounts->wrong.ptr);
+    buf_release(&error);
+}
