@@ -10,10 +10,9 @@
 #include "bucketd/env_posix.h"
 #include "bucketd/relay.h"
 #include "bucketd/report.h"
+#include "bucketd/settings.h"
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/heap.h"
-#include "common/placement.h"
 #include "common/priority.h"
 #include "common/resources.h"
 #include "common/sandbox.h"
@@ -25,9 +24,6 @@
 #define LINKS_MAX 8
 /* Answers that netd hasn't taken; beyond it no request is taken in. */
 #define ANSWERS_WAITING_BYTES_MAX (8u << 20)
-/* A file of a sorted run is as large as a segment, within these bounds. */
-#define RUN_FILE_BYTES_MIN (16u << 20)
-#define RUN_FILE_BYTES_MAX (256u << 20)
 
 struct daemon;
 
@@ -57,7 +53,6 @@ struct daemon {
     bool stopping;
 };
 
-static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret_config);
 static void init_relay(struct daemon *d, const struct bucket_config *config);
 static void open_shelf(struct daemon *d, struct bucket_config *config);
 static struct disk *open_disk(const struct daemon *d);
@@ -181,9 +176,7 @@ static void on_shelf_limit(void *ctx, uint64_t bytes)
 static void on_format_raised(void *ctx, uint64_t format)
 {
     struct daemon *d = ctx;
-    if (format >= DATA_FORMAT_DELETION)
-        bucket_allow_deletions(d->bucket);
-    bucket_set_run_content(d->bucket, run_content_in(config_run_content(&d->config), format));
+    settings_on_format(d->bucket, &d->config, format);
 }
 
 static struct buf *find_outbox(void *ctx, uint32_t number)
@@ -260,7 +253,7 @@ int main(int argc, char **argv)
     if (child_open(&d->loop, &d->args, &d->log, &callbacks, &d->child) != ERR_OK)
         return EXIT_FAILURE;
     struct bucket_config config;
-    fill_bucket_config(d, &config);
+    settings_of_bucket(&d->config, &d->args, resources_open_files(), &config);
     open_shelf(d, &config);
     d->replicated = config.replica_count > 1 || config.listed;
     d->log_begun = d->args.had_log;
@@ -290,57 +283,6 @@ static void open_shelf(struct daemon *d, struct bucket_config *config)
     }
     shelf_clear(&d->shelf);
     config->shelf = &d->shelf;
-}
-
-static void fill_bucket_config(const struct daemon *d, struct bucket_config *ret_config)
-{
-    const struct config *c = &d->config;
-    uint64_t sharers = max_u64(d->args.sharers, 1); /* of the node's caches */
-    const uint64_t own_files = BUCKETD_OWN_FILES(c->threads.write);
-    const uint64_t files =
-        max_u64(resources_open_files(), own_files + BUCKETD_READ_FILES_MIN(c->threads.read));
-    *ret_config = (struct bucket_config){
-        .bucket = (uint32_t)d->args.index,
-        .bucket_count = c->bucket.count,
-        .partition_count = c->partition.count,
-        .cluster_id = d->args.cluster_id,
-        .had_log = d->args.had_log,
-        .listed = d->args.listed,
-        .node = c->node.index,
-        .segment_bytes = c->segment.size_bytes,
-        .compression = c->segment.compression,
-        .event_bytes_max = c->append.max_event_bytes,
-        .transaction_bytes_max = c->append.max_transaction_bytes,
-        .lease_ns = c->groups.lease_ms * NS_PER_MS,
-        .deliveries_max = c->groups.max_deliveries,
-        .pending_max = c->groups.max_pending,
-        .may_have_groups = d->args.format >= DATA_FORMAT_GROUPS,
-        .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
-        .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
-        .may_have_deletions = d->args.format >= DATA_FORMAT_DELETION,
-        .run_content = run_content_in(config_run_content(c), d->args.format),
-        .run_file_bytes =
-            min_u64(max_u64(c->segment.size_bytes, RUN_FILE_BYTES_MIN), RUN_FILE_BYTES_MAX),
-        .merge_bytes_per_s = max_u64(c->runs.bytes_per_s / sharers, 1),
-        .cache_bytes = (c->cache.capacity_bytes - shelf_budget(c->cache.capacity_bytes)) / sharers,
-        .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
-        .read_files = files - own_files,
-        .read_jobs = c->threads.read + 1,
-        .boot = d->args.boot,
-        .term_min = d->args.boot / 1000000, /* of the clock, in seconds */
-        .age = d->args.age_ms,
-        .tick_ns = c->replication.tick_ms * NS_PER_MS,
-        .election_timeout_ns = c->replication.election_timeout_ms * NS_PER_MS,
-        .stale_after_ns = c->replication.stale_after_ms * NS_PER_MS,
-        .uncommitted_bytes_max = c->replication.uncommitted_bytes,
-        .scrub_bytes_per_s = c->segment.scrub_bytes_per_s / sharers,
-        .balance_leaders = c->cluster.balance_leaders,
-    };
-    ret_config->replica_count = placement_replicas(ret_config->bucket, c->node.count,
-                                                   c->replication.factor, ret_config->replicas);
-    struct span word;
-    const char *expected = retention_parse(span_str(c->deletion.rules), &ret_config->rules, &word);
-    ASSERT(expected == NULL); /* the configuration was checked */
 }
 
 static void init_relay(struct daemon *d, const struct bucket_config *config)

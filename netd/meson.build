@@ -10,6 +10,7 @@ cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/zon
 # With hooks for planted bugs: the simulator compiles these again.
 netd_planted_sources = files('routing/far.c', 'routing/route.c',
   'transactions/plan.c', 'transactions/transaction.c')
+commands_planted_sources = files('commands/exec_appends.c', 'commands/group_read.c', 'commands/range.c')
 # All that decides, without sockets, loops and clocks. Whoever links netd.c or the peers brings what env/env.h lists.
 netd_core_lib = static_library('netd_core',
   'netd.c', 'services.c',
@@ -18,13 +19,13 @@ netd_core_lib = static_library('netd_core',
   'cluster/report.c',
   'commands/acl.c', 'commands/append.c', 'commands/block.c', 'commands/cluster.c', 'commands/command.c',
   'commands/connection.c', 'commands/info.c', 'commands/keys.c', 'commands/lookup.c', 'commands/multi.c',
-  'commands/group_acks.c', 'commands/group_claims.c', 'commands/group_info.c', 'commands/group_read.c',
+  'commands/group_acks.c', 'commands/group_claims.c', 'commands/group_info.c',
   'commands/group_work.c', 'commands/groups.c',
-  'commands/query.c', 'commands/range.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c',
+  'commands/query.c', 'commands/read.c', 'commands/rights.c', 'commands/server.c',
   'commands/streams.c', 'commands/stream_report.c', 'commands/subscribe.c', 'commands/table.c',
   'commands/doubts.c', 'commands/unknown.c',
   'commands/deletion.c', 'commands/find.c', 'commands/ordered.c', 'commands/ordered_read.c',
-  'commands/exec_appends.c', 'commands/exec_conditions.c', 'commands/mistakes.c',
+  'commands/exec_conditions.c', 'commands/mistakes.c',
   'commands/exec_keys.c', 'commands/transactions.c', 'commands/watch.c',
   'commands/pubsub.c', 'commands/sentinel.c', 'commands/act_table.c',
   'peers/gossip.c', 'peers/listing.c', 'peers/peers.c', 'peers/refusals.c',
@@ -45,7 +46,7 @@ netd_core_lib = static_library('netd_core',
   'subscriptions/hub.c', 'subscriptions/push.c', 'subscriptions/reminders.c', 'subscriptions/subscription.c',
   'subscriptions/wait.c',
   'transactions/coordinator.c', 'transactions/job.c', 'transactions/operator.c', 'transactions/recovery.c',
-  netd_planted_sources,
+  netd_planted_sources, commands_planted_sources,
   'users/acts.c', 'users/redis_names.c', 'users/refusals.c', 'users/twins.c', 'users/user.c', 'users/users.c',
   include_directories: root, dependencies: [crypto, lz4, ssl, xxhash],
   link_with: [cluster_view_lib, resp_lib, proto_lib, common_lib])

@@ -25,7 +25,7 @@ ROOMS = {
     "netd/tls": "",
     "netd/clients": "netd/env netd/tls netd/users netd/subscriptions netd/routing netd/resp",
     "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/order"
-                     " netd/transactions netd/routing netd/resp",
+                     " netd/transactions netd/routing netd/resp bucketd/core/planted.h",
     "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp"
             " netd/transactions netd/env",
 

@@ -173,7 +173,11 @@ enum planted {
     PLANT_ANSWER_CHANGED,   /* an event is read with another timestamp */
     PLANT_REFUSAL_CHANGED,  /* an append is refused with another version than the stream's */
     PLANT_TAIL_DROPPED,     /* a follower misses a message */
-    PLANT_COUNT
+    PLANT_COUNT, /* of those that tests/sim/cluster looks for */
+    /* Of commands: tests/sim/nodes looks for these. */
+    PLANT_DOLLAR_TOO_EARLY,    /* XREAD from `$` begins with the last event */
+    PLANT_FIRST_GUARD_DROPPED, /* an EXEC on one key forgets a watched stream */
+    PLANT_DELIVERY_FORGOTTEN,  /* XREADGROUP leaves nothing pending */
 };
 
 #ifdef PLANTED_BUGS

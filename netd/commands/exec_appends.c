@@ -3,6 +3,7 @@
  * changed, if all conditions hold, and if the events that XACK names are pending. */
 #include <stdlib.h>
 
+#include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "netd/commands/append.h"
@@ -53,7 +54,8 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
         return handled;
     if (!exec_has_one_key(exec) || !group_acks_are_in(&exec->acks, request->append.partition))
         return admit_keys(exec);
-    for (uint32_t i = 0; i < watches_count(&exec->transaction.watches); i++)
+    for (uint32_t i = PLANTED(request->services, PLANT_FIRST_GUARD_DROPPED);
+         i < watches_count(&exec->transaction.watches); i++)
         exec_pack_guard(&exec->guards, watches_at(&exec->transaction.watches, i));
     return HANDLED_LATER;
 }

@@ -74,8 +74,8 @@ void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_re
     uint64_t quiet;
     if (node == PEER_NOBODY)
         peers_count_refusal(peers, address, NULL, refusal, false);
-    else if (peer_warnings_due(&peers->warnings, address, refusal, max_u64(netd_env_ms(peers->env), 1),
-                               &quiet))
+    else if (peer_warnings_due(&peers->warnings, address, refusal,
+                               max_u64(netd_env_ms(peers->env), 1), &quiet))
         log_warn(peers->log, "peer.unproven",
                  "node=%u address=%s explanation=\"who answers there has another cluster.secret, "
                  "cluster.name or node.index, or is no node\" quiet=%lu",

@@ -25,6 +25,17 @@ test('cluster sim', csim, args: ['--seeds', '20'], suite: 'sim', timeout: test_t
 test('cluster sim determinism', csim, args: ['--seeds', '10', '--check-determinism'],
   suite: 'sim', timeout: test_timeout_s)
 
+# Whole nodes, whose clients speak RESP (tests/sim/run --nodes).
+nodes_sim = executable('nodes-sim',
+  'nodes/actor.c', 'nodes/faults.c', 'nodes/machine.c', 'nodes/main.c', 'nodes/oracle.c', 'nodes/replica.c',
+  'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c', commands_planted_sources,
+  'disk.c', 'disk_tree.c', 'fiber.c', 'node.c', 'sched.c', 'trace.c',
+  include_directories: root,
+  c_args: ['-DPLANTED_BUGS'],
+  link_with: [bucket_core_planted_lib, bucket_relay_lib, netd_core_lib, proto_lib, common_lib],
+  dependencies: [crypto, lz4, ssl, xxhash])
+test('nodes sim', nodes_sim, args: ['--seeds', '10', '--check-determinism'], suite: 'sim', timeout: test_timeout_s)
+
 # A large cluster without faults, for what it costs (tests/sim/scale).
 scale = executable('scale-sim',
   'large/sc_calls.c', 'large/sc_main.c', 'large/sc_netd.c', 'large/sc_reader.c', 'large/sc_world.c',

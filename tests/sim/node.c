@@ -470,6 +470,7 @@ static struct disk_verdict before_disk_op(void *ctx, enum disk_op op)
     struct fiber_job *job = node->current;
     uint64_t takes_ns = latency(node, op);
     if (job != NULL) {
+        takes_ns += max_u64(node->faults.hangs_until_ns, node->sched->now_ns) - node->sched->now_ns;
         sched_after(node->sched, takes_ns, on_job_event, node, job->number);
         node->current = NULL;
         fiber_yield(job->fiber);

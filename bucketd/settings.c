@@ -1,0 +1,69 @@
+/* From keys and arguments to a bucket's settings (settings.h). */
+#include "bucketd/settings.h"
+
+#include "common/assert.h"
+#include "common/data_format.h"
+#include "common/placement.h"
+#include "common/resources.h"
+#include "proto/shelf_map.h"
+
+/* A file of a sorted run is as large as a segment, within these bounds. */
+#define RUN_FILE_BYTES_MIN (16U << 20)
+#define RUN_FILE_BYTES_MAX (256U << 20)
+
+void settings_of_bucket(const struct config *c, const struct child_args *args, uint64_t open_files,
+                        struct bucket_config *ret_config)
+{
+    const uint64_t sharers = max_u64(args->sharers, 1); /* of the node's caches */
+    const uint64_t own_files = BUCKETD_OWN_FILES(c->threads.write);
+    const uint64_t files = max_u64(open_files, own_files + BUCKETD_READ_FILES_MIN(c->threads.read));
+    *ret_config = (struct bucket_config){
+        .bucket = (uint32_t)args->index,
+        .bucket_count = c->bucket.count,
+        .partition_count = c->partition.count,
+        .cluster_id = args->cluster_id,
+        .had_log = args->had_log,
+        .listed = args->listed,
+        .node = c->node.index,
+        .segment_bytes = c->segment.size_bytes,
+        .compression = c->segment.compression,
+        .event_bytes_max = c->append.max_event_bytes,
+        .transaction_bytes_max = c->append.max_transaction_bytes,
+        .lease_ns = c->groups.lease_ms * NS_PER_MS,
+        .deliveries_max = c->groups.max_deliveries,
+        .pending_max = c->groups.max_pending,
+        .may_have_groups = args->format >= DATA_FORMAT_GROUPS,
+        .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
+        .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
+        .may_have_deletions = args->format >= DATA_FORMAT_DELETION,
+        .run_content = run_content_in(config_run_content(c), args->format),
+        .run_file_bytes =
+            min_u64(max_u64(c->segment.size_bytes, RUN_FILE_BYTES_MIN), RUN_FILE_BYTES_MAX),
+        .merge_bytes_per_s = max_u64(c->runs.bytes_per_s / sharers, 1),
+        .cache_bytes = (c->cache.capacity_bytes - shelf_budget(c->cache.capacity_bytes)) / sharers,
+        .index_cache_bytes = c->cache.index_capacity_bytes / sharers,
+        .read_files = files - own_files,
+        .read_jobs = c->threads.read + 1,
+        .boot = args->boot,
+        .term_min = args->boot / 1000000, /* of the clock, in seconds */
+        .age = args->age_ms,
+        .tick_ns = c->replication.tick_ms * NS_PER_MS,
+        .election_timeout_ns = c->replication.election_timeout_ms * NS_PER_MS,
+        .stale_after_ns = c->replication.stale_after_ms * NS_PER_MS,
+        .uncommitted_bytes_max = c->replication.uncommitted_bytes,
+        .scrub_bytes_per_s = c->segment.scrub_bytes_per_s / sharers,
+        .balance_leaders = c->cluster.balance_leaders,
+    };
+    ret_config->replica_count = placement_replicas(ret_config->bucket, c->node.count,
+                                                   c->replication.factor, ret_config->replicas);
+    struct span word;
+    const char *expected = retention_parse(span_str(c->deletion.rules), &ret_config->rules, &word);
+    ASSERT(expected == NULL); /* the configuration was checked */
+}
+
+void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t format)
+{
+    if (format >= DATA_FORMAT_DELETION)
+        bucket_allow_deletions(bucket);
+    bucket_set_run_content(bucket, run_content_in(config_run_content(c), format));
+}

@@ -1,0 +1,45 @@
+/* A client. It runs on a fiber, so its role reads like a program that blocks. */
+#pragma once
+
+#include "proto/resp_reply.h"
+#include "tests/sim/nodes/socket.h"
+
+struct actor;
+typedef void actor_role(struct actor *actor);
+
+struct actor {
+    struct world *world;
+    struct prng prng;
+    actor_role *role;
+    struct fiber *fiber;
+    uint64_t waits; /* numbers them, so that a late wake-up is void */
+    uint32_t number, node;
+    uint64_t patience_ns;          /* for a reply */
+    struct socket *socket;         /* NULL: the next command connects */
+    uint64_t seen[ORACLE_STREAMS]; /* lengths, on this connection */
+    struct buf reply;
+    struct buf items; /* struct resp_item: the last reply, flat */
+};
+
+/* An event in a reply. */
+struct entry {
+    struct span id;
+    uint32_t stream; /* as its payload says */
+    uint64_t version, token;
+};
+
+void actor_begin(struct world *world, actor_role *role, uint32_t node);
+void actor_sleep(struct actor *actor, uint64_t ns);
+void actor_disconnect(struct actor *actor);
+/* Sends a command whose words are separated by blanks, without waiting. */
+void actor_send(struct actor *actor, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Waits for the next reply. False: it is an error, or none came and the connection is gone. */
+bool actor_read(struct actor *actor);
+/* Both. */
+#define actor_ask(actor, ...) (actor_send((actor), __VA_ARGS__), actor_read(actor))
+/* The last reply is an error with this code. */
+bool actor_got(const struct actor *actor, const char *code);
+/* The first item of the last reply. */
+struct resp_item actor_item(const struct actor *actor);
+/* The events of the last reply, one by one. *at begins at 0. */
+bool actor_next_entry(const struct actor *actor, size_t *at, struct entry *ret_entry);

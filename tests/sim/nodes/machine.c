@@ -1,0 +1,258 @@
+/* A node: what its supervisor does, and the env, the turns and the ticks of its netd. */
+#include <stdlib.h>
+
+#include "common/config_keys.h"
+#include "common/data_format.h"
+#include "tests/sim/nodes/world.h"
+
+/* Boots are made from the time of day, in microseconds. */
+#define BOOT_FIRST (NODE_EPOCH_MS * 1000)
+/* How often a loop looks for events that doesn't wait for them. */
+#define POLL_NS (10 * US)
+
+static void log_line(void *ctx, enum log_level level, const char *line);
+static void power_on(void *ctx, uint64_t unused);
+static void start_netd(void *ctx, uint64_t unused);
+static void on_tick(void *ctx, uint64_t unused);
+static void plan_turn(struct process *process, uint64_t delay_ns);
+static void on_turn(void *ctx, uint64_t time_ns);
+static void raise_format(void *ctx, uint64_t format);
+
+void machine_init(struct world *world, uint32_t index)
+{
+    struct machine *machine = &world->machines[index];
+    *machine = (struct machine){.world = world,
+                                .index = index,
+                                .clock_ns = prng_range(&world->prng, SECOND, 1000 * SECOND),
+                                .skew_ns = prng_below(&world->prng, 50 * MS),
+                                .format = DATA_FORMAT_FIRST,
+                                .is_off = true};
+    machine->log = (struct log){.level = world->trace.print ? LOG_DEBUG : LOG_ERROR + 1,
+                                .proc = "netd",
+                                .sink = log_line,
+                                .sink_ctx = machine};
+    for (uint32_t bucket = 0; bucket < world->bucket_count; bucket++)
+        replica_init(machine, bucket);
+    sched_after(&world->sched, prng_below(&world->prng, 300 * MS), power_on, machine, 0);
+}
+
+static void log_line(void *ctx, enum log_level level, const char *line)
+{
+    const struct machine *machine = ctx;
+    (void)level;
+    trace_line(&machine->world->trace, "n%u: log %s", machine->index, line);
+}
+
+/* The defaults, but with so little room that segments end and caches miss. */
+void machine_configure(const struct machine *machine, struct config *ret_config)
+{
+    const struct world *world = machine->world;
+    struct config *config = ret_config;
+    struct buf peers = {0}, why = {0};
+    config_init(config);
+    config->node.count = world->node_count;
+    config->node.index = machine->index;
+    config->replication.factor = (uint32_t)min_u64(world->node_count, 3);
+    config->bucket.count = world->bucket_count;
+    config->partition.count = 8;
+    config->segment.size_bytes = 128 << 10;
+    config->append.max_event_bytes = 32 << 10;
+    config->append.max_transaction_bytes = 64 << 10;
+    config->cache.capacity_bytes = config->cache.index_capacity_bytes = 1 << 20;
+    config->groups.lease_ms = 2000;
+    config->groups.max_deliveries = 1000;
+    config->network.linearizable_reads = world->is_linearizable;
+    config->network.mdns = false;
+    config->cluster.secret = strdup("the simulator's own secret");
+    for (uint32_t i = 0; world->node_count > 1 && i < world->node_count; i++)
+        buf_printf(&peers, "%snode%u:7890", i > 0 ? "," : "", i);
+    buf_append_zeros(&peers, 1);
+    ASSERT(config_parse_peers((char *)peers.ptr, &config->network.peers, &why));
+}
+
+struct child_args machine_next_args(struct machine *machine, uint32_t index)
+{
+    const struct world *world = machine->world;
+    machine->boots = max_u64(machine->boots + 1, BOOT_FIRST + world->sched.now_ns / US);
+    return (struct child_args){.index = index,
+                               .boot = machine->boots,
+                               .age_ms = machine->age_ms,
+                               .cluster_id = uuid_of_cluster(span_str("simulated")),
+                               .format = machine->format,
+                               .sharers = world->bucket_count};
+}
+
+/* --- netd's env --- */
+
+static struct machine *machine_of(struct netd_env *env)
+{
+    return process_of(env)->machine;
+}
+
+static uint64_t now_ns(struct netd_env *env)
+{
+    return machine_of(env)->clock_ns + machine_of(env)->world->sched.now_ns;
+}
+
+static uint64_t now_ms(struct netd_env *env)
+{
+    return now_ns(env) / MS;
+}
+
+static uint64_t wall_ns(struct netd_env *env)
+{
+    return NODE_EPOCH_MS * MS + machine_of(env)->skew_ns + machine_of(env)->world->sched.now_ns;
+}
+
+static void fill_random(struct netd_env *env, void *to, size_t len)
+{
+    prng_fill(&machine_of(env)->world->prng, to, len);
+}
+
+static uint64_t memory_bytes(struct netd_env *env)
+{
+    (void)env;
+    return 0;
+}
+
+static const struct netd_env_ops env_ops = {.now_ms = now_ms,
+                                            .now_ns = now_ns,
+                                            .wall_ns = wall_ns,
+                                            .random = fill_random,
+                                            .memory_bytes = memory_bytes};
+
+static struct buf *supervisor_outbox(void *ctx)
+{
+    return &((struct process *)ctx)->to_supervisor;
+}
+
+/* --- life --- */
+
+static void power_on(void *ctx, uint64_t unused)
+{
+    struct machine *machine = ctx;
+    (void)unused;
+    machine->is_off = false;
+    machine->age_ms = NODE_EPOCH_MS + machine->world->sched.now_ns / MS;
+    start_netd(machine, 0);
+    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
+        replica_start(&machine->replicas[i]);
+}
+
+static void start_netd(void *ctx, uint64_t unused)
+{
+    struct machine *machine = ctx;
+    struct world *world = machine->world;
+    (void)unused;
+    if (machine->is_off || machine->process != NULL)
+        return;
+    struct process *process = machine->process = calloc(1, sizeof *process);
+    ASSERT(process != NULL);
+    process->machine = machine;
+    process->env = (struct netd_env){.ops = &env_ops, .process_id = 1, .processors = 2};
+    sockets_fill_io(&process->io);
+    machine_configure(machine, &process->config);
+    struct child_args args = machine_next_args(machine, 0);
+    for (uint32_t i = 0; i < world->bucket_count; i++)
+        args.had_log |= machine->replicas[i].had_log;
+    const struct netd_world around = {.env = &process->env,
+                                      .io = &process->io,
+                                      .log = &machine->log,
+                                      .ctx = process,
+                                      .supervisor_outbox = supervisor_outbox};
+    trace_line(&world->trace, "n%u: netd starts", machine->index);
+    ASSERT(netd_init(&process->netd, &around, &process->config, &args) == ERR_OK);
+    process->netd.services.planted = world->options.plant;
+    for (uint32_t i = 0; i < world->bucket_count; i++)
+        replica_on_netd(&machine->replicas[i]);
+    sched_after(&world->sched, NETD_TICK_MS * MS, on_tick, process, 0);
+    process_wake(process);
+}
+
+void machine_kill_netd(struct machine *machine, uint64_t down_ns)
+{
+    struct process *process = machine->process;
+    if (process == NULL)
+        return;
+    process->has_ended = true;
+    machine->process = NULL;
+    sockets_on_end(process);
+    if (process->wire != NULL)
+        wire_on_end(process->wire);
+    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
+        replica_on_netd(&machine->replicas[i]);
+    sched_after(&machine->world->sched, down_ns, start_netd, machine, 0);
+}
+
+void machine_cut_power(struct machine *machine, uint64_t down_ns)
+{
+    if (machine->is_off)
+        return;
+    machine->is_off = true;
+    machine_kill_netd(machine, 0);
+    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
+        node_die(&machine->replicas[i].process, NODE_POWER_CUT);
+    sched_after(&machine->world->sched, down_ns, power_on, machine, 0);
+}
+
+/* --- turns --- */
+
+static void on_tick(void *ctx, uint64_t unused)
+{
+    struct process *process = ctx;
+    (void)unused;
+    if (process->has_ended)
+        return;
+    netd_tick(&process->netd);
+    process_wake(process);
+    sched_after(&process->machine->world->sched, NETD_TICK_MS * MS, on_tick, process, 0);
+}
+
+void process_wake(struct process *process)
+{
+    plan_turn(process, world_latency(process->machine->world));
+}
+
+static void plan_turn(struct process *process, uint64_t delay_ns)
+{
+    struct sched *sched = &process->machine->world->sched;
+    if (process->turn_ns != 0 && process->turn_ns <= sched->now_ns + delay_ns)
+        return;
+    process->turn_ns = sched->now_ns + delay_ns;
+    sched_after(sched, delay_ns, on_turn, process, process->turn_ns);
+}
+
+static void on_turn(void *ctx, uint64_t time_ns)
+{
+    struct process *process = ctx;
+    struct world *world = process->machine->world;
+    struct msg msg;
+    if (process->has_ended || process->turn_ns != time_ns)
+        return;
+    process->turn_ns = 0;
+    const uint64_t wait_ms = netd_end_turn(&process->netd);
+    if (router_is_gathering(process->netd.services.router))
+        plan_turn(process, POLL_NS);
+    else if (wait_ms != UINT64_MAX)
+        plan_turn(process, wait_ms * MS + POLL_NS);
+    for (struct span rest = buf_span(&process->to_supervisor); msg_unpack(&rest, &msg) == ERR_OK;) {
+        if (msg.tag == TAG_format_needed)
+            sched_after(&world->sched, prng_range(&world->prng, MS, 20 * MS), raise_format,
+                        process->machine, msg.u.format_needed.format);
+    }
+    process->to_supervisor.len = 0;
+}
+
+static void raise_format(void *ctx, uint64_t format)
+{
+    struct machine *machine = ctx;
+    if (machine->is_off)
+        return;
+    machine->format = max_u64(machine->format, format);
+    for (uint32_t i = 0; i < machine->world->bucket_count; i++)
+        replica_on_format(&machine->replicas[i]);
+    if (machine->process == NULL)
+        return;
+    netd_on_format_raised(&machine->process->netd, machine->format);
+    process_wake(machine->process);
+}

@@ -1,0 +1,159 @@
+/* The command line, as tests/sim/run uses it. Each run has a process of its own. */
+#include <getopt.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "bucketd/core/planted.h"
+#include "tests/sim/nodes/world.h"
+
+/* Each planted bug must be found within so many. */
+#define PLANT_SEEDS 100U
+
+static const char *const plant_names[] = {"dollar-too-early", "first-guard-dropped",
+                                          "delivery-forgotten"};
+#define PLANTS (sizeof plant_names / sizeof *plant_names)
+
+struct command_line {
+    struct options options;
+    uint64_t seeds;
+    bool checks_determinism;
+};
+
+/* Shared with the run's process. */
+struct outcome {
+    struct totals totals;
+    char failure[sizeof((struct trace *)0)->failure];
+};
+
+_Noreturn static void usage(const char *wrong)
+{
+    fprintf(stderr,
+            "nodes-sim: unknown: %s\nnodes-sim [--seed S] [--seeds N] [--trace] "
+            "[--check-determinism] [--plant NAME|list] [--with CLASS,...] [--without CLASS,...]\n"
+            "classes:",
+            wrong);
+    for (unsigned i = 0; i < FAULT_CLASSES; i++)
+        fprintf(stderr, " %s", fault_names[i]);
+    fputc('\n', stderr);
+    exit(2);
+}
+
+static unsigned find_name(const char *name, const char *const *names, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (strcmp(name, names[i]) == 0)
+            return i;
+    }
+    usage(name);
+}
+
+static int find_plant(const char *name)
+{
+    if (strcmp(name, "list") != 0)
+        return PLANT_DOLLAR_TOO_EARLY + (int)find_name(name, plant_names, PLANTS);
+    for (unsigned i = 0; i < PLANTS; i++)
+        puts(plant_names[i]);
+    exit(0);
+}
+
+static struct command_line parse(int argc, char **argv)
+{
+    static const struct option known[] = {
+        {"seed", required_argument, NULL, 's'},        {"seeds", required_argument, NULL, 'n'},
+        {"plant", required_argument, NULL, 'p'},       {"with", required_argument, NULL, '+'},
+        {"without", required_argument, NULL, '-'},     {"trace", no_argument, NULL, 't'},
+        {"check-determinism", no_argument, NULL, 'd'}, {0}};
+    struct command_line line = {.options.seed = 1, .seeds = 1};
+    for (int key; (key = getopt_long(argc, argv, "", known, NULL)) != -1;) {
+        bool *classes = key == '+' ? line.options.with : line.options.without;
+        if (key == '?')
+            usage(argv[optind - 1]);
+        if (key == 's' || key == 'n')
+            *(key == 's' ? &line.options.seed : &line.seeds) = strtoull(optarg, NULL, 10);
+        if (key == 'p')
+            line.options.plant = find_plant(optarg);
+        for (char *name; (key == '+' || key == '-') && (name = strsep(&optarg, ",")) != NULL;)
+            classes[find_name(name, fault_names, FAULT_CLASSES)] = true;
+        line.options.trace |= key == 't';
+        line.checks_determinism |= key == 'd';
+    }
+    return line;
+}
+
+static bool run(const struct options *options, struct outcome *outcome)
+{
+    int status = 0;
+    *outcome = (struct outcome){.failure = "its process has crashed"};
+    fflush(stdout);
+    const pid_t child = fork();
+    if (child == 0) {
+        struct world *world = malloc(sizeof *world);
+        ASSERT(world != NULL);
+        const bool passed = world_run(world, options);
+        outcome->totals = world->totals;
+        memcpy(outcome->failure, world->trace.failure, sizeof outcome->failure);
+        fflush(stdout);
+        _exit(!passed);
+    }
+    ASSERT(child > 0 && waitpid(child, &status, 0) == child);
+    return status == 0;
+}
+
+static bool run_checked(const struct command_line *line, struct outcome *outcome)
+{
+    if (!run(&line->options, outcome))
+        return false;
+    const uint64_t hash = outcome->totals.hash;
+    if (!line->checks_determinism || (run(&line->options, outcome) && outcome->totals.hash == hash))
+        return true;
+    snprintf(outcome->failure, sizeof outcome->failure, "a second run differs");
+    return false;
+}
+
+static int look_for_plant(struct options *options, struct outcome *outcome)
+{
+    const char *name = plant_names[options->plant - PLANT_DOLLAR_TOO_EARLY];
+    for (const uint64_t end = options->seed + PLANT_SEEDS; options->seed < end; options->seed++) {
+        if (run(options, outcome))
+            continue;
+        printf("%s: found by seed %lu: %s\n1 passed, 0 failed\n", name, options->seed,
+               outcome->failure);
+        return 0;
+    }
+    printf("%s: NOT FOUND\n0 passed, 1 failed\n", name);
+    return 1;
+}
+
+int main(int argc, char **argv)
+{
+    struct command_line line = parse(argc, argv);
+    struct outcome *outcome =
+        mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    ASSERT(outcome != MAP_FAILED);
+    if (line.options.plant != 0 && !line.options.trace)
+        return look_for_plant(&line.options, outcome);
+    struct totals sum = {0};
+    uint64_t failed = 0;
+    for (uint64_t i = 0; i < line.seeds; i++, line.options.seed++) {
+        if (!run_checked(&line, outcome)) {
+            printf("seed %lu FAILED: %s\n", line.options.seed, outcome->failure);
+            failed++;
+        }
+        const struct totals *one = &outcome->totals;
+        sum.virtual_ns += one->virtual_ns;
+        sum.commands += one->commands;
+        sum.errors += one->errors;
+        sum.events += one->events;
+        sum.transfers += one->transfers;
+        sum.kills += one->kills;
+        sum.cuts += one->cuts;
+    }
+    printf("virtual_s=%lu commands=%lu errors=%lu events=%lu transfers=%lu kills=%lu cuts=%lu\n"
+           "%lu passed, %lu failed\n",
+           sum.virtual_ns / SECOND, sum.commands, sum.errors, sum.events, sum.transfers, sum.kills,
+           sum.cuts, line.seeds - failed, failed);
+    return failed > 0;
+}

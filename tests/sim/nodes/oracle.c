@@ -1,0 +1,101 @@
+/* What the store must hold, by its replies (oracle.h). */
+#include "tests/sim/nodes/oracle.h"
+
+#include <stdio.h>
+
+void oracle_init(struct oracle *oracle, struct trace *trace)
+{
+    *oracle = (struct oracle){.trace = trace};
+    for (uint32_t i = 0; i < ORACLE_STREAMS; i++) {
+        struct known_stream *stream = &oracle->streams[i];
+        if (i < ORACLE_ORDERS)
+            snprintf(stream->name, sizeof stream->name, "order-%u", i);
+        else if (i < ORACLE_ORDERS + ORACLE_ACCOUNTS) /* two of them share a partition key */
+            snprintf(stream->name, sizeof stream->name, "{bank%u}account-%u", i / 2, i);
+        else
+            snprintf(stream->name, sizeof stream->name, "probe-%u", i);
+    }
+}
+
+uint64_t oracle_send(struct oracle *oracle, uint32_t stream)
+{
+    BUF_PUSH(struct sent, &oracle->sent, ((struct sent){.stream = stream, .version = UINT64_MAX}));
+    return BUF_COUNT(struct sent, &oracle->sent);
+}
+
+struct sent *oracle_find(struct oracle *oracle, uint64_t token)
+{
+    return BUF_ITEMS(struct sent, &oracle->sent) + (token - 1);
+}
+
+uint64_t oracle_length(const struct oracle *oracle, uint32_t stream)
+{
+    return BUF_COUNT(uint64_t, &oracle->streams[stream].tokens);
+}
+
+uint64_t oracle_at(const struct oracle *oracle, uint32_t stream, uint64_t version)
+{
+    return version < oracle_length(oracle, stream)
+               ? BUF_ITEMS(uint64_t, &oracle->streams[stream].tokens)[version]
+               : 0;
+}
+
+bool oracle_see(struct oracle *oracle, uint32_t stream, uint64_t version, uint64_t token)
+{
+    const uint64_t count = BUF_COUNT(struct sent, &oracle->sent);
+    const char *wrong = NULL;
+    if (token == 0 || token > count || version >= count ||
+        oracle_find(oracle, token)->stream != stream)
+        wrong = "nobody has sent it there";
+    else if (oracle_find(oracle, token)->is_refused)
+        wrong = "it was refused";
+    else if (oracle_find(oracle, token)->version != UINT64_MAX &&
+             oracle_find(oracle, token)->version != version)
+        wrong = "it has another version, too";
+    else if (oracle_at(oracle, stream, version) != 0 && oracle_at(oracle, stream, version) != token)
+        wrong = "another event has that version";
+    if (wrong != NULL) {
+        trace_fail(oracle->trace, "event %lu is version %lu of stream %u, but %s", token, version,
+                   stream, wrong);
+        return false;
+    }
+    struct buf *tokens = &oracle->streams[stream].tokens;
+    if (version >= oracle_length(oracle, stream))
+        buf_append_zeros(tokens, (version + 1) * sizeof(uint64_t) - tokens->len);
+    BUF_ITEMS(uint64_t, tokens)[version] = token;
+    oracle_find(oracle, token)->version = version;
+    return true;
+}
+
+void oracle_acknowledge(struct oracle *oracle, uint64_t token, uint64_t version, uint32_t node)
+{
+    const uint32_t stream = oracle_find(oracle, token)->stream;
+    uint64_t *length = &oracle->streams[stream].acknowledged[node];
+    if (oracle_see(oracle, stream, version, token))
+        *length = max_u64(*length, version + 1);
+}
+
+void oracle_refuse(struct oracle *oracle, uint64_t token)
+{
+    oracle_find(oracle, token)->is_refused = true;
+    if (oracle_find(oracle, token)->version != UINT64_MAX)
+        trace_fail(oracle->trace, "event %lu is refused, but was read", token);
+}
+
+uint64_t oracle_check_bank(struct oracle *oracle)
+{
+    uint64_t events = 0;
+    for (uint32_t stream = ORACLE_ORDERS; stream < ORACLE_ORDERS + ORACLE_ACCOUNTS; stream++) {
+        int64_t balance = 0;
+        for (uint64_t version = 0; version < oracle_length(oracle, stream); version++, events++) {
+            const struct sent *sent = oracle_find(oracle, oracle_at(oracle, stream, version));
+            balance += sent->amount;
+            if (sent->balance != balance)
+                trace_fail(oracle->trace, "version %lu of stream %u has passed over another one",
+                           version, stream);
+            if (oracle_find(oracle, sent->other)->version == UINT64_MAX)
+                trace_fail(oracle->trace, "event %lu of a transfer is missing", sent->other);
+        }
+    }
+    return events / 2;
+}

@@ -1,0 +1,54 @@
+/* Each event that a client has sent, by a token in its payload, and what replies have told of it.
+ * Replies that contradict each other fail the run. */
+#pragma once
+
+#include "common/buf.h"
+#include "tests/sim/trace.h"
+
+#define ORACLE_NODES_MAX 5U
+/* Orders come first, then accounts, then the streams of probes, then two hot ones. */
+#define ORACLE_ORDERS   6U
+#define ORACLE_ACCOUNTS 6U
+#define ORACLE_PROBES   12U
+#define ORACLE_STREAMS  (ORACLE_ORDERS + ORACLE_ACCOUNTS + ORACLE_PROBES + 2)
+
+struct sent {
+    uint32_t stream;
+    uint64_t version; /* UINT64_MAX: nobody has seen it */
+    bool is_refused;
+    uint64_t other;          /* the second event of its transfer; 0: none */
+    int64_t amount, balance; /* of an account: by this event, and after it */
+    /* In the group. */
+    bool is_handled;          /* its XACK was sent */
+    uint64_t acknowledged_ns; /* when that was answered; 0: it wasn't */
+};
+
+struct known_stream {
+    char name[24];
+    struct buf tokens;                       /* uint64_t by version; 0: not seen yet */
+    uint64_t acknowledged[ORACLE_NODES_MAX]; /* its length, by the replies of each node */
+};
+
+struct oracle {
+    struct trace *trace;
+    struct buf sent; /* struct sent, by token - 1 */
+    struct known_stream streams[ORACLE_STREAMS];
+};
+
+void oracle_init(struct oracle *oracle, struct trace *trace);
+/* Returns its token. */
+uint64_t oracle_send(struct oracle *oracle, uint32_t stream);
+/* Valid until the next oracle_send. */
+struct sent *oracle_find(struct oracle *oracle, uint64_t token);
+/* The token at this version; 0: not seen yet. */
+uint64_t oracle_at(const struct oracle *oracle, uint32_t stream, uint64_t version);
+/* As far as anybody has seen. */
+uint64_t oracle_length(const struct oracle *oracle, uint32_t stream);
+
+/* A reply shows it. False: the run has failed. */
+bool oracle_see(struct oracle *oracle, uint32_t stream, uint64_t version, uint64_t token);
+void oracle_acknowledge(struct oracle *oracle, uint64_t token, uint64_t version, uint32_t node);
+void oracle_refuse(struct oracle *oracle, uint64_t token);
+/* All events were seen: transfers are whole, and each has built on the balance before it. Returns
+ * their number. */
+uint64_t oracle_check_bank(struct oracle *oracle);

@@ -1,0 +1,340 @@
+/* A bucket's process as bucketd/main.c runs it, and netd/routing/links.h between it and netd. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bucketd/settings.h"
+#include "common/partition_map.h"
+#include "common/placement.h"
+#include "tests/sim/nodes/world.h"
+
+#define SHELF_BYTES     (100U << 10)
+#define OPEN_FILES      1024U
+#define SHELF_ALIGNMENT 4096U
+
+struct links {
+    struct process *process;
+    struct links_callbacks callbacks;
+    struct buf urgent[BUCKETS_MAX], other[BUCKETS_MAX];
+};
+
+static void on_start(void *ctx, uint64_t unused);
+static void introduce(struct replica *replica);
+static void on_input(void *ctx, uint64_t unused);
+static void deliver(void *ctx, uint64_t unused);
+
+static struct world *world_of(const struct replica *replica)
+{
+    return replica->machine->world;
+}
+
+static bool is_running(const struct replica *replica)
+{
+    return replica->process.bucket != NULL && !replica->process.dead;
+}
+
+/* --- what the relay calls --- */
+
+static struct buf *netd_outbox(void *ctx, bool urgent)
+{
+    struct replica *replica = ctx;
+    (void)urgent; /* all of it arrives at once */
+    if (replica->link == 0)
+        return NULL;
+    if (!replica->plans_delivery)
+        sched_after(&world_of(replica)->sched, world_latency(world_of(replica)), deliver, replica,
+                    0);
+    replica->plans_delivery = true;
+    return &replica->to_netd;
+}
+
+static void on_peer(void *ctx, uint32_t node, const struct msg *msg)
+{
+    struct replica *replica = ctx;
+    if (is_running(replica))
+        bucket_on_peer_message(replica->process.bucket, node, msg);
+}
+
+static void on_request(void *ctx, uint32_t link, const struct msg *msg)
+{
+    struct replica *replica = ctx;
+    struct node *process = &replica->process;
+    bool is_known = link == 0;
+    for (unsigned i = 0; i < process->link_count; i++)
+        is_known |= process->links[i].id == link;
+    if (!is_known)
+        node_add_link(process, link);
+    if (is_running(replica))
+        bucket_on_message(process->bucket, link, msg);
+}
+
+static void on_link_lost(void *ctx, uint32_t link)
+{
+    node_hand_lost_link(&((struct replica *)ctx)->process, link);
+}
+
+static void on_peer_down(void *ctx, const struct msg *msg)
+{
+    on_request(ctx, 0, msg);
+}
+
+/* --- what the process calls --- */
+
+static void on_turn(void *ctx)
+{
+    struct replica *replica = ctx;
+    struct replica_state state;
+    struct buf news = {0};
+    bucket_get_replica_state(replica->process.bucket, &state);
+    replica->had_log |= state.commit_idx >= LOG_BEGUN_IDX;
+    if (replica->link != 0)
+        report_replica(&replica->report, replica->process.bucket, node_now(&replica->process),
+                       &news);
+    if (news.len > 0)
+        buf_append_span(netd_outbox(replica, false), buf_span(&news));
+    buf_release(&news);
+}
+
+static void send_by(struct replica *replica, struct buf *out, struct span frame)
+{
+    if (out == NULL)
+        return;
+    buf_append_span(out, frame);
+    relay_flush(&replica->relay);
+}
+
+static void on_frame(void *ctx, uint32_t link, struct span frame)
+{
+    struct replica *replica = ctx;
+    send_by(replica,
+            link == replica->link ? netd_outbox(replica, false)
+                                  : relay_outbox(&replica->relay, link),
+            frame);
+}
+
+static void on_peer_frame(void *ctx, uint32_t to, struct span frame)
+{
+    struct replica *replica = ctx;
+    send_by(replica, relay_peer(&replica->relay, to), frame);
+}
+
+/* What it has sent still arrives. */
+static void on_end(void *ctx, enum node_end end)
+{
+    struct replica *replica = ctx;
+    struct world *world = world_of(replica);
+    struct process *process = replica->machine->process;
+    (void)end;
+    relay_release(&replica->relay);
+    sched_after(&world->sched, prng_range(&world->prng, 5 * MS, 200 * MS), on_start, replica, 0);
+    if (replica->link == 0)
+        return;
+    deliver(replica, 0);
+    struct links *links = process->links;
+    replica->link = 0;
+    links->urgent[replica->bucket].len = links->other[replica->bucket].len = 0;
+    links->callbacks.on_process(links->callbacks.ctx, replica->bucket, false);
+    netd_on_bucket_ended(&process->netd, replica->bucket, replica->process.config.boot);
+    introduce(replica);
+}
+
+/* --- life --- */
+
+void replica_init(struct machine *machine, uint32_t bucket)
+{
+    struct world *world = machine->world;
+    struct replica *replica = &machine->replicas[bucket];
+    struct config config;
+    machine_configure(machine, &config);
+    *replica =
+        (struct replica){.machine = machine,
+                         .bucket = bucket,
+                         .is_placed = placement_holds(bucket, config.node.count,
+                                                      config.replication.factor, machine->index)};
+    const struct node_callbacks callbacks = {.ctx = replica,
+                                             .on_turn = on_turn,
+                                             .on_frame = on_frame,
+                                             .on_peer_frame = on_peer_frame,
+                                             .on_end = on_end};
+    node_init(&replica->process, &world->sched, &world->trace, &world->prng,
+              &(struct bucket_config){0}, &callbacks);
+    snprintf(replica->process.name, sizeof replica->process.name, "n%c/b%c", '0' + machine->index,
+             '0' + bucket);
+    sim_disk_set_name(replica->process.disk, replica->process.name);
+    replica->process.faults = HEALTHY_DISK;
+    node_set_clock(&replica->process, machine->clock_ns, 0);
+    const size_t len =
+        shelf_len(SHELF_BYTES, slot_count_bound(config.bucket.count, config.partition.count));
+    void *memory = aligned_alloc(SHELF_ALIGNMENT, len);
+    ASSERT(memory != NULL);
+    memset(memory, 0, len);
+    ASSERT(shelf_open(&replica->shelf, memory, len, config.bucket.count, config.partition.count));
+}
+
+static void on_start(void *ctx, uint64_t unused)
+{
+    (void)unused;
+    replica_start(ctx);
+}
+
+void replica_start(struct replica *replica)
+{
+    struct machine *machine = replica->machine;
+    struct node *process = &replica->process;
+    if (machine->is_off || !replica->is_placed || process->bucket != NULL)
+        return;
+    struct config config;
+    struct child_args args = machine_next_args(machine, replica->bucket);
+    args.had_log = replica->had_log;
+    machine_configure(machine, &config);
+    settings_of_bucket(&config, &args, OPEN_FILES, &process->config);
+    shelf_clear(&replica->shelf);
+    process->config.shelf = &replica->shelf;
+    const struct relay_ops ops = {.ctx = replica,
+                                  .netd_outbox = netd_outbox,
+                                  .on_peer = on_peer,
+                                  .on_request = on_request,
+                                  .on_link_lost = on_link_lost,
+                                  .on_peer_down = on_peer_down};
+    relay_init(&replica->relay, machine->index, &ops, &process->log);
+    if (node_start(process) != ERR_OK)
+        trace_fail(&machine->world->trace, "%s doesn't start", process->name);
+    else if (machine->process != NULL)
+        introduce(replica);
+}
+
+void replica_on_netd(struct replica *replica)
+{
+    struct process *process = replica->machine->process;
+    if (process != NULL) {
+        if (replica->is_placed)
+            router_set_shelf(process->netd.services.router, replica->bucket, &replica->shelf);
+        introduce(replica);
+    } else if (replica->link != 0) {
+        const uint32_t link = replica->link;
+        on_input(replica, 0);
+        replica->link = 0;
+        node_begin(&replica->process);
+        node_hand_lost_link(&replica->process, link);
+        relay_on_netd_lost(&replica->relay);
+        node_end(&replica->process);
+    }
+}
+
+/* Tells netd of it, and links the two if it runs. */
+static void introduce(struct replica *replica)
+{
+    struct process *process = replica->machine->process;
+    const enum bucket_state state = is_running(replica) ? BUCKET_UP : BUCKET_STARTING;
+    netd_on_bucket_state(&process->netd, replica->bucket, replica->is_placed ? state : BUCKET_DOWN,
+                         replica->is_placed);
+    process_wake(process);
+    if (!is_running(replica))
+        return;
+    replica->link = relay_new_link(&replica->relay);
+    replica->report = (struct report){0};
+    replica->from_netd.len = replica->to_netd.len = 0;
+    process->links->callbacks.on_process(process->links->callbacks.ctx, replica->bucket, true);
+    node_begin(&replica->process);
+    node_add_link(&replica->process, replica->link);
+    bucket_on_link_up(replica->process.bucket, replica->link);
+    node_end(&replica->process);
+}
+
+void replica_on_format(struct replica *replica)
+{
+    struct config config;
+    if (!is_running(replica))
+        return;
+    machine_configure(replica->machine, &config);
+    node_begin(&replica->process);
+    settings_on_format(replica->process.bucket, &config, replica->machine->format);
+    node_end(&replica->process);
+}
+
+/* --- messages --- */
+
+static void on_input(void *ctx, uint64_t unused)
+{
+    struct replica *replica = ctx;
+    struct msg msg;
+    (void)unused;
+    replica->plans_turn = false;
+    if (replica->link == 0 || replica->from_netd.len == 0)
+        return;
+    struct span rest = buf_span(&replica->from_netd);
+    trace_mix_bytes(&world_of(replica)->trace, rest.ptr, rest.len);
+    node_begin(&replica->process);
+    while (msg_unpack(&rest, &msg) == ERR_OK) {
+        if (msg.tag == TAG_relay)
+            relay_on_message(&replica->relay, &msg.u.relay);
+        else
+            on_request(replica, replica->link, &msg);
+    }
+    replica->from_netd.len = 0;
+    node_end(&replica->process);
+}
+
+static void deliver(void *ctx, uint64_t unused)
+{
+    struct replica *replica = ctx;
+    struct msg msg;
+    (void)unused;
+    replica->plans_delivery = false;
+    if (replica->link == 0)
+        return;
+    const struct links *links = replica->machine->process->links;
+    for (struct span rest = buf_span(&replica->to_netd); msg_unpack(&rest, &msg) == ERR_OK;)
+        links->callbacks.on_message(links->callbacks.ctx, replica->bucket, &msg);
+    replica->to_netd.len = 0;
+    process_wake(links->process);
+}
+
+/* --- links.h --- */
+
+struct links *links_new(struct netd_env *env, const struct config *config, const struct log *log,
+                        uint64_t own_boot, const struct links_callbacks *callbacks)
+{
+    struct links *links = calloc(1, sizeof *links);
+    ASSERT(links != NULL);
+    (void)config, (void)log, (void)own_boot;
+    *links = (struct links){.process = process_of(env), .callbacks = *callbacks};
+    return links->process->links = links;
+}
+
+struct buf *links_outbox(struct links *links, uint32_t bucket, bool urgent)
+{
+    if (links->process->machine->replicas[bucket].link == 0)
+        return NULL;
+    return urgent ? &links->urgent[bucket] : &links->other[bucket];
+}
+
+/* Here no message waits for company. */
+void links_may_wait(struct links *links, uint32_t bucket, size_t before)
+{
+    (void)links, (void)bucket, (void)before;
+}
+
+void links_hurry(struct links *links)
+{
+    (void)links;
+}
+
+void links_flush(struct links *links, uint32_t bucket)
+{
+    struct replica *replica = &links->process->machine->replicas[bucket];
+    if (links->urgent[bucket].len + links->other[bucket].len == 0)
+        return;
+    buf_append_span(&replica->from_netd, buf_span(&links->urgent[bucket]));
+    buf_append_span(&replica->from_netd, buf_span(&links->other[bucket]));
+    links->urgent[bucket].len = links->other[bucket].len = 0;
+    if (!replica->plans_turn)
+        sched_after(&world_of(replica)->sched, world_latency(world_of(replica)), on_input, replica,
+                    0);
+    replica->plans_turn = true;
+}
+
+void links_flush_all(struct links *links)
+{
+    for (uint32_t i = 0; i < links->process->config.bucket.count; i++)
+        links_flush(links, i);
+}

@@ -1,0 +1,416 @@
+/* What clients do, and what their replies must be. Writers end with the faults. Readers go on until
+ * they have the whole store. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tests/sim/nodes/actor.h"
+
+/* While a majority of the nodes is healthy, a client waits no longer for any bucket or for `$all`.
+ */
+#define PROGRESS_NS       (5 * SECOND)
+#define PROBE_PATIENCE_NS SECOND
+#define PADDING_BYTES_MAX 20000U
+#define ID_LEN            48U
+
+static const char *name_of(const struct actor *actor, uint32_t stream)
+{
+    return actor->world->oracle.streams[stream].name;
+}
+
+static uint64_t now_of(const struct actor *actor)
+{
+    return actor->world->sched.now_ns;
+}
+
+static void think(struct actor *actor, uint64_t ns_max)
+{
+    actor_sleep(actor, prng_below(&actor->prng, PICK(&actor->prng, MS, ns_max)));
+}
+
+/* Now and then it moves to another node. */
+static void wander(struct actor *actor)
+{
+    if (!prng_chance(&actor->prng, 30000))
+        return;
+    actor_disconnect(actor);
+    actor->node = (uint32_t)prng_below(&actor->prng, actor->world->node_count);
+}
+
+/* The length that a read which is sent now must see (docs/consistency.md). */
+static uint64_t due_length(const struct actor *actor, uint32_t stream)
+{
+    const struct world *world = actor->world;
+    if (world->is_linearizable || world->node_count == 1)
+        return oracle_length(&world->oracle, stream);
+    const bool is_connected = actor->socket != NULL && actor->socket->client != NULL;
+    return max_u64(is_connected ? actor->seen[stream] : 0,
+                   world->oracle.streams[stream].acknowledged[actor->node]);
+}
+
+/* The last reply has these versions in a row, from *next on. Moves that behind them. */
+static void take_entries(struct actor *actor, uint32_t stream, uint64_t *next)
+{
+    struct entry entry;
+    for (size_t at = 0; actor_next_entry(actor, &at, &entry); ++*next) {
+        if (entry.version != *next)
+            trace_fail(&actor->world->trace, "c%u gets version %lu of stream %u, and expects %lu",
+                       actor->number, entry.version, stream, *next);
+        oracle_see(&actor->world->oracle, stream, entry.version, entry.token);
+        actor->seen[stream] = max_u64(actor->seen[stream], entry.version + 1);
+    }
+}
+
+static void expect_fresh(struct actor *actor, uint32_t stream, uint64_t length, uint64_t due)
+{
+    if (length < due)
+        trace_fail(&actor->world->trace, "c%u sees %lu events of stream %u, and must see %lu",
+                   actor->number, length, stream, due);
+}
+
+/* Returns its length; UINT64_MAX: the read has failed. */
+static uint64_t load(struct actor *actor, uint32_t stream)
+{
+    const uint64_t due = due_length(actor, stream);
+    uint64_t length = 0;
+    if (!actor_ask(actor, "XRANGE %s - +", name_of(actor, stream)))
+        return UINT64_MAX;
+    take_entries(actor, stream, &length);
+    expect_fresh(actor, stream, length, due);
+    return length;
+}
+
+static uint64_t version_of(struct span id)
+{
+    return strtoull((const char *)id.ptr, NULL, 10);
+}
+
+/* id: "*", or the expected version. */
+static bool append(struct actor *actor, uint32_t stream, const char *id, size_t padding)
+{
+    struct oracle *oracle = &actor->world->oracle;
+    const uint64_t token = oracle_send(oracle, stream);
+    char text[PADDING_BYTES_MAX];
+    for (size_t i = 0; i < padding; i++)
+        text[i] = (char)('a' + prng_below(&actor->prng, 26));
+    const bool is_stored = actor_ask(actor, "XADD %s %s event_name Noted payload %u:%lu:%.*s",
+                                     name_of(actor, stream), id, stream, token, (int)padding, text);
+    if (is_stored)
+        oracle_acknowledge(oracle, token, version_of(actor_item(actor).text), actor->node);
+    else if (actor_got(actor, "WRONGVER"))
+        oracle_refuse(oracle, token);
+    return is_stored;
+}
+
+/* --- writers --- */
+
+/* Load, decide, append. */
+static void keep_orders(struct actor *actor)
+{
+    for (; actor->world->phase == PHASE_WORK; think(actor, 600 * MS), wander(actor)) {
+        const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
+        const uint64_t length = load(actor, stream);
+        char id[ID_LEN];
+        snprintf(id, sizeof id, "%lu-1", length);
+        if (length != UINT64_MAX)
+            append(actor, stream, id, PICK(&actor->prng, 0, 100, 100, 2000, PADDING_BYTES_MAX));
+    }
+    actor->world->writers--;
+}
+
+static bool read_balance(struct actor *actor, uint32_t stream, int64_t *ret_balance)
+{
+    struct oracle *oracle = &actor->world->oracle;
+    const uint64_t due = due_length(actor, stream);
+    struct entry entry;
+    size_t at = 0;
+    if (!actor_ask(actor, "XREVRANGE %s + - COUNT 1", name_of(actor, stream)))
+        return false;
+    const bool has_one = actor_next_entry(actor, &at, &entry) &&
+                         oracle_see(oracle, stream, entry.version, entry.token);
+    expect_fresh(actor, stream, has_one ? entry.version + 1 : 0, due);
+    *ret_balance = has_one ? oracle_find(oracle, entry.token)->balance : 0;
+    return true;
+}
+
+/* False: it may have left watches behind. */
+static bool transfer(struct actor *actor, const uint32_t accounts[static 2])
+{
+    struct oracle *oracle = &actor->world->oracle;
+    const int64_t amount = (int64_t)prng_range(&actor->prng, 1, 1000);
+    int64_t balances[2];
+    uint64_t tokens[2];
+    if (!actor_ask(actor, "WATCH %s %s", name_of(actor, accounts[0]),
+                   name_of(actor, accounts[1])) ||
+        !read_balance(actor, accounts[0], &balances[0]) ||
+        !read_balance(actor, accounts[1], &balances[1]))
+        return false;
+    actor_send(actor, "MULTI");
+    for (size_t i = 0; i < 2; i++)
+        tokens[i] = oracle_send(oracle, accounts[i]);
+    for (size_t i = 0; i < 2; i++) {
+        struct sent *sent = oracle_find(oracle, tokens[i]);
+        sent->other = tokens[1 - i];
+        sent->amount = i == 0 ? -amount : amount;
+        sent->balance = balances[i] + sent->amount;
+        actor_send(actor, "XADD %s * event_name Moved payload %u:%lu", name_of(actor, accounts[i]),
+                   accounts[i], tokens[i]);
+    }
+    actor_send(actor, "EXEC");
+    for (size_t replies = 0; replies < 4; replies++) {
+        if (!actor_read(actor))
+            return false;
+    }
+    const struct resp_item *items = BUF_ITEMS(struct resp_item, &actor->items);
+    for (size_t i = 0; i < 2; i++) {
+        if (items[0].type == RESP_ITEM_NULL)
+            oracle_refuse(oracle, tokens[i]);
+        else
+            oracle_acknowledge(oracle, tokens[i], version_of(items[1 + i].text), actor->node);
+    }
+    return true;
+}
+
+static void keep_accounts(struct actor *actor)
+{
+    for (; actor->world->phase == PHASE_WORK; think(actor, 600 * MS), wander(actor)) {
+        const uint64_t from = prng_below(&actor->prng, ORACLE_ACCOUNTS);
+        const uint64_t to = from + prng_range(&actor->prng, 1, ORACLE_ACCOUNTS - 1);
+        const uint32_t accounts[] = {(uint32_t)(ORACLE_ORDERS + from),
+                                     (uint32_t)(ORACLE_ORDERS + to % ORACLE_ACCOUNTS)};
+        if (!transfer(actor, accounts))
+            actor_disconnect(actor);
+    }
+    actor->world->writers--;
+}
+
+/* --- liveness --- */
+
+/* *since_ns: when it last got on. */
+static void judge_progress(struct actor *actor, uint64_t *since_ns, bool gets_on, const char *what)
+{
+    struct world *world = actor->world;
+    const uint64_t waited_ns = now_of(actor) - max_u64(*since_ns, world->judged_since_ns);
+    *since_ns = gets_on ? now_of(actor) : *since_ns;
+    if (world->judged_since_ns == 0)
+        return;
+    if (waited_ns > PROGRESS_NS)
+        trace_fail(&world->trace, "c%u at n%u has waited %lu ms to %s", actor->number, actor->node,
+                   waited_ns / MS, what);
+}
+
+/* As a client in Sentinel mode: it stays as long as its node names itself. */
+static void ask_for_master(struct actor *actor)
+{
+    if (actor_ask(actor, "SENTINEL get-master-addr-by-name sierradb") &&
+        actor_item(actor).type == '*')
+        return;
+    actor_disconnect(actor);
+    actor->node = (actor->node + 1) % actor->world->node_count;
+}
+
+/* Appends to streams of all buckets and reads them, and reads the end of `$all`. It repeats each
+ * step until it works. */
+static void probe(struct actor *actor)
+{
+    static const char *const steps[] = {"append", "read", "read $all"};
+    struct world *world = actor->world;
+    uint64_t since_ns = 0;
+    actor->patience_ns = PROBE_PATIENCE_NS;
+    for (uint32_t step = 0; world->phase == PHASE_WORK;) {
+        const uint32_t stream = ORACLE_ORDERS + ORACLE_ACCOUNTS + step / 3 % ORACLE_PROBES;
+        const bool gets_on = step % 3 == 0
+                                 ? append(actor, stream, "*", 0)
+                                 : actor_ask(actor, "XREVRANGE %s + - COUNT 1",
+                                             step % 3 == 1 ? name_of(actor, stream) : "$all");
+        judge_progress(actor, &since_ns, gets_on, steps[step % 3]);
+        step += gets_on;
+        if (!gets_on)
+            ask_for_master(actor);
+        actor_sleep(actor, world->judged_since_ns != 0 ? 10 * MS : 200 * MS);
+    }
+    world->writers--;
+}
+
+/* Transactions on two keys, as fast as they go. */
+static void crowd_keys(struct actor *actor)
+{
+    struct world *world = actor->world;
+    while (now_of(actor) < world->crowd_until_ns) {
+        actor_send(actor, "MULTI");
+        for (uint32_t stream = ORACLE_STREAMS - 2; stream < ORACLE_STREAMS; stream++)
+            actor_send(actor, "XADD %s * event_name Noted payload %u:%lu", name_of(actor, stream),
+                       stream, oracle_send(&world->oracle, stream));
+        actor_send(actor, "EXEC");
+        for (size_t replies = 0; replies < 3; replies++)
+            actor_read(actor);
+        world->crowd_commits += actor_read(actor);
+        actor_sleep(actor, MS);
+    }
+}
+
+static void crowd_reads(struct actor *actor)
+{
+    while (now_of(actor) < actor->world->crowd_until_ns) {
+        load(actor, (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS));
+        think(actor, 4 * SECOND);
+    }
+}
+
+/* --- readers --- */
+
+/* From the end of a stream on, for a while. */
+static void follow_stream(struct actor *actor)
+{
+    for (; actor->world->phase == PHASE_WORK; think(actor, 100 * MS), wander(actor)) {
+        const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
+        const char *name = name_of(actor, stream);
+        const uint64_t due = due_length(actor, stream);
+        struct entry first;
+        size_t at = 0;
+        if (!actor_ask(actor, "XREAD BLOCK 1000 STREAMS %s $", name) ||
+            !actor_next_entry(actor, &at, &first))
+            continue;
+        uint64_t next = first.version;
+        expect_fresh(actor, stream, next, due);
+        take_entries(actor, stream, &next);
+        while (prng_chance(&actor->prng, 700000) &&
+               actor_ask(actor, "XREAD COUNT 2 BLOCK 300 STREAMS %s %lu-1", name, next - 1))
+            take_entries(actor, stream, &next);
+    }
+}
+
+static bool has_all(const struct world *world, const uint64_t next[static ORACLE_STREAMS])
+{
+    bool has = world->phase == PHASE_AUDITED;
+    for (uint32_t stream = 0; has && stream < ORACLE_STREAMS; stream++)
+        has = next[stream] == oracle_length(&world->oracle, stream);
+    return has;
+}
+
+/* Each event once, and those of a stream in their order. */
+static void follow_all(struct actor *actor)
+{
+    struct world *world = actor->world;
+    uint64_t next[ORACLE_STREAMS] = {0};
+    char checkpoint[ID_LEN] = "0-0";
+    struct entry entry;
+    for (; !has_all(world, next); think(actor, 200 * MS), wander(actor)) {
+        actor_ask(actor, "XREAD COUNT %lu BLOCK 1000 STREAMS $all %s",
+                  PICK(&actor->prng, 1, 10, 1000), checkpoint);
+        for (size_t at = 0; actor_next_entry(actor, &at, &entry) &&
+                            oracle_see(&world->oracle, entry.stream, entry.version, entry.token);) {
+            if (entry.version != next[entry.stream]++)
+                trace_fail(&world->trace, "c%u gets version %lu of stream %u out of turn in $all",
+                           actor->number, entry.version, entry.stream);
+            snprintf(checkpoint, sizeof checkpoint, "%.*s", (int)entry.id.len, entry.id.ptr);
+        }
+    }
+}
+
+static bool is_all_handled(struct world *world)
+{
+    bool is = world->phase == PHASE_AUDITED;
+    for (uint64_t token = BUF_COUNT(struct sent, &world->oracle.sent); is && token > 0; token--) {
+        const struct sent *sent = oracle_find(&world->oracle, token);
+        is = sent->version == UINT64_MAX || sent->is_handled;
+    }
+    return is;
+}
+
+/* An event comes after the one before it was handled, or together with it; and not again once it
+ * is acknowledged. Appends their ids and tokens. */
+static void take_deliveries(struct actor *actor, uint64_t asked_ns, struct buf *ids,
+                            struct buf *tokens)
+{
+    struct oracle *oracle = &actor->world->oracle;
+    uint64_t next[ORACLE_STREAMS] = {0};
+    struct entry entry;
+    for (size_t at = 0; actor_next_entry(actor, &at, &entry) &&
+                        oracle_see(oracle, entry.stream, entry.version, entry.token);) {
+        const struct sent *sent = oracle_find(oracle, entry.token);
+        const uint64_t before = oracle_at(oracle, entry.stream, entry.version - 1);
+        if (sent->acknowledged_ns != 0 && sent->acknowledged_ns < asked_ns)
+            trace_fail(oracle->trace, "event %lu is delivered after its XACK", entry.token);
+        if (entry.version != next[entry.stream] &&
+            (before == 0 || !oracle_find(oracle, before)->is_handled))
+            trace_fail(oracle->trace, "event %lu is delivered too early", entry.token);
+        next[entry.stream] = entry.version + 1;
+        buf_printf(ids, " %.*s", (int)entry.id.len, entry.id.ptr);
+        BUF_PUSH(uint64_t, tokens, entry.token);
+    }
+}
+
+/* A consumer of one group on `$all`. Now and then it crashes before it has handled its events. */
+static void consume(struct actor *actor)
+{
+    struct world *world = actor->world;
+    struct buf ids = {0}, list = {0};
+    while (!actor_ask(actor, "XGROUP CREATE $all work 0") && !actor_got(actor, "BUSYGROUP"))
+        actor_sleep(actor, 100 * MS);
+    for (uint64_t life = 0; !is_all_handled(world); think(actor, 100 * MS), wander(actor)) {
+        const uint64_t asked_ns = now_of(actor);
+        ids.len = list.len = 0;
+        bool lives =
+            actor_ask(actor, "XREADGROUP GROUP work c%u-%lu COUNT %lu BLOCK 1000 STREAMS $all >",
+                      actor->number, life, PICK(&actor->prng, 1, 10, 1000));
+        take_deliveries(actor, asked_ns, &ids, &list);
+        const uint64_t *tokens = BUF_ITEMS(uint64_t, &list), count = BUF_COUNT(uint64_t, &list);
+        lives &= world->phase != PHASE_WORK || !prng_chance(&actor->prng, 20000);
+        for (size_t i = 0; lives && i < count; i++)
+            oracle_find(&world->oracle, tokens[i])->is_handled = true;
+        lives =
+            lives && (count == 0 || actor_ask(actor, "XACK $all work%.*s", (int)ids.len, ids.ptr));
+        for (size_t i = 0; lives && i < count; i++)
+            oracle_find(&world->oracle, tokens[i])->acknowledged_ns = now_of(actor);
+        life += !lives;
+    }
+}
+
+/* Nothing is lost. */
+static void audit(struct actor *actor)
+{
+    struct world *world = actor->world;
+    for (uint32_t stream = 0; stream < ORACLE_STREAMS && !world->trace.failed; stream++) {
+        const uint64_t length = load(actor, stream);
+        if (length != oracle_length(&world->oracle, stream))
+            trace_fail(&world->trace, "stream %u has %ld events in the end, and had %lu", stream,
+                       (long)length, oracle_length(&world->oracle, stream));
+        world->totals.events += length;
+    }
+    if (!world->trace.failed)
+        world->totals.transfers = oracle_check_bank(&world->oracle);
+    world->phase = PHASE_AUDITED;
+}
+
+static void begin(struct world *world, actor_role *role, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        actor_begin(world, role, world->actors % world->node_count);
+}
+
+void roles_begin(struct world *world)
+{
+    begin(world, probe, world->node_count);
+    begin(world, keep_orders, (uint32_t)prng_range(&world->prng, 1, 4));
+    begin(world, keep_accounts, (uint32_t)prng_range(&world->prng, 2, 5));
+    world->writers = world->actors;
+    begin(world, follow_stream, 2);
+    begin(world, follow_all, 2);
+    begin(world, consume, (uint32_t)prng_range(&world->prng, 1, 3));
+}
+
+void roles_crowd_keys(struct world *world, uint32_t count)
+{
+    begin(world, crowd_keys, count);
+}
+
+void roles_crowd_reads(struct world *world, uint32_t node, uint32_t count)
+{
+    while (count-- > 0)
+        actor_begin(world, crowd_reads, node);
+}
+
+void roles_audit(struct world *world)
+{
+    begin(world, audit, 1);
+}

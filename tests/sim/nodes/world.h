@@ -1,0 +1,181 @@
+/* Whole nodes in one thread, with virtual time: each runs netd's core with its own wiring, and a
+ * real bucket core for each of its replicas. Clients speak RESP, and are judged only by their
+ * replies.
+ *
+ *   world.c    a seed from its first to its last event: begin here
+ *   faults.c   what breaks, and when
+ *   machine.c  a node: its supervisor, and the turns of its netd
+ *   replica.c  a bucket's process, and netd's links to it
+ *   wire.c     connections between nodes
+ *   socket.c   connections of clients
+ *   actor.c    a client: it sends commands and waits for replies, on a fiber
+ *   roles.c    what clients do, and what they expect
+ *   oracle.c   all events that were sent and seen
+ *   main.c     the command line
+ *
+ * tests/sim/cluster looks into one bucket much more closely, and breaks its disks in many more
+ * ways.
+ *
+ * netd never frees its memory, so neither does this: each run has a process of its own. */
+#pragma once
+
+#include "bucketd/relay.h"
+#include "bucketd/report.h"
+#include "common/assert.h"
+#include "netd/netd.h"
+#include "proto/shelf.h"
+#include "tests/sim/nodes/oracle.h"
+#include "tests/sim/node.h"
+
+#define BUCKETS_MAX 4U
+#define HEALTHY_DISK                                                                               \
+    ((struct node_faults){.latency_ns_min = 5 * US,                                                \
+                          .latency_ns_max = 100 * US,                                              \
+                          .sync_ns_min = 100 * US,                                                 \
+                          .sync_ns_max = 2 * MS,                                                   \
+                          .threads = 4})
+
+/* A seed draws some of the first ones. The others come only with --with. */
+enum fault_class {
+    FAULT_KILL_BUCKET,
+    FAULT_KILL_NETD,
+    FAULT_POWER_CUT,
+    FAULT_PARTITION, /* a node reaches no other one */
+    /* What is half alive. It lasts, and clients must make progress meanwhile. */
+    FAULT_HUNG_DISK,
+    FAULT_SLOW_DISK,
+    FAULT_CUT_LINK,
+    FAULT_SLOW_LINK,
+    FAULT_HOT_KEY,
+    FAULT_CLASSES
+};
+extern const char *const fault_names[FAULT_CLASSES];
+
+struct options {
+    uint64_t seed;
+    bool trace;
+    int plant; /* enum planted */
+    bool with[FAULT_CLASSES], without[FAULT_CLASSES];
+};
+
+struct totals {
+    uint64_t hash, virtual_ns, commands, errors, events, transfers, kills, cuts;
+};
+
+/* One incarnation of a node's netd. */
+struct process {
+    struct netd netd; /* first */
+    struct netd_env env;
+    struct clients_io io;
+    struct config config;
+    struct machine *machine;
+    struct links *links;
+    struct peer_wire *wire; /* NULL: a single node */
+    struct socket *sockets;
+    struct buf to_supervisor;
+    uint64_t turn_ns; /* of the next one that is planned; 0: none is */
+    bool has_ended;
+};
+
+struct replica {
+    struct machine *machine;
+    uint32_t bucket;
+    bool is_placed, had_log;
+    struct node process;
+    struct relay relay;
+    struct report report;
+    struct shelf shelf;
+    uint32_t link; /* to netd; 0: none */
+    struct buf from_netd, to_netd;
+    bool plans_turn, plans_delivery;
+};
+
+struct machine {
+    struct world *world;
+    uint32_t index;
+    struct log log;
+    uint64_t clock_ns, skew_ns; /* of its monotonic clock, and of its time of day */
+    uint64_t boots, age_ms, format;
+    bool is_off;
+    struct process *process; /* NULL: no netd runs */
+    struct replica replicas[BUCKETS_MAX];
+};
+
+/* From one node to another. */
+struct path {
+    bool is_cut;
+    uint64_t bytes_per_s;
+};
+
+enum phase {
+    PHASE_WORK,
+    PHASE_DRAIN,  /* faults and appends end */
+    PHASE_AUDITED /* all events are known, and readers must come to its end */
+};
+
+struct world {
+    struct options options;
+    struct sched sched;
+    struct trace trace;
+    struct prng prng;
+    struct fibers fibers;
+    uint32_t node_count, bucket_count;
+    bool is_linearizable, faults[FAULT_CLASSES];
+    struct machine machines[ORACLE_NODES_MAX];
+    struct path paths[ORACLE_NODES_MAX][ORACLE_NODES_MAX];
+    struct oracle oracle;
+    enum phase phase;
+    uint64_t judged_since_ns; /* probes must make progress; 0: they needn't now */
+    uint64_t crowd_until_ns, crowd_commits;
+    uint32_t actors, writers; /* that haven't ended */
+    struct totals totals;
+};
+
+/* False: a violation, described in world->trace. */
+bool world_run(struct world *world, const struct options *options);
+/* Virtual time passes, unless the run has failed. */
+void world_pass(struct world *world, uint64_t ns);
+/* Of a wake-up, or a message within a machine. */
+static inline uint64_t world_latency(struct world *world)
+{
+    return prng_range(&world->prng, 5 * US, 100 * US);
+}
+
+/* --- faults.c --- */
+void faults_draw(struct world *world);
+/* Lets time pass through all of them. Afterwards nothing is broken. */
+void faults_run(struct world *world);
+
+/* --- machine.c --- */
+void machine_init(struct world *world, uint32_t index);
+void machine_configure(const struct machine *machine, struct config *ret_config);
+struct child_args machine_next_args(struct machine *machine, uint32_t index);
+/* Its processes end, and are started again after that time. */
+void machine_kill_netd(struct machine *machine, uint64_t down_ns);
+void machine_cut_power(struct machine *machine, uint64_t down_ns);
+static inline struct process *process_of(struct netd_env *env)
+{
+    return (struct process *)((char *)env - offsetof(struct process, env));
+}
+
+/* Something has happened in it: a turn follows. */
+void process_wake(struct process *process);
+
+/* --- replica.c --- */
+void replica_init(struct machine *machine, uint32_t bucket);
+void replica_start(struct replica *replica);
+/* A new netd runs, or the last one has ended. */
+void replica_on_netd(struct replica *replica);
+void replica_on_format(struct replica *replica);
+
+/* --- wire.c, socket.c --- */
+void wire_on_end(struct peer_wire *wire);
+void sockets_fill_io(struct clients_io *io);
+void sockets_on_end(struct process *process);
+
+/* --- roles.c --- */
+void roles_begin(struct world *world);
+/* So many more clients work until world->crowd_until_ns: on two keys, or on long ranges. */
+void roles_crowd_keys(struct world *world, uint32_t count);
+void roles_crowd_reads(struct world *world, uint32_t node, uint32_t count);
+void roles_audit(struct world *world);
