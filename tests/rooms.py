@@ -25,7 +25,13 @@ ROOMS = {
     "netd/tls": "",
     "netd/clients": "netd/env netd/tls netd/users netd/subscriptions netd/routing netd/resp",
     "netd/commands": "netd/services.h netd/clients netd/users netd/subscriptions netd/cluster netd/order"
-                     " netd/transactions netd/routing netd/resp bucketd/core/planted.h",
+                     " netd/transactions netd/routing netd/resp bucketd/core/planted.h"
+                     " netd/commands/args netd/commands/exec/exec.h netd/commands/groups/work.h"
+                     " netd/commands/order/ordered.h",
+    "netd/commands/args": "netd/commands/args.h netd/order",
+    "netd/commands/groups": "netd/commands netd/commands/args netd/resp bucketd/core/planted.h",
+    "netd/commands/exec": "netd/commands netd/commands/args netd/commands/groups/acks.h bucketd/core/planted.h",
+    "netd/commands/order": "netd/commands netd/commands/args netd/order",
     "netd": "netd/commands netd/clients netd/subscriptions netd/cluster netd/order netd/routing netd/peers netd/resp"
             " netd/transactions netd/env",
 

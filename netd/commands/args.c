@@ -1,5 +1,5 @@
 /* The grammar of the commands' arguments: scalars, ranges and appends. What else scans and
- * subscriptions take: args_scan.c, args_subscribe.c. */
+ * subscriptions take: args/scan.c, args_subscribe.c. */
 #include "netd/commands/args.h"
 
 #include "common/limits.h"

@@ -4,7 +4,7 @@
 #include "common/assert.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
-#include "netd/commands/args_order.h"
+#include "netd/commands/args/order.h"
 
 /* The options, which both commands share. */
 struct tail_args {

@@ -2,10 +2,10 @@
 #include "netd/commands/append.h"
 
 #include "netd/clients/login.h"
-#include "netd/commands/exec.h"
+#include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 #include "netd/commands/mistakes.h"
-#include "netd/commands/ordered.h"
+#include "netd/commands/order/ordered.h"
 #include "netd/resp/resp.h"
 
 /* Commands of a client that hasn't logged in; then it is closed. */

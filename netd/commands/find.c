@@ -5,9 +5,9 @@
 #include "common/data_format.h"
 #include "common/merge.h"
 #include "common/stream_name.h"
-#include "netd/commands/args_find.h"
+#include "netd/commands/args/find.h"
 #include "netd/commands/lookup.h"
-#include "netd/commands/ordered.h"
+#include "netd/commands/order/ordered.h"
 #include "netd/users/user.h"
 #include "proto/filter.h"
 

@@ -1,7 +1,7 @@
 /* INFO and DBSIZE: figures of netd, and of all buckets, each asked once. */
 
 #include "common/limits.h"
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 
 /* A bucket that doesn't answer in this time is reported as silent: INFO is asked when things are
  * slow. */

@@ -2,7 +2,7 @@
  * is a doubt (doubts.h). */
 #pragma once
 
-#include "netd/commands/exec.h"
+#include "netd/commands/exec/exec.h"
 
 /* Its appends and conditions are prepared. */
 void mistakes_in_transaction(const struct exec *exec);

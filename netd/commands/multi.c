@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "netd/commands/exec.h"
+#include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 #include "netd/commands/mistakes.h"
 

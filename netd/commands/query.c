@@ -1,7 +1,7 @@
 /* EQUERY: a filtered range of one partition, by positions (docs/tags.md). */
-#include "netd/commands/args_query.h"
+#include "netd/commands/args/query.h"
 #include "netd/commands/block.h"
-#include "netd/commands/ordered.h"
+#include "netd/commands/order/ordered.h"
 #include "netd/commands/range.h"
 
 static enum handled start(struct request *request, const struct equery_args *equery);

@@ -1,7 +1,7 @@
 /* EGET, ESCAN, EPSCAN, ESVER, EPSEQ. */
 #include "common/limits.h"
 #include "netd/commands/block.h"
-#include "netd/commands/ordered.h"
+#include "netd/commands/order/ordered.h"
 #include "netd/commands/range.h"
 #include "netd/resp/events.h"
 #include "netd/subscriptions/wait.h"

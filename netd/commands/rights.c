@@ -3,8 +3,8 @@
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
-#include "netd/commands/args_order.h"
-#include "netd/commands/args_query.h"
+#include "netd/commands/args/order.h"
+#include "netd/commands/args/query.h"
 #include "netd/commands/command.h"
 #include "proto/filter.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
 
 #define COUNT_DEFAULT 10

@@ -1,8 +1,8 @@
 /* XRANGE, XREVRANGE, XREAD, XLEN, XINFO: events as Redis's streams. */
 #include "common/partition_map.h"
 #include "netd/commands/block.h"
-#include "netd/commands/group_work.h"
-#include "netd/commands/ordered.h"
+#include "netd/commands/groups/work.h"
+#include "netd/commands/order/ordered.h"
 #include "netd/commands/range.h"
 #include "netd/commands/stream_report.h"
 #include "netd/resp/entry.h"

@@ -1,6 +1,6 @@
 /* ESUB, EPSUB, EACK, EUNSUB. */
 #include "netd/commands/lookup.h"
-#include "netd/commands/ordered.h"
+#include "netd/commands/order/ordered.h"
 #include "proto/filter.h"
 
 /* Of one connection: each subscription costs some hundred bytes, and as much again for each stream

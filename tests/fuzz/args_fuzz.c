@@ -5,7 +5,7 @@
  * length, else a keyword or a non-string by number. */
 #include "common/assert.h"
 #include "common/limits.h"
-#include "netd/commands/args_query.h"
+#include "netd/commands/args/query.h"
 #include "netd/resp/entry.h"
 #include "proto/filter.h"
 

@@ -1,11 +1,11 @@
 /* EPOSITION, and the arguments of XRANGE, XREVRANGE, XREAD and ESCAN with an ordered key. */
-#include "netd/commands/ordered.h"
+#include "netd/commands/order/ordered.h"
 
 #include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/block.h"
 #include "netd/commands/lookup.h"
-#include "netd/commands/ordered_read.h"
+#include "netd/commands/order/read.h"
 #include "proto/filter.h"
 
 static enum handled start(struct request *request, const struct ordered_args *asked);

@@ -1,6 +1,6 @@
 /* WATCH and UNWATCH. Buckets check the watched streams of a transaction that appends; those of any
  * other are looked up here. */
-#include "netd/commands/exec.h"
+#include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 
 #define TOO_MANY "a connection may watch %u streams"

@@ -9,7 +9,7 @@
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "netd/commands/block.h"
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 
 struct source {
     struct waiter waiter; /* with BLOCK */

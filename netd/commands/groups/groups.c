@@ -1,7 +1,7 @@
 /* XGROUP, XACK, XNACK. Each bucket does its own part, and doing it twice changes nothing. */
 #include "common/data_format.h"
 #include "netd/commands/append.h"
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 
 static group_starter start_group, start_ack, start_nack;
 static group_step on_created, on_changed, on_acknowledged, on_given_back;

@@ -7,7 +7,7 @@
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "netd/commands/append.h"
-#include "netd/commands/exec.h"
+#include "netd/commands/exec/exec.h"
 
 static enum handled prepare_append(struct exec *exec, const struct queued *queued,
                                    struct buf *error);

@@ -5,7 +5,7 @@
  * buckets are asked for the chosen ones, and check once more that they may be given. */
 #include <stdlib.h>
 
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 
 /* For each event that it wants, XAUTOCLAIM looks at so many: as in Redis. */
 #define ATTEMPTS 10u

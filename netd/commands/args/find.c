@@ -1,5 +1,5 @@
 /* Reads what a search is asked for, and reads and writes its cursors. */
-#include "netd/commands/args_find.h"
+#include "netd/commands/args/find.h"
 
 #include "common/limits.h"
 #include "common/partition_map.h"

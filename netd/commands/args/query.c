@@ -1,7 +1,7 @@
 /* A query becomes a filter (proto/filter.h): its key, its patterns, then its items. */
-#include "netd/commands/args_query.h"
+#include "netd/commands/args/query.h"
 
-#include "netd/commands/args_order.h"
+#include "netd/commands/args/order.h"
 #include "proto/filter.h"
 
 #define QUERY_COUNT_DEFAULT 100U

@@ -1,5 +1,5 @@
 /* What all commands about consumer groups do: keep their arguments, ask buckets, word refusals. */
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 
 #include <stdlib.h>
 

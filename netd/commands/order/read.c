@@ -3,7 +3,7 @@
  *
  * That number isn't known in advance, since positions have gaps. So the part of an XRANGE that is
  * too long to be held is read twice: first without contents, to count it. */
-#include "netd/commands/ordered_read.h"
+#include "netd/commands/order/read.h"
 
 #include <stdlib.h>
 

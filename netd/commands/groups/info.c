@@ -2,7 +2,7 @@
  * part of a group is added up here. */
 #include <stdlib.h>
 
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
 
 /* Goes through the answers of all buckets, group by group. */

@@ -1,9 +1,9 @@
 /* Gathers the ids of a transaction's XACKs: by group, sorted, and each one once. */
-#include "netd/commands/group_acks.h"
+#include "netd/commands/groups/acks.h"
 
 #include <stdlib.h>
 
-#include "netd/commands/group_work.h"
+#include "netd/commands/groups/work.h"
 
 struct ack_command {
     struct buf key; /* as buckets know it */

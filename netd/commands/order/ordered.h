@@ -1,7 +1,7 @@
 /* Commands that read in the order of all events: the keys $all, $ce-NAME, $et-NAME and $tag-TAG. */
 #pragma once
 
-#include "netd/commands/args_order.h"
+#include "netd/commands/args/order.h"
 #include "netd/commands/command.h"
 
 /* Switches positions on for a read of this key, which all nodes must understand. HANDLED_LATER:

@@ -1,10 +1,10 @@
 /* An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
  * no event can have. */
-#include "netd/commands/args_order.h"
+#include "netd/commands/args/order.h"
 
 #include "common/limits.h"
 #include "common/time_unit.h"
-#include "netd/commands/args_groups.h"
+#include "netd/commands/args/groups.h"
 
 static const struct order_range no_events = {.from = POSITION_MAX, .to = 0};
 

@@ -1,15 +1,15 @@
 /* A command about consumer groups, while it is under way: its arguments, and its questions to the
  * leaders of buckets. Each bucket keeps its own part of a group.
  *
- *   groups.c        XGROUP, XACK, XNACK
- *   group_acks.c    XACK beside appends, in a transaction
- *   group_read.c    XREADGROUP
- *   group_claims.c  XPENDING, XCLAIM, XAUTOCLAIM, and a consumer's own events
- *   group_info.c    XINFO GROUPS and CONSUMERS, INFO groups, XPENDING's summary */
+ *   groups.c  XGROUP, XACK, XNACK
+ *   acks.c    XACK beside appends, in a transaction
+ *   read.c    XREADGROUP
+ *   claims.c  XPENDING, XCLAIM, XAUTOCLAIM, and a consumer's own events
+ *   info.c    XINFO GROUPS and CONSUMERS, INFO groups, XPENDING's summary */
 #pragma once
 
 #include "common/data_format.h"
-#include "netd/commands/args_groups.h"
+#include "netd/commands/args/groups.h"
 #include "netd/commands/lookup.h"
 
 struct group_work;
@@ -84,12 +84,12 @@ void group_write_id(struct buf *out, const struct key *key, struct group_place p
 void group_write_event(struct group_work *work, struct buf *out,
                        const struct rec_stored_event *event);
 
-/* --- group_claims.c --- */
+/* --- claims.c --- */
 /* Gives req.consumer again what it holds, from a place on and work->wanted events at most: fills
  * work->entries, and calls `claimed`. After an error it ends the request instead. */
 void group_claim_own(struct group_work *work, struct group_place from, group_step *claimed);
 
-/* --- group_info.c --- */
+/* --- info.c --- */
 /* Answers XPENDING without a range. */
 void group_summarise(struct group_work *work);
 /* XINFO GROUPS and CONSUMERS, behind the subcommand. */

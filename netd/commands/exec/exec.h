@@ -1,14 +1,14 @@
 /* An EXEC under way.
  *
- *   multi.c            MULTI, DISCARD, EXEC: one command after another
- *   watch.c            WATCH, UNWATCH, and the check of an EXEC that appends nothing
- *   exec_appends.c     the appends: prepared, sent together, and answered one by one
- *   exec_conditions.c  EUNLESS
- *   exec_keys.c        all three sorted by partition key, for the coordinator */
+ *   ../multi.c    MULTI, DISCARD, EXEC: one command after another
+ *   watch.c       WATCH, UNWATCH, and the check of an EXEC that appends nothing
+ *   appends.c     the appends: prepared, sent together, and answered one by one
+ *   conditions.c  EUNLESS
+ *   keys.c        all three sorted by partition key, for the coordinator */
 #pragma once
 
 #include "netd/commands/command.h"
-#include "netd/commands/group_acks.h"
+#include "netd/commands/groups/acks.h"
 
 /* What one append command adds to the transaction. */
 struct exec_append {
@@ -72,7 +72,7 @@ void watch_refused(struct client *client, struct args keys);
 /* The transaction appends to a stream that a failed WATCH has named. */
 bool watch_lacks_a_stream(const struct exec *exec);
 
-/* --- exec_appends.c --- */
+/* --- appends.c --- */
 /* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
 enum handled exec_appends_prepare(struct exec *exec, struct buf *error);
 /* Ends with `go_on`, unless the client has left. */
@@ -88,7 +88,7 @@ static inline struct span exec_append_events(const struct exec *exec, uint32_t i
                    append->events_end - append->events_at);
 }
 
-/* --- exec_conditions.c --- */
+/* --- conditions.c --- */
 /* After the appends are packed. HANDLED_DONE: the transaction is refused. */
 enum handled exec_conditions_prepare(struct exec *exec, struct buf *error);
 /* One of them has met a match, which the connection's next read must show. */
@@ -102,7 +102,7 @@ static inline struct exec_condition *exec_condition_at(const struct exec *exec, 
     return &BUF_ITEMS(struct exec_condition, &exec->conditions)[index];
 }
 
-/* --- exec_keys.c --- */
+/* --- keys.c --- */
 /* Appends, watched streams and conditions: there are no more partition keys than these. */
 static inline uint32_t exec_member_count(const struct exec *exec)
 {

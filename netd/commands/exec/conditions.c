@@ -1,8 +1,8 @@
 /* EUNLESS: a condition of the transaction that it is queued in. The leader of its key checks it
  * (bucketd/core/events/conditions.c). */
 #include "netd/commands/append.h"
-#include "netd/commands/args_query.h"
-#include "netd/commands/exec.h"
+#include "netd/commands/args/query.h"
+#include "netd/commands/exec/exec.h"
 
 static struct uuid key_of_all_appends(const struct exec *exec);
 static bool add_condition(struct exec *exec, struct args *args, const struct uuid *written,

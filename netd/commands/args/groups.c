@@ -1,5 +1,5 @@
 /* Keys, names, ids and options of the commands for consumer groups. */
-#include "netd/commands/args_groups.h"
+#include "netd/commands/args/groups.h"
 
 #include "common/event_tags.h"
 #include "common/limits.h"

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "netd/commands/exec.h"
+#include "netd/commands/exec/exec.h"
 
 /* An append, a watched stream or a condition. */
 struct member {
