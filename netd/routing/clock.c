@@ -16,6 +16,12 @@ static int64_t best_offset(const struct clock_samples *samples);
 static uint64_t time_at(int64_t offset_ns, uint64_t monotonic_ns);
 static int compare_descending(const void *a, const void *b);
 
+/* Of a gossip on its way: a longer one ends the session. */
+static uint64_t delay_ns_max(const struct node_clock *clock)
+{
+    return clock->config->heartbeat.timeout_ms * 1000000;
+}
+
 void node_clock_init(struct node_clock *clock, const struct config *config)
 {
     *clock = (struct node_clock){.config = config, .stale = true};
@@ -34,9 +40,17 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
     struct clock_samples *samples = &clock->nodes[node];
     if (wall_ns == 0)
         return;
+    if (time_at(best_offset(samples), monotonic_ns) > wall_ns + delay_ns_max(clock))
+        samples->count = 0; /* it was set back */
     samples->offsets_ns[samples->count++ % NODE_CLOCK_SAMPLES] =
         (int64_t)min_u64(wall_ns, INT64_MAX) - (int64_t)monotonic_ns;
     clock->stale = true;
+}
+
+void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock_reading now)
+{
+    if (node_clock_skew_ns(clock, node, now) > (int64_t)delay_ns_max(clock))
+        node_clock_hear(clock, node, node_clock_time_ns(clock, now), now.monotonic_ns);
 }
 
 uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now)

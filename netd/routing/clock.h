@@ -48,6 +48,9 @@ static inline void node_clock_learn(struct node_clock *clock, uint64_t position)
 /* Another node's wall clock, from its gossip. 0: it hasn't told. */
 void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
                      uint64_t monotonic_ns);
+/* Its session has ended. If its clock was far ahead, it counts as right from now on: otherwise it
+ * would make a majority with the next one that is wrong. */
+void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock_reading now);
 /* The latest time that the wall clocks of a majority have reached. A clock that was never heard,
  * or is beyond the year 2200, counts as 0. */
 uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now);

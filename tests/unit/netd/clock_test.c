@@ -107,6 +107,20 @@ START_TEST(a_late_gossip_is_ignored_but_a_corrected_clock_is_believed)
 }
 END_TEST
 
+START_TEST(two_clocks_that_are_wrong_in_turn_are_no_majority)
+{
+    config.node.count = 3;
+    node_clock_hear(&own, 1, TRUE_TIME + YEAR, UPTIME);
+    node_clock_hear(&own, 2, TRUE_TIME, UPTIME);
+    if (_i == 0)
+        node_clock_hear(&own, 1, TRUE_TIME, UPTIME);
+    else
+        node_clock_on_silence(&own, 1, at(TRUE_TIME));
+    node_clock_hear(&own, 2, TRUE_TIME + YEAR, UPTIME);
+    ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), TRUE_TIME);
+}
+END_TEST
+
 START_TEST(removed_nodes_do_not_count)
 {
     struct roster roster = {0};
@@ -144,6 +158,7 @@ int main(void)
     tcase_add_test(tcase, it_learns_only_what_is_higher_and_possible);
     tcase_add_loop_test(tcase, the_time_is_the_median, 1, 5);
     tcase_add_test(tcase, a_late_gossip_is_ignored_but_a_corrected_clock_is_believed);
+    tcase_add_loop_test(tcase, two_clocks_that_are_wrong_in_turn_are_no_majority, 0, 2);
     tcase_add_test(tcase, removed_nodes_do_not_count);
     tcase_add_test(tcase, skews_are_measured_against_the_time);
     return run_case(tcase);
