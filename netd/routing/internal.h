@@ -18,6 +18,7 @@
 struct slot {
     struct call *call;
     struct target *target; /* that was asked */
+    uint64_t sent_ms;
     uint32_t generation;
     uint32_t next_free;
     bool used;
@@ -40,6 +41,7 @@ struct target {
     /* It said "not I", or "not now": it isn't asked before. */
     uint64_t appends_rest_until_ms, reads_rest_until_ms, follows_rest_until_ms;
     uint64_t no_quorum_until_ms; /* it said so not long ago */
+    uint64_t backlog_ms;         /* when it last answered a read that had queued */
 };
 
 struct route {

@@ -22,6 +22,9 @@
  * its node lives. Appends of many bytes get more time, for slow links. */
 #define SILENCE_MS_MAX    1500u
 #define SLOW_BYTES_PER_MS 2048u
+/* A read that took so long has queued, at the replica or on the link. While such replies come, what
+ * stands behind them is only late. Quick ones prove nothing: they may pass a read that is stuck. */
+#define QUEUED_MS 500u
 /* A replica answers a read that waits for a hold when that is 5 s overdue. */
 #define SILENCE_AT_GATE_MS_MAX 8000u
 
@@ -111,6 +114,9 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     }
     struct call *call = route->slots[index].call;
     bool append = route->slots[index].kind == SLOT_APPEND;
+    if (route->router->now_ms >= route->slots[index].sent_ms + QUEUED_MS &&
+        (route->slots[index].kind == SLOT_READ || route->slots[index].kind == SLOT_SCAN))
+        target->backlog_ms = route->router->now_ms;
     route_release_slot(route, index);
     if (append) {
         ASSERT(route->frame_pending > 0);
@@ -328,14 +334,16 @@ void route_take_back(struct route *route, struct target *target)
 void route_take_back_silent(struct route *route, uint64_t now_ms)
 {
     struct target *silent = NULL;
-    if (route->frame_pending > 0 && now_ms >= route->frame_moved_ms + SILENCE_MS_MAX)
+    if (route->frame_pending > 0 &&
+        now_ms >= max_u64(route->frame_moved_ms, route->frame_target->backlog_ms) + SILENCE_MS_MAX)
         silent = route->frame_target;
     for (struct call *call = route->reading.first; call != NULL && silent == NULL;
          call = call->next) {
         const struct slot *slot = &route->slots[call->slot];
         const uint64_t ms_max =
             slot->kind == SLOT_AT_GATE ? SILENCE_AT_GATE_MS_MAX : SILENCE_MS_MAX;
-        if (call->msg.tag != TAG_follow_req && now_ms - call->sent_ms >= ms_max)
+        if (call->msg.tag != TAG_follow_req &&
+            now_ms >= max_u64(call->sent_ms, slot->target->backlog_ms) + ms_max)
             silent = slot->target;
     }
     /* The leader at which appends wait may have been replaced while it stood still. */

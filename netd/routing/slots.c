@@ -21,6 +21,7 @@ uint32_t route_take_slot(struct target *target, struct call *call, enum slot_kin
     route->slot_free = slot->next_free;
     slot->call = call;
     slot->target = target;
+    slot->sent_ms = route->router->now_ms;
     slot->used = true;
     slot->kind = (uint8_t)kind;
     route->slots_used[kind]++;

@@ -158,6 +158,31 @@ START_TEST(silent_process_is_left_while_its_node_lives)
 }
 END_TEST
 
+/* Replies come every 400 ms. _i 1: they are those of newer reads, so the old ones are stuck. */
+START_TEST(a_replica_that_works_off_its_queue_is_not_silent)
+{
+    struct test_call reads[8], newer[8];
+    struct sent *asked[8];
+    for (unsigned i = 0; i < 8; i++) {
+        world_submit(&reads[i], TAG_get_req, 1);
+        world_flush();
+        asked[i] = world_next_of(TAG_get_req);
+    }
+    for (unsigned i = 0; i < (_i == 0 ? 8 : 3); i++) {
+        world_pass(400);
+        ck_assert_ptr_null(world_next());
+        if (_i == 1) {
+            world_submit(&newer[i], TAG_get_req, 1);
+            world_flush();
+        }
+        world_refuse(_i == 0 ? asked[i] : world_next_of(TAG_get_req), ERR_NOTFOUND, 0, 0);
+        ck_assert_uint_eq(reads[i].done, _i == 0);
+    }
+    world_pass(400);
+    ck_assert_int_eq(world_next() != NULL, _i == 1);
+}
+END_TEST
+
 /* Refuses what was sent at every replica in turn until nothing more is sent. */
 static void refuse_everywhere(enum err err)
 {
@@ -403,6 +428,7 @@ int main(void)
     tcase_add_loop_test(tcase, waiting_appends_come_back_in_their_places, 1, 8);
     tcase_add_test(tcase, lost_node_gives_its_calls_back);
     tcase_add_test(tcase, silent_process_is_left_while_its_node_lives);
+    tcase_add_loop_test(tcase, a_replica_that_works_off_its_queue_is_not_silent, 0, 2);
     tcase_add_test(tcase, no_quorum_anywhere_fails_at_once);
     tcase_add_test(tcase, nobody_in_reach_is_no_quorum);
     tcase_add_test(tcase, one_that_sees_a_quorum_is_enough);
