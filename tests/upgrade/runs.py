@@ -25,7 +25,7 @@ def copied(node: ClusterNode) -> set[int]:
 def switch(cluster: Cluster, node: ClusterNode, build: str, content: str | None = None) -> None:
     node.stop()
     node.build = build
-    node.config = CONFIG | ({"runs.content": content} if content else {})
+    node.config |= {"runs.content": content} if content else {}
     node.start()
     cluster.wait_settled(lag_max=0)
     if build != cluster.build:
