@@ -4,10 +4,12 @@
 
 #include "netd/clients/client.h"
 #include "netd/commands/command.h"
+#include "netd/env/posix.h"
 #include "tests/unit/netd/one_client.h"
 #include "tests/unit/run.h"
 
 static struct config config;
+static struct netd_env_posix env;
 static struct clients clients;
 static struct services services;
 static struct client client;
@@ -18,7 +20,8 @@ static void setup(void)
     clients = (struct clients){
         .config = &config,
     };
-    services = (struct services){.config = &config, .clients = &clients};
+    netd_env_posix_init(&env, NULL); /* nothing here asks for the loop's time */
+    services = (struct services){.env = &env.env, .config = &config, .clients = &clients};
     one_client_init(&client, &clients);
 }
 
