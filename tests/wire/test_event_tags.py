@@ -12,6 +12,7 @@ from support.node import Node, wait_for
 from support.ordered import start_old
 from support.resp import EVENT_KEYS, Client, Error, as_dict
 from test_order_backup import backup, restore
+from test_runs import RUNS_FORMAT
 
 Start = Callable[..., Node]
 TAGS = "student:7,course:1,größe 4,course:1".encode()
@@ -261,7 +262,7 @@ def test_restarts_dumps_and_backups_keep_tags(start: Start, tmp_path: Path) -> N
             assert {stream: tags_of(client, stream) for stream in stored} == stored
             assert len(client.ok("XRANGE", "$tag-all", "-", "+")) == 96
         each.stop()
-        assert each.data_format() >= TAGS_FORMAT and each.verify()[0]
+        assert each.data_format() == RUNS_FORMAT and each.verify()[0]
 
 
 @pytest.mark.slow

@@ -14,6 +14,7 @@ from support.node import Node, port_free, wait_for
 from support.ordered import FLOOR, PER_MS, append, shop, start_old
 from support.resp import Client, Error, as_dict, encode
 from test_cluster import Cluster, start_as_upgraded
+from test_runs import RUNS_FORMAT
 
 ORDER_FORMAT = 9
 LANE = 1024  # of 4 buckets
@@ -147,7 +148,7 @@ def test_a_new_store_has_positions_from_its_first_event(start: Start) -> None:
     node = start()
     with node.client() as client:
         assert position(client.ok("EAPPEND", "order-1", "Placed")) >= FLOOR
-        assert state(client) == "on" and node.data_format() >= ORDER_FORMAT
+        assert state(client) == "on" and node.data_format() == RUNS_FORMAT
 
 
 @pytest.mark.slow
@@ -183,7 +184,7 @@ def test_a_new_cluster_begins_by_itself(cluster: Cluster) -> None:
     for node in cluster.nodes:
         with node.client() as client:
             assert is_ascending([append(client, [event])[0].position for event in shop(8)])
-            assert state(client) == "on" and node.data_format() >= ORDER_FORMAT
+            assert state(client) == "on" and node.data_format() == RUNS_FORMAT
 
 
 @pytest.mark.slow
