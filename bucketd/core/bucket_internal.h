@@ -62,6 +62,12 @@ struct bucket {
     struct bucket_stats stats;
 };
 
+/* For a value of bucket_config, where 0 means the default. */
+static inline uint64_t or_default(uint64_t value, uint64_t otherwise)
+{
+    return value != 0 ? value : otherwise;
+}
+
 /* --- dispatch.c --- */
 /* A read has passed the gate. */
 void dispatch_read(void *ctx, uint32_t link, const struct msg *msg);

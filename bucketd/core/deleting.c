@@ -12,11 +12,6 @@ static void on_erased(void *ctx, uint64_t idx);
 static bool is_whole(void *ctx);
 static uint64_t reload(struct bucket *bucket, uint64_t now);
 
-static uint64_t or_default(uint64_t value, uint64_t otherwise)
-{
-    return value != 0 ? value : otherwise;
-}
-
 void deleting_init(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;

@@ -12,9 +12,8 @@ void merging_init(struct bucket *bucket)
     const struct upkeep_config upkeep = {
         .runs = &bucket->runs,
         .content = config->run_content,
-        .file_bytes = config->run_file_bytes != 0 ? config->run_file_bytes : FILE_BYTES_DEFAULT,
-        .bytes_per_s =
-            config->merge_bytes_per_s != 0 ? config->merge_bytes_per_s : BYTES_PER_S_DEFAULT,
+        .file_bytes = or_default(config->run_file_bytes, FILE_BYTES_DEFAULT),
+        .bytes_per_s = or_default(config->merge_bytes_per_s, BYTES_PER_S_DEFAULT),
         .check_bytes_per_s = config->scrub_bytes_per_s,
         .ctx = bucket,
         .on_damage = repair_on_damage,

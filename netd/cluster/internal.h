@@ -86,6 +86,12 @@ static inline bool cluster_is_listed(const struct cluster *cluster)
     return cluster->roster.count > 0;
 }
 
+static inline struct clock_reading cluster_read_clocks(const struct cluster *cluster)
+{
+    return (struct clock_reading){.wall_ns = netd_env_wall_ns(cluster->config.env),
+                                  .monotonic_ns = netd_env_ns(cluster->config.env)};
+}
+
 /* --- moves.c: only with a list --- */
 /* The list is there for the first time, or has changed. */
 void moves_on_roster(struct cluster *cluster);

@@ -182,8 +182,7 @@ static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive)
     }
     if (!alive)
         node_clock_on_silence(router_clock(cluster->config.router), node,
-                              (struct clock_reading){netd_env_wall_ns(cluster->config.env),
-                                                     netd_env_ns(cluster->config.env)});
+                              cluster_read_clocks(cluster));
     router_node_state(cluster->config.router, node, alive);
     ranks_on_node(&cluster->moves.ranks, node, alive);
     cluster->moves.stale = true;

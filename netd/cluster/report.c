@@ -244,8 +244,7 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
 static void view_clocks(const struct cluster *cluster, struct cluster_view *view)
 {
     struct node_clock *clock = router_clock(cluster->config.router);
-    struct clock_reading now = {.wall_ns = netd_env_wall_ns(cluster->config.env),
-                                .monotonic_ns = netd_env_ns(cluster->config.env)};
+    struct clock_reading now = cluster_read_clocks(cluster);
     for (uint32_t i = 0; i < view->node_count; i++) {
         int64_t skew_ms = node_clock_skew_ns(clock, i, now) / 1000000;
         view->nodes[i].clock_ahead_ms = skew_ms > 0 ? (uint64_t)skew_ms : 0;

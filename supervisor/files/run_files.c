@@ -35,8 +35,7 @@ static void verify_name(void *ctx, const char *name)
 {
     struct verifying *verifying = ctx;
     char path[RUN_PATH_LEN];
-    const int len = snprintf(path, sizeof path, RUNS_DIR "/%s", name);
-    if ((size_t)len >= sizeof path || strcmp(path + len - 4, ".run") != 0)
+    if (!run_file_path_of_name(name, path))
         return;
     enum err err = ERR_CORRUPT;
     for (unsigned tries = 0; tries < TRIES && err != ERR_OK && err != ERR_NOTFOUND; tries++) {

@@ -4,8 +4,6 @@
  * goes on where it was. */
 #include "bucketd/core/runs/runs.h"
 
-#include <stdio.h>
-
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
@@ -47,9 +45,8 @@ static void on_name(void *ctx, const char *name)
     struct env *env = found->runs->segments->config.env;
     struct run_file *file = NULL;
     char path[RUN_PATH_LEN];
-    const int len = snprintf(path, sizeof path, RUNS_DIR "/%s", name);
     found->names++;
-    if (!found->are_wanted || (size_t)len >= sizeof path || strcmp(path + len - 4, ".run") != 0)
+    if (!found->are_wanted || !run_file_path_of_name(name, path))
         return;
     const enum err err = run_file_open(env->disk, path, &file);
     if (err != ERR_OK) {

@@ -50,6 +50,12 @@ void run_file_path(const struct run_header *header, char path[static RUN_PATH_LE
              (uint32_t)header->id.from, (uint32_t)header->id.to, (uint32_t)header->hash_from);
 }
 
+bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN])
+{
+    const int len = snprintf(path, RUN_PATH_LEN, RUNS_DIR "/%s", name);
+    return (size_t)len < RUN_PATH_LEN && strcmp(path + len - 4, ".run") == 0;
+}
+
 uint32_t run_file_base(const struct run_header *header)
 {
     return crc32c(crc32c(0, &header->id, sizeof header->id), &header->hash_from,
