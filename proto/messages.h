@@ -56,7 +56,8 @@ enum relay_kind {
     RELAY_LINK_LOST,
     RELAY_NOTICE, /* peer_down for the bucket's process, from the node where that process ended */
     RELAY_TICK,   /* as RELAY_PEER: one routine tick, that may wait a little for company */
-    RELAY_ENTRIES /* as RELAY_PEER: entries, perhaps many: nothing else waits behind them */
+    RELAY_ENTRIES, /* as RELAY_PEER: entries, perhaps many: nothing else waits behind them */
+    RELAY_DETOUR   /* between netds: a `detour` */
 };
 
 /* What the processes of a bucket say to each other: if it is lost, it is said again. */

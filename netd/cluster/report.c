@@ -11,6 +11,7 @@
 static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t bucket);
 static enum node_health health_of(const struct cluster *cluster);
 static void place_in_view(const struct cluster *cluster, struct cluster_view *view);
+static void view_links(const struct cluster *cluster, struct cluster_view *view);
 static void view_self(const struct cluster *cluster, struct rec_report_node *node);
 static void view_peer(const struct cluster *cluster, const struct peer_info *info,
                       struct rec_report_node *node);
@@ -125,6 +126,8 @@ void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
         if (cluster->locals[i].placed)
             view_hear(ret_view, cluster->self, &bucket);
     }
+    if (cluster->peers != NULL)
+        view_links(cluster, ret_view);
     ret_view->own_faults = cluster->config.faults;
     view_finish(ret_view);
 }
@@ -139,6 +142,17 @@ static void place_in_view(const struct cluster *cluster, struct cluster_view *vi
             view_add_holder(view, i, cluster->self);
         for (uint32_t k = 0; k < holders->count; k++)
             view_add_holder(view, i, holders->list[k].node);
+    }
+}
+
+static void view_links(const struct cluster *cluster, struct cluster_view *view)
+{
+    for (uint32_t from = 0; from < view->node_count; from++) {
+        for (uint32_t to = from + 1; to < view->node_count; to++) {
+            if (peers_is_detoured(cluster->peers, from, to) ||
+                peers_is_detoured(cluster->peers, to, from))
+                BUF_PUSH(struct view_link, &view->links_down, ((struct view_link){from, to}));
+        }
     }
 }
 

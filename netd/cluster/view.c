@@ -21,6 +21,7 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
 static void find_leader(struct cluster_view *view, struct view_bucket *bucket);
 static void find_moves(struct cluster_view *view, const struct view_bucket *bucket);
 static void find_node_problems(struct cluster_view *view);
+static void find_link_problems(struct cluster_view *view);
 static void find_faults(struct cluster_view *view, const struct rec_report_node *node,
                         const char *name);
 static void find_differences(struct cluster_view *view, enum view_reason reason);
@@ -95,6 +96,7 @@ void view_release(struct cluster_view *view)
     free(view->nodes);
     free(view->buckets);
     free(view->replicas);
+    buf_release(&view->links_down);
     buf_release(&view->problems);
     *view = (struct cluster_view){0};
 }
@@ -144,6 +146,7 @@ void view_finish(struct cluster_view *view)
     for (uint32_t i = 0; i < view->node_count; i++)
         view->nodes_shown += view_shows(view, i);
     find_node_problems(view);
+    find_link_problems(view);
     find_differences(view, REASON_USERS_DIFFER);
     find_differences(view, REASON_RULES_DIFFER);
     for (uint32_t i = 0; i < view->bucket_count; i++)
@@ -240,7 +243,7 @@ void view_print_reasons(const struct cluster_view *view, struct buf *out)
         [REASON_REPLICA_BEHIND] = "replica_behind", [REASON_PROCESS_DOWN] = "process_down",
         [REASON_LOG_DAMAGED] = "log_damaged",       [REASON_DISK_FULL] = "disk_full",
         [REASON_USERS_DIFFER] = "users_differ",     [REASON_RULES_DIFFER] = "rules_differ",
-        [REASON_NODE_FAULT] = "node_fault",
+        [REASON_NODE_FAULT] = "node_fault",         [REASON_LINK_DOWN] = "link_down",
     };
     for (unsigned i = 0; i < VIEW_REASONS; i++)
         buf_printf(out, "problem_%s %u\n", names[i], view->reasons[i]);
@@ -285,6 +288,16 @@ static void find_node_problems(struct cluster_view *view)
                         node->replicas);
         find_faults(view, node, name);
     }
+}
+
+static void find_link_problems(struct cluster_view *view)
+{
+    const struct view_link *links = BUF_ITEMS(struct view_link, &view->links_down);
+    for (size_t i = 0; i < BUF_COUNT(struct view_link, &view->links_down); i++)
+        add_problem(view, VIEW_DEGRADED, REASON_LINK_DOWN,
+                    "the link between node %u and node %u is down, and a third node carries their "
+                    "traffic: check the network",
+                    links[i].from, links[i].to);
 }
 
 /* Only the node itself knows the cause. */

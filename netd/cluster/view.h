@@ -23,15 +23,21 @@ enum view_reason {
     REASON_DISK_FULL,
     REASON_USERS_DIFFER,
     REASON_RULES_DIFFER,
-    REASON_NODE_FAULT
+    REASON_NODE_FAULT,
+    REASON_LINK_DOWN
 };
-#define VIEW_REASONS 9u
+#define VIEW_REASONS 10u
 
 struct view_bucket {
     uint32_t first, count; /* of view.replicas, in the order of placement */
     uint32_t wanted;       /* so many of them, from the first on, should stay */
     uint32_t leader;       /* index in view.replicas; VIEW_NONE: none known that lives */
     uint64_t term;         /* the highest that was heard of */
+};
+
+/* Two nodes that reach each other only through a third one. */
+struct view_link {
+    uint32_t from, to;
 };
 
 struct cluster_view {
@@ -42,6 +48,7 @@ struct cluster_view {
     struct rec_report_node *nodes; /* by index */
     struct view_bucket *buckets;
     struct rec_report_replica *replicas;
+    struct buf links_down;           /* struct view_link */
     const struct faults *own_faults; /* with their causes; NULL: not known */
     /* By view_finish: */
     enum view_state state;

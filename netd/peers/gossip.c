@@ -78,6 +78,7 @@ void peers_set_clock(struct peers *peers, uint64_t clock)
 struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
 {
     const struct endpoints *own = &peers->endpoints;
+    const size_t set_bytes = (peers->node_count + 7) / 8;
     uint64_t now = now_us(peers);
     peers->body.len = 0;
     msg_pack_gossip(&peers->body, &(struct msg_gossip){
@@ -103,6 +104,9 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .sentinel_host = span_str(own->sentinel.host),
                                       .sentinel_port = own->sentinel.port,
                                       .announced = own->is_announced,
+                                      .neighbours = span_of(peers->neighbours.bits, set_bytes),
+                                      .detoured = span_of(peers->detoured.bits, set_bytes),
+                                      .dialled = to->detour.is_dialled,
                                   });
     return buf_span(&peers->body);
 }
@@ -137,6 +141,14 @@ static void take_endpoints(struct peer_node *node, const struct msg_gossip *goss
     };
 }
 
+static struct node_set node_set_of(struct span bits)
+{
+    struct node_set set = {0};
+    if (bits.len > 0)
+        memcpy(set.bits, bits.ptr, min_u64(bits.len, sizeof set.bits));
+    return set;
+}
+
 enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *gossip)
 {
     uint32_t count = 0, buckets = node->peers->config->bucket.count;
@@ -161,6 +173,9 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->rules = gossip->rules;
     node->faults = gossip->faults;
     node->list = gossip->list;
+    node->neighbours = node_set_of(gossip->neighbours);
+    node->detoured = node_set_of(gossip->detoured);
+    node->detour.has_dialled = gossip->dialled != 0;
     node->has_told = true;
     node->list_due |= node->peers->roster_hash != 0 && gossip->list != node->peers->roster_hash;
     peers_take_format(node, gossip->format, gossip->sends);
@@ -217,12 +232,20 @@ uint64_t peers_boot(const struct peers *peers, uint32_t node)
     return peers->nodes[node].alive ? peers->nodes[node].boot : 0;
 }
 
+bool peers_is_detoured(const struct peers *peers, uint32_t from, uint32_t to)
+{
+    const struct peer_node *node = &peers->nodes[from];
+    if (from == peers->own.node)
+        return peers->nodes[to].alive && peers->nodes[to].detour.through != NULL;
+    return node->has_told && node_set_has(&node->detoured, to);
+}
+
 bool peers_flushed(const struct peers *peers)
 {
     for (uint32_t i = 0; i < peers->node_count; i++) {
         const struct peer_node *node = &peers->nodes[i];
         if (node->alive &&
-            (peer_outbox_bytes(&node->outbox) > 0 || !peer_wire_ready(peers->wire, i)))
+            (peer_outbox_bytes(&node->outbox) > 0 || !way_is_ready(node)))
             return false;
     }
     return true;

@@ -1,8 +1,10 @@
-/* What peers.c (sessions and frames), gossip.c (what nodes tell of themselves), listing.c (which
- * nodes there are) and refusals.c (who isn't let in) share. */
+/* What the files behind peers.h share: peers.c (turns, and frames that arrive), send.c (frames that
+ * leave), alive.c (sessions begin and end), detour.c (which way frames take), gossip.c (what nodes
+ * tell of themselves), listing.c (which nodes there are) and refusals.c (who isn't let in). */
 #pragma once
 
 #include "netd/discovery/mdns.h"
+#include "netd/peers/detour.h"
 #include "netd/peers/items.h"
 #include "netd/peers/session.h"
 #include "netd/peers/warnings.h"
@@ -24,6 +26,7 @@ struct peer_node {
     struct peer_outbox outbox;
     size_t patient_bytes; /* of the outbox, from its front: they wait for company */
     struct peer_inbox inbox;
+    struct detour detour;
     struct peer_source *source; /* that its last believed frame came by; NULL: none */
     bool connected;             /* our connection to it */
     bool alive;                 /* as the callbacks were told; boot is that session's */
@@ -50,6 +53,7 @@ struct peer_node {
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
     uint64_t users, rules, faults, list;
+    struct node_set neighbours, detoured;
     struct endpoints endpoints;
     struct endpoint dialled; /* where our connection went when it told them */
     bool has_told; /* a gossip has come in this session */
@@ -74,6 +78,7 @@ struct peers {
     uint64_t roster_hash;
     struct buf scratch; /* the frame being read, unpacked */
     struct buf body;    /* the gossip being sent */
+    struct buf detour_scratch, detour_frame, detour_message;
     struct peer_warnings warnings;
     uint64_t refused[PEER_REFUSAL_COUNT];
     uint64_t ticked_ms, absent_ms; /* absent_ms: when absent nodes were last mentioned */
@@ -85,8 +90,24 @@ struct peers {
     uint64_t users, rules, faults, clock;
     struct endpoints endpoints;
     struct buf buckets, silences;
+    struct node_set neighbours, detoured; /* as of the last tick */
     uint64_t format_heard;
 };
+
+/* A frame on a detour, which has no source, lies within another one. */
+static inline struct buf *peers_scratch(struct peers *peers, const struct peer_source *source)
+{
+    return source != NULL ? &peers->scratch : &peers->detour_scratch;
+}
+
+/* --- send.c, alive.c --- */
+/* Sends as much as the way to the node takes. */
+void peers_push(struct peer_node *node);
+void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *hello);
+/* Ends the session, where there is one, and asks for the next. */
+void peers_end_session(struct peer_node *node, const char *why);
+/* What a session's end means to all but the session itself. */
+void peers_session_over(struct peer_node *node, const char *why);
 
 /* --- listing.c --- */
 /* 16 random bytes. */
@@ -97,7 +118,8 @@ void peers_take_nodes(struct peers *peers);
 bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t listed,
                         uint64_t directory);
 /* Looks at a frame before its session does. A hello by TLS may come from a node that this one
- * doesn't know yet, from a new address, or from a machine that has lost its index. */
+ * doesn't know yet, from a new address, or from a machine that has lost its index. `source` is NULL
+ * on a detour. */
 enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
                                const struct peer_head *head, struct span frame);
 /* A session has begun: tells on_moved if the list's address is of no use. */

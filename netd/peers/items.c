@@ -31,7 +31,7 @@ static uint64_t queue_key(uint64_t kind, uint64_t bucket)
 {
     if (kind == RELAY_PEER || kind == RELAY_TICK || kind == RELAY_NOTICE)
         return 0;
-    return 2 * bucket + (kind == RELAY_ENTRIES) + 1;
+    return kind == RELAY_DETOUR ? UINT64_MAX : 2 * bucket + (kind == RELAY_ENTRIES) + 1;
 }
 
 void peer_outbox_release(struct peer_outbox *outbox)

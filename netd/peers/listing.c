@@ -10,7 +10,7 @@
 
 static struct peer_node *place_of(struct peers *peers, uint32_t index);
 static void name_node(struct peer_node *node, const struct roster_entry *entry);
-static bool read_message(struct peers *peers, const struct peer_head *head, struct span frame,
+static bool read_message(struct buf *scratch, const struct peer_head *head, struct span frame,
                          struct msg *ret_msg);
 
 struct uuid peers_new_nonce(struct peers *peers)
@@ -103,8 +103,9 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
 {
     bool known = peers->nodes[head->from_node].peers != NULL;
     struct msg msg;
-    if ((head->flags & PEER_HELLO) == 0 || peer_source_node(source) == PEER_NOBODY ||
-        !read_message(peers, head, frame, &msg) || msg.tag != TAG_peer_hello)
+    if ((head->flags & PEER_HELLO) == 0 ||
+        (source != NULL && peer_source_node(source) == PEER_NOBODY) ||
+        !read_message(peers_scratch(peers, source), head, frame, &msg) || msg.tag != TAG_peer_hello)
         return known ? PEER_OK : PEER_REFUSED_FROM_NODE;
     const struct msg_peer_hello *hello = &msg.u.peer_hello;
     if (!known && hello->listed == 0)
@@ -112,10 +113,11 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
     /* It has joined while this node was away. Its session will bring the list. */
     struct peer_node *node = place_of(peers, head->from_node);
     if (peers_is_displaced(peers, node->node, hello->listed, hello->directory)) {
-        peers_take_rival(node, peer_source_address(source));
+        if (source != NULL)
+            peers_take_rival(node, peer_source_address(source));
         return PEER_REFUSED_SETTINGS;
     }
-    if (hello->port != 0 && hello->port <= UINT16_MAX && !node->connected) {
+    if (source != NULL && hello->port != 0 && hello->port <= UINT16_MAX && !node->connected) {
         char address[ADDRESS_TEXT_LEN];
         address_join(peer_source_address(source), (uint16_t)hello->port, address);
         peer_wire_heard_at(peers->wire, node->node, address);
@@ -124,11 +126,11 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
 }
 
 /* Of a frame that came by TLS. */
-static bool read_message(struct peers *peers, const struct peer_head *head, struct span frame,
+static bool read_message(struct buf *scratch, const struct peer_head *head, struct span frame,
                          struct msg *ret_msg)
 {
     struct span body;
-    return peer_frame_open(frame, head, NULL, &peers->scratch, &body) == PEER_OK &&
+    return peer_frame_open(frame, head, NULL, scratch, &body) == PEER_OK &&
            msg_unpack(&body, ret_msg) == ERR_OK;
 }
 
@@ -152,7 +154,7 @@ bool peers_on_join(struct peers *peers, struct peer_source *source, struct span 
     struct peer_head head;
     struct msg msg;
     if (peers->callbacks.on_join == NULL || peer_frame_head(frame, &head) != PEER_OK ||
-        !read_message(peers, &head, frame, &msg) || msg.tag != TAG_join_req ||
+        !read_message(peers_scratch(peers, source), &head, frame, &msg) || msg.tag != TAG_join_req ||
         msg.u.join_req.node != peer_source_node(source)) {
         peers_count_refusal(peers, peer_source_address(source), NULL, PEER_REFUSED_BODY, false);
         return false;

@@ -1,4 +1,4 @@
-/* Sessions with the other nodes: their beginnings and ends, frames in and out. */
+/* The other nodes: items, ticks, connections, and the frames that arrive. */
 #include "netd/peers/peers.h"
 
 #include <stdlib.h>
@@ -12,8 +12,6 @@
 #define HELLO_MS 250u
 /* Hellos that the other side's may ask for between two ticks: somebody may play recordings. */
 #define ANSWERS_MAX 5u
-/* Frames for one node in one turn of the loop (about 1 MiB), so that other nodes get their turn. */
-#define BURST_MAX 12u
 /* Ticks that far apart: this process stood still, not the others. */
 #define STALL_MS 1000u
 /* Where nobody listens so long after a session's end, nobody is about to: a netd that is started
@@ -22,25 +20,31 @@
 /* And to nodes that are absent (internal.h). */
 #define ABSENT_HELLO_MS 1000u
 
+/* How a frame has come. */
+struct origin {
+    struct peer_source *source; /* NULL: on a detour ... */
+    struct peer_node *through;  /* ... through this node */
+    uint32_t proven;            /* the sender, by TLS on each hop; PEER_NOBODY: it is plain */
+};
+
 static bool on_frame(void *ctx, struct peer_source *source, struct span frame);
-static enum peer_refusal on_hello(struct peer_node *node, struct peer_source *source,
+static bool take_frame(struct peers *peers, struct origin origin, struct span frame);
+static enum peer_refusal on_hello(struct peer_node *node, struct origin origin,
                                   const struct peer_head *head, struct span body);
-static enum peer_refusal on_messages(struct peer_node *node, struct peer_source *source,
+static enum peer_refusal on_messages(struct peer_node *node, struct origin origin,
                                      struct span body);
-static enum peer_refusal on_item(struct peer_node *node, const struct msg_item *item);
-static bool refuse(struct peers *peers, struct peer_source *source, struct peer_node *node,
+static enum peer_refusal on_item(struct peer_node *node, struct origin origin,
+                                 const struct msg_item *item);
+static void on_detour(struct peer_node *neighbour, struct span bytes);
+static bool refuse(struct peers *peers, struct origin origin, struct peer_node *node,
                    enum peer_refusal refusal);
 static void believe(struct peer_node *node, struct peer_source *source);
-static void begin_session(struct peer_node *node, const struct msg_peer_hello *hello);
-static void end_session(struct peer_node *node, const char *why);
-static void session_over(struct peer_node *node, const char *why);
 static void on_source_lost(void *ctx, struct peer_source *source);
 static void on_connected(void *ctx, uint32_t node);
 static void on_disconnected(void *ctx, uint32_t node);
 static void on_refused(void *ctx, uint32_t node);
 static void on_ready(void *ctx, uint32_t node);
 static unsigned give_hints(void *ctx, uint32_t node, struct sockaddr_storage *to, unsigned max);
-static void push(struct peer_node *node);
 static void judge_connection(struct peer_node *node);
 static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_VOUCH_BYTES]);
 static void tick_node(struct peer_node *node, uint64_t now_ms);
@@ -106,7 +110,7 @@ void peers_on_roster(struct peers *peers)
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
         if (node->alive && peers_is_displaced(peers, i, node->listed, node->directory))
-            end_session(node, "another machine has its index now");
+            peers_end_session(node, "another machine has its index now");
         node->list_due = node->alive;
     }
     peers_take_nodes(peers);
@@ -143,6 +147,9 @@ static void free_nodes(struct peers *peers)
     peer_key_free(peers->hello_key);
     buf_release(&peers->scratch);
     buf_release(&peers->body);
+    buf_release(&peers->detour_scratch);
+    buf_release(&peers->detour_frame);
+    buf_release(&peers->detour_message);
     buf_release(&peers->buckets);
     buf_release(&peers->silences);
     free(peers);
@@ -172,13 +179,17 @@ void peers_hurry(struct peers *peers)
         peers->nodes[i].patient_bytes = 0;
 }
 
+static bool has_something_due(const struct peer_node *node)
+{
+    return node->hello_due || node->gossip_due || node->list_due || node->holds.len > 0 ||
+           peer_outbox_bytes(&node->outbox) > node->patient_bytes;
+}
+
 void peers_flush(struct peers *peers)
 {
     for (uint32_t i = 0; i < peers->node_count; i++) {
-        struct peer_node *node = &peers->nodes[i];
-        if (node->hello_due || node->gossip_due || node->list_due || node->holds.len > 0 ||
-            peer_outbox_bytes(&node->outbox) > node->patient_bytes)
-            push(node);
+        if (has_something_due(&peers->nodes[i]))
+            peers_push(&peers->nodes[i]);
     }
 }
 
@@ -190,7 +201,7 @@ void peers_set_format(struct peers *peers, uint64_t format)
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
         if (node->alive && node->knows < format)
-            end_session(node, "its program doesn't know this node's data");
+            peers_end_session(node, "its program doesn't know this node's data");
         node->gossip_due = node->alive;
     }
 }
@@ -221,14 +232,21 @@ static void tick_node(struct peer_node *node, uint64_t now_ms)
     node->answers_left = ANSWERS_MAX;
     judge_connection(node);
     if (node->alive && now_ms - node->heard_ms > config->heartbeat.timeout_ms)
-        end_session(node, "unheard");
+        peers_end_session(node, "unheard");
+    const char *why = detour_tick(node, now_ms);
+    if (why != NULL)
+        peers_end_session(node, why);
+    const bool is_direct = node->detour.through == NULL;
+    node_set_put(&node->peers->neighbours, node->node,
+                 node->alive && is_direct && node->session.tls);
+    node_set_put(&node->peers->detoured, node->node, node->alive && !is_direct);
     if (node->alive) {
         if (now_ms - node->gossip_ms >= node->heartbeat_ms)
             node->gossip_due = true;
         return;
     }
     uint64_t pause_ms = peers_is_absent(node, now_ms) ? ABSENT_HELLO_MS : HELLO_MS;
-    if (node->connected && now_ms - node->hello_ms >= pause_ms)
+    if ((node->connected || !is_direct) && now_ms - node->hello_ms >= pause_ms)
         node->hello_due = true;
 }
 
@@ -236,7 +254,8 @@ static void tick_node(struct peer_node *node, uint64_t now_ms)
 static void judge_connection(struct peer_node *node)
 {
     struct peers *peers = node->peers;
-    const struct sockaddr *proven = peer_wire_judge(peers->wire, node->node, node->alive);
+    const struct sockaddr *proven =
+        peer_wire_judge(peers->wire, node->node, node->alive && node->detour.through == NULL);
     if (peers->mdns != NULL && proven != NULL)
         mdns_prove(peers->mdns, node->node, proven);
 }
@@ -247,67 +266,26 @@ static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_V
     return peer_session_vouched(&peers->nodes[node].session, vouch);
 }
 
-/* --- Frames out --- */
-
-/* As much as the socket takes: a hello that is due before all else (it opens the session), then
- * gossip and the list, then items. */
-static void push(struct peer_node *node)
-{
-    struct peers *peers = node->peers;
-    struct peer_wire *wire = peers->wire;
-    for (unsigned burst = 1; peer_wire_ready(wire, node->node); burst++) {
-        struct span body = {0};
-        size_t len;
-        uint64_t items = 0;
-        bool tls = peer_wire_is_tls(wire, node->node);
-        if (node->hello_due) {
-            node->hello_due = false;
-            node->hello_ms = netd_env_ms(peers->env);
-            len = peer_session_seal_hello(&node->session, tls,
-                                          peer_wire_room(wire, node->node, PEER_HELLO_BYTES_MAX));
-        } else if (!node->alive) {
-            return;
-        } else {
-            if (node->gossip_due) {
-                node->gossip_due = false;
-                node->gossip_ms = netd_env_ms(peers->env);
-                body = peers_make_gossip(peers, node);
-            } else if (node->list_due || node->holds.len > 0) {
-                body = peers_take_notes(node);
-            } else {
-                body = peer_outbox_take(&node->outbox, &items);
-                node->stats.items_out += items;
-                node->patient_bytes = 0;
-            }
-            if (body.len == 0)
-                return;
-            uint8_t *room = peer_wire_room(wire, node->node, peer_frame_bytes_max(body.len));
-            ASSERT(node->session.tls == tls);
-            len = peer_session_seal(&node->session, body, room);
-        }
-        node->stats.frames_out++;
-        node->stats.bytes_out += len;
-        peer_wire_send(wire, node->node, len, burst == BURST_MAX);
-    }
-}
+/* --- Connections --- */
 
 static void on_ready(void *ctx, uint32_t node)
 {
     struct peers *peers = ctx;
-    push(&peers->nodes[node]);
+    peers_push(&peers->nodes[node]);
 }
-
-/* --- Connections --- */
 
 static void on_connected(void *ctx, uint32_t node)
 {
     struct peers *peers = ctx;
     struct peer_node *to = &peers->nodes[node];
     to->connected = true;
+    detour_on_connection(to);
+    if (to->detour.through != NULL)
+        return;
     if (to->session.open && to->session.tls != peer_wire_is_tls(peers->wire, node))
-        end_session(to, "it closes encrypted connections");
+        peers_end_session(to, "it closes encrypted connections");
     to->hello_due = true;
-    push(to);
+    peers_push(to);
 }
 
 static unsigned give_hints(void *ctx, uint32_t node, struct sockaddr_storage *to, unsigned max)
@@ -319,8 +297,11 @@ static unsigned give_hints(void *ctx, uint32_t node, struct sockaddr_storage *to
 static void on_disconnected(void *ctx, uint32_t node)
 {
     struct peers *peers = ctx;
-    peers->nodes[node].connected = false;
-    end_session(&peers->nodes[node], "connection lost");
+    struct peer_node *to = &peers->nodes[node];
+    to->connected = false;
+    detour_on_connection(to);
+    if (to->detour.through == NULL)
+        peers_end_session(to, "connection lost");
 }
 
 static void on_refused(void *ctx, uint32_t number)
@@ -345,7 +326,7 @@ static void on_source_lost(void *ctx, struct peer_source *source)
         if (node->source != source)
             continue;
         node->source = NULL;
-        end_session(node, "it closed its connection");
+        peers_end_session(node, "it closed its connection");
     }
 }
 
@@ -353,41 +334,48 @@ static void on_source_lost(void *ctx, struct peer_source *source)
 
 static bool on_frame(void *ctx, struct peer_source *source, struct span frame)
 {
-    struct peers *peers = ctx;
+    if (peer_source_joins(source))
+        return peers_on_join(ctx, source, frame);
+    return take_frame(ctx, (struct origin){.source = source, .proven = peer_source_node(source)},
+                      frame);
+}
+
+static bool take_frame(struct peers *peers, struct origin origin, struct span frame)
+{
+    struct buf *scratch = peers_scratch(peers, origin.source);
     struct peer_node *node = NULL;
     struct peer_head head;
     struct span body;
     enum peer_refusal refusal = PEER_REFUSED_LENGTH;
-    if (peer_source_joins(source))
-        return peers_on_join(peers, source, frame);
     if (frame.len > 0)
         refusal = peer_session_sender(&peers->own, NODE_COUNT_MAX, frame, &head);
-    uint32_t proven = peer_source_node(source);
+    const uint32_t proven = origin.proven;
     if (refusal == PEER_OK && proven != PEER_NOBODY && proven != head.from_node)
         refusal = PEER_REFUSED_FROM_NODE;
     if (refusal == PEER_OK)
-        refusal = peers_screen(peers, source, &head, frame);
+        refusal = peers_screen(peers, origin.source, &head, frame);
     if (refusal == PEER_OK) {
         node = &peers->nodes[head.from_node];
         refusal = peer_session_open(&node->session, &head, proven != PEER_NOBODY, frame,
-                                    &peers->scratch, &body);
+                                    scratch, &body);
     }
     if (refusal == PEER_OK) {
         node->stats.frames_in++;
         node->stats.bytes_in += frame.len;
-        refusal = (head.flags & PEER_HELLO) != 0 ? on_hello(node, source, &head, body)
-                                                 : on_messages(node, source, body);
+        refusal = (head.flags & PEER_HELLO) != 0 ? on_hello(node, origin, &head, body)
+                                                 : on_messages(node, origin, body);
     }
-    return refusal == PEER_OK || refuse(peers, source, node, refusal);
+    return refusal == PEER_OK || refuse(peers, origin, node, refusal);
 }
 
-static enum peer_refusal on_hello(struct peer_node *node, struct peer_source *source,
+static enum peer_refusal on_hello(struct peer_node *node, struct origin origin,
                                   const struct peer_head *head, struct span body)
 {
     struct peer_hello_result result;
     struct msg_peer_hello hello;
     struct peer_wire *wire = node->peers->wire;
-    bool tls = peer_source_node(source) != PEER_NOBODY;
+    struct peer_source *source = origin.source;
+    bool tls = origin.proven != PEER_NOBODY;
     /* A session goes both ways by TLS, or both ways without. */
     if (node->connected && tls != peer_wire_is_tls(wire, node->node)) {
         if (!tls)
@@ -402,34 +390,36 @@ static enum peer_refusal on_hello(struct peer_node *node, struct peer_source *so
     if (refusal != PEER_OK)
         return refusal;
     if (result.ended)
-        session_over(node, node->session.boot == node->boot ? "it lost the session"
+        peers_session_over(node, node->session.boot == node->boot ? "it lost the session"
                                                             : "it was started again");
     /* Proved to be no recording, by its echo or by its number in the session. */
     if (node->session.open && node->session.boot == head->from_boot)
         believe(node, source);
-    else
+    else if (source != NULL)
         peer_source_greet(source);
-    if (node->peers->mdns != NULL) {
+    if (!node->alive || hello.want)
+        detour_follow(node, origin.through);
+    if (node->peers->mdns != NULL && source != NULL) {
         uint8_t vouch[PEER_VOUCH_BYTES];
         peer_session_vouch(&node->session, &hello, vouch);
         peer_source_vouch(source, vouch);
     }
     if (result.opened)
-        begin_session(node, &hello);
+        peers_begin_session(node, &hello);
     else if (result.answer && node->answers_left > 0) {
         node->answers_left--;
         node->hello_due = true;
         if (!node->connected)
             peer_wire_hurry(wire, node->node);
     }
-    push(node);
+    peers_push(node);
     return PEER_OK;
 }
 
-static enum peer_refusal on_messages(struct peer_node *node, struct peer_source *source,
+static enum peer_refusal on_messages(struct peer_node *node, struct origin origin,
                                      struct span body)
 {
-    believe(node, source);
+    believe(node, origin.source);
     struct msg msg;
     enum peer_refusal refusal = PEER_OK;
     while (body.len > 0 && refusal == PEER_OK && node->alive) {
@@ -439,7 +429,7 @@ static enum peer_refusal on_messages(struct peer_node *node, struct peer_source 
         if (err != ERR_OK) {
             refusal = PEER_REFUSED_BODY;
         } else if (msg.tag == TAG_item) {
-            refusal = on_item(node, &msg.u.item);
+            refusal = on_item(node, origin, &msg.u.item);
         } else if (msg.tag == TAG_gossip) {
             if (peers_take_gossip(node, &msg.u.gossip) != ERR_OK)
                 refusal = PEER_REFUSED_BODY;
@@ -456,18 +446,21 @@ static enum peer_refusal on_messages(struct peer_node *node, struct peer_source 
     return refusal;
 }
 
-static enum peer_refusal on_item(struct peer_node *node, const struct msg_item *item)
+static enum peer_refusal on_item(struct peer_node *node, struct origin origin,
+                                 const struct msg_item *item)
 {
     const struct peers *peers = node->peers;
     bool whole;
     struct span bytes;
     if (node->sends > peers->own.settings.format) {
-        end_session(node, "this node's directory must note first that it gets newer data");
+        peers_end_session(node, "this node's directory must note first that it gets newer data");
         return PEER_REFUSED_SESSION;
     }
     if (item->bucket >= peers->config->bucket.count ||
         peer_inbox_put(&node->inbox, item, &whole, &bytes) != ERR_OK)
         return PEER_REFUSED_BODY;
+    if (whole && item->kind == RELAY_DETOUR && origin.through == NULL)
+        on_detour(node, bytes);
     /* Kinds of a newer version mean nothing here. */
     if (!whole || item->kind < RELAY_PEER || item->kind > RELAY_ENTRIES)
         return PEER_OK;
@@ -477,8 +470,19 @@ static enum peer_refusal on_item(struct peer_node *node, const struct msg_item *
     return PEER_OK;
 }
 
+static void on_detour(struct peer_node *neighbour, struct span bytes)
+{
+    struct msg msg;
+    if (msg_unpack(&bytes, &msg) != ERR_OK || msg.tag != TAG_detour ||
+        !detour_take(neighbour, &msg.u.detour))
+        return;
+    (void)take_frame(neighbour->peers,
+                     (struct origin){.through = neighbour, .proven = (uint32_t)msg.u.detour.from},
+                     msg.u.detour.frame);
+}
+
 /* True: the connection may go on. */
-static bool refuse(struct peers *peers, struct peer_source *source, struct peer_node *node,
+static bool refuse(struct peers *peers, struct origin origin, struct peer_node *node,
                    enum peer_refusal refusal)
 {
     /* Frames that arrive after a session's end are normal; other refusals are a mistake or an
@@ -491,11 +495,12 @@ static bool refuse(struct peers *peers, struct peer_source *source, struct peer_
         peers->refused[refusal]++;
         return true; /* both sides go on to tell each other; the log has it */
     }
-    peers_count_refusal(peers, peer_source_address(source), node, refusal, ordinary);
+    const char *address = origin.source != NULL ? peer_source_address(origin.source) : "detour";
+    peers_count_refusal(peers, address, node, refusal, ordinary);
     if (node != NULL && (refusal == PEER_REFUSED_GAP || refusal == PEER_REFUSED_BODY ||
                          refusal == PEER_REFUSED_LZ4))
         /* It had the right MAC. */
-        end_session(node, peer_refusal_name(refusal));
+        peers_end_session(node, peer_refusal_name(refusal));
     return ordinary;
 }
 
@@ -503,72 +508,6 @@ static void believe(struct peer_node *node, struct peer_source *source)
 {
     node->heard_ms = netd_env_ms(node->peers->env);
     node->source = source;
-    peer_source_believe(source);
-}
-
-/* --- Sessions --- */
-
-static void begin_session(struct peer_node *node, const struct msg_peer_hello *hello)
-{
-    struct peers *peers = node->peers;
-    ASSERT(node->session.open && !node->alive);
-    node->alive = true;
-    node->gone = false;
-    node->boot = node->last_boot = node->session.boot;
-    node->changed_ms = netd_env_ms(peers->env);
-    node->hello_due = node->gossip_due = true;
-    buf_clear(&node->refusal, 0);
-    node->stats.sessions++;
-    if (peers->mdns != NULL)
-        mdns_set_alive(peers->mdns, node->node, true);
-    node->age_ms = hello->age;
-    node->listed = hello->listed;
-    node->directory = hello->directory;
-    struct peer_settings theirs = peer_settings_of(hello);
-    node->knows = theirs.knows;
-    peers_take_format(node, theirs.format, 0);
-    node->version_len = min_u64(hello->version.len, sizeof node->version);
-    if (node->version_len > 0)
-        memcpy(node->version, hello->version.ptr, node->version_len);
-    log_info(peers->log, "peer.up", "node=%u name=\"%.*s\" boot=%lu version=\"%.*s\"", node->node,
-             (int)node->name.len, (char *)node->name.ptr, node->boot, (int)node->version_len,
-             node->version);
-    if (!node->session.tls)
-        log_warn(peers->log, "peer.not_encrypted",
-                 "node=%u name=\"%.*s\" explanation=\"it runs %.*s, which knows no encryption "
-                 "between nodes: upgrade it\"",
-                 node->node, (int)node->name.len, (char *)node->name.ptr, (int)node->version_len,
-                 node->version);
-    peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, true);
-    peers_check_address(node);
-}
-
-/* Ends the session, where there is one, and asks for the next. */
-static void end_session(struct peer_node *node, const char *why)
-{
-    if (!node->session.open)
-        return;
-    peer_session_end(&node->session, peers_new_nonce(node->peers));
-    session_over(node, why);
-    node->hello_due = node->connected;
-}
-
-/* What a session's end means to all but the session itself. */
-static void session_over(struct peer_node *node, const char *why)
-{
-    struct peers *peers = node->peers;
-    ASSERT(node->alive);
-    node->alive = node->has_told = false;
-    node->changed_ms = netd_env_ms(peers->env);
-    node->gossip_due = node->list_due = false;
-    node->holds.len = 0;
-    node->rtt_us = node->stamp_us = 0;
-    if (peers->mdns != NULL)
-        mdns_set_alive(peers->mdns, node->node, false);
-    node->stats.items_dropped += peer_outbox_clear(&node->outbox);
-    node->patient_bytes = 0;
-    peer_inbox_clear(&node->inbox);
-    log_info(peers->log, "peer.down", "node=%u name=\"%.*s\" boot=%lu reason=\"%s\"", node->node,
-             (int)node->name.len, (char *)node->name.ptr, node->boot, why);
-    peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, false);
+    if (source != NULL)
+        peer_source_believe(source);
 }

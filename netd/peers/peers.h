@@ -7,7 +7,8 @@
  * (netd/peers/items.h), or the session ends at both sides. It ends when a connection between the
  * two is lost, when a frame is missing, when the node comes back with another boot, and when it is
  * unheard for heartbeat.timeout_ms. What was on its way then may or may not have arrived: whoever
- * waits for answers asks again.
+ * waits for answers asks again. If only the link between the two has failed, their next session
+ * goes through a third node (netd/peers/detour.h).
  *
  * All items given to peers_send in one turn leave as one frame for each node (several where they
  * are many). Ticks (RELAY_TICK) wait for others to go with, or for peers_hurry: with many buckets
@@ -172,6 +173,8 @@ uint64_t peers_format_heard(const struct peers *peers);
 uint32_t peers_count(const struct peers *peers);
 /* The session's boot; 0: none, the node isn't alive. */
 uint64_t peers_boot(const struct peers *peers, uint32_t node);
+/* One node, which may be this one, reaches the other only through a third (netd/peers/detour.h). */
+bool peers_is_detoured(const struct peers *peers, uint32_t from, uint32_t to);
 /* Nothing given to peers_send waits any more: for a clean stop. */
 bool peers_flushed(const struct peers *peers);
 /* False for this node itself, and for an index that no node has. */

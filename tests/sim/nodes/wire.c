@@ -44,6 +44,7 @@ struct peer_wire {
 };
 
 static void dial(struct peer_wire *wire, uint32_t node);
+static void on_unwanted(void *ctx, uint64_t unused);
 static void on_arrival(void *ctx, uint64_t unused);
 static void on_notice(void *ctx, uint64_t unused);
 static void disconnect(struct peer_source *connection);
@@ -107,6 +108,18 @@ void peer_wire_tick(struct peer_wire *wire)
 void peer_wire_hurry(struct peer_wire *wire, uint32_t node)
 {
     wire->nodes[node].try_ns = 0;
+}
+
+void peer_wire_redial(struct peer_wire *wire, uint32_t node)
+{
+    if (wire->nodes[node].connection != NULL)
+        sched_after(&world_of(wire)->sched, PAUSE_NS, on_unwanted, wire->nodes[node].connection, 0);
+}
+
+static void on_unwanted(void *ctx, uint64_t unused)
+{
+    disconnect(ctx);
+    on_notice(ctx, unused);
 }
 
 static void dial(struct peer_wire *wire, uint32_t node)

@@ -1,0 +1,68 @@
+/* What the beginning and the end of a session mean for all that is known of a node. */
+#include "common/assert.h"
+#include "netd/peers/internal.h"
+
+void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *hello)
+{
+    struct peers *peers = node->peers;
+    ASSERT(node->session.open && !node->alive);
+    node->alive = true;
+    node->gone = false;
+    node->boot = node->last_boot = node->session.boot;
+    node->changed_ms = netd_env_ms(peers->env);
+    node->hello_due = node->gossip_due = true;
+    buf_clear(&node->refusal, 0);
+    node->stats.sessions++;
+    detour_on_session(node);
+    if (peers->mdns != NULL)
+        mdns_set_alive(peers->mdns, node->node, node->detour.through == NULL);
+    node->age_ms = hello->age;
+    node->listed = hello->listed;
+    node->directory = hello->directory;
+    struct peer_settings theirs = peer_settings_of(hello);
+    node->knows = theirs.knows;
+    peers_take_format(node, theirs.format, 0);
+    node->version_len = min_u64(hello->version.len, sizeof node->version);
+    if (node->version_len > 0)
+        memcpy(node->version, hello->version.ptr, node->version_len);
+    log_info(peers->log, "peer.up", "node=%u name=\"%.*s\" boot=%lu version=\"%.*s\"", node->node,
+             (int)node->name.len, (char *)node->name.ptr, node->boot, (int)node->version_len,
+             node->version);
+    if (!node->session.tls)
+        log_warn(peers->log, "peer.not_encrypted",
+                 "node=%u name=\"%.*s\" explanation=\"it runs %.*s, which knows no encryption "
+                 "between nodes: upgrade it\"",
+                 node->node, (int)node->name.len, (char *)node->name.ptr, (int)node->version_len,
+                 node->version);
+    peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, true);
+    peers_check_address(node);
+}
+
+void peers_end_session(struct peer_node *node, const char *why)
+{
+    if (!node->session.open)
+        return;
+    peer_session_end(&node->session, peers_new_nonce(node->peers));
+    peers_session_over(node, why);
+    node->hello_due = node->connected || node->detour.through != NULL;
+}
+
+void peers_session_over(struct peer_node *node, const char *why)
+{
+    struct peers *peers = node->peers;
+    ASSERT(node->alive);
+    node->alive = node->has_told = false;
+    node->changed_ms = netd_env_ms(peers->env);
+    node->gossip_due = node->list_due = false;
+    node->holds.len = 0;
+    node->rtt_us = node->stamp_us = 0;
+    detour_on_session(node);
+    if (peers->mdns != NULL)
+        mdns_set_alive(peers->mdns, node->node, false);
+    node->stats.items_dropped += peer_outbox_clear(&node->outbox);
+    node->patient_bytes = 0;
+    peer_inbox_clear(&node->inbox);
+    log_info(peers->log, "peer.down", "node=%u name=\"%.*s\" boot=%lu reason=\"%s\"", node->node,
+             (int)node->name.len, (char *)node->name.ptr, node->boot, why);
+    peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, false);
+}
