@@ -108,6 +108,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .erasing_ms = r.erasing_ms,
         .rivalry = r.rivalry,
         .bytes = r.bytes,
+        .stall = r.stall,
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
@@ -116,7 +117,8 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
                 now.damaged == last->damaged && now.voter == last->voter &&
                 now.full == last->full && now.feeds == last->feeds &&
                 now.leaving == last->leaving && now.rivalry == last->rivalry;
-    same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms;
+    same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms &&
+            now.stall == last->stall;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;

@@ -104,3 +104,6 @@ _Static_assert(4 * (PEER_PART_BYTES + 64) <= PEER_BODY_BYTES_MAX, "four parts fi
 #define PEER_SHARE_BYTES  (512u << 10)
 /* Connections that haven't proved that they are a peer's, at a time. */
 #define PEER_STRANGERS_MAX 64u
+
+/* A disk that takes longer for one write counts as stalled, not as slow. */
+#define DISK_STALLED_MS 10000u

@@ -58,10 +58,7 @@ static void on_process(void *ctx, uint32_t bucket, bool up)
 static void on_message(void *ctx, uint32_t bucket, const struct msg *msg)
 {
     struct netd *netd = ctx;
-    if (msg->tag == TAG_relay || msg->tag == TAG_replica_state)
-        cluster_on_local_message(netd->services.cluster, bucket, msg);
-    else
-        router_on_local(netd->services.router, bucket, msg);
+    cluster_on_local_message(netd->services.cluster, bucket, msg);
 }
 
 static void on_tail(void *ctx, const struct msg_tail *tail)
@@ -385,7 +382,8 @@ void netd_print_stats(struct netd *netd, struct buf *out)
                node_clock_ahead_ns(router_clock(netd->services.router), read_clocks(netd)) / 1000);
     buf_printf(out, "order_lag_ms %lu\n",
                live_lag_ms(netd->services.order.live, services_now_ms(&netd->services)));
-    buf_printf(out, "cut_off %d\n", netd->services.contact.is_cut_off);
+    buf_printf(out, "cut_off %d\nstalled %d\n", netd->services.contact.is_cut_off,
+               netd->services.contact.is_stalled);
     print_times_and_refusals(clients, out);
     print_transactions(netd->services.coordinator, out);
     accounts_print_stats(&clients->accounts, out);

@@ -75,6 +75,15 @@ enum view_state {
 
 enum node_health { NODE_HEALTHY, NODE_DEGRADED /* a bucket is down or damaged */, NODE_STOPPING };
 
+/* What delays a replica. Others lead and serve reads in its place, if they can. */
+enum stall {
+    STALL_NONE,
+    STALL_SLOW_DISK, /* of late, its log has waited for longer than an election timeout */
+    STALL_DISK,      /* it has been waiting for DISK_STALLED_MS */
+    STALL_SILENT,    /* its process doesn't answer, as its netd finds */
+};
+#define STALL_KINDS 4U
+
 /* What an operator wants of the list of nodes. */
 enum node_change { NODE_ADD, NODE_REMOVE, NODE_KEEP };
 

@@ -139,9 +139,12 @@ static const char *why_not_writable(const json_t *status)
     const json_t *processes = json_object_get(status, "processes");
     for (size_t i = 0; i < json_array_size(processes); i++) {
         const json_t *process = json_array_get(processes, i);
-        const json_t *cut_off = json_object_get(json_object_get(process, "stats"), "cut_off");
+        const json_t *stats = json_object_get(process, "stats");
+        const json_t *cut_off = json_object_get(stats, "cut_off");
         if (cut_off == NULL || !json_is_true(json_object_get(process, "ready")))
             continue;
+        if (json_integer_value(json_object_get(stats, "stalled")) != 0)
+            return "the node is stalled, and no other one takes its appends: check its disk\n";
         return json_integer_value(cut_off) == 0
                    ? NULL
                    : "the node is cut off: it hears no majority and knows no leader\n";

@@ -25,5 +25,5 @@ enum MHD_Result health_metrics(struct MHD_Connection *connection, const struct c
 enum MHD_Result health_live(struct MHD_Connection *connection, const struct config *config);
 /* 200, or 503 and what the node waits for. */
 enum MHD_Result health_ready(struct MHD_Connection *connection, const struct config *config);
-/* For load balancers: 503 where the node is cut off from its cluster, or serves no clients. */
+/* For load balancers: 503 where the node is cut off or stalled, or serves no clients. */
 enum MHD_Result health_writable(struct MHD_Connection *connection, const struct config *config);

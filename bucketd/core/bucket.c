@@ -38,6 +38,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
 static void wal_on_roll(void *ctx, uint64_t new_segment);
 static void on_room(void *ctx);
 static unsigned memory_used(void *ctx);
+static uint64_t work(struct bucket *bucket);
 static uint64_t group_turn(struct bucket *bucket, uint64_t now);
 static void start_flush(struct bucket *bucket);
 static uint64_t look_for_room(struct bucket *bucket, uint64_t now);
@@ -53,6 +54,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     fill_defaults(&bucket->config);
     jobs_init(&bucket->jobs, env);
     env = bucket->env = &bucket->jobs.env;
+    bucket->stalls.limit_ns = bucket->config.election_timeout_ns;
     outbox_env_init(&bucket->replies, env, &bucket->events.partitions.reached);
     bucket->salt = (struct format_salt){.cluster_id = config->cluster_id, .bucket = config->bucket};
     bucket->flush_took_ns = UINT64_MAX; /* none yet */
@@ -332,7 +334,20 @@ static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *
     }
 }
 
+/* The disk is judged last, so that the timer knows the jobs that this turn has begun. */
 uint64_t bucket_turn(struct bucket *bucket)
+{
+    const uint64_t next = work(bucket), awaited_ns = jobs_awaited_ns(&bucket->jobs);
+    struct stalls *stalls = &bucket->stalls;
+    if (awaited_ns == 0 && stalls->stall == STALL_NONE)
+        return next;
+    const uint64_t now = bucket->env->ops->now_ns(bucket->env);
+    const uint64_t look_ns = stalls_turn(stalls, awaited_ns, now);
+    raft_on_disk(bucket->raft, stalls->stall != STALL_NONE, stalls->is_overdue);
+    return min_u64(next, look_ns);
+}
+
+static uint64_t work(struct bucket *bucket)
 {
     struct env *env = bucket->env;
     uint64_t next = UINT64_MAX;
@@ -461,6 +476,7 @@ bool bucket_idle(const struct bucket *bucket)
 void bucket_get_replica_state(const struct bucket *bucket, struct replica_state *ret_state)
 {
     raft_get_state(bucket->raft, ret_state);
+    ret_state->stall = bucket->stalls.stall;
     ret_state->stale = query_is_stale(&bucket->events);
     /* Damage that another replica can't make good stays. */
     bool damaged = raft_is_alone(bucket->raft) && bucket->scrub.counts.damaged > 0;
@@ -511,6 +527,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
     struct bucket *bucket = ctx;
     bucket->flushed_ns = bucket->env->ops->now_ns(bucket->env);
     bucket->flush_took_ns = wal_flush_ended_ns(bucket->wal) - wal_flush_started_ns(bucket->wal);
+    stalls_on_flush(&bucket->stalls, bucket->flush_took_ns, bucket->flushed_ns);
     histogram_add(&bucket->stats.syncs, bucket->flush_took_ns, 1);
     bucket->stats.flushes++;
     bucket->stats.flushed_bytes += written.len;

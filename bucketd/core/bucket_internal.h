@@ -9,6 +9,7 @@
 #include "bucketd/core/repair/reclaim.h"
 #include "bucketd/core/repair/repair.h"
 #include "bucketd/core/repair/scrub.h"
+#include "bucketd/core/stalls.h"
 
 /* Transactions that this replica has taken as leader and that aren't committed yet: those of a turn
  * together, with its time. */
@@ -24,6 +25,7 @@ struct taken {
 
 struct bucket {
     struct bucket_config config;
+    struct stalls stalls;
     struct jobs jobs;
     struct env *env;           /* that of `jobs` */
     struct outbox_env replies; /* for all that is sent to a link: events.env */

@@ -107,6 +107,7 @@ struct job {
     uint32_t indexes;
 
     /* From submit to done: */
+    uint64_t awaited_ns;    /* since when the log can't go on without it; 0: it can */
     struct job *next;       /* the environment's */
     LIST_ENTRY(job) listed; /* both are those of jobs.c */
     void (*owners_done)(struct job *);

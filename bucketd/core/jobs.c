@@ -49,6 +49,7 @@ static void submit(struct env *env, struct job *job)
     struct jobs *jobs = (struct jobs *)env;
     job->owners_done = job->done;
     job->done = on_done;
+    job->awaited_ns = job->kind == JOB_FLUSH || job->kind == JOB_CHECK ? now_ns(env) : 0;
     LIST_INSERT_HEAD(&jobs->running, job, listed);
     jobs->inner->ops->submit(jobs->inner, job);
 }
@@ -66,6 +67,17 @@ void jobs_init(struct jobs *jobs, struct env *inner)
     };
     *jobs =
         (struct jobs){.env = {.ops = &ops, .disk = inner->disk, .log = inner->log}, .inner = inner};
+}
+
+uint64_t jobs_awaited_ns(const struct jobs *jobs)
+{
+    uint64_t since_ns = 0;
+    for (const struct job *job = LIST_FIRST(&jobs->running); job != NULL;
+         job = LIST_NEXT(job, listed)) {
+        if (job->awaited_ns != 0 && (since_ns == 0 || job->awaited_ns < since_ns))
+            since_ns = job->awaited_ns;
+    }
+    return since_ns;
 }
 
 void jobs_release(struct jobs *jobs)

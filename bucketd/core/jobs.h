@@ -16,6 +16,8 @@ void jobs_init(struct jobs *jobs, struct env *inner);
 void jobs_release(struct jobs *jobs);
 /* A job writes this segment's index files, or a file that is made from them. */
 bool jobs_use_index(const struct jobs *jobs, uint64_t segment);
+/* Since when the log has been waiting for the oldest job that it needs; 0: it waits for none. */
+uint64_t jobs_awaited_ns(const struct jobs *jobs);
 
 static inline bool jobs_are_running(const struct jobs *jobs)
 {

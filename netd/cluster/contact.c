@@ -13,6 +13,7 @@ enum contact_action contact_update(struct contact *contact, const struct census 
     if (is_cut_off != contact->is_cut_off)
         contact->dismiss_at_ms = is_cut_off ? now_ms + patience_ms : 0;
     contact->is_cut_off = is_cut_off;
+    contact->is_stalled = census->is_stalled;
     if (census->losses != contact->losses)
         contact->invite_at_ms = now_ms + CONTACT_SETTLE_MS;
     contact->losses = census->losses;

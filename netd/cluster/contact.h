@@ -15,12 +15,13 @@
 struct census {
     uint32_t nodes, nodes_alive;
     uint32_t buckets_led; /* matters only if the nodes that are alive are no majority */
+    bool is_stalled;      /* this node is, and no other one works in its place */
     uint64_t losses;      /* changes whenever the node loses contact with another */
 };
 
 /* Zeroed at first. */
 struct contact {
-    bool is_cut_off;
+    bool is_cut_off, is_stalled;
     uint64_t losses;
     uint64_t invite_at_ms, dismiss_at_ms; /* 0: not due */
     /* By node: the last enum contact_news that clients have got. */
@@ -45,6 +46,11 @@ enum contact_news {
 /* The node hears no majority and knows no leader. Without a majority, the first of two nodes still
  * leads, and so may any node if buckets have fewer replicas than there are nodes. */
 bool census_is_cut_off(const struct census *census);
+/* It names itself as the master. */
+static inline bool contact_serves(const struct contact *contact)
+{
+    return !contact->is_cut_off && !contact->is_stalled;
+}
 /* Every 100 ms or more often. Dismisses once, after the node was cut off for patience_ms. */
 enum contact_action contact_update(struct contact *contact, const struct census *census,
                                    uint64_t now_ms, uint64_t patience_ms);

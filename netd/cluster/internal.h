@@ -14,6 +14,8 @@ struct local_bucket {
     bool voteless;           /* as it said last; also while it is new and hasn't said anything */
     enum bucket_state state; /* as the supervisor says */
     struct msg_replica_state last;
+    enum stall stall;      /* as of the last tick */
+    uint32_t silent_ticks; /* while a message was due from it */
 };
 
 /* An answer to this node was dropped, so later answers must be dropped, too: the node has to ask
@@ -69,6 +71,7 @@ struct cluster {
 
     bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
     struct buf gossip;
+    uint32_t stalled; /* local buckets that are silent, or whose disk is stalled */
     uint64_t tick_at_ms, load_at_ms, load, commands, users, rules;
     uint64_t started_ms; /* loop time */
 

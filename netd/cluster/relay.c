@@ -9,6 +9,10 @@
 #include "proto/roster_records.h"
 
 #define TICK_MS 100u
+/* A process that owes a message for 5 s is silent. Ticks are counted, since this netd hears nobody
+ * while it stands still itself. Heartbeats are owed only if they are far more frequent than that. */
+#define SILENT_TICKS     50u
+#define HEARTBEAT_MS_MAX 500u
 /* Routine ticks wait so long for those of other buckets, so that they leave together; but at most a
  * small part of the time between two ticks. */
 #define PATIENCE_MS   5u
@@ -32,6 +36,7 @@ static void on_replica_state(struct cluster *cluster, uint32_t bucket,
 static bool is_broken(const struct cluster *cluster, uint32_t bucket, uint32_t node, uint64_t boot);
 static void break_link(struct cluster *cluster, uint32_t bucket, uint32_t node, uint64_t boot);
 static void tell_broken(struct cluster *cluster);
+static void watch_locals(struct cluster *cluster);
 
 enum err cluster_new(const struct cluster_config *config, struct cluster **ret_cluster)
 {
@@ -129,6 +134,8 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
     case RELAY_LINK_LOST:
         router_remote_lost(cluster->config.router, node, bucket);
         break;
+    case RELAY_DETOUR: /* peers keeps those */
+        break;
     }
 }
 
@@ -219,9 +226,11 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
     node_clock_hear(clock, node, gossip->wall_ns, netd_env_ns(cluster->config.env));
     for (unsigned i = 0; i < info.bucket_count; i++) {
         const struct rec_gossip_bucket *heard = &info.buckets[i];
-        if (heard->bucket < cluster->bucket_count && heard->leader <= NODE_COUNT_MAX)
-            router_hint(cluster->config.router, (uint32_t)heard->bucket, heard->leader,
-                        heard->term);
+        const uint32_t bucket = (uint32_t)heard->bucket;
+        if (heard->bucket >= cluster->bucket_count || heard->leader > NODE_COUNT_MAX)
+            continue;
+        router_hint(cluster->config.router, bucket, heard->leader, heard->term);
+        router_set_slow(cluster->config.router, node, bucket, heard->stall != STALL_NONE);
     }
 }
 
@@ -241,6 +250,7 @@ void cluster_on_local(struct cluster *cluster, uint32_t bucket, bool up)
     struct local_bucket *local = &cluster->locals[bucket];
     local->linked = up;
     local->known = false;
+    local->silent_ticks = 0;
     cluster->gossip_changed = cluster->gossip_now = true;
     if (cluster_is_listed(cluster))
         moves_on_local(cluster, bucket);
@@ -255,8 +265,11 @@ void cluster_on_local(struct cluster *cluster, uint32_t bucket, bool up)
 
 void cluster_on_local_message(struct cluster *cluster, uint32_t bucket, const struct msg *msg)
 {
+    cluster->locals[bucket].silent_ticks = 0;
     if (msg->tag == TAG_replica_state)
         on_replica_state(cluster, bucket, &msg->u.replica_state);
+    else if (msg->tag != TAG_relay)
+        router_on_local(cluster->config.router, bucket, msg);
     else if (cluster->peers != NULL && msg->u.relay.node < NODE_COUNT_MAX &&
              msg->u.relay.node != cluster->self)
         pass_to_peer(cluster, bucket, &msg->u.relay);
@@ -418,9 +431,12 @@ void cluster_on_growth(struct cluster *cluster, const struct msg *msg)
 void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
 {
     uint64_t now = netd_env_ms(cluster->config.env);
-    if (cluster->peers == NULL || now < cluster->tick_at_ms)
+    if (now < cluster->tick_at_ms)
         return;
     cluster->tick_at_ms = now + TICK_MS;
+    watch_locals(cluster);
+    if (cluster->peers == NULL)
+        return;
     if (now >= cluster->load_at_ms) {
         cluster->load_at_ms = now + 1000;
         cluster->load = commands - cluster->commands;
@@ -438,6 +454,27 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
     if (cluster->gossip_changed)
         report_gossip(cluster);
     peers_tick(cluster->peers);
+}
+
+/* A replica that has others sends them heartbeats, so it is never silent for long. */
+static void watch_locals(struct cluster *cluster)
+{
+    struct router *router = cluster->config.router;
+    const bool have_heartbeats = cluster->config.config->replication.tick_ms <= HEARTBEAT_MS_MAX;
+    cluster->stalled = 0;
+    for (uint32_t i = 0; i < cluster->bucket_count; i++) {
+        struct local_bucket *local = &cluster->locals[i];
+        const bool is_due = local->linked && ((have_heartbeats && router_has_replicas(router, i)) ||
+                                              router_awaits_local(router, i));
+        local->silent_ticks = is_due ? local->silent_ticks + 1 : 0;
+        enum stall stall = local->linked && local->known ? local->last.stall : STALL_NONE;
+        if (stall == STALL_NONE && local->silent_ticks >= SILENT_TICKS)
+            stall = STALL_SILENT;
+        cluster->gossip_now |= stall != local->stall;
+        cluster->stalled += stall >= STALL_DISK;
+        local->stall = stall;
+        router_set_slow(router, cluster->self, i, stall != STALL_NONE);
+    }
 }
 
 void cluster_flush(struct cluster *cluster)

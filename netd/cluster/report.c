@@ -2,6 +2,7 @@
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
+#include "netd/cluster/strain_notes.h"
 #include "netd/cluster/zone_notes.h"
 
 #define GOSSIP_KEEP_BYTES 65536U
@@ -39,7 +40,7 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
 {
     const struct local_bucket *local = &cluster->locals[bucket];
     struct rec_gossip_bucket out = {
-        .bucket = bucket, .state = local->state, .voteless = local->voteless};
+        .bucket = bucket, .state = local->state, .voteless = local->voteless, .stall = local->stall};
     if (local->state == BUCKET_UP && !local->linked)
         out.state = BUCKET_STARTING;
     if (local->linked && local->known) {
@@ -75,7 +76,7 @@ static enum node_health health_of(const struct cluster *cluster)
 {
     if (cluster->stopping)
         return NODE_STOPPING;
-    if (cluster->config.faults->bits != 0)
+    if (cluster->config.faults->bits != 0 || cluster->stalled > 0)
         return NODE_DEGRADED;
     for (uint32_t i = 0; i < cluster->bucket_count; i++) {
         const struct local_bucket *local = &cluster->locals[i];
@@ -158,20 +159,22 @@ static void view_links(const struct cluster *cluster, struct cluster_view *view)
 
 struct census cluster_census(struct cluster *cluster)
 {
-    if (cluster->peers == NULL)
-        return (struct census){.nodes = 1, .nodes_alive = 1};
-    struct peers_totals totals;
-    peers_get_totals(cluster->peers, &totals);
-    struct census census = {.nodes = peers_count(cluster->peers),
-                            .nodes_alive = (uint32_t)totals.alive + 1,
-                            .losses = totals.stats.sessions - totals.alive};
-    if (!census_is_cut_off(&census))
+    struct census census = {.nodes = 1, .nodes_alive = 1};
+    if (cluster->peers != NULL) {
+        struct peers_totals totals;
+        peers_get_totals(cluster->peers, &totals);
+        census = (struct census){.nodes = peers_count(cluster->peers),
+                                 .nodes_alive = (uint32_t)totals.alive + 1,
+                                 .losses = totals.stats.sessions - totals.alive};
+    }
+    if (!census_is_cut_off(&census) && cluster->stalled == 0)
         return census;
     /* Only the view knows the leaders, and leaves out the nodes that were removed. */
     struct cluster_view view;
     cluster_get_view(cluster, &view);
     census.nodes = view.nodes_shown;
     census.buckets_led = view.buckets_led;
+    census.is_stalled = cluster->stalled > 0 && view_is_stalled(&view);
     view_release(&view);
     return census;
 }
@@ -276,6 +279,7 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     buf_clear(&cluster->report_problems, 0);
     buf_clear(&cluster->report_moving, 0);
     buf_clear(&cluster->report_notes, 0);
+    strain_notes_pack(&view, &cluster->report_notes);
     zone_notes_pack(&view, cluster->config.config, buf_span(&cluster->zone_wait),
                     &cluster->report_notes);
     for (uint32_t i = 0; i < view.node_count; i++) {

@@ -22,6 +22,8 @@ static void find_leader(struct cluster_view *view, struct view_bucket *bucket);
 static void find_moves(struct cluster_view *view, const struct view_bucket *bucket);
 static void find_node_problems(struct cluster_view *view);
 static void find_link_problems(struct cluster_view *view);
+static void find_stalls(struct cluster_view *view, const struct rec_report_node *node,
+                        const char *name);
 static void find_faults(struct cluster_view *view, const struct rec_report_node *node,
                         const char *name);
 static void find_differences(struct cluster_view *view, enum view_reason reason);
@@ -43,7 +45,9 @@ static void begin(struct cluster_view *view, uint32_t node_count, uint32_t bucke
     view->nodes = calloc(node_count, sizeof *view->nodes);
     view->buckets = calloc(bucket_count, sizeof *view->buckets);
     view->replicas = calloc((size_t)bucket_count * replicas_max, sizeof *view->replicas);
-    ASSERT(view->nodes != NULL && view->buckets != NULL && view->replicas != NULL);
+    view->stalls = calloc(node_count, sizeof *view->stalls);
+    ASSERT(view->nodes != NULL && view->buckets != NULL && view->replicas != NULL &&
+           view->stalls != NULL);
     for (uint32_t i = 0; i < node_count; i++)
         view->nodes[i].node = i;
 }
@@ -96,6 +100,7 @@ void view_release(struct cluster_view *view)
     free(view->nodes);
     free(view->buckets);
     free(view->replicas);
+    free(view->stalls);
     buf_release(&view->links_down);
     buf_release(&view->problems);
     *view = (struct cluster_view){0};
@@ -134,6 +139,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->full = heard->full;
     r->bytes = heard->bytes;
     r->rivalry = heard->rivalry;
+    r->stall = heard->stall < STALL_KINDS ? heard->stall : STALL_NONE;
     r->voteless = view->roster != NULL && heard->voteless != 0;
 }
 
@@ -166,12 +172,25 @@ bool view_shows(const struct cluster_view *view, uint32_t node)
     return its->removed == 0 || its->alive || its->replicas > 0;
 }
 
+bool view_is_stalled(const struct cluster_view *view)
+{
+    for (uint32_t i = 0; i < view->bucket_count; i++) {
+        if (view->buckets[i].leader == VIEW_NONE)
+            continue;
+        const struct rec_report_replica *leader = &view->replicas[view->buckets[i].leader];
+        if (leader->stall != STALL_SILENT && view->stalls[leader->node].counts[STALL_DISK] == 0)
+            return false;
+    }
+    return true;
+}
+
 static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
 {
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
         struct rec_report_replica *r = &view->replicas[i];
         r->alive = r->known && r->state == BUCKET_UP && view->nodes[r->node].alive;
         view->nodes[r->node].replicas++;
+        view->stalls[r->node].counts[r->stall] += r->alive;
     }
     find_leader(view, bucket);
     if (view->roster != NULL)
@@ -244,6 +263,7 @@ void view_print_reasons(const struct cluster_view *view, struct buf *out)
         [REASON_LOG_DAMAGED] = "log_damaged",       [REASON_DISK_FULL] = "disk_full",
         [REASON_USERS_DIFFER] = "users_differ",     [REASON_RULES_DIFFER] = "rules_differ",
         [REASON_NODE_FAULT] = "node_fault",         [REASON_LINK_DOWN] = "link_down",
+        [REASON_STALLED] = "stalled",
     };
     for (unsigned i = 0; i < VIEW_REASONS; i++)
         buf_printf(out, "problem_%s %u\n", names[i], view->reasons[i]);
@@ -286,6 +306,7 @@ static void find_node_problems(struct cluster_view *view)
             add_problem(view, VIEW_DEGRADED, REASON_DISK_FULL,
                         "node %u%s: the disk is full for %u of its %lu buckets", i, name, full[i],
                         node->replicas);
+        find_stalls(view, node, name);
         find_faults(view, node, name);
     }
 }
@@ -298,6 +319,21 @@ static void find_link_problems(struct cluster_view *view)
                     "the link between node %u and node %u is down, and a third node carries their "
                     "traffic: check the network",
                     links[i].from, links[i].to);
+}
+
+/* A follower syncs on its only thread, so a disk that hangs may silence it. */
+static void find_stalls(struct cluster_view *view, const struct rec_report_node *node,
+                        const char *name)
+{
+    const uint32_t *counts = view->stalls[node->node].counts;
+    if (counts[STALL_DISK] > 0)
+        add_problem(view, VIEW_DEGRADED, REASON_STALLED,
+                    "node %lu%s: the disk is stalled for %u of its %lu buckets", node->node, name,
+                    counts[STALL_DISK], node->replicas);
+    if (counts[STALL_SILENT] > 0)
+        add_problem(view, VIEW_DEGRADED, REASON_STALLED,
+                    "node %lu%s: %u of its %lu buckets don't answer: check its disk", node->node,
+                    name, counts[STALL_SILENT], node->replicas);
 }
 
 /* Only the node itself knows the cause. */

@@ -24,9 +24,10 @@ enum view_reason {
     REASON_USERS_DIFFER,
     REASON_RULES_DIFFER,
     REASON_NODE_FAULT,
-    REASON_LINK_DOWN
+    REASON_LINK_DOWN,
+    REASON_STALLED
 };
-#define VIEW_REASONS 10u
+#define VIEW_REASONS 11u
 
 struct view_bucket {
     uint32_t first, count; /* of view.replicas, in the order of placement */
@@ -40,6 +41,11 @@ struct view_link {
     uint32_t from, to;
 };
 
+/* How many of a node's replicas have each enum stall. */
+struct view_stalls {
+    uint32_t counts[STALL_KINDS];
+};
+
 struct cluster_view {
     const struct roster *roster; /* NULL: the cluster is as it was born */
     uint32_t node_count;         /* the highest index + 1 */
@@ -51,6 +57,7 @@ struct cluster_view {
     struct buf links_down;           /* struct view_link */
     const struct faults *own_faults; /* with their causes; NULL: not known */
     /* By view_finish: */
+    struct view_stalls *stalls; /* by node */
     enum view_state state;
     uint32_t nodes_shown, nodes_alive, buckets_led;
     struct rec_report_moving moving; /* without left_ms */
@@ -78,5 +85,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
 void view_finish(struct cluster_view *view);
 /* After view_finish. False: no node has this index, or it was removed and has left. */
 bool view_shows(const struct cluster_view *view, uint32_t node);
+/* After view_finish. Each bucket has no leader, a silent one, or one whose node's disk is stalled. */
+bool view_is_stalled(const struct cluster_view *view);
 /* Lines for stats_reply: "problem_node_away 0" ... */
 void view_print_reasons(const struct cluster_view *view, struct buf *out);

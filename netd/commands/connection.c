@@ -291,7 +291,7 @@ static enum handled client_setinfo(struct client *client, struct request *reques
             "CLIENT SETINFO values cannot contain spaces, newlines or special characters.");
     /* Lettuce keeps to the first sentinel that completes its handshake, whatever that says later.
      * On the clients' port it may be in standalone mode, and want to read here. */
-    if (request->services->contact.is_cut_off && client->at_sentinel_port &&
+    if (!contact_serves(&request->services->contact) && client->at_sentinel_port &&
         strncmp(client->lib_name, "Lettuce", 7) == 0)
         client_close(client);
     resp_simple_str(request_out(request), "OK");

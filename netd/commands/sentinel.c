@@ -231,7 +231,7 @@ static void write_address(struct request *request, bool is_known)
 {
     struct buf *out = request_out(request);
     char port[NUMBER_TEXT_LEN];
-    if (!is_known || request->services->contact.is_cut_off) {
+    if (!is_known || !contact_serves(&request->services->contact)) {
         resp_null_array(out, request->proto);
         return;
     }
@@ -254,7 +254,7 @@ static void write_master(struct request *request)
         {"name", services->config->cluster.name},
         {"ip", asker.master.host},
         {"port", port},
-        {"flags", services->contact.is_cut_off ? "s_down,master" : "master"},
+        {"flags", contact_serves(&services->contact) ? "master" : "s_down,master"},
         {"num-slaves", "0"},
         {"num-other-sentinels", others},
     };
@@ -291,6 +291,8 @@ static enum handled write_replicas(struct request *request)
     if (request->services->contact.is_cut_off)
         return command_refuse(request, "READONLY",
                               "this node is cut off from the majority: ask another one");
+    if (request->services->contact.is_stalled)
+        return command_refuse(request, "READONLY", "this node's disk is stalled: ask another one");
     resp_array(request_out(request), 0);
     return HANDLED_DONE;
 }

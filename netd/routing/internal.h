@@ -37,6 +37,8 @@ struct target {
     bool local;
     bool near; /* as in struct router_node */
     bool up;
+    bool is_slow;             /* as it is said to be */
+    uint64_t silent_until_ms; /* it left a call unanswered; any message from it ends that */
     struct buf out; /* another node's: this turn's messages */
     /* It said "not I", or "not now": it isn't asked before. */
     uint64_t appends_rest_until_ms, reads_rest_until_ms, follows_rest_until_ms;

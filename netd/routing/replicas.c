@@ -44,15 +44,27 @@ bool route_is_down(const struct route *route)
     return route->down && !route_is_up(route) && !(young && has_others(route));
 }
 
+/* It is asked only if no other one can be. */
+static bool is_avoided(const struct target *target)
+{
+    return target->is_slow || target->route->router->now_ms < target->silent_until_ms;
+}
+
 struct target *route_append_target(struct route *route, uint64_t now_ms)
 {
     struct target *leader =
         route->leader == 0 ? NULL : route_find_target(route, (uint32_t)(route->leader - 1));
     if (leader != NULL && leader->up && now_ms >= leader->appends_rest_until_ms)
         return leader;
+    /* A replica that hangs would keep the frame from the leader that others are about to name. */
+    bool has_quick = false;
+    for (uint32_t i = 0; i < route->target_count; i++)
+        has_quick |= route->targets[i].up && !is_avoided(&route->targets[i]) &&
+                     now_ms >= route->targets[i].no_quorum_until_ms;
     for (uint32_t i = 0; i < route->target_count; i++) {
         struct target *target = &route->targets[(route->next_try + i) % route->target_count];
-        if (target->up && now_ms >= target->appends_rest_until_ms) {
+        if (target->up && now_ms >= target->appends_rest_until_ms &&
+            !(has_quick && is_avoided(target))) {
             route->next_try = (uint32_t)(target - route->targets) + 1;
             return target;
         }
@@ -60,10 +72,10 @@ struct target *route_append_target(struct route *route, uint64_t now_ms)
     return NULL;
 }
 
-/* This node, its zone, any other. */
+/* This node, its zone, any other; and the same again for those that are avoided. */
 static unsigned distance_of(const struct target *target)
 {
-    return target->local ? 0 : target->near ? 1 : 2;
+    return (target->local ? 0U : target->near ? 1U : 2U) + (is_avoided(target) ? 3U : 0U);
 }
 
 struct target *route_read_target(struct route *route, const struct call *call, uint64_t now_ms)
@@ -80,7 +92,7 @@ struct target *route_read_target(struct route *route, const struct call *call, u
         if (!target->up || now_ms < target->reads_rest_until_ms ||
             (call->tried & target_bit(target)) != 0)
             continue;
-        if (target->local)
+        if (distance_of(target) == 0)
             return target;
         if (best == NULL || distance_of(target) < distance_of(best) ||
             (distance_of(target) == distance_of(best) && route->leader == target->node + 1))

@@ -22,6 +22,8 @@
  * its node lives. Appends of many bytes get more time, for slow links. */
 #define SILENCE_MS_MAX    1500u
 #define SLOW_BYTES_PER_MS 2048u
+/* Its late reply shows that it is back. In case that is lost, it is tried again after this time. */
+#define SILENT_AVOIDED_MS 10000u
 /* A read that took so long has queued, at the replica or on the link. While such replies come, what
  * stands behind them is only late. Quick ones prove nothing: they may pass a read that is stuck. */
 #define QUEUED_MS 500u
@@ -49,6 +51,7 @@ void route_on_message(struct target *target, const struct msg *msg)
 {
     struct router *router = target->route->router;
     route_mark(target->route);
+    target->silent_until_ms = 0;
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wswitch-enum"
     switch (msg->tag) {
@@ -355,6 +358,7 @@ void route_take_back_silent(struct route *route, uint64_t now_ms)
     if (silent == NULL)
         return;
     silent->appends_rest_until_ms = silent->reads_rest_until_ms = now_ms + SILENCE_MS_MAX;
+    silent->silent_until_ms = now_ms + SILENT_AVOIDED_MS;
     silent->follows_rest_until_ms = now_ms + FOLLOW_REST_MS;
     route_take_back(route, silent);
 }

@@ -211,7 +211,7 @@ static void target_up(struct target *target)
 {
     target->up = true;
     target->appends_rest_until_ms = target->reads_rest_until_ms = 0;
-    target->follows_rest_until_ms = target->no_quorum_until_ms = 0;
+    target->follows_rest_until_ms = target->no_quorum_until_ms = target->silent_until_ms = 0;
     route_follow_best(target->route);
 }
 
@@ -228,6 +228,24 @@ void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64
     struct route *route = &router->routes[bucket];
     if (term > route->leader_term && leader != 0)
         route_learn_leader(route, leader, term);
+}
+
+void router_set_slow(struct router *router, uint32_t node, uint32_t bucket, bool is_slow)
+{
+    struct target *target = route_find_target(&router->routes[bucket], node);
+    if (target != NULL)
+        target->is_slow = is_slow;
+}
+
+bool router_awaits_local(const struct router *router, uint32_t bucket)
+{
+    const struct route *route = &router->routes[bucket];
+    if (route->frame_pending > 0 && route->frame_target->local)
+        return true;
+    const struct call *call = route->reading.first;
+    return call != NULL && route->slots[call->slot].target->local &&
+           route->slots[call->slot].kind != SLOT_AT_GATE && call->msg.tag != TAG_follow_req &&
+           !call_needs_leader(call);
 }
 
 bool router_seeks_leader(const struct router *router, uint32_t bucket)
@@ -311,6 +329,15 @@ bool router_take_room_made(struct router *router)
     bool made = router->room_made;
     router->room_made = false;
     return made;
+}
+
+bool router_has_replicas(const struct router *router, uint32_t bucket)
+{
+    const struct route *route = &router->routes[bucket];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < route->target_count; i++)
+        count += route->targets[i].node != TARGET_VACANT;
+    return count > 1;
 }
 
 bool router_bucket_was_led(const struct router *router, uint32_t bucket)

@@ -98,6 +98,10 @@ void router_on_remote(struct router *router, uint32_t node, uint32_t bucket, str
 /* That node is there, but what it was asked of this bucket is lost: its process has ended. */
 void router_remote_lost(struct router *router, uint32_t node, uint32_t bucket);
 void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64_t term);
+/* The replica on that node is delayed (enum stall), or no longer: it is asked after all others. */
+void router_set_slow(struct router *router, uint32_t node, uint32_t bucket, bool is_slow);
+/* The bucket's local process hasn't answered a call that should take no time. */
+bool router_awaits_local(const struct router *router, uint32_t bucket);
 /* The bucket has several replicas, and none is known to lead. */
 bool router_seeks_leader(const struct router *router, uint32_t bucket);
 
@@ -122,6 +126,7 @@ void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition)
 bool router_has_room(const struct router *router, uint32_t bucket);
 /* Room came back in some bucket's queue since the last time this was asked. */
 bool router_take_room_made(struct router *router);
+bool router_has_replicas(const struct router *router, uint32_t bucket); /* more than one */
 /* This netd has heard of a leader of the bucket, now or earlier. */
 bool router_bucket_was_led(const struct router *router, uint32_t bucket);
 bool router_bucket_is_up(const struct router *router, uint32_t bucket);

@@ -2,11 +2,11 @@
  * health checks use it. Pure. */
 #pragma once
 
+#include "common/limits.h"
 #include "supervisor/node/supervisor.h"
 
 #define READY_WHY_LEN 80
-/* A disk that takes longer for one flush counts as stalled. */
-#define READY_FLUSH_MS_MAX 10000
+#define READY_FLUSH_MS_MAX DISK_STALLED_MS
 
 /* What a running process reports of itself. */
 struct ready_word {

@@ -4,7 +4,8 @@
 
 #include <stdio.h>
 
-static enum err await_space(struct wal *wal, const struct wal_space_job *job, uint64_t need);
+static enum err await_space(struct wal *wal, struct wal_space_job *job, uint64_t need);
+static enum err await_job(struct wal *wal, struct wal_space_job *job);
 static void space_ahead(struct wal *wal, uint64_t need, bool awaited);
 static void space_spare(struct wal *wal, uint64_t need);
 static unsigned memory_used(const struct wal *wal);
@@ -125,7 +126,7 @@ void wal_on_room_made(struct wal *wal)
 /* A record needs space up to `need` in the job's file. The job's end brings a turn, and in it the
  * record may ask again. So on a full disk, records get one job between two calls of
  * wal_retry_space. */
-static enum err await_space(struct wal *wal, const struct wal_space_job *job, uint64_t need)
+static enum err await_space(struct wal *wal, struct wal_space_job *job, uint64_t need)
 {
     if (!job->running && !wal->awaits_room && !(wal->disk_full && wal->tried)) {
         wal->tried = wal->disk_full;
@@ -134,6 +135,13 @@ static enum err await_space(struct wal *wal, const struct wal_space_job *job, ui
         else
             space_spare(wal, need);
     }
+    return await_job(wal, job);
+}
+
+static enum err await_job(struct wal *wal, struct wal_space_job *job)
+{
+    if (job->running && job->job.awaited_ns == 0)
+        job->job.awaited_ns = wal->env->ops->now_ns(wal->env);
     return wal->disk_full ? ERR_FULL : ERR_AGAIN;
 }
 
@@ -202,7 +210,7 @@ static enum err space_roll(struct wal *wal, uint64_t bound)
     /* A job that extends the old file must not do so behind its footer; one change at a time. */
     bool changing = wal->ahead.running || (wal->flushing && wal->flush.roll != NULL);
     if (changing)
-        return wal->disk_full ? ERR_FULL : ERR_AGAIN;
+        return await_job(wal, &wal->ahead);
     if (!wal->sealed && footer_end > wal->zeroed_end)
         return await_space(wal, &wal->ahead, footer_end);
     if (wal->spare_job.running || wal->spare.log == NULL || wal->spare_zeroed < need)

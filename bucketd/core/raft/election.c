@@ -8,7 +8,7 @@
 /* A leader hands over only to a node that has been up for so many election timeouts, and waits as
  * long between two tries. */
 #define TRANSFER_UP_TIMEOUTS 30u
-/* A leader that is full or unwanted waits so many election timeouts between tries to hand over. */
+/* A leader that is full, slow or unwanted waits so many timeouts between tries to hand over. */
 #define YIELD_TIMEOUTS 5u
 /* A replica lets a fuller one lead for so many timeouts in a row. */
 #define GIVE_WAY_MAX 5u
@@ -306,19 +306,21 @@ static struct peer *best_successor(struct raft *raft, uint64_t now)
     return best;
 }
 
-/* Room on the disk counts first, then that the node is wanted, then its age. */
+/* Room on the disk counts first, then its speed, then that the node is wanted, then its age. */
 static bool is_better(const struct raft *raft, const struct peer *peer, const struct peer *other)
 {
     bool wanted = raft_wants(raft, peer->node);
     if (peer->full != other->full)
         return other->full;
+    if (peer->slow != other->slow)
+        return other->slow;
     return wanted != raft_wants(raft, other->node) ? wanted : peer->age < other->age;
 }
 
 /* It can take over at once. */
 static bool is_near(const struct raft *raft, const struct peer *peer)
 {
-    return !peer->full && peer->progress == PROGRESS_STREAM &&
+    return !peer->full && !peer->slow && peer->progress == PROGRESS_STREAM &&
            wal_last_idx(raft->log) - peer->match <= TRANSFER_WINDOW;
 }
 
@@ -385,6 +387,20 @@ static struct peer *wished_leader(struct raft *raft)
     return oldest;
 }
 
+/* The leader waits for its disk, and a quorum doesn't need it. A write that takes long on all disks
+ * is no reason to hand over, so the others must have committed what this one is still at. */
+static bool is_outrun(const struct raft *raft, uint64_t now)
+{
+    const uint64_t commit_idx = wal_commit_idx(raft->log);
+    if (!raft->overdue ||
+        (commit_idx <= wal_durable_idx(raft->log) && commit_idx < wal_last_idx(raft->log)))
+        return false;
+    uint32_t quick = 0;
+    for (uint32_t i = 0; i < raft->peer_count; i++)
+        quick += members_is_live(raft, &raft->peers[i], now) && is_near(raft, &raft->peers[i]);
+    return quick >= members_quorum(raft);
+}
+
 uint64_t election_transfer_turn(struct raft *raft, uint64_t now)
 {
     uint64_t timeout = raft->config.election_timeout_ns;
@@ -396,7 +412,8 @@ uint64_t election_transfer_turn(struct raft *raft, uint64_t now)
         if (ready && raft_is_settled(raft))
             raft_transfer(raft, wish->node);
     }
-    if (raft->leading.transfer_to == 0 && !(wal_disk_full(raft->log) && raft_yield(raft)))
+    if (raft->leading.transfer_to == 0 &&
+        !((wal_disk_full(raft->log) || is_outrun(raft, now)) && raft_yield(raft)))
         return raft->leading.transfer_next_ns;
     struct peer *peer = raft_peer(raft, raft->leading.transfer_to - 1);
     if (now >= raft->leading.transfer_deadline_ns || peer == NULL) {

@@ -72,7 +72,7 @@ struct peer {
 
     /* What its ticks say; boot 0: none heard since this process started. */
     uint64_t boot, age, tick_number;
-    uint64_t heard_ns, up_since_ns; /* of this boot of it */
+    uint64_t heard_ns, up_since_ns; /* of this boot of it; up: and with a quick disk */
     uint64_t tick_ns;               /* when the last tick came, however it went on */
     uint64_t disk_id, last_idx, commit_idx, term;
     enum log_health health;
@@ -85,6 +85,7 @@ struct peer {
     uint64_t unwanted_tick; /* the last one that told it that it isn't wanted */
     bool owes_tick;         /* it asked for an echo */
     bool full;              /* its disk has no room for more entries */
+    bool slow;              /* its disk */
     enum rivalry rival;     /* its log is of another birth: nothing above is of that log */
 
     bool granted; /* the vote of the round at hand */
@@ -189,6 +190,7 @@ struct raft {
     struct recent *recent; /* NULL: alone */
     bool damaged;          /* nothing is appended to the log */
     bool stopping;         /* it doesn't stand for election */
+    bool slow, overdue;    /* its disk: raft_on_disk */
 
     /* Ticks. */
     uint64_t tick_number, next_tick_ns;
@@ -235,7 +237,7 @@ struct raft {
 
     /* Leading. */
     uint32_t peer_turn;     /* counts those that were looked at */
-    uint64_t yield_next_ns; /* full or unwanted: not before this time the next try to hand over */
+    uint64_t yield_next_ns; /* full, slow, unwanted: not before then the next try to hand over */
     uint64_t copy_due_ns;   /* the speed limit: not before this time the next read for a newcomer */
     struct catchup *catchups; /* running, or kept for the places they have found */
 

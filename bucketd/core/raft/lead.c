@@ -168,7 +168,7 @@ static uint64_t held_back_until(const struct raft *raft, const struct peer *peer
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         const struct peer *other = &raft->peers[i];
         uint64_t end = other->large_ns + 2 * raft->config.election_timeout_ns;
-        if (other == peer || other->large_idx < idx || end <= now || other->full ||
+        if (other == peer || other->large_idx < idx || end <= now || other->full || other->slow ||
             !members_is_live(raft, other, now))
             continue;
         copies++;

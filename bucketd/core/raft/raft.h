@@ -87,6 +87,8 @@ void raft_on_peer_down(struct raft *raft, const struct msg_peer_down *m);
 void raft_on_durable(struct raft *raft);
 /* Perhaps there is room again for entries that had none. */
 void raft_on_room(struct raft *raft);
+/* is_slow: others should lead. is_overdue: the log waits for it now, so a leader hands over. */
+void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue);
 /* A turn has two halves. In between the bucket answers what may be answered now. Both come before
  * the flush is started, and return the next wanted time.
  * 1. Timers, and what the turn's messages made necessary. */
@@ -147,5 +149,5 @@ const struct recent *raft_recent(const struct raft *raft);
 /* Committed entries below idx have changed in the files: from now on they are sent only as a new
  * read of the files gives them. */
 void raft_reread_below(struct raft *raft, uint64_t idx);
-/* All but `stale` and `holed`, which the bucket knows. */
+/* All but `stale`, `holed` and `stall`, which the bucket knows. */
 void raft_get_state(const struct raft *raft, struct replica_state *ret_state);

@@ -153,7 +153,7 @@ void raft_reset_timer(struct raft *raft, bool at_once)
     raft->election_ns = now + wait;
 }
 
-/* Replicas with room on their disks stand first, then those of older nodes. */
+/* Replicas with room on their disks stand first, then those with quick disks, then older nodes. */
 static uint32_t rank_of_self(const struct raft *raft, uint64_t now)
 {
     uint32_t rank = 0;
@@ -162,7 +162,7 @@ static uint32_t rank_of_self(const struct raft *raft, uint64_t now)
         const struct peer *peer = &raft->peers[i];
         bool older = peer->age < raft->config.age ||
                      (peer->age == raft->config.age && peer->node < raft->config.wal.node);
-        bool first = peer->full != full ? full : older;
+        bool first = peer->full != full ? full : peer->slow != raft->slow ? raft->slow : older;
         rank += first && members_is_live(raft, peer, now);
     }
     return rank;

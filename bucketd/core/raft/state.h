@@ -29,6 +29,7 @@ struct replica_state {
     bool feeds;   /* leads, and a replica without a vote needs entries from the files */
     bool leaving; /* it isn't wanted, and has asked to be let go */
     uint32_t rivalry; /* enum rivalry in proto/messages.h */
+    uint32_t stall;   /* enum stall, too */
     uint64_t disk_id;
     uint64_t erased_idx, erasing_ms; /* as in the message replica_state */
     uint64_t bytes; /* written to its log, without the space that is prepared ahead */

@@ -90,6 +90,9 @@ static void note_sender(struct raft *raft, struct peer *peer, const struct msg_t
     peer->term = tick->term;
     peer->owes_tick |= tick->ask;
     peer->full = tick->full != 0;
+    peer->slow = tick->slow != 0;
+    if (peer->slow)
+        peer->up_since_ns = now;
     uint64_t sent_ns;
     if (!find_echoed(raft, tick, &sent_ns))
         return;
@@ -290,6 +293,7 @@ static void send_tick(struct raft *raft, struct peer *peer, bool ask, bool routi
                            .full = wal_disk_full(raft->log),
                            .birth = raft_birth(raft),
                            .grown = raft_has_grown(raft),
+                           .slow = raft->slow,
                        });
 }
 

@@ -1,0 +1,36 @@
+/* Writes the notes on slow disks and on overload. */
+#include "netd/cluster/strain_notes.h"
+
+/* Of so many nodes; a cluster is usually overloaded as a whole. */
+#define NOTED_NODES_MAX 10U
+
+static void pack_note(struct buf *text, struct buf *out)
+{
+    rec_pack_report_problem(out, &(struct rec_report_problem){.text = buf_span(text)});
+    text->len = 0;
+}
+
+static void note_node(const struct cluster_view *view, const struct rec_report_node *node,
+                      struct buf *out)
+{
+    const struct view_stalls stalls = view->stalls[node->node];
+    struct buf text = {0};
+    if (stalls.counts[STALL_SLOW_DISK] > 0 && stalls.counts[STALL_DISK] == 0) {
+        buf_printf(&text,
+                   "node %lu: the disk is slow for %u of its %lu buckets: a write took longer than "
+                   "replication.election_timeout_ms",
+                   node->node, stalls.counts[STALL_SLOW_DISK], node->replicas);
+        pack_note(&text, out);
+    }
+    buf_release(&text);
+}
+
+void strain_notes_pack(const struct cluster_view *view, struct buf *out)
+{
+    for (uint32_t i = 0, noted = 0; i < view->node_count && noted < NOTED_NODES_MAX; i++) {
+        const size_t before = out->len;
+        if (view->nodes[i].alive)
+            note_node(view, &view->nodes[i], out);
+        noted += out->len > before;
+    }
+}
