@@ -1,7 +1,6 @@
 /* Priorities of processes, by Linux's own calls: the C library of Debian 12 has none for slices. */
 #include "common/priority.h"
 
-#include <fcntl.h>
 #include <linux/ioprio.h>
 #include <linux/sched.h>
 #include <linux/sched/types.h>
@@ -20,19 +19,6 @@ void priority_prompt(void)
     if (syscall(SYS_sched_getattr, 0, &attr, sizeof attr, 0) != 0)
         return;
     attr.sched_runtime = PROMPT_SLICE_NS;
-    syscall(SYS_sched_setattr, 0, &attr, 0);
-}
-
-/* Linux shares processor time between sessions before it looks at processes (sched(7), autogroup):
- * within a session of others, a low priority helps only those others. */
-void priority_background(void)
-{
-    int group = setsid() < 0 ? -1 : open("/proc/self/autogroup", O_WRONLY | O_CLOEXEC);
-    if (group >= 0) {
-        (void)!write(group, "19", 2);
-        close(group);
-    }
-    struct sched_attr attr = {.size = sizeof attr, .sched_policy = SCHED_IDLE};
     syscall(SYS_sched_setattr, 0, &attr, 0);
 }
 

@@ -85,6 +85,12 @@ enum MHD_Result health_metrics(struct MHD_Connection *connection, const struct c
     return result;
 }
 
+bool health_is_check(const char *url)
+{
+    return strcmp(url, "/healthz") == 0 || strcmp(url, "/readyz") == 0 ||
+           strcmp(url, "/writez") == 0;
+}
+
 enum MHD_Result health_live(struct MHD_Connection *connection, const struct config *config)
 {
     char error[256];

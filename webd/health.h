@@ -21,6 +21,8 @@ enum MHD_Result health_watch(struct MHD_Connection *connection, const struct con
                              struct watch *watch);
 /* For Prometheus. */
 enum MHD_Result health_metrics(struct MHD_Connection *connection, const struct config *config);
+/* The path of one of the next three. */
+bool health_is_check(const char *url);
 /* 200 where the supervisor answers, and netd answers a PING. */
 enum MHD_Result health_live(struct MHD_Connection *connection, const struct config *config);
 /* 200, or 503 and what the node waits for. */

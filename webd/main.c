@@ -89,7 +89,6 @@ int main(int argc, char **argv)
     struct config config;
     struct log log;
     child_init(argc, argv, "webd", &args, &config, &log);
-    priority_background(); /* events come first */
     struct webd *webd = calloc(1, sizeof *webd);
     ASSERT(webd != NULL);
     webd->config = &config;
@@ -157,6 +156,9 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
         *data_len = 0;
         return MHD_YES;
     }
+    /* Events come before the console. A late health check would take them to another node. */
+    if (!health_is_check(url))
+        priority_low_thread();
     if (!passes(webd, connection, gate_admits))
         return answer_text(
             connection, MHD_HTTP_FORBIDDEN,

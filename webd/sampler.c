@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/priority.h"
 #include "common/clock.h"
 #include "supervisor/operator/control_client.h"
 #include "webd/past.h"
@@ -81,6 +82,7 @@ void sampler_start(struct sampler *sampler)
 static void *run(void *ctx)
 {
     struct sampler *sampler = ctx;
+    priority_low_thread();
     for (;;) {
         pthread_mutex_lock(&sampler->lock);
         take_sample(sampler);

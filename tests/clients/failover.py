@@ -126,8 +126,6 @@ def balancer_reads(cluster: LoopbackCluster, stream: str) -> object:
 
 @contextlib.contextmanager
 def balancer(cluster: LoopbackCluster, folder: Path) -> Iterator[None]:
-    for node in cluster.nodes:
-        node.hurry_webd()
     path = folder / "haproxy.cfg"
     path.write_text(printed_lines("HAProxy", cluster)[1])
     with running(["/usr/sbin/haproxy", "-db", "-f", str(path)], folder / "haproxy.log"):

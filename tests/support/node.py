@@ -1,6 +1,5 @@
 """One node under test: started from a build directory, watched, stopped or killed by its process ids."""
 
-import contextlib
 import json
 import os
 import re
@@ -219,14 +218,6 @@ class Node:
 
     def child(self, which, timeout=DEADLINE_S):
         return wait_for(f"a process of {which}", lambda: self.children().get(which), timeout)
-
-    def hurry_webd(self):
-        """webd takes only the processor time that nobody else wants. Beside other tests that is so little that an
-        answer takes many seconds. This gives it the usual share, where Linux has autogroups (sched(7))."""
-        webd = self.child("webd")
-        wait_for("webd has lowered its priority", lambda: os.sched_getscheduler(webd) == os.SCHED_IDLE)
-        with contextlib.suppress(OSError), open(f"/proc/{webd}/autogroup", "w", encoding="ascii") as group:
-            group.write("0")
 
     def kill_child(self, which, sig=signal.SIGKILL):
         """Kills netd or a bucket's process; returns the pid that was."""

@@ -21,12 +21,6 @@ class Console(Node):
         self.url = f"http://localhost:{port}/"
         super().__init__(directory, next_port(), {"http.address": f"127.0.0.1:{port}", **(config or {})}, **options)
 
-    def start(self, wait=True, timeout=DEADLINE_S):
-        super().start(wait, timeout)
-        if wait:
-            self.hurry_webd()
-        return self
-
 
 @pytest.fixture(scope="module")
 def start(tmp_path_factory):

@@ -72,7 +72,6 @@ def test_zones(start: Callable[..., Any], open_page: Callable[..., Any]) -> None
     ]
     try:
         nodes[0].wait_ready()
-        nodes[0].hurry_webd()
         page = open_page(nodes[0].url)
         go(page, "cluster")
         page.get_by_text("Note: node 2 has no zone").wait_for()

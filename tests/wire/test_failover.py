@@ -225,7 +225,6 @@ def test_redis_py_goes_on(cluster, name, goal, protocol, fault, seconds_max):
 
 def test_a_node_that_is_cut_off(cluster, name, goal):
     alone, *others = cluster.nodes
-    alone.hurry_webd()
     wait_for("/writez", lambda: status(alone, "/writez") == (200, "ok\n"))
     with contextlib.ExitStack() as stack:
         plain, blocked, ordered, consumer, subscriber = (stack.enter_context(alone.client()) for _ in range(5))
@@ -287,7 +286,6 @@ def test_a_node_that_is_cut_off(cluster, name, goal):
 def test_writez_fails_while_netd_is_gone(start, next_port):
     web = Web(next_port())
     node = start({"bucket.count": 1, "http.address": f"127.0.0.1:{web.port}"})
-    node.hurry_webd()
     wait_for("/writez", lambda: web.get("/writez") == (200, "ok\n"))
     node.kill_child("netd", signal.SIGSTOP)
     wait_for("/writez fails", lambda: web.get("/writez") == (503, "netd doesn't answer\n"), every=0.2)

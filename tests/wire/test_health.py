@@ -60,7 +60,6 @@ def test_a_wrong_users_file_is_harmless_until_netd_restarts(start, next_port, tm
     path, web = tmp_path / "users", Web(next_port())
     write(path, USERS)
     node = start({"bucket.count": 1, "network.users_file": path, "http.address": f"127.0.0.1:{web.port}"})
-    node.hurry_webd()
     wait_well(node)
     write(path, WRONG_USERS)
     check_shown(node, None, f"the users file can't be loaded: {path}: line 1", "users_stale")

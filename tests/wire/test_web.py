@@ -60,11 +60,9 @@ class Web:
 
 @pytest.fixture(scope="module")
 def make(start, next_port):
-    def with_console(config=None, hurried=True, **options):
+    def with_console(config=None, **options):
         port = next_port()
         node = start({"bucket.count": 1, "http.address": f"127.0.0.1:{port}", **(config or {})}, **options)
-        if hurried and options.get("wait", True):
-            node.hurry_webd()
         return node, Web(port)
 
     return with_console
@@ -231,13 +229,22 @@ def test_nobody_waits_for_it(make):
     node.kill()
 
 
-def test_it_gets_what_processor_time_others_leave(make):
-    node, _ = make(hurried=False)
+def test_the_console_gives_way_to_events_and_health_checks_do_not(make):
+    node, web = make()
     webd = node.child("webd")
-    wait_for("its low priority", lambda: os.sched_getscheduler(webd) == os.SCHED_IDLE)
-    assert os.getsid(webd) == webd
-    with contextlib.suppress(FileNotFoundError), open(f"/proc/{webd}/autogroup", encoding="ascii") as group:
-        assert group.read().endswith(" nice 19\n")
+    wait_for("the console", lambda: web.get("/healthz")[0] == 200)
+
+    def policy_of_thread_for(path):
+        threads = set(os.listdir(f"/proc/{webd}/task"))
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", web.port, timeout=DEADLINE_S)) as connection:
+            connection.request("GET", path)
+            connection.getresponse().read()
+            [thread] = set(os.listdir(f"/proc/{webd}/task")) - threads
+            return os.sched_getscheduler(int(thread))
+
+    for check in ("/healthz", "/readyz", "/writez"):
+        assert policy_of_thread_for(check) == os.sched_getscheduler(node.child("netd"))
+    assert policy_of_thread_for("/") == os.SCHED_BATCH
 
 
 @pytest.mark.slow
@@ -268,7 +275,7 @@ def test_taken_port(make):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
-        node, _ = make({"http.address": f"127.0.0.1:{taken.getsockname()[1]}"}, hurried=False)
+        node, _ = make({"http.address": f"127.0.0.1:{taken.getsockname()[1]}"})
         assert "webd" not in node.children() and node.log_text().count("web.no_port") == 1
         with resp.Client(node.port) as client:
             assert client.cmd("PING") == b"PONG"

@@ -52,12 +52,13 @@ START_TEST(prompt_for_all_threads)
 }
 END_TEST
 
-START_TEST(background)
+START_TEST(low_thread)
 {
     struct attr attr = {0};
-    priority_background();
+    priority_low_thread();
     read_own(&attr);
-    ck_assert_uint_eq(attr.policy, SCHED_IDLE);
+    ck_assert_uint_eq(attr.policy, SCHED_BATCH);
+    ck_assert_int_ge(attr.nice, 10);
 }
 END_TEST
 
@@ -65,6 +66,6 @@ int main(void)
 {
     TCase *tcase = tcase_create("priority");
     tcase_add_test(tcase, prompt_for_all_threads);
-    tcase_add_test(tcase, background);
+    tcase_add_test(tcase, low_thread);
     return run_case(tcase);
 }
