@@ -396,6 +396,7 @@ void netd_tick(struct netd *netd)
     const struct services *services = &netd->services;
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
+    netd->clients.reads_queue = router_get_waits(services->router).reads_ms > 0;
     find_faults(netd); /* before clients_tick ends a pause in accepting */
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
     if (netd->wanted_format > netd->services.formats.ready)

@@ -26,8 +26,12 @@
 #define TRIM_AFTER_MS   1000u
 /* A client that takes nothing of its answers for so long doesn't delay a stop. */
 #define UNREAD_MS 1000u
+/* TCP doesn't tell a close from a half-close. But a client half-closes right behind its last
+ * command, and closes when it has waited for too long. */
+#define HALF_CLOSE_MS 200u
 
 static void on_done(struct replies *replies, bool moved);
+static void drop_reads(struct client *client);
 static void hold(struct client *client);
 static void count_unread(struct client *client);
 static void watch(struct client *client);
@@ -423,7 +427,8 @@ uint8_t *client_input_room(struct client *client, size_t least, size_t *ret_room
 
 void client_on_input(struct client *client, size_t len)
 {
-    client->last_ms = netd_env_ms(client->clients->env);
+    const uint64_t waited_ms = netd_env_ms(client->clients->env) - client->last_ms;
+    client->last_ms += waited_ms;
     client->replies.read_ns = netd_env_ns(client->clients->env);
     client->is_trimmed = false;
     if (len == 0 && client->replies.blocked > 0) {
@@ -434,6 +439,9 @@ void client_on_input(struct client *client, size_t len)
         /* Half a close: what was asked is answered, subscriptions end. */
         client->end_of_input = client->no_more = client->input_done = true;
         client_end_subscriptions(client);
+        client->has_left = waited_ms >= HALF_CLOSE_MS;
+        if (client->has_left && client->clients->reads_queue)
+            drop_reads(client);
         client_mark(client, false);
         return;
     }
@@ -443,6 +451,24 @@ void client_on_input(struct client *client, size_t len)
     client_process(client);
     if (client_count_input(client, len))
         client_close(client);
+}
+
+/* Each gets an error, in case the client still listens. */
+static void drop_reads(struct client *client)
+{
+    struct replies *replies = &client->replies;
+    const uint32_t count = replies->pending;
+    for (const struct request *request = replies->first; request != NULL; request = request->next) {
+        if (request->class != CLASS_READ || request->writing || replies->open)
+            return;
+    }
+    replies_abandon(replies);
+    replies->pending = replies->in_flight[CLASS_READ] = 0;
+    replies->waiting_bytes = 0;
+    for (uint32_t i = 0; i < count; i++)
+        request_fail(request_new(replies, CLASS_LOCAL, client->proto), err_code(ERR_BUSY),
+                     span_str("this node is overloaded, and the connection was closed while the "
+                              "read waited"));
 }
 
 bool client_count_input(struct client *client, uint64_t bytes)

@@ -44,6 +44,7 @@ struct clients {
     struct buf sendings;                     /* struct sending: what this turn sends */
     struct request_pool requests;
     uint64_t trim_at_ms;
+    bool reads_queue; /* they wait for their turn at some bucket; kept up to date by the caller */
     bool stopping; /* no further request is taken */
     struct client_stats stats;
     uint64_t full_warning_at_ms;

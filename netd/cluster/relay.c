@@ -25,6 +25,7 @@ static enum err open_peers(struct cluster *cluster);
 static void on_growth(void *ctx, const struct msg *msg);
 static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, enum relay_kind kind,
                     struct span bytes);
+static void on_reply_part(void *ctx, uint32_t node, uint32_t bucket);
 static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive);
 static void on_gone(void *ctx, uint32_t node);
 static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip);
@@ -94,6 +95,7 @@ static enum err open_peers(struct cluster *cluster)
                                         .roster = &cluster->roster};
     struct peers_callbacks callbacks = {.ctx = cluster,
                                         .on_item = on_item,
+                                        .on_reply_part = on_reply_part,
                                         .on_node = on_node,
                                         .on_gone = on_gone,
                                         .on_gossip = on_gossip,
@@ -137,6 +139,12 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
     case RELAY_DETOUR: /* peers keeps those */
         break;
     }
+}
+
+static void on_reply_part(void *ctx, uint32_t node, uint32_t bucket)
+{
+    const struct cluster *cluster = ctx;
+    router_on_remote_part(cluster->config.router, node, bucket);
 }
 
 static void pass_to_local(struct cluster *cluster, uint32_t bucket, const struct msg_relay *m)
@@ -231,6 +239,8 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
             continue;
         router_hint(cluster->config.router, bucket, heard->leader, heard->term);
         router_set_slow(cluster->config.router, node, bucket, heard->stall != STALL_NONE);
+        if (heard->role == VIEW_FOLLOWER && heard->leader != 0 && heard->stall < STALL_DISK)
+            router_confirm_leader(cluster->config.router, bucket, heard->leader, heard->term);
     }
 }
 
@@ -474,6 +484,9 @@ static void watch_locals(struct cluster *cluster)
         cluster->stalled += stall >= STALL_DISK;
         local->stall = stall;
         router_set_slow(router, cluster->self, i, stall != STALL_NONE);
+        if (local->linked && local->known && local->last.role == VIEW_FOLLOWER &&
+            local->last.leader != 0 && stall < STALL_DISK)
+            router_confirm_leader(router, i, local->last.leader, local->last.term);
     }
 }
 

@@ -459,6 +459,8 @@ static enum peer_refusal on_item(struct peer_node *node, struct origin origin,
     if (item->bucket >= peers->config->bucket.count ||
         peer_inbox_put(&node->inbox, item, &whole, &bytes) != ERR_OK)
         return PEER_REFUSED_BODY;
+    if (!whole && item->kind == RELAY_REPLY && peers->callbacks.on_reply_part != NULL)
+        peers->callbacks.on_reply_part(peers->callbacks.ctx, node->node, (uint32_t)item->bucket);
     if (whole && item->kind == RELAY_DETOUR && origin.through == NULL)
         on_detour(node, bytes);
     /* Kinds of a newer version mean nothing here. */

@@ -32,6 +32,8 @@ struct peers_callbacks {
      * the call. */
     void (*on_item)(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, enum relay_kind kind,
                     struct span bytes);
+    /* A part of a RELAY_REPLY has come, and more follow. May be NULL. */
+    void (*on_reply_part)(void *ctx, uint32_t node, uint32_t bucket);
     /* A session began (alive) or ended; they alternate for each node. `boot` is the session's. */
     void (*on_node)(void *ctx, uint32_t node, uint64_t boot, bool alive);
     /* For a while nobody has listened where a node was whose session has ended: none of its

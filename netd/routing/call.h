@@ -2,6 +2,7 @@
  * embeds it and stays where it is until `done` was called or the call was cancelled. Pure. */
 #pragma once
 
+#include "proto/groups.h"
 #include "proto/messages.h"
 
 struct call_list;
@@ -30,7 +31,7 @@ struct call {
     uint32_t bucket;
     uint32_t slot;
     uint32_t bytes;   /* appends: of the events, for the queue's bound */
-    uint64_t sent_ms; /* loop time of the last sending */
+    uint64_t submitted_ms, sent_ms; /* loop times; of the last sending */
     uint64_t arrival; /* appends: counts those of its bucket */
     uint8_t tried;    /* targets whose data for it is damaged, a bit each */
     bool is_bound;    /* by `consistency` */
@@ -40,6 +41,23 @@ struct call {
     bool maybe;     /* a replica may have taken it, and nobody has said what became of it */
     struct msg msg; /* req_id is the router's; views point into the owner's memory */
 };
+
+/* Its answer holds a chunk of events. */
+static inline bool msg_is_scan(const struct msg *msg)
+{
+    const bool gives = msg->tag == TAG_group_req &&
+                       (msg->u.group_req.op == GROUP_READ || msg->u.group_req.op == GROUP_CLAIM);
+    return gives || msg->tag == TAG_scan_partition_req || msg->tag == TAG_scan_stream_req ||
+           msg->tag == TAG_scan_order_req;
+}
+
+/* A further chunk, which is cut where the first one was. */
+static inline bool msg_continues_scan(const struct msg *msg)
+{
+    return (msg->tag == TAG_scan_stream_req && msg->u.scan_stream_req.watermark != UINT64_MAX) ||
+           (msg->tag == TAG_scan_partition_req &&
+            msg->u.scan_partition_req.watermark != UINT64_MAX);
+}
 
 struct call_list {
     struct call *first, *last;

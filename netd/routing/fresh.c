@@ -46,7 +46,6 @@ struct subject {
     struct span name; /* of a stream, or an event's id; empty: the whole partition */
 };
 
-static bool continues_scan(const struct msg *msg);
 static struct subject subject_of(struct route *route, struct call *call);
 static struct fresh_partition *partition_of(const struct route *route, uint64_t partition);
 static struct fresh_cell *cell_of(const struct fresh *fresh,
@@ -104,7 +103,7 @@ static struct span id_name(const struct uuid *id)
 void fresh_add_read(struct route *route, struct call *call)
 {
     call->is_bound = call->consistency != CONSISTENCY_ANY && route->router->origin != 0 &&
-                     !call_needs_leader(call) && !continues_scan(&call->msg);
+                     !call_needs_leader(call) && !msg_continues_scan(&call->msg);
     if (!call->is_bound) {
         route_add_read(route, call);
         return;
@@ -112,14 +111,6 @@ void fresh_add_read(struct route *route, struct call *call)
     const uint64_t *need = subject_of(route, call).need;
     call->need = need != NULL ? *need : 0;
     admit(route, call);
-}
-
-/* Such a chunk is cut where the first one was. */
-static bool continues_scan(const struct msg *msg)
-{
-    return (msg->tag == TAG_scan_stream_req && msg->u.scan_stream_req.watermark != UINT64_MAX) ||
-           (msg->tag == TAG_scan_partition_req &&
-            msg->u.scan_partition_req.watermark != UINT64_MAX);
 }
 
 /* For a read of the whole bucket, the leader is asked about any partition. */
@@ -299,7 +290,7 @@ bool fresh_begin_round(struct route *route)
             .msg = {.tag = TAG_sequence_req,
                     .u.sequence_req = {.partition = partition_at(route->bucket, slot, bucket_count),
                                        .mode = READ_STRONG}}};
-        call_list_add(&route->reads, &partition->question);
+        call_list_add(&route->urgent, &partition->question);
         fresh->questions++;
     }
     return true;

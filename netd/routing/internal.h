@@ -1,17 +1,24 @@
 /* What the router's files share. router.c (all buckets) uses route.c (the calls of one bucket),
  * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
  * when a frame waits, clock.c proposes positions, and fresh.c says what a read must see. line.c
- * keeps the appends that wait for a held key, and far.c those whose conditions need a read. */
+ * keeps the appends that wait for a held key, and far.c those whose conditions need a read.
+ * silence.c finds replicas that stand still, and overload.c shortens queues. */
 #pragma once
 
 #include <sys/queue.h>
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "netd/routing/credit.h"
 #include "netd/routing/fresh.h"
 #include "netd/routing/gather.h"
 #include "netd/routing/router.h"
 #include "proto/groups.h"
+
+#define FOLLOW_REST_MS 2000u
+/* A read that took so long has queued, at the replica or on the link. While such replies come, what
+ * stands behind them is only late. Quick ones prove nothing: they may pass a read that is stuck. */
+#define QUEUED_MS 500u
 
 /* What an answer's req_id leads to. A slot outlives its call where the call was cancelled in
  * flight. */
@@ -19,6 +26,7 @@ struct slot {
     struct call *call;
     struct target *target; /* that was asked */
     uint64_t sent_ms;
+    uint32_t price; /* of the route's credit */
     uint32_t generation;
     uint32_t next_free;
     bool used;
@@ -44,6 +52,7 @@ struct target {
     uint64_t appends_rest_until_ms, reads_rest_until_ms, follows_rest_until_ms;
     uint64_t no_quorum_until_ms; /* it said so not long ago */
     uint64_t backlog_ms;         /* when it last answered a read that had queued */
+    uint64_t arriving_ms;        /* since when parts of its next answer come; 0: none has */
 };
 
 struct route {
@@ -57,6 +66,7 @@ struct route {
     bool told;                    /* the local process has told its `reached` */
     struct lane lane;
     uint64_t leader, leader_term; /* node + 1; 0: not known */
+    uint64_t confirmed_leader, confirmed_ms; /* by a follower */
     uint32_t next_try;
     uint64_t up_ms;           /* some target was, at the tick then */
     bool down;                /* the supervisor gave the local process up for now */
@@ -71,6 +81,11 @@ struct route {
     uint64_t epoch, number; /* of the next append */
     uint64_t arrivals;
     struct call_list reads, reading;
+    struct call_list urgent; /* reads that pass the others: call_is_urgent */
+    struct credit credit;
+    bool lacks_credit; /* for the first of `reads` */
+    uint64_t read_answered_ms, append_answered_ms;
+    uint64_t reads_wait_ms, appends_wait_ms; /* as in struct router_waits */
     struct fresh fresh;
     /* While calls expire: those left to look at. The owner of one may cancel others. */
     struct {
@@ -143,6 +158,23 @@ static inline bool call_needs_leader(const struct call *call)
            (call->msg.tag == TAG_group_req && call->msg.u.group_req.op != GROUP_COUNT);
 }
 
+/* It is small, and held keys or other reads wait for it. */
+static inline bool call_is_urgent(const struct call *call)
+{
+    return call_needs_leader(call) && call->msg.tag != TAG_group_req;
+}
+
+/* Where a read waits to be sent. */
+static inline struct call_list *route_queue_of(struct route *route, const struct call *call)
+{
+    return call_is_urgent(call) ? &route->urgent : &route->reads;
+}
+
+static inline bool route_has_reads(const struct route *route)
+{
+    return route->reads.first != NULL || route->urgent.first != NULL;
+}
+
 /* It may store something that a client can see. */
 static inline bool call_writes(const struct call *call)
 {
@@ -211,18 +243,25 @@ void route_add_read(struct route *route, struct call *call);
 void route_on_message(struct target *target, const struct msg *msg);
 /* This target won't answer any more: its calls wait again, in order, before newer ones. */
 void route_take_back(struct route *route, struct target *target);
-/* The same for a target that hasn't answered for long: a process may stand still while its node
- * lives. */
-void route_take_back_silent(struct route *route, uint64_t now_ms);
+/* Only its reads; those that need the leader too, or not. */
+void route_take_back_reads(struct route *route, struct target *target, bool all);
 /* Takes a call out of its list. The slot of a call in flight stays until the answer comes. */
 void route_remove(struct route *route, struct call *call);
 /* Fails the calls whose deadline has passed: the first ones of each list, or `all`. */
 void route_expire(struct route *route, uint64_t now_ms, bool all);
 /* At once, not after a timeout. Appends that may be stored go on waiting. */
 void route_fail_without_quorum(struct route *route);
+void route_fail_overloaded(struct route *route, struct call *call);
 struct buf *target_outbox(struct target *target);
 /* False: what was packed is dropped. */
 bool target_flush(struct target *target);
+
+/* --- silence.c, overload.c: at each tick --- */
+/* Takes calls back from a target that hasn't answered for long: a process may stand still while its
+ * node lives. */
+void route_take_back_silent(struct route *route, uint64_t now_ms);
+/* Refuses the calls that have been queued for too long. */
+void route_shed(struct route *route);
 
 /* --- follow.c --- */
 /* Follows the best target that there is now. */

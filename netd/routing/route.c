@@ -17,20 +17,11 @@
 #define NO_QUORUM_HOLDS_MS 1000u
 /* Searches are gentle for so long after an append. */
 #define GENTLE_MS 10u
-#define FOLLOW_REST_MS     2000u
-/* If a bucket has other replicas, one that doesn't answer for so long is treated as dead, even if
- * its node lives. Appends of many bytes get more time, for slow links. */
-#define SILENCE_MS_MAX    1500u
+/* Appends of many bytes get more time before their target counts as silent, for slow links. */
 #define SLOW_BYTES_PER_MS 2048u
-/* Its late reply shows that it is back. In case that is lost, it is tried again after this time. */
-#define SILENT_AVOIDED_MS 10000u
-/* A read that took so long has queued, at the replica or on the link. While such replies come, what
- * stands behind them is only late. Quick ones prove nothing: they may pass a read that is stuck. */
-#define QUEUED_MS 500u
-/* A replica answers a read that waits for a hold when that is 5 s overdue. */
-#define SILENCE_AT_GATE_MS_MAX 8000u
 
 static void on_reply(struct target *target, uint64_t req_id, const struct msg *msg);
+static void note_reply(const struct slot *slot, const struct msg *msg);
 static void on_waits(struct target *target, uint32_t index);
 static void answer(struct call *call, const struct msg *msg);
 static bool is_refusal(struct target *target, struct call *call, const struct msg *msg);
@@ -40,6 +31,7 @@ static bool is_refused_read(struct target *target, struct call *call,
                             const struct msg_fail_reply *reply);
 static void requeue_refused(struct route *route, struct call *call);
 static void end_frame(struct route *route);
+static bool send_reads(struct route *route, const struct call_list *queue);
 static bool waits_for_appends(const struct route *route, const struct call *call);
 static void fail_leaderless(struct route *route, struct call *call);
 static void send_call(struct target *target, struct call *call, enum slot_kind kind);
@@ -51,7 +43,7 @@ void route_on_message(struct target *target, const struct msg *msg)
 {
     struct router *router = target->route->router;
     route_mark(target->route);
-    target->silent_until_ms = 0;
+    target->silent_until_ms = target->arriving_ms = 0;
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wswitch-enum"
     switch (msg->tag) {
@@ -117,9 +109,7 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     }
     struct call *call = route->slots[index].call;
     bool append = route->slots[index].kind == SLOT_APPEND;
-    if (route->router->now_ms >= route->slots[index].sent_ms + QUEUED_MS &&
-        (route->slots[index].kind == SLOT_READ || route->slots[index].kind == SLOT_SCAN))
-        target->backlog_ms = route->router->now_ms;
+    note_reply(&route->slots[index], msg);
     route_release_slot(route, index);
     if (append) {
         ASSERT(route->frame_pending > 0);
@@ -149,6 +139,22 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
         answer(call, msg);
 }
 
+/* What its time and its size tell of the replica and the link. */
+static void note_reply(const struct slot *slot, const struct msg *msg)
+{
+    struct route *route = slot->target->route;
+    const uint64_t now_ms = route->router->now_ms, took_ms = now_ms - slot->sent_ms;
+    if (slot->kind == SLOT_APPEND && msg->tag != TAG_fail_reply)
+        route->append_answered_ms = now_ms;
+    if (slot->kind != SLOT_READ && slot->kind != SLOT_SCAN)
+        return;
+    route->read_answered_ms = now_ms;
+    if (took_ms >= QUEUED_MS)
+        slot->target->backlog_ms = now_ms;
+    if (slot->price != 0)
+        credit_on_reply(&route->credit, slot->price, slot->kind == SLOT_SCAN, msg, took_ms);
+}
+
 /* The call gives up its place in the frame, or its credit: the hold that it waits for ends only by
  * further calls to this bucket. */
 static void on_waits(struct target *target, uint32_t index)
@@ -158,6 +164,8 @@ static void on_waits(struct target *target, uint32_t index)
     const bool append = slot->kind == SLOT_APPEND;
     if (slot->kind == SLOT_IN_LINE || (append && PLANTED(route->router, PLANT_LEAVE_FRAME)))
         return;
+    credit_give_back(&route->credit, slot->price);
+    slot->price = 0;
     route->slots_used[slot->kind]--;
     slot->kind = append ? SLOT_IN_LINE : SLOT_AT_GATE;
     route->slots_used[slot->kind]++;
@@ -289,32 +297,45 @@ static void requeue_refused(struct route *route, struct call *call)
         route->line_is_void |= call->list == &route->line;
     } else {
         call_list_remove(call);
-        call_list_add(&route->reads, call);
+        call_list_add(route_queue_of(route, call), call);
+    }
+}
+
+void route_take_back_reads(struct route *route, struct target *target, bool all)
+{
+    struct call_list reads = {0}, urgent = {0};
+    route_mark(route);
+    fresh_on_lost(target);
+    for (struct call *call = route->reading.first, *next; call != NULL; call = next) {
+        next = call->next;
+        if (route->slots[call->slot].target != target || (!all && call_needs_leader(call)))
+            continue;
+        route->slots[call->slot].call = NULL;
+        call->in_flight = false;
+        call->maybe = true;
+        call_list_remove(call);
+        call_list_add(call_is_urgent(call) ? &urgent : &reads, call);
+    }
+    call_list_prepend(&route->reads, &reads);
+    call_list_prepend(&route->urgent, &urgent);
+    for (uint32_t i = 0; i < route->slot_count; i++) {
+        const struct slot *slot = &route->slots[i];
+        if (slot->used && slot->target == target && slot->call == NULL &&
+            slot->kind != SLOT_APPEND && slot->kind != SLOT_IN_LINE)
+            route_release_slot(route, i);
     }
 }
 
 void route_take_back(struct route *route, struct target *target)
 {
-    struct call_list reading = {0};
-    route_mark(route);
-    fresh_on_lost(target);
-    for (struct call *call = route->reading.first, *next; call != NULL; call = next) {
-        next = call->next;
-        if (route->slots[call->slot].target != target)
-            continue;
-        call->in_flight = false;
-        call->maybe = true;
-        call_list_remove(call);
-        call_list_add(&reading, call);
-    }
+    route_take_back_reads(route, target, true);
     /* The slots of the line stay until it is recalled. */
     route->line_is_void |= route->line_target == target && route->slots_used[SLOT_IN_LINE] > 0;
     for (uint32_t i = 0; i < route->slot_count; i++) {
         const struct slot *slot = &route->slots[i];
-        if (slot->used && slot->target == target && slot->kind != SLOT_IN_LINE)
+        if (slot->used && slot->target == target && slot->kind == SLOT_APPEND)
             route_release_slot(route, i);
     }
-    call_list_prepend(&route->reads, &reading);
     if (route->frame_target != target)
         return;
     route->frame_pending = 0;
@@ -331,36 +352,6 @@ void route_take_back(struct route *route, struct target *target)
         route->router->stats.resent++;
     }
     end_frame(route);
-}
-
-/* A process may stand still while its node lives. */
-void route_take_back_silent(struct route *route, uint64_t now_ms)
-{
-    struct target *silent = NULL;
-    if (route->frame_pending > 0 &&
-        now_ms >= max_u64(route->frame_moved_ms, route->frame_target->backlog_ms) + SILENCE_MS_MAX)
-        silent = route->frame_target;
-    for (struct call *call = route->reading.first; call != NULL && silent == NULL;
-         call = call->next) {
-        const struct slot *slot = &route->slots[call->slot];
-        const uint64_t ms_max =
-            slot->kind == SLOT_AT_GATE ? SILENCE_AT_GATE_MS_MAX : SILENCE_MS_MAX;
-        if (call->msg.tag != TAG_follow_req &&
-            now_ms >= max_u64(call->sent_ms, slot->target->backlog_ms) + ms_max)
-            silent = slot->target;
-    }
-    /* The leader at which appends wait may have been replaced while it stood still. */
-    if (route->line.first != NULL && route->leader != 0 &&
-        route->leader != route->line_target->node + 1) {
-        route->line_is_void = true;
-        route_mark(route);
-    }
-    if (silent == NULL)
-        return;
-    silent->appends_rest_until_ms = silent->reads_rest_until_ms = now_ms + SILENCE_MS_MAX;
-    silent->silent_until_ms = now_ms + SILENT_AVOIDED_MS;
-    silent->follows_rest_until_ms = now_ms + FOLLOW_REST_MS;
-    route_take_back(route, silent);
 }
 
 /* Fails appends at once instead of after a timeout; except those that may be stored. */
@@ -414,8 +405,15 @@ void route_send_frame(struct route *route, struct target *target)
 
 void route_send_reads(struct route *route)
 {
+    (void)send_reads(route, &route->urgent);
+    route->lacks_credit = !send_reads(route, &route->reads);
+}
+
+/* False: the next one has no credit. */
+static bool send_reads(struct route *route, const struct call_list *queue)
+{
     struct call *next;
-    for (struct call *call = route->reads.first; call != NULL; call = next) {
+    for (struct call *call = queue->first; call != NULL; call = next) {
         next = call->next;
         enum slot_kind kind = read_kind(call);
         bool waits = waits_for_appends(route, call);
@@ -432,13 +430,20 @@ void route_send_reads(struct route *route)
         }
         if (waits || (target == NULL && (at_witness || route->target_count > 1)))
             continue; /* others may have somebody to ask */
-        if (target == NULL || route->slots_used[kind] >=
-                                  (kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX))
+        if (target == NULL)
             break;
+        const uint32_t price = target->local ? 0 : credit_price(&route->credit, &call->msg);
+        if (!credit_allows(&route->credit, price) ||
+            route->slots_used[kind] >=
+                (kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX))
+            return false;
         call_list_remove(call);
         send_call(target, call, kind);
+        credit_take(&route->credit, price);
+        route->slots[call->slot].price = price;
         call_list_add(&route->reading, call);
     }
+    return true;
 }
 
 /* Proposals ascend, so only the oldest append without an answer matters. */
@@ -523,6 +528,7 @@ void route_expire(struct route *route, uint64_t now_ms, bool all)
     expire(route, &route->appends, now_ms, all);
     expire(route, &route->reading, now_ms, all);
     expire(route, &route->reads, now_ms, all);
+    expire(route, &route->urgent, now_ms, all);
     expire(route, &route->fresh.asked, now_ms, all);
     expire(route, &route->fresh.unasked, now_ms, all);
 }
@@ -540,11 +546,24 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
             break;
         if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
             continue;
-        bool unknown = call->sent && call_writes(call);
-        fail(route, call, unknown ? ERR_TIMEOUT : ERR_DOWN,
-             unknown ? "outcome unknown" : "partition unavailable");
+        if (call->sent && call_writes(call))
+            fail(route, call, ERR_TIMEOUT, "outcome unknown");
+        else if (now_ms != UINT64_MAX && list == &route->line)
+            fail(route, call, ERR_HELD, "a key is busy: other transactions held it all the time");
+        else if (now_ms != UINT64_MAX && !call_is_append(call) && route->reads_wait_ms > 0)
+            route_fail_overloaded(route, call);
+        else
+            fail(route, call, ERR_DOWN, "partition unavailable");
     }
     route->expiry.next = route->expiry.last = NULL;
+}
+
+void route_fail_overloaded(struct route *route, struct call *call)
+{
+    char text[128];
+    snprintf(text, sizeof text, "bucket %u is overloaded: too many %s are queued on this node",
+             route->bucket, call_is_append(call) ? "appends" : "reads");
+    fail(route, call, ERR_BUSY, text);
 }
 
 static void fail(struct route *route, struct call *call, enum err err, const char *text)
@@ -557,12 +576,7 @@ static void fail(struct route *route, struct call *call, enum err err, const cha
 
 static enum slot_kind read_kind(const struct call *call)
 {
-    const struct msg *msg = &call->msg;
-    bool gives = msg->tag == TAG_group_req &&
-                 (msg->u.group_req.op == GROUP_READ || msg->u.group_req.op == GROUP_CLAIM);
-    bool scans = msg->tag == TAG_scan_partition_req || msg->tag == TAG_scan_stream_req ||
-                 msg->tag == TAG_scan_order_req;
-    return gives || scans ? SLOT_SCAN : SLOT_READ;
+    return msg_is_scan(&call->msg) ? SLOT_SCAN : SLOT_READ;
 }
 
 struct buf *target_outbox(struct target *target)

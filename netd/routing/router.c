@@ -237,23 +237,6 @@ void router_set_slow(struct router *router, uint32_t node, uint32_t bucket, bool
         target->is_slow = is_slow;
 }
 
-bool router_awaits_local(const struct router *router, uint32_t bucket)
-{
-    const struct route *route = &router->routes[bucket];
-    if (route->frame_pending > 0 && route->frame_target->local)
-        return true;
-    const struct call *call = route->reading.first;
-    return call != NULL && route->slots[call->slot].target->local &&
-           route->slots[call->slot].kind != SLOT_AT_GATE && call->msg.tag != TAG_follow_req &&
-           !call_needs_leader(call);
-}
-
-bool router_seeks_leader(const struct router *router, uint32_t bucket)
-{
-    const struct route *route = &router->routes[bucket];
-    return route->target_count > 1 && route->leader == 0;
-}
-
 void router_begin_positions(struct router *router)
 {
     router->proposes = true;
@@ -387,7 +370,7 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         if (!waits && route->frame_pending == 0 && route->appends.first != NULL)
             working += flush_appends(route, few || large || working < router->working_max);
         flush_route(route);
-        if (route->appends.first != NULL || route->reads.first != NULL)
+        if (route->appends.first != NULL || route_has_reads(route))
             route_mark(route);
     }
 }
@@ -414,7 +397,8 @@ void router_hurry(struct router *router, uint32_t bucket)
 
 static void flush_route(struct route *route)
 {
-    if (route->reads.first != NULL)
+    route->lacks_credit = false;
+    if (route_has_reads(route))
         route_send_reads(route);
     if (route->fresh.unasked.first != NULL && fresh_begin_round(route))
         route_send_reads(route);
@@ -460,6 +444,8 @@ void router_tick(struct router *router, uint64_t now_ms)
         if (route->shown > 0)
             tell_shown(route);
         fresh_tick(route, now_ms);
+        credit_tick(&route->credit, now_ms);
+        route_shed(route);
         if (route->target_count > 1) {
             route_take_back_silent(route, now_ms);
             route_follow_best(route);

@@ -8,8 +8,8 @@
  * Appends: one frame in flight for each bucket; what comes meanwhile gathers and leaves as the next
  * frame when all of the last one's appends have been answered, so that a group commit covers as
  * much as the load gives. If there is only one bucket, the frame then waits a moment for those who
- * were just answered (gather.h). Reads have a credit of their own and leave at the end of each
- * turn. When a link is lost what was in flight goes back to the front of its queue; appends are
+ * were just answered (gather.h). Reads have a credit of their own (credit.h) and leave at the end of
+ * each turn. When a link is lost what was in flight goes back to the front of its queue; appends are
  * then sent with APPEND_RETRY, in order, before anything newer. The same happens where a target
  * doesn't answer for long, or says that it doesn't lead (any more). Numbers without holes in an
  * epoch keep what is late or was lost on the way from changing the order
@@ -76,6 +76,11 @@ struct router_stats {
     uint64_t condition_reads; /* conditions that were read after ERR_FAR */
 };
 
+/* How long the oldest calls have been queued for a bucket that is busy. */
+struct router_waits {
+    uint64_t reads_ms, appends_ms;
+};
+
 /* processors: of this machine. */
 struct router *router_new(const struct config *config, const struct log *log, uint64_t own_boot,
                           uint32_t processors, const struct router_callbacks *callbacks);
@@ -102,8 +107,12 @@ void router_hint(struct router *router, uint32_t bucket, uint64_t leader, uint64
 void router_set_slow(struct router *router, uint32_t node, uint32_t bucket, bool is_slow);
 /* The bucket's local process hasn't answered a call that should take no time. */
 bool router_awaits_local(const struct router *router, uint32_t bucket);
-/* The bucket has several replicas, and none is known to lead. */
-bool router_seeks_leader(const struct router *router, uint32_t bucket);
+/* A follower of the bucket hears this leader (node + 1) now: its calls aren't sent again. */
+void router_confirm_leader(struct router *router, uint32_t bucket, uint64_t leader, uint64_t term);
+/* Bytes of an answer have come from that node, but not yet all. */
+void router_on_remote_part(struct router *router, uint32_t node, uint32_t bucket);
+/* An append might wait for long: no leader is known, or the last appends are still unanswered. */
+bool router_is_unsure(const struct router *router, uint32_t bucket);
 
 /* Appends that are submitted from now on get proposals. */
 void router_begin_positions(struct router *router);
@@ -147,4 +156,6 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns);
 bool router_is_gathering(const struct router *router);
 /* Ends calls whose deadline has passed. */
 void router_tick(struct router *router, uint64_t now_ms);
+/* As of the last tick. */
+struct router_waits router_get_waits(const struct router *router);
 void router_get_stats(const struct router *router, struct router_stats *ret_stats);

@@ -30,9 +30,10 @@ static bool may_show(const struct route *route, const struct call *call)
  * has none before it, so its events are fetched now. */
 void route_add_read(struct route *route, struct call *call)
 {
-    struct call_list *list = may_show(route, call) ? &route->router->to_show : &route->reads;
+    struct call_list *list =
+        may_show(route, call) ? &route->router->to_show : route_queue_of(route, call);
     call_list_add(list, call);
-    if (list == &route->reads || call->msg.tag != TAG_scan_stream_req)
+    if (list != &route->router->to_show || call->msg.tag != TAG_scan_stream_req)
         return;
     if (list->first == call)
         shelf_expect_scan(&route->shelf, &call->msg.u.scan_stream_req);

@@ -22,6 +22,7 @@ uint32_t route_take_slot(struct target *target, struct call *call, enum slot_kin
     slot->call = call;
     slot->target = target;
     slot->sent_ms = route->router->now_ms;
+    slot->price = 0;
     slot->used = true;
     slot->kind = (uint8_t)kind;
     route->slots_used[kind]++;
@@ -32,6 +33,7 @@ void route_release_slot(struct route *route, uint32_t index)
 {
     struct slot *slot = &route->slots[index];
     ASSERT(slot->used);
+    credit_give_back(&route->credit, slot->price);
     slot->used = false;
     slot->call = NULL;
     slot->target = NULL;

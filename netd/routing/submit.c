@@ -9,6 +9,7 @@ void route_submit(struct route *route, struct call *call)
     call->bucket = route->bucket;
     call->sent = call->maybe = call->is_bound = call->at_witness = false;
     call->tried = 0;
+    call->submitted_ms = route->router->now_ms;
     route_mark(route);
     if (call_is_append(call)) {
         if (route->router->proposes)

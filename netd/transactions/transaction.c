@@ -113,7 +113,7 @@ static void begin_try(struct tx *tx)
     tx->tries++;
     tx->prepared = 0;
     tx->failure.error = ERR_OK;
-    if (!router_seeks_leader(config->router, deciding)) {
+    if (!router_is_unsure(config->router, deciding)) {
         begin_prepares(&tx->job);
         return;
     }

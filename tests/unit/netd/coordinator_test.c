@@ -50,7 +50,7 @@ void router_begin_positions(struct router *router)
     (void)router;
 }
 
-bool router_seeks_leader(const struct router *router, uint32_t bucket)
+bool router_is_unsure(const struct router *router, uint32_t bucket)
 {
     (void)router, (void)bucket;
     return world.seeks_leader;

@@ -1,0 +1,64 @@
+/* See credit.h. */
+#include "netd/routing/credit.h"
+
+#include "common/limits.h"
+
+#define LIMIT_BYTES_MIN SCAN_CHUNK_BYTES
+/* Well below what the other node queues for one bucket. */
+#define LIMIT_BYTES_MAX (PEER_QUEUE_BYTES / 2)
+/* However small the last replies were, the next ones may be large. */
+#define GET_BYTES_MIN  (1U << 10)
+#define SCAN_BYTES_MIN (32U << 10)
+#define QUICK_MS       200U
+#define SLOW_MS        400U
+#define DECAY_MS       1000U
+
+uint32_t credit_price(const struct credit *credit, const struct msg *request)
+{
+    if (msg_is_scan(request))
+        return (uint32_t)max_u64(credit->usual_bytes[true], SCAN_BYTES_MIN);
+    return request->tag == TAG_get_req ? (uint32_t)max_u64(credit->usual_bytes[false], GET_BYTES_MIN)
+                                       : 0;
+}
+
+bool credit_allows(const struct credit *credit, uint32_t price)
+{
+    return price == 0 || credit->owed_bytes == 0 ||
+           credit->owed_bytes + price <= LIMIT_BYTES_MIN + credit->extra_bytes;
+}
+
+void credit_take(struct credit *credit, uint32_t price)
+{
+    credit->owed_bytes += price;
+    credit->peak_bytes = max_u64(credit->peak_bytes, credit->owed_bytes);
+}
+
+void credit_on_reply(struct credit *credit, uint32_t price, bool is_scan, const struct msg *reply,
+                     uint64_t took_ms)
+{
+    if (reply->tag != TAG_events_reply && reply->tag != TAG_group_reply)
+        return;
+    const uint64_t bytes = reply->tag == TAG_events_reply ? reply->u.events_reply.events.len
+                                                          : reply->u.group_reply.found.len;
+    uint32_t *usual = &credit->usual_bytes[is_scan];
+    *usual = (uint32_t)max_u64(bytes, *usual - *usual / 8);
+    if (took_ms >= SLOW_MS)
+        credit->extra_bytes -= min_u64(credit->extra_bytes, bytes);
+    else if (took_ms < QUICK_MS && !credit_allows(credit, price))
+        credit->extra_bytes = min_u64(credit->extra_bytes + price, LIMIT_BYTES_MAX);
+}
+
+void credit_give_back(struct credit *credit, uint32_t price)
+{
+    credit->owed_bytes -= price;
+}
+
+/* A limit that isn't used says nothing about the link any more. */
+void credit_tick(struct credit *credit, uint64_t now_ms)
+{
+    if (now_ms < credit->decay_ms)
+        return;
+    credit->decay_ms = now_ms + DECAY_MS;
+    credit->extra_bytes = min_u64(credit->extra_bytes, 2 * credit->peak_bytes);
+    credit->peak_bytes = credit->owed_bytes;
+}

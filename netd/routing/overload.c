@@ -1,0 +1,52 @@
+/* Queues that are longer than their calls' deadlines. The oldest call is served first, so each one
+ * would leave just before its deadline, take its share of the disk or the link, and then expire.
+ * Calls are therefore refused when half their time has gone by in the queue. */
+#include "netd/routing/internal.h"
+
+/* The router's time may be a tick old when a call is submitted. */
+#define PASSED_OVER_MS 100U
+
+static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms);
+
+void route_shed(struct route *route)
+{
+    route->reads_wait_ms =
+        route->lacks_credit ? shed(route, &route->reads, route->read_answered_ms) : 0;
+    route->appends_wait_ms = shed(route, &route->appends, route->append_answered_ms);
+}
+
+/* Looks at the calls that were left waiting when an answer made room: the others wait for a replica
+ * that is away, and not for a busy one. Returns how long the oldest had waited. A reply that has
+ * begun is finished, and an append that was sent before may be stored. */
+static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms)
+{
+    const uint64_t now_ms = route->router->now_ms;
+    uint64_t longest_ms = 0;
+    route->expiry.last = queue->last;
+    for (struct call *call = queue->first; call != NULL; call = route->expiry.next) {
+        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+        if (call->submitted_ms + PASSED_OVER_MS > answered_ms)
+            break;
+        if (call->sent)
+            continue;
+        const uint64_t waited_ms = now_ms - call->submitted_ms;
+        longest_ms = max_u64(longest_ms, waited_ms);
+        if (call->deadline_ms == 0 || msg_continues_scan(&call->msg))
+            continue;
+        if (now_ms + waited_ms < call->deadline_ms)
+            break;
+        route_fail_overloaded(route, call);
+    }
+    route->expiry.next = route->expiry.last = NULL;
+    return longest_ms;
+}
+
+struct router_waits router_get_waits(const struct router *router)
+{
+    struct router_waits waits = {0};
+    for (uint32_t i = 0; i < router->route_count; i++) {
+        waits.reads_ms = max_u64(waits.reads_ms, router->routes[i].reads_wait_ms);
+        waits.appends_ms = max_u64(waits.appends_ms, router->routes[i].appends_wait_ms);
+    }
+    return waits;
+}

@@ -1,0 +1,110 @@
+/* Tells a replica that stands still from one that is only slow. A call that is sent again costs its
+ * work and its bytes twice, so that happens only where nothing shows that the first copy is getting
+ * on. */
+#include "netd/routing/internal.h"
+
+/* If a bucket has other replicas, one that doesn't answer for so long is treated as dead, even if
+ * its node lives. */
+#define SILENCE_MS_MAX 1500U
+/* A replica answers a read that waits for a hold when that is 5 s overdue. */
+#define SILENCE_AT_GATE_MS_MAX 8000U
+/* Its late reply shows that it is back. In case that is lost, it is tried again after this time. */
+#define AVOIDED_MS 10000U
+/* Followers tell with each heartbeat of their node whom they hear. */
+#define CONFIRMED_MS 2500U
+/* A frame that hasn't moved for so long may never. */
+#define UNSURE_MS 500U
+
+static struct target *find_silent(const struct route *route, bool as_leader, uint64_t now_ms);
+static uint64_t patience_ms(const struct target *target, uint64_t now_ms);
+
+void route_take_back_silent(struct route *route, uint64_t now_ms)
+{
+    /* The leader at which appends wait may have been replaced while it stood still. */
+    if (route->line.first != NULL && route->leader != 0 &&
+        route->leader != route->line_target->node + 1) {
+        route->line_is_void = true;
+        route_mark(route);
+    }
+    struct target *as_leader = find_silent(route, true, now_ms);
+    struct target *silent = as_leader != NULL ? as_leader : find_silent(route, false, now_ms);
+    if (silent == NULL)
+        return;
+    silent->reads_rest_until_ms = now_ms + SILENCE_MS_MAX;
+    silent->follows_rest_until_ms = now_ms + FOLLOW_REST_MS;
+    silent->silent_until_ms = now_ms + AVOIDED_MS;
+    if (as_leader == NULL && patience_ms(silent, now_ms) > SILENCE_MS_MAX) {
+        route_take_back_reads(route, silent, false);
+        return;
+    }
+    silent->appends_rest_until_ms = now_ms + SILENCE_MS_MAX;
+    route_take_back(route, silent);
+}
+
+/* By the calls that only a leader answers, or by the others. */
+static struct target *find_silent(const struct route *route, bool as_leader, uint64_t now_ms)
+{
+    struct target *target = route->frame_target;
+    if (as_leader && route->frame_pending > 0 &&
+        now_ms >= max_u64(route->frame_moved_ms, target->backlog_ms) + patience_ms(target, now_ms))
+        return target;
+    for (const struct call *call = route->reading.first; call != NULL; call = call->next) {
+        const struct slot *slot = &route->slots[call->slot];
+        if (call->msg.tag == TAG_follow_req || call_needs_leader(call) != as_leader)
+            continue;
+        uint64_t ms_max = as_leader ? patience_ms(slot->target, now_ms) : SILENCE_MS_MAX;
+        if (slot->kind == SLOT_AT_GATE)
+            ms_max = max_u64(ms_max, SILENCE_AT_GATE_MS_MAX);
+        if (now_ms >= max_u64(call->sent_ms, slot->target->backlog_ms) + ms_max)
+            return slot->target;
+    }
+    return NULL;
+}
+
+/* While its followers hear it, nobody else could take a leader's calls. */
+static uint64_t patience_ms(const struct target *target, uint64_t now_ms)
+{
+    const struct route *route = target->route;
+    const bool is_heard = route->leader == target->node + 1 &&
+                          route->confirmed_leader == route->leader &&
+                          now_ms < route->confirmed_ms + CONFIRMED_MS;
+    return max_u64(is_heard ? route->router->config->network.request_timeout_ms : 0, SILENCE_MS_MAX);
+}
+
+void router_confirm_leader(struct router *router, uint32_t bucket, uint64_t leader, uint64_t term)
+{
+    struct route *route = &router->routes[bucket];
+    if (term < route->leader_term)
+        return;
+    route->confirmed_leader = leader;
+    route->confirmed_ms = router->now_ms;
+}
+
+void router_on_remote_part(struct router *router, uint32_t node, uint32_t bucket)
+{
+    struct target *target = route_find_target(&router->routes[bucket], node);
+    if (target == NULL)
+        return;
+    if (target->arriving_ms == 0)
+        target->arriving_ms = router->now_ms;
+    if (router->now_ms >= target->arriving_ms + QUEUED_MS)
+        target->backlog_ms = router->now_ms;
+}
+
+bool router_is_unsure(const struct router *router, uint32_t bucket)
+{
+    const struct route *route = &router->routes[bucket];
+    return (route->target_count > 1 && route->leader == 0) || !route_is_up(route) ||
+           (route->frame_pending > 0 && router->now_ms >= route->frame_moved_ms + UNSURE_MS);
+}
+
+bool router_awaits_local(const struct router *router, uint32_t bucket)
+{
+    const struct route *route = &router->routes[bucket];
+    if (route->frame_pending > 0 && route->frame_target->local)
+        return true;
+    const struct call *call = route->reading.first;
+    return call != NULL && route->slots[call->slot].target->local &&
+           route->slots[call->slot].kind != SLOT_AT_GATE && call->msg.tag != TAG_follow_req &&
+           !call_needs_leader(call);
+}
