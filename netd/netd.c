@@ -235,7 +235,9 @@ static void init_routing(struct netd *netd, const struct child_args *args)
                                       .on_overdue = on_overdue,
                                       .read_clocks = read_clocks,
                                   });
+    const uint64_t hash_seed = load_u64(services_random(services, 8));
     services->coordinator = coordinator_new(&(struct coordinator_config){.config = config,
+                                                                         .hash_seed = hash_seed,
                                                                          .log = netd->world.log,
                                                                          .router = services->router,
                                                                          .ctx = services,
@@ -396,6 +398,7 @@ void netd_tick(struct netd *netd)
     const struct services *services = &netd->services;
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
+    coordinator_tick(services->coordinator);
     netd->clients.reads_queue = router_get_waits(services->router).reads_ms > 0;
     find_faults(netd); /* before clients_tick ends a pause in accepting */
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);

@@ -11,6 +11,7 @@ struct coordinator *coordinator_new(const struct coordinator_config *config)
     struct coordinator *coordinator = calloc(1, sizeof *coordinator);
     ASSERT(coordinator != NULL);
     coordinator->config = *config;
+    coordinator->admission.keys.seed = config->hash_seed;
     return coordinator;
 }
 
@@ -31,6 +32,17 @@ bool coordinator_take_room_made(struct coordinator *coordinator)
     const bool made = coordinator->room_made;
     coordinator->room_made = false;
     return made;
+}
+
+void coordinator_tick(struct coordinator *coordinator)
+{
+    coordinator->stats.wait_ms = 0;
+    for (struct coordinator_job *job = coordinator->jobs, *next;
+         job != NULL && coordinator->admission.waiting > 0; job = next) {
+        next = job->next;
+        if (job->tick != NULL)
+            job->tick(job);
+    }
 }
 
 void coordinator_forget(struct coordinator_job *job)

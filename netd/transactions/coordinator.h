@@ -4,6 +4,8 @@
  * can't deadlock. Then it appends the part of the commit key, which is the last key with events:
  * that entry is the commit record. Last it settles all prepared buckets at once.
  *
+ * Where many want one key, most of them wait in netd for their turn (admission.h).
+ *
  * It keeps nothing durable. A leader reports a hold that is overdue, and any coordinator resolves
  * it by asking the commit key's leader for the outcome.
  *
@@ -26,6 +28,7 @@ struct coordinator_config {
     struct router *router;
     void *ctx;
     void (*random)(void *ctx, uint8_t bytes[static 16]);
+    uint64_t hash_seed;
     uint64_t allowance_ms; /* the fixed part of a first try's allowance; 0: the default */
     int planted;           /* enum planted, tests only */
 };
@@ -36,6 +39,7 @@ struct coordinator_stats {
     uint64_t late;      /* tries that missed their deadline */
     uint64_t recovered; /* overdue holds that were resolved */
     uint64_t active;    /* transactions under way */
+    uint64_t wait_ms;   /* of the one that has waited longest for its turn, as of the last tick */
 };
 
 /* Views are valid during the callback. */
@@ -60,6 +64,8 @@ struct transaction_request {
     uint64_t deadline_ms; /* loop time */
     void *ctx;
     void (*done)(void *ctx, const struct transaction_outcome *outcome);
+    /* Its client has given up: it fails if it still waits for its turn. May be NULL. */
+    bool (*is_unwanted)(void *ctx);
 };
 
 /* What one bucket has answered to the operator. */
@@ -96,6 +102,8 @@ struct coordinator_job *coordinator_settle(struct coordinator *coordinator,
 /* Its client has left: the job goes on, but its callback isn't called. */
 void coordinator_forget(struct coordinator_job *job);
 
+/* Every 100 ms or more often, after router_tick. */
+void coordinator_tick(struct coordinator *coordinator);
 /* For router_callbacks.on_overdue. */
 void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
                             const struct msg_overdue *overdue);

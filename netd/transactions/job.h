@@ -2,12 +2,13 @@
  * through stages. Each stage is a round of calls to buckets, and ends when all are answered. */
 #pragma once
 
-#include "netd/transactions/coordinator.h"
+#include "netd/transactions/admission.h"
 
 struct coordinator {
     struct coordinator_config config;
     struct coordinator_stats stats;
     struct coordinator_job *jobs;
+    struct admission admission;
     uint64_t bytes;      /* that the jobs take */
     uint32_t recoveries; /* jobs for overdue holds */
     bool room_made;
@@ -18,6 +19,7 @@ struct coordinator_job {
     struct coordinator_job *prev, *next;
     struct coordinator *coordinator;
     void (*release)(struct coordinator_job *job); /* of its other members; may be NULL */
+    void (*tick)(struct coordinator_job *job);    /* while any waits for admission; may be NULL */
     uint64_t bytes;
     bool forgotten; /* nobody waits for it */
     struct job_round {

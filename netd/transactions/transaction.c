@@ -28,6 +28,8 @@ struct tx {
     struct coordinator_job job;
     struct transaction_request request; /* without its views */
     struct plan plan;
+    struct pass pass;
+    bool probes, has_probed; /* the buckets of this try */
     /* Of this try. */
     struct uuid id;
     uint64_t deadline, allowance_ms;
@@ -47,8 +49,11 @@ struct tx {
 };
 
 static void begin_try(struct tx *tx);
-static void on_leader_found(struct coordinator_job *job, uint32_t index, const struct msg *reply);
-static void begin_prepares(struct coordinator_job *job);
+static void seek_admission(struct coordinator_job *job);
+static void on_admitted(struct pass *pass);
+static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply);
+static void tick(struct coordinator_job *job);
+static void give_way(struct tx *tx);
 static void go_on(struct tx *tx);
 static void send_prepare(struct tx *tx);
 static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply);
@@ -96,51 +101,102 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
     if (tx->allowance_ms == 0)
         tx->allowance_ms = ALLOWANCE_MS + ALLOWANCE_MS_PER_BUCKET * (tx->plan.prepare_count + 1) +
                            tx->plan.bytes / ALLOWANCE_BYTES_PER_MS;
+    tx->pass = (struct pass){.keys = tx->plan.keys, .on_admitted = on_admitted};
+    for (uint32_t i = 0; i < tx->plan.prepare_count; i++)
+        tx->pass.key_count += tx->plan.prepares[i].count;
+    tx->job.tick = tick;
     coordinator->stats.active++;
     begin_try(tx);
     return &tx->job;
 }
 
-/* A commit that is sent to a dead replica has an unknown outcome, so its keys stay held until that
- * bucket is back. Without a known leader there, one is first sought by a strong read. */
 static void begin_try(struct tx *tx)
 {
     const struct coordinator_config *config = &tx->job.coordinator->config;
-    const uint32_t deciding = tx->plan.commit_key->bucket;
     uint8_t random[16];
     config->random(config->ctx, random);
     tx->stored_by = tx->id = uuid_random(random);
     tx->tries++;
     tx->prepared = 0;
+    tx->has_probed = false;
     tx->failure.error = ERR_OK;
-    if (!router_is_unsure(config->router, deciding)) {
-        begin_prepares(&tx->job);
-        return;
-    }
-    begin_round(tx, (struct job_round){.on_answer = on_leader_found, .on_end = begin_prepares});
-    job_call(&tx->job, deciding, 0,
-             &(struct msg){.tag = TAG_sequence_req,
-                           .u.sequence_req = {.partition = deciding, .mode = READ_STRONG}});
+    seek_admission(&tx->job);
 }
 
-static void on_leader_found(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+/* --- before it holds anything --- */
+
+static void seek_admission(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    struct coordinator *coordinator = job->coordinator;
+    tx->pass.quick_ms = tx->allowance_ms / 4;
+    if (tx->failure.error != ERR_OK)
+        conclude(job);
+    else if (tx->pass.state == PASS_ADMITTED ||
+             admission_enter(&coordinator->admission, &tx->pass,
+                             router_now_ms(coordinator->config.router)))
+        on_admitted(&tx->pass);
+}
+
+/* While it waited for one bucket, it would hold its keys in the others. So a bucket that may not
+ * take appends must first show that its log is committed. */
+static void on_admitted(struct pass *pass)
+{
+    struct tx *tx = (struct tx *)((char *)pass - offsetof(struct tx, pass));
+    struct router *router = tx->job.coordinator->config.router;
+    for (uint32_t i = 0; !tx->has_probed && i <= tx->plan.prepare_count; i++) {
+        const uint32_t bucket = i == 0 ? tx->plan.commit_key->bucket : tx->plan.prepares[i - 1].bucket;
+        if (!router_is_unsure(router, bucket))
+            continue;
+        if (tx->job.pending == 0)
+            begin_round(tx, (struct job_round){.on_answer = on_probed,
+                                               .on_end = seek_admission,
+                                               .calls_max = tx->plan.prepare_count + 1});
+        job_call(&tx->job, bucket, 0,
+                 &(struct msg){.tag = TAG_close_req, .u.close_req = {.strong = true}});
+    }
+    tx->has_probed = true;
+    tx->probes = tx->job.pending > 0;
+    if (tx->probes)
+        return;
+    tx->deadline = router_next_position(router) + tx->allowance_ms * POSITIONS_PER_MS;
+    go_on(tx);
+}
+
+/* A bucket with a corrupt log says so again when it gets its part. */
+static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply)
 {
     struct tx *tx = (struct tx *)job;
     (void)index;
-    if (reply->tag != TAG_number_reply)
+    if (reply->tag != TAG_close_reply && job_error_of(reply) != ERR_READONLY)
         keep_failure(tx, tx->plan.commit_key, reply);
 }
 
-static void begin_prepares(struct coordinator_job *job)
+/* One that has its turn and doesn't get on leaves it to others. One that waits for its turn gives up
+ * when a try would come too late. */
+static void tick(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
-    if (tx->failure.error != ERR_OK) {
-        conclude(job);
+    struct coordinator_stats *stats = &job->coordinator->stats;
+    const uint64_t now_ms = router_now_ms(job->coordinator->config.router);
+    const uint64_t waited_ms = now_ms - tx->pass.since_ms;
+    if (tx->pass.state == PASS_ADMITTED && (tx->probes || waited_ms > tx->allowance_ms))
+        give_way(tx);
+    if (tx->pass.state != PASS_WAITS)
         return;
-    }
-    tx->deadline =
-        router_next_position(job->coordinator->config.router) + tx->allowance_ms * POSITIONS_PER_MS;
-    go_on(tx);
+    stats->wait_ms = max_u64(stats->wait_ms, waited_ms);
+    const bool is_unwanted = waited_ms >= tx->pass.quick_ms && !job->forgotten &&
+                             tx->request.is_unwanted != NULL && tx->request.is_unwanted(tx->request.ctx);
+    if (!is_unwanted && now_ms + min_u64(waited_ms, tx->allowance_ms) < tx->request.deadline_ms)
+        return;
+    fail(tx, ERR_HELD, "a key is busy: too many transactions wait for it, and nothing was stored");
+    finish(job);
+}
+
+static void give_way(struct tx *tx)
+{
+    struct coordinator *coordinator = tx->job.coordinator;
+    admission_leave(&coordinator->admission, &tx->pass, router_now_ms(coordinator->config.router));
 }
 
 static void go_on(struct tx *tx)
@@ -290,6 +346,7 @@ static void conclude(struct coordinator_job *job)
         return;
     }
     if (tx->failure.error == ERR_FAR) {
+        give_way(tx);
         read_conditions(tx, 0);
         return;
     }
@@ -567,6 +624,7 @@ static void release(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
     job->coordinator->stats.active--;
+    give_way(tx);
     far_reader_release(&tx->reader);
     plan_release(&tx->plan);
     buf_release(&tx->failure_text);

@@ -32,7 +32,7 @@ struct waiter {
     uint32_t link;
     uint32_t behind; /* tickets that have an earlier one */
     uint32_t ticket_count;
-    uint64_t bytes;
+    uint64_t bytes, joined_ns;
     struct msg_append_req req; /* its views are into the bytes behind the tickets */
     struct ticket tickets[];
 };
@@ -83,6 +83,16 @@ static bool must_wait(const struct obstacles *obstacles)
     return obstacles->is_behind;
 }
 
+/* A prepare with less than a quarter of its time left would hold its keys only to be aborted. Its
+ * proposal doesn't show that, since it is as old as the wait. */
+static bool has_run_out(struct events *events, const struct waiter *waiter)
+{
+    const struct msg_append_req *req = &waiter->req;
+    const uint64_t waited_ms = (events->env->ops->now_ns(events->env) - waiter->joined_ns) / NS_PER_MS;
+    return (req->flags & APPEND_PREPARES) != 0 && !stamps_is_late(events, req) &&
+           req->proposal + (waited_ms + req->allowance_ms / 4) * POSITIONS_PER_MS > req->deadline;
+}
+
 void line_init(struct events *events)
 {
     struct line *line = &events->transactions.line;
@@ -129,6 +139,12 @@ enum err line_go_on(struct events *events, line_server *serve)
             TAILQ_REMOVE(&line->ready, waiter, in_ready);
             waiter->is_ready = false;
             rest(line, waiter, &obstacles);
+            continue;
+        }
+        if (obstacles.hold == NULL && obstacles.own == NULL && has_run_out(events, waiter)) {
+            request_fail(events->env, waiter->link, waiter->req.req_id, ERR_LATE, "%s",
+                         err_text(ERR_LATE));
+            leave(line, waiter);
             continue;
         }
         line->current = waiter;
@@ -280,6 +296,7 @@ static void join(struct events *events, uint32_t link, const struct msg_append_r
     const enum err err = msg_unpack(&frame, &copy);
     ASSERT(err == ERR_OK);
     waiter->link = link;
+    waiter->joined_ns = events->env->ops->now_ns(events->env);
     waiter->bytes = size + packed.len;
     waiter->req = copy.u.append_req;
     buf_release(&packed);

@@ -175,6 +175,12 @@ static void fall_back(struct request *request)
 
 /* --- two phases --- */
 
+static bool is_unwanted(void *ctx)
+{
+    const struct replies *replies = ((const struct exec *)ctx)->request->replies;
+    return replies == NULL || replies->client->has_left;
+}
+
 static void submit(struct exec *exec)
 {
     struct request *request = exec->request;
@@ -190,6 +196,7 @@ static void submit(struct exec *exec)
             .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
             .ctx = exec,
             .done = on_outcome,
+            .is_unwanted = is_unwanted,
         });
     exec_keys_release(&exec->keys);
 }

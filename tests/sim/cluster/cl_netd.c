@@ -241,6 +241,7 @@ static void on_tick(void *ctx, uint64_t unused)
     uint64_t now_ms = netd_now_ms(client);
     (void)unused;
     router_tick(client->netd.router, now_ms);
+    coordinator_tick(client->netd.coordinator);
     subscriptions_tick(client->netd.hubs, now_ms);
     hubs_tick(client->netd.hubs, now_ms);
     order_tick(&client->netd.order, now_ms);

@@ -52,8 +52,8 @@ void router_begin_positions(struct router *router)
 
 bool router_is_unsure(const struct router *router, uint32_t bucket)
 {
-    (void)router, (void)bucket;
-    return world.seeks_leader;
+    (void)router;
+    return world.seeks_leader && bucket == 3;
 }
 
 struct node_clock *router_clock(struct router *router)
@@ -360,14 +360,14 @@ START_TEST(nothing_is_held_until_the_deciding_bucket_has_a_leader)
 {
     world.seeks_leader = true;
     submit_transfer(0);
-    struct call *search = next_call(TAG_sequence_req, 3);
-    ck_assert_uint_eq(search->msg.u.sequence_req.mode, READ_STRONG);
+    struct call *search = next_call(TAG_close_req, 3);
+    ck_assert(search->msg.u.close_req.strong && search->msg.u.close_req.position == 0);
     if (_i == 0) {
         refuse(search, (struct msg_fail_reply){.error = ERR_NO_QUORUM});
         ck_done(ERR_NO_QUORUM);
         return;
     }
-    search->done(search, &(struct msg){.tag = TAG_number_reply});
+    search->done(search, &(struct msg){.tag = TAG_close_reply});
     commit_transfer(prepare(0));
     ck_done(ERR_OK);
 }

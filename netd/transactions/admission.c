@@ -1,0 +1,101 @@
+/* See admission.h. A key is known only while a pass has a place at it, or waits for one. */
+#include "netd/transactions/admission.h"
+
+#include <stdlib.h>
+#include <xxhash.h>
+
+#include "common/assert.h"
+
+/* One that holds the key, and one that waits for it at its leader. */
+#define LIMIT_MIN   2U
+#define LIMIT_FIRST 4U
+
+struct contested {
+    struct hash_entry entry; /* first */
+    struct uuid key;
+    uint32_t places, limit;
+    TAILQ_HEAD(, pass) queue;
+};
+
+static bool advance(struct admission *admission, struct pass *pass, uint64_t now_ms);
+static void let_in(struct admission *admission, struct contested *contested, uint64_t now_ms);
+static struct contested *find(struct admission *admission, const struct pass *pass, uint32_t at);
+
+bool admission_enter(struct admission *admission, struct pass *pass, uint64_t now_ms)
+{
+    ASSERT(pass->state == PASS_OUTSIDE);
+    pass->state = PASS_WAITS;
+    pass->since_ms = now_ms;
+    admission->waiting++;
+    return advance(admission, pass, now_ms);
+}
+
+void admission_leave(struct admission *admission, struct pass *pass, uint64_t now_ms)
+{
+    const bool was_admitted = pass->state == PASS_ADMITTED;
+    const bool was_quick = now_ms < pass->since_ms + pass->quick_ms;
+    if (pass->state == PASS_WAITS) {
+        struct contested *awaited = find(admission, pass, pass->taken);
+        TAILQ_REMOVE(&awaited->queue, pass, in_queue);
+        admission->waiting--;
+    }
+    pass->state = PASS_OUTSIDE;
+    while (pass->taken > 0) {
+        struct contested *contested = find(admission, pass, --pass->taken);
+        contested->places--;
+        if (was_admitted && was_quick && !TAILQ_EMPTY(&contested->queue))
+            contested->limit++;
+        else if (was_admitted && !was_quick && contested->limit > LIMIT_MIN)
+            contested->limit--;
+        let_in(admission, contested, now_ms);
+    }
+}
+
+/* False: it waits at a key. */
+static bool advance(struct admission *admission, struct pass *pass, uint64_t now_ms)
+{
+    for (; pass->taken < pass->key_count; pass->taken++) {
+        struct contested *contested = find(admission, pass, pass->taken);
+        if (contested->places >= contested->limit) {
+            TAILQ_INSERT_TAIL(&contested->queue, pass, in_queue);
+            return false;
+        }
+        contested->places++;
+    }
+    admission->waiting--;
+    pass->state = PASS_ADMITTED;
+    pass->since_ms = now_ms;
+    return true;
+}
+
+static void let_in(struct admission *admission, struct contested *contested, uint64_t now_ms)
+{
+    while (contested->places < contested->limit && !TAILQ_EMPTY(&contested->queue)) {
+        struct pass *pass = TAILQ_FIRST(&contested->queue);
+        TAILQ_REMOVE(&contested->queue, pass, in_queue);
+        if (advance(admission, pass, now_ms))
+            pass->on_admitted(pass);
+    }
+    if (contested->places > 0)
+        return;
+    hash_index_remove(&admission->keys, &contested->entry);
+    free(contested);
+}
+
+/* Adds it if it isn't there. */
+static struct contested *find(struct admission *admission, const struct pass *pass, uint32_t at)
+{
+    const struct uuid *key = &pass->keys[at].record.partition_key;
+    const uint64_t hash = XXH3_64bits_withSeed(key->bytes, sizeof key->bytes, admission->keys.seed);
+    struct hash_entry *entry = hash_index_first(&admission->keys, hash);
+    while (entry != NULL && !uuid_equal(&((struct contested *)entry)->key, key))
+        entry = hash_index_next(entry);
+    if (entry != NULL)
+        return (struct contested *)entry;
+    struct contested *contested = malloc(sizeof *contested);
+    ASSERT(contested != NULL);
+    *contested = (struct contested){.key = *key, .limit = LIMIT_FIRST};
+    TAILQ_INIT(&contested->queue);
+    hash_index_add(&admission->keys, &contested->entry, hash);
+    return contested;
+}
