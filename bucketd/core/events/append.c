@@ -283,7 +283,7 @@ static enum err store(struct events *events, uint32_t link, const struct msg_app
 {
     const uint32_t count = (uint32_t)req->count;
     const enum err err =
-        store_find_room(events, link, req, wal_entry_bound(events->append.events, count));
+        store_find_room(events, link, req, wal_entry_bound(events->append.events, count), 0);
     if (err == ERR_OK)
         reply_appended(events, link,
                        &(struct msg_append_reply){.req_id = req->req_id,

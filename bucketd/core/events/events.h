@@ -240,16 +240,22 @@ static inline bool events_may_write(const struct events *events)
     return events->segments->sealing <= SEALING_MAX && raft_takes_appends(events->raft);
 }
 
-/* Room for an entry of so many bytes. ERR_AGAIN: it must wait; ERR_FULL. */
-static inline enum err events_find_room(struct events *events, uint64_t bound)
+/* Room for an entry of so many bytes. ERR_AGAIN: it must wait; ERR_FULL. `spare`: so many are left
+ * for the settlements of holds, and only those pass without. */
+static inline enum err events_find_room_but(struct events *events, uint64_t bound, uint64_t spare)
 {
     bool begun = !raft_is_alone(events->raft) || raft_begin_alone(events->raft);
-    enum err err = wal_fits(events->wal, bound, ROOM_WAIT);
-    if (err == ERR_OK && raft_lacks_room(events->raft))
+    enum err err = wal_fits_with_spare(events->wal, bound, spare);
+    if (err == ERR_OK && (spare > 0 || events->holds->count == 0) && raft_lacks_room(events->raft))
         err = ERR_FULL;
     if (err == ERR_FULL && raft_yield(events->raft))
         return ERR_AGAIN; /* the next leader is asked */
     return err == ERR_OK && !begun ? ERR_AGAIN : err;
+}
+
+static inline enum err events_find_room(struct events *events, uint64_t bound)
+{
+    return events_find_room_but(events, bound, events->holds->room);
 }
 
 /* NULL: the group is gone, or this replica doesn't lead any more. */
@@ -305,8 +311,9 @@ void append_drop_waiting(struct events *events, uint32_t link);
 
 /* --- store.c --- */
 /* Room for the request's entry. With any error but ERR_AGAIN the request is failed. */
+/* later: what must be left for its own settlement. */
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
-                          uint64_t bound) MUST_CHECK;
+                          uint64_t bound, uint64_t later) MUST_CHECK;
 /* False: no segment takes such an entry, and the request is failed. */
 bool store_fits_segment(struct events *events, uint32_t link, uint64_t req_id, uint64_t bound);
 void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id);

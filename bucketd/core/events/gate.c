@@ -272,12 +272,14 @@ static void fail_held(struct gate *gate, uint32_t link, uint64_t req_id, const s
 {
     const struct wal_config *config = gate->partitions->config;
     const uint32_t partition = uuid_hash(&hold->prepare.commit_event) % config->partition_count;
+    const bool is_full = wal_disk_full(gate->log);
     char id[UUID_TEXT_LEN];
     uuid_format(&hold->prepare.transaction_id, id);
     request_fail(gate->env, link, req_id, ERR_HELD,
-                 "a stream is held by transaction %.*s, which waits for bucket %u; see sierradb "
+                 "a stream is held by transaction %.*s, which waits for %sbucket %u; see sierradb "
                  "transactions",
-                 UUID_TEXT_LEN, id, bucket_of(partition, gate->partitions->bucket_count));
+                 UUID_TEXT_LEN, id, is_full ? "disk space in " : "",
+                 is_full ? gate->bucket : bucket_of(partition, gate->partitions->bucket_count));
 }
 
 static void hold(struct gate *gate, const struct msg *msg, struct held_read head)

@@ -323,9 +323,10 @@ static void fail_stuck(const struct events *events, uint32_t link, uint64_t req_
     char id[UUID_TEXT_LEN + 1] = {0};
     uuid_format(&hold->prepare.transaction_id, id);
     request_fail(events->env, link, req_id, ERR_HELD,
-                 "a key is held by transaction %s, which bucket %u decides; see sierradb "
+                 "a key is held by transaction %s, which bucket %u decides%s; see sierradb "
                  "transactions",
-                 id, bucket_of(partition, config->bucket_count));
+                 id, bucket_of(partition, config->bucket_count),
+                 wal_disk_full(events->wal) ? ", and the key's disk is full" : "");
 }
 
 static bool gather(void *ctx, const struct claim *claim)

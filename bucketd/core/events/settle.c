@@ -2,7 +2,8 @@
  * the hold. A leader may be deposed between any two of these entries, so its successor skips the
  * parts that are stored.
  *
- * A committed part is never refused. It waits for room, and where it can't be stored at all the
+ * A committed part is never refused. Other entries leave room for it. It waits if that is too little,
+ * and where it can't be stored at all the
  * hold stays, and the settlement is asked for again. */
 #include "bucketd/core/events/events.h"
 
@@ -90,7 +91,7 @@ static enum err store_part(struct events *events, struct errand *errand, const s
     if (!append_leave(events))
         return ERR_AGAIN;
     if (err == ERR_NOTFOUND) {
-        err = events_find_room(events, wal_entry_bound(events->append.events, count));
+        err = events_find_room_but(events, wal_entry_bound(events->append.events, count), 0);
         if (limits && (err != ERR_OK || events->append.bytes > events->event_bytes_max))
             return ERR_OK;
         if (err == ERR_OK)
@@ -175,7 +176,7 @@ static enum err end_hold(struct events *events, const struct hold *hold, bool co
         return ERR_READ;
     }
     const enum err err = events_may_write(events)
-                             ? events_find_room(events, WAL_SETTLED_BOUND + settled.changes.len)
+                             ? events_find_room_but(events, WAL_SETTLED_BOUND + settled.changes.len, 0)
                              : ERR_AGAIN;
     if (err != ERR_OK)
         return err;

@@ -2,7 +2,7 @@
 #include "bucketd/core/events/events.h"
 
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
-                         uint64_t bound)
+                         uint64_t bound, uint64_t later)
 {
     if (raft_is_damaged(events->raft)) {
         store_fail_damaged(events, link, req->req_id);
@@ -10,7 +10,7 @@ enum err store_find_room(struct events *events, uint32_t link, const struct msg_
     }
     if (!store_fits_segment(events, link, req->req_id, bound))
         return ERR_MAXSIZE;
-    const enum err err = events_find_room(events, bound);
+    const enum err err = events_find_room_but(events, bound, events->holds->room + later);
     if (err != ERR_OK && err != ERR_AGAIN) {
         order_break(&events->order, req);
         request_fail(events->env, link, req->req_id, err,

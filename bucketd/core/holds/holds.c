@@ -160,6 +160,7 @@ void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct pr
         holds->uncommitted = hold;
     holds->count++;
     holds->bytes += bytes_of(hold);
+    holds->room += prepare_settle_bound(&hold->prepare);
     holds->unreadable += unreadable;
     if (holds->is_open)
         make_claims(holds, hold);
@@ -235,10 +236,12 @@ static void set_settled(struct holds *holds, struct hold *hold, uint64_t idx)
         TAILQ_INSERT_TAIL(&holds->settled, hold, by_end);
         holds->count--;
         holds->bytes -= bytes_of(hold);
+        holds->room -= prepare_settle_bound(&hold->prepare);
     } else {
         TAILQ_REMOVE(&holds->settled, hold, by_end);
         holds->count++;
         holds->bytes += bytes_of(hold);
+        holds->room += prepare_settle_bound(&hold->prepare);
     }
 }
 
@@ -254,6 +257,7 @@ static void unlink_hold(struct holds *holds, struct hold *hold)
         set_settled(holds, hold, 0);
     holds->count--;
     holds->bytes -= bytes_of(hold);
+    holds->room -= prepare_settle_bound(&hold->prepare);
     if (holds->uncommitted == hold)
         holds->uncommitted = TAILQ_NEXT(hold, by_age);
     for (uint32_t i = 0; i < hold->claim_count; i++)

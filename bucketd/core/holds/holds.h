@@ -56,6 +56,7 @@ struct holds {
     struct hash_index by_id, claims;
     uint64_t commit_idx;
     uint64_t count, bytes; /* HOLDS_NEWEST: how many there are, and their keys and acks */
+    uint64_t room;         /* that their settlements need in the log at most */
     bool is_open;          /* recovery has ended */
     /* Any key may be held, so this replica takes no appends. That is so while a hold
      * is unreadable, or if damage may hide whole holds. */

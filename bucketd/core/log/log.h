@@ -310,6 +310,9 @@ uint64_t wal_entry_max(const struct wal *wal);
  * nothing is ever cut, so a full segment is left at once. */
 enum wal_room { ROOM_WAIT, ROOM_MUST };
 enum err wal_fits(struct wal *wal, uint64_t bound, enum wal_room room) MUST_CHECK;
+/* As with ROOM_WAIT, and `spare` bytes behind them are left: for records that must not meet a full
+ * disk. A quarter of a segment is left at most. */
+enum err wal_fits_with_spare(struct wal *wal, uint64_t bound, uint64_t spare) MUST_CHECK;
 
 /* Encodes one transaction (after wal_fits said yes). partition_key: nil for the streams' own. Sets
  * first_seq by the partition's next_seq and moves it. positions[i] receives the offset of event i

@@ -1,6 +1,7 @@
 /* Writes and reads the bytes of ENTRY_PREPARE and ENTRY_SETTLED. */
 #include "bucketd/core/log/prepare.h"
 
+#include "bucketd/core/log/event.h"
 #include "common/varint.h"
 
 /* What both forms of a prepare begin with. */
@@ -117,4 +118,11 @@ static struct varint_reader body_of(struct span record, enum record_kind kind)
     (void)varint_take_bytes(&at, 1);
     (void)varint_take(&at);
     return at;
+}
+
+uint64_t prepare_settle_bound(const struct prepare *prepare)
+{
+    const uint64_t batches = 1024; /* their marks, the settled entry, a bound and a new term */
+    return prepare->keys.len + 2 * prepare->acks.len +
+           (uint64_t)prepare->events_in_all * EVENT_BYTES_BOUND + batches;
 }

@@ -54,6 +54,15 @@ enum err wal_fits(struct wal *wal, uint64_t bound, enum wal_room room)
     return wal_space_fits(wal, bound, room);
 }
 
+enum err wal_fits_with_spare(struct wal *wal, uint64_t bound, uint64_t spare)
+{
+    const enum err err = wal_fits(wal, bound, ROOM_WAIT);
+    if (err != ERR_OK || spare == 0 || bound >= wal_entry_max(wal))
+        return err;
+    const uint64_t most = wal_entry_max(wal);
+    return wal_space_fits(wal, min_u64(bound + min_u64(spare, most / 4), most), ROOM_WAIT);
+}
+
 uint64_t wal_append_tx(struct wal *wal, uint32_t partition, const struct uuid *partition_key,
                        const struct uuid *transaction_id, const struct wal_event *events,
                        uint32_t count, uint32_t *ret_positions)
