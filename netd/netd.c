@@ -8,6 +8,7 @@
 #include "netd/commands/block.h"
 #include "netd/commands/sentinel.h"
 
+static void find_overloads(struct netd *netd, uint64_t now_ms);
 static void find_faults(struct netd *netd);
 static void ask_for_format(struct netd *netd, uint64_t now_ms);
 static uint64_t next_wait_ms(const struct netd *netd);
@@ -176,6 +177,7 @@ static enum err open_cluster(struct netd *netd, struct config *config,
                                      .links = netd->links,
                                      .router = services->router,
                                      .faults = &netd->faults,
+                                     .overloads = &netd->overloads,
                                      .formats = &services->formats,
                                      .cluster_id = args->cluster_id,
                                      .boot = args->boot,
@@ -390,6 +392,7 @@ void netd_print_stats(struct netd *netd, struct buf *out)
     print_transactions(netd->services.coordinator, out);
     accounts_print_stats(&clients->accounts, out);
     faults_print(&netd->faults, out);
+    overloads_print(&netd->overloads, out);
     cluster_print_stats(netd->services.cluster, out);
 }
 
@@ -399,7 +402,7 @@ void netd_tick(struct netd *netd)
     uint64_t now = services_now_ms(services);
     router_tick(services->router, now);
     coordinator_tick(services->coordinator);
-    netd->clients.reads_queue = router_get_waits(services->router).reads_ms > 0;
+    find_overloads(netd, now);
     find_faults(netd); /* before clients_tick ends a pause in accepting */
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
     if (netd->wanted_format > netd->services.formats.ready)
@@ -413,6 +416,22 @@ void netd_tick(struct netd *netd)
     block_tick(&netd->services, now);
     sentinel_tick(&netd->services, now);
     lines_tick(&netd->services.lines, now, config_has_others(services->config));
+}
+
+static void find_overloads(struct netd *netd, uint64_t now_ms)
+{
+    const struct services *services = &netd->services;
+    const struct router_waits waits = router_get_waits(services->router);
+    const struct peers *peers = cluster_peers(services->cluster);
+    struct coordinator_stats transactions;
+    coordinator_get_stats(services->coordinator, &transactions);
+    netd->clients.reads_queue = waits.reads_ms > 0;
+    overloads_update(&netd->overloads,
+                     (const uint64_t[]){[OVERLOAD_READS] = waits.reads_ms,
+                                        [OVERLOAD_APPENDS] = waits.appends_ms,
+                                        [OVERLOAD_KEYS] = transactions.wait_ms,
+                                        [OVERLOAD_LINK] = peers != NULL ? peers_backlog_ms(peers) : 0},
+                     now_ms);
 }
 
 static void find_faults(struct netd *netd)

@@ -26,6 +26,7 @@ struct netd {
     struct clients clients;
     struct netd_world world;
     struct links *links;
+    struct overloads overloads;
     struct faults faults; /* as of the last tick */
     struct {
         struct order_waiter waiter;

@@ -84,6 +84,10 @@ enum stall {
 };
 #define STALL_KINDS 4U
 
+/* The queues of a node in which work has waited for long. Nodes exchange these as bits. */
+enum overload { OVERLOAD_READS, OVERLOAD_APPENDS, OVERLOAD_KEYS, OVERLOAD_LINK };
+#define OVERLOAD_KINDS 4U
+
 /* What an operator wants of the list of nodes. */
 enum node_change { NODE_ADD, NODE_REMOVE, NODE_KEEP };
 

@@ -6,6 +6,7 @@
 
 #include "netd/cluster/contact.h"
 #include "netd/cluster/formats.h"
+#include "netd/cluster/overloads.h"
 #include "netd/cluster/view.h"
 #include "netd/peers/peers.h"
 #include "netd/routing/links.h"
@@ -21,6 +22,7 @@ struct cluster_config {
     struct links *links;
     struct router *router;
     const struct faults *faults; /* of this node; the caller keeps them up to date */
+    const struct overloads *overloads; /* these, too */
     struct formats *formats;     /* ready by the first cluster_tick */
     struct uuid cluster_id;
     uint64_t boot;   /* of this netd */

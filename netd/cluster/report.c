@@ -226,6 +226,7 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
     node->users = cluster->users;
     node->rules = cluster->rules;
     node->faults = cluster->config.faults->bits;
+    node->overloads = cluster->config.overloads->bits;
 }
 
 static void view_peer(const struct cluster *cluster, const struct peer_info *info,
@@ -249,6 +250,7 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
     node->users = info->users;
     node->rules = info->rules;
     node->faults = info->has_told ? info->faults : 0;
+    node->overloads = info->has_told ? info->overloads : 0;
     /* A node may come back with other files than it told of. With a list it may have any bucket,
      * also one that others have taken over. */
     node->holds_unknown =

@@ -1,6 +1,8 @@
 /* Writes the notes on slow disks and on overload. */
 #include "netd/cluster/strain_notes.h"
 
+#include "netd/cluster/overloads.h"
+
 /* Of so many nodes; a cluster is usually overloaded as a whole. */
 #define NOTED_NODES_MAX 10U
 
@@ -20,6 +22,12 @@ static void note_node(const struct cluster_view *view, const struct rec_report_n
                    "node %lu: the disk is slow for %u of its %lu buckets: a write took longer than "
                    "replication.election_timeout_ms",
                    node->node, stalls.counts[STALL_SLOW_DISK], node->replicas);
+        pack_note(&text, out);
+    }
+    for (enum overload kind = 0; kind < OVERLOAD_KINDS; kind++) {
+        if ((node->overloads >> kind & 1) == 0)
+            continue;
+        buf_printf(&text, "node %lu is overloaded: %s", node->node, overload_text(kind));
         pack_note(&text, out);
     }
     buf_release(&text);

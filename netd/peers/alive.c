@@ -61,6 +61,7 @@ void peers_session_over(struct peer_node *node, const char *why)
         mdns_set_alive(peers->mdns, node->node, false);
     node->stats.items_dropped += peer_outbox_clear(&node->outbox);
     node->patient_bytes = 0;
+    node->has_backlog = false;
     peer_inbox_clear(&node->inbox);
     log_info(peers->log, "peer.down", "node=%u name=\"%.*s\" boot=%lu reason=\"%s\"", node->node,
              (int)node->name.len, (char *)node->name.ptr, node->boot, why);

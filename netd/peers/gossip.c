@@ -10,6 +10,8 @@
 #define RTT_US_MAX (60u * 1000000u)
 /* A new measurement counts for an eighth. */
 #define RTT_SHARE 8u
+/* A link that takes no frame for so long is down, and not slow. */
+#define STUCK_MS 1000u
 
 _Static_assert(PEER_REFUSAL_COUNT <= sizeof((struct peers_totals *)0)->refused / sizeof(uint64_t),
                "every reason has its counter");
@@ -65,9 +67,10 @@ void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules)
     peers->users = users;
 }
 
-void peers_set_faults(struct peers *peers, uint64_t faults)
+void peers_set_faults(struct peers *peers, uint64_t faults, uint64_t overloads)
 {
     peers->faults = faults;
+    peers->overloads = overloads;
 }
 
 void peers_set_clock(struct peers *peers, uint64_t clock)
@@ -106,6 +109,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .announced = own->is_announced,
                                       .neighbours = span_of(peers->neighbours.bits, set_bytes),
                                       .detoured = span_of(peers->detoured.bits, set_bytes),
+                                      .overloads = peers->overloads,
                                       .dialled = to->detour.is_dialled,
                                   });
     return buf_span(&peers->body);
@@ -172,6 +176,7 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->users = gossip->users;
     node->rules = gossip->rules;
     node->faults = gossip->faults;
+    node->overloads = gossip->overloads;
     node->list = gossip->list;
     node->neighbours = node_set_of(gossip->neighbours);
     node->detoured = node_set_of(gossip->detoured);
@@ -240,6 +245,17 @@ bool peers_is_detoured(const struct peers *peers, uint32_t from, uint32_t to)
     return node->has_told && node_set_has(&node->detoured, to);
 }
 
+uint64_t peers_backlog_ms(const struct peers *peers)
+{
+    uint64_t longest_ms = 0;
+    for (uint32_t i = 0; i < peers->node_count; i++) {
+        const struct peer_node *node = &peers->nodes[i];
+        if (node->has_backlog && peers->ticked_ms < node->sent_ms + STUCK_MS)
+            longest_ms = max_u64(longest_ms, node->sent_ms - node->drained_ms);
+    }
+    return longest_ms;
+}
+
 bool peers_flushed(const struct peers *peers)
 {
     for (uint32_t i = 0; i < peers->node_count; i++) {
@@ -278,6 +294,7 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .users = at->users,
         .rules = at->rules,
         .faults = at->faults,
+        .overloads = at->overloads,
         .list = at->list,
         .removed = at->removed,
         .has_told = at->has_told,

@@ -38,6 +38,8 @@ struct peer_node {
     unsigned answers_left; /* hellos that its hellos may ask for until the next tick */
     /* Loop times in ms. */
     uint64_t changed_ms, heard_ms, hello_ms, gossip_ms;
+    uint64_t sent_ms, drained_ms; /* of the last frame; of the last that found no backlog */
+    bool has_backlog;             /* the last frame has left items behind */
     struct peer_stats stats;
 
     /* Why it is refused, for people; empty since the last session. */
@@ -52,7 +54,7 @@ struct peer_node {
     size_t version_len;
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
-    uint64_t users, rules, faults, list;
+    uint64_t users, rules, faults, overloads, list;
     struct node_set neighbours, detoured;
     struct endpoints endpoints;
     struct endpoint dialled; /* where our connection went when it told them */
@@ -87,7 +89,7 @@ struct peers {
     enum node_health health;
     uint64_t load;
     uint64_t sends; /* the newest format of what leaves */
-    uint64_t users, rules, faults, clock;
+    uint64_t users, rules, faults, overloads, clock;
     struct endpoints endpoints;
     struct buf buckets, silences;
     struct node_set neighbours, detoured; /* as of the last tick */

@@ -91,7 +91,7 @@ struct peer_info {
     uint64_t queued_bytes;
     uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
     uint64_t users, rules;  /* as in gossip */
-    uint64_t faults;        /* as in gossip */
+    uint64_t faults, overloads; /* as in gossip */
     uint64_t list;          /* as in gossip */
     bool removed;           /* as the list of nodes says */
     bool has_told;          /* its last gossip is of this session */
@@ -153,8 +153,8 @@ void peers_send_hold(struct peers *peers, uint32_t node, uint32_t bucket);
 void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket);
 /* The hashes of this node's users and of its deletion.rules, told with the next gossip. */
 void peers_set_hashes(struct peers *peers, uint64_t users, uint64_t rules);
-/* The bits of proto/faults.h, told with the next gossip. */
-void peers_set_faults(struct peers *peers, uint64_t faults);
+/* The bits of proto/faults.h and of enum overload, told with the next gossip. */
+void peers_set_faults(struct peers *peers, uint64_t faults, uint64_t overloads);
 /* The highest position that this node has proposed or learned, told with the next gossip. */
 void peers_set_clock(struct peers *peers, uint64_t clock);
 
@@ -177,6 +177,8 @@ uint32_t peers_count(const struct peers *peers);
 uint64_t peers_boot(const struct peers *peers, uint32_t node);
 /* One node, which may be this one, reaches the other only through a third (netd/peers/detour.h). */
 bool peers_is_detoured(const struct peers *peers, uint32_t from, uint32_t to);
+/* For how long some link hasn't taken all that waits for it, as of the last tick. */
+uint64_t peers_backlog_ms(const struct peers *peers);
 /* Nothing given to peers_send waits any more: for a clean stop. */
 bool peers_flushed(const struct peers *peers);
 /* False for this node itself, and for an index that no node has. */

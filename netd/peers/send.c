@@ -33,6 +33,10 @@ static void send_frames(struct peer_node *node)
                 node->stats.items_out += items;
                 node->patient_bytes = 0;
             }
+            node->sent_ms = netd_env_ms(peers->env);
+            if (!node->has_backlog)
+                node->drained_ms = node->sent_ms;
+            node->has_backlog = peer_outbox_bytes(&node->outbox) > 0;
             if (body.len == 0)
                 return;
             uint8_t *room = way_room(node, peer_frame_bytes_max(body.len));
