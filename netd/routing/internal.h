@@ -12,6 +12,7 @@
 #include "netd/routing/credit.h"
 #include "netd/routing/fresh.h"
 #include "netd/routing/gather.h"
+#include "netd/routing/impatience.h"
 #include "netd/routing/router.h"
 #include "proto/groups.h"
 
@@ -83,6 +84,7 @@ struct route {
     struct call_list reads, reading;
     struct call_list urgent; /* reads that pass the others: call_is_urgent */
     struct credit credit;
+    struct impatience impatience;
     bool lacks_credit; /* for the first of `reads` */
     uint64_t read_answered_ms, append_answered_ms;
     uint64_t reads_wait_ms, appends_wait_ms; /* as in struct router_waits */

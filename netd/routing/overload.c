@@ -1,6 +1,7 @@
 /* Queues that are longer than their calls' deadlines. The oldest call is served first, so each one
  * would leave just before its deadline, take its share of the disk or the link, and then expire.
- * Calls are therefore refused when half their time has gone by in the queue. */
+ * Calls are therefore refused when half their time has gone by in the queue, and reads sooner if
+ * their clients give up before that (impatience.h). */
 #include "netd/routing/internal.h"
 
 /* The router's time may be a tick old when a call is submitted. */
@@ -33,7 +34,8 @@ static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answ
         longest_ms = max_u64(longest_ms, waited_ms);
         if (call->deadline_ms == 0 || msg_continues_scan(&call->msg))
             continue;
-        if (now_ms + waited_ms < call->deadline_ms)
+        if (now_ms + waited_ms < call->deadline_ms &&
+            (call_is_append(call) || impatience_allows(&route->impatience, waited_ms)))
             break;
         route_fail_overloaded(route, call);
     }

@@ -149,6 +149,7 @@ static void note_reply(const struct slot *slot, const struct msg *msg)
     if (slot->kind != SLOT_READ && slot->kind != SLOT_SCAN)
         return;
     route->read_answered_ms = now_ms;
+    impatience_on_answer(&route->impatience, took_ms);
     if (took_ms >= QUEUED_MS)
         slot->target->backlog_ms = now_ms;
     if (slot->price != 0)
@@ -433,9 +434,9 @@ static bool send_reads(struct route *route, const struct call_list *queue)
         if (target == NULL)
             break;
         const uint32_t price = target->local ? 0 : credit_price(&route->credit, &call->msg);
+        const uint32_t most = kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX;
         if (!credit_allows(&route->credit, price) ||
-            route->slots_used[kind] >=
-                (kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX))
+            route->slots_used[kind] >= most >> route->impatience.shift)
             return false;
         call_list_remove(call);
         send_call(target, call, kind);

@@ -288,8 +288,12 @@ uint64_t router_now_ms(const struct router *router)
 
 void router_cancel(struct router *router, struct call *call)
 {
-    if (call->list != NULL)
-        route_remove(&router->routes[call->bucket], call);
+    if (call->list != NULL) {
+        struct route *route = &router->routes[call->bucket];
+        if (route->reads_wait_ms > 0 && !call_is_append(call))
+            impatience_on_given_up(&route->impatience, router->now_ms - call->submitted_ms);
+        route_remove(route, call);
+    }
     if (call->far != NULL)
         far_forget(call);
 }
@@ -445,6 +449,7 @@ void router_tick(struct router *router, uint64_t now_ms)
             tell_shown(route);
         fresh_tick(route, now_ms);
         credit_tick(&route->credit, now_ms);
+        impatience_tick(&route->impatience, now_ms);
         route_shed(route);
         if (route->target_count > 1) {
             route_take_back_silent(route, now_ms);

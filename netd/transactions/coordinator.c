@@ -36,6 +36,7 @@ bool coordinator_take_room_made(struct coordinator *coordinator)
 
 void coordinator_tick(struct coordinator *coordinator)
 {
+    impatience_tick(&coordinator->impatience, router_now_ms(coordinator->config.router));
     coordinator->stats.wait_ms = 0;
     for (struct coordinator_job *job = coordinator->jobs, *next;
          job != NULL && coordinator->admission.waiting > 0; job = next) {

@@ -2,6 +2,7 @@
  * through stages. Each stage is a round of calls to buckets, and ends when all are answered. */
 #pragma once
 
+#include "netd/routing/impatience.h"
 #include "netd/transactions/admission.h"
 
 struct coordinator {
@@ -9,6 +10,7 @@ struct coordinator {
     struct coordinator_stats stats;
     struct coordinator_job *jobs;
     struct admission admission;
+    struct impatience impatience; /* of those that wait for it */
     uint64_t bytes;      /* that the jobs take */
     uint32_t recoveries; /* jobs for overdue holds */
     bool room_made;

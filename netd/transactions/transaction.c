@@ -185,9 +185,12 @@ static void tick(struct coordinator_job *job)
     if (tx->pass.state != PASS_WAITS)
         return;
     stats->wait_ms = max_u64(stats->wait_ms, waited_ms);
-    const bool is_unwanted = waited_ms >= tx->pass.quick_ms && !job->forgotten &&
-                             tx->request.is_unwanted != NULL && tx->request.is_unwanted(tx->request.ctx);
-    if (!is_unwanted && now_ms + min_u64(waited_ms, tx->allowance_ms) < tx->request.deadline_ms)
+    struct impatience *impatience = &job->coordinator->impatience;
+    if (waited_ms >= tx->pass.quick_ms && tx->request.is_unwanted != NULL && !job->forgotten &&
+        tx->request.is_unwanted(tx->request.ctx))
+        impatience_on_given_up(impatience, waited_ms);
+    else if (now_ms + min_u64(waited_ms, tx->allowance_ms) < tx->request.deadline_ms &&
+             impatience_allows(impatience, waited_ms))
         return;
     fail(tx, ERR_HELD, "a key is busy: too many transactions wait for it, and nothing was stored");
     finish(job);
@@ -511,6 +514,8 @@ static void finish(struct coordinator_job *job)
     }
     tx->failure.text = buf_span(&tx->failure_text);
     count_outcome(tx);
+    if (tx->pass.state == PASS_ADMITTED)
+        impatience_on_answer(&job->coordinator->impatience, 0);
     if (!job->forgotten)
         tx->request.done(tx->request.ctx,
                          &(struct transaction_outcome){
