@@ -425,12 +425,14 @@ static void find_overloads(struct netd *netd, uint64_t now_ms)
     const struct peers *peers = cluster_peers(services->cluster);
     struct coordinator_stats transactions;
     coordinator_get_stats(services->coordinator, &transactions);
-    netd->clients.reads_queue = waits.reads_ms > 0;
+    const uint64_t reads_ms = max_u64(waits.reads_ms, places_wait_ms(&services->order.places));
+    const uint64_t link_ms = peers != NULL ? peers_backlog_ms(peers) : 0;
+    netd->clients.reads_queue = reads_ms > 0;
     overloads_update(&netd->overloads,
-                     (const uint64_t[]){[OVERLOAD_READS] = waits.reads_ms,
+                     (const uint64_t[]){[OVERLOAD_READS] = reads_ms,
                                         [OVERLOAD_APPENDS] = waits.appends_ms,
                                         [OVERLOAD_KEYS] = transactions.wait_ms,
-                                        [OVERLOAD_LINK] = peers != NULL ? peers_backlog_ms(peers) : 0},
+                                        [OVERLOAD_LINK] = link_ms},
                      now_ms);
 }
 

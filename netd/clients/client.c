@@ -31,7 +31,6 @@
 #define HALF_CLOSE_MS 200u
 
 static void on_done(struct replies *replies, bool moved);
-static void drop_reads(struct client *client);
 static void hold(struct client *client);
 static void count_unread(struct client *client);
 static void watch(struct client *client);
@@ -441,7 +440,7 @@ void client_on_input(struct client *client, size_t len)
         client_end_subscriptions(client);
         client->has_left = waited_ms >= HALF_CLOSE_MS;
         if (client->has_left && client->clients->reads_queue)
-            drop_reads(client);
+            replies_drop_reads(&client->replies);
         client_mark(client, false);
         return;
     }
@@ -451,24 +450,6 @@ void client_on_input(struct client *client, size_t len)
     client_process(client);
     if (client_count_input(client, len))
         client_close(client);
-}
-
-/* Each gets an error, in case the client still listens. */
-static void drop_reads(struct client *client)
-{
-    struct replies *replies = &client->replies;
-    const uint32_t count = replies->pending;
-    for (const struct request *request = replies->first; request != NULL; request = request->next) {
-        if (request->class != CLASS_READ || request->writing || replies->open)
-            return;
-    }
-    replies_abandon(replies);
-    replies->pending = replies->in_flight[CLASS_READ] = 0;
-    replies->waiting_bytes = 0;
-    for (uint32_t i = 0; i < count; i++)
-        request_fail(request_new(replies, CLASS_LOCAL, client->proto), err_code(ERR_BUSY),
-                     span_str("this node is overloaded, and the connection was closed while the "
-                              "read waited"));
 }
 
 bool client_count_input(struct client *client, uint64_t bytes)

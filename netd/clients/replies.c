@@ -46,6 +46,29 @@ void replies_abandon(struct replies *replies)
     replies->first = replies->last = NULL;
 }
 
+static void drop_read(struct request *request)
+{
+    if (request->class != CLASS_READ || request->done || request->writing ||
+        request->group != NULL || request->cancel == NULL)
+        return;
+    request->cancel(request);
+    request->resume = request->sent = request->cancel = NULL;
+    request_fail(request, err_code(ERR_BUSY),
+                 span_str("this node is overloaded, and the connection was closed while the read "
+                          "waited"));
+}
+
+/* The first one last: its end takes others out of the queue. */
+void replies_drop_reads(struct replies *replies)
+{
+    if (replies->first == NULL)
+        return;
+    for (struct request *request = replies->first->next; request != NULL; request = request->next)
+        drop_read(request);
+    if (!replies->open)
+        drop_read(replies->first);
+}
+
 struct request *request_new(struct replies *replies, enum command_class class, int proto)
 {
     struct request_pool *pool = replies->pool;

@@ -184,6 +184,8 @@ bool replies_must_wait(const struct replies *replies, enum command_class class);
 /* The client went away: drops its requests. Appends that are in flight go on, and their answers are
  * dropped. */
 void replies_abandon(struct replies *replies);
+/* The client has probably given up: each read that hasn't begun its reply gets an error. */
+void replies_drop_reads(struct replies *replies);
 
 /* A request is finished, and its reply will leave with the next output. */
 void replies_answered(struct request *request);

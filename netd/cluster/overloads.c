@@ -8,7 +8,7 @@
 static const struct {
     const char *name, *text;
 } kinds[OVERLOAD_KINDS] = {
-    [OVERLOAD_READS] = {"reads", "reads wait for a disk, or for a link from another node"},
+    [OVERLOAD_READS] = {"reads", "reads wait for a CPU, a disk, or a link from another node"},
     [OVERLOAD_APPENDS] = {"appends", "appends wait for their buckets"},
     [OVERLOAD_KEYS] = {"keys", "transactions wait for a key that many of them need"},
     [OVERLOAD_LINK] = {"link", "it has more to send to another node than the link carries"},

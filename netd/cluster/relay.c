@@ -10,7 +10,7 @@
 
 #define TICK_MS 100u
 /* A process that owes a message for 5 s is silent. Ticks are counted, since this netd hears nobody
- * while it stands still itself. Heartbeats are owed only if they are far more frequent than that. */
+ * while it stands still itself. Heartbeats are owed only if they are far more frequent. */
 #define SILENT_TICKS     50u
 #define HEARTBEAT_MS_MAX 500u
 /* Routine ticks wait so long for those of other buckets, so that they leave together; but at most a

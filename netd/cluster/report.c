@@ -39,8 +39,10 @@ void report_gossip(struct cluster *cluster)
 static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t bucket)
 {
     const struct local_bucket *local = &cluster->locals[bucket];
-    struct rec_gossip_bucket out = {
-        .bucket = bucket, .state = local->state, .voteless = local->voteless, .stall = local->stall};
+    struct rec_gossip_bucket out = {.bucket = bucket,
+                                    .state = local->state,
+                                    .voteless = local->voteless,
+                                    .stall = local->stall};
     if (local->state == BUCKET_UP && !local->linked)
         out.state = BUCKET_STARTING;
     if (local->linked && local->known) {

@@ -85,7 +85,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
 void view_finish(struct cluster_view *view);
 /* After view_finish. False: no node has this index, or it was removed and has left. */
 bool view_shows(const struct cluster_view *view, uint32_t node);
-/* After view_finish. Each bucket has no leader, a silent one, or one whose node's disk is stalled. */
+/* After view_finish. Each bucket has no leader, a silent one, or one on a stalled disk. */
 bool view_is_stalled(const struct cluster_view *view);
 /* Lines for stats_reply: "problem_node_away 0" ... */
 void view_print_reasons(const struct cluster_view *view, struct buf *out);

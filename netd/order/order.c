@@ -8,6 +8,7 @@ void order_init(struct order *order, struct router *router, const struct config 
                                      .bucket_count = config->bucket.count,
                                      .timeout_ms = config->network.request_timeout_ms,
                                      .now_ms = now_ms}};
+    places_init(&order->places, &order->base);
     gaps_init(&order->gaps, now_ms);
     order->promises = promises_new(&order->base);
     order->live = live_new(&order->base, order->promises);
@@ -50,5 +51,6 @@ void order_tick(struct order *order, uint64_t now_ms)
 {
     order->base.now_ms = now_ms;
     live_tick(order->live);
+    places_tick(&order->places);
     order_waiters_move(&order->ticking, &order->base.ready, NULL);
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "netd/order/live.h"
+#include "netd/order/places.h"
 #include "proto/gaps.h"
 
 /* It must not move. */
@@ -10,6 +11,7 @@ struct order {
     struct order_base base;
     struct promises *promises;
     struct live *live;
+    struct places places;
     struct gaps gaps;             /* that readers with filters have found */
     struct order_waiters ticking; /* the next order_tick wakes them */
 };

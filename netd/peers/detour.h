@@ -16,9 +16,9 @@ struct peer_node;
 
 /* Zeroed: direct. */
 struct detour {
-    struct peer_node *through; /* NULL: direct */
-    uint64_t through_session;  /* how many sessions that node had begun when it was chosen */
-    uint32_t tried;            /* the last third node */
+    struct peer_node *through;    /* NULL: direct */
+    uint64_t through_session;     /* how many sessions that node had begun when it was chosen */
+    uint32_t tried;               /* the last third node */
     bool is_dialled, has_dialled; /* since the detour began: by this node; by the other one */
     uint64_t try_ms;              /* without a session: when the next way is tried */
     uint64_t stay_ms;             /* the least time on a detour; it grows while the link flaps */

@@ -154,8 +154,8 @@ bool peers_on_join(struct peers *peers, struct peer_source *source, struct span 
     struct peer_head head;
     struct msg msg;
     if (peers->callbacks.on_join == NULL || peer_frame_head(frame, &head) != PEER_OK ||
-        !read_message(peers_scratch(peers, source), &head, frame, &msg) || msg.tag != TAG_join_req ||
-        msg.u.join_req.node != peer_source_node(source)) {
+        !read_message(peers_scratch(peers, source), &head, frame, &msg) ||
+        msg.tag != TAG_join_req || msg.u.join_req.node != peer_source_node(source)) {
         peers_count_refusal(peers, peer_source_address(source), NULL, PEER_REFUSED_BODY, false);
         return false;
     }

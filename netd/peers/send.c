@@ -18,7 +18,8 @@ static void send_frames(struct peer_node *node)
         if (node->hello_due) {
             node->hello_due = false;
             node->hello_ms = netd_env_ms(peers->env);
-            len = peer_session_seal_hello(&node->session, tls, way_room(node, PEER_HELLO_BYTES_MAX));
+            len =
+                peer_session_seal_hello(&node->session, tls, way_room(node, PEER_HELLO_BYTES_MAX));
         } else if (!node->alive) {
             return;
         } else {

@@ -17,8 +17,9 @@ uint32_t credit_price(const struct credit *credit, const struct msg *request)
 {
     if (msg_is_scan(request))
         return (uint32_t)max_u64(credit->usual_bytes[true], SCAN_BYTES_MIN);
-    return request->tag == TAG_get_req ? (uint32_t)max_u64(credit->usual_bytes[false], GET_BYTES_MIN)
-                                       : 0;
+    return request->tag == TAG_get_req
+               ? (uint32_t)max_u64(credit->usual_bytes[false], GET_BYTES_MIN)
+               : 0;
 }
 
 bool credit_allows(const struct credit *credit, uint32_t price)

@@ -1,8 +1,8 @@
 /* How many bytes of replies a bucket's replicas on other nodes may owe. Pure.
  *
  * Reads that are in flight can't be taken back, and all else on their link waits behind their
- * replies. So the rest waits in netd, where it costs nothing. As TCP's window, the limit grows while
- * it binds and replies are quick, and shrinks when they queue. One read is always allowed. */
+ * replies. So the rest waits in netd, where it costs nothing. As TCP's window, the limit grows
+ * while it binds and replies are quick, and shrinks when they queue. One read is always allowed. */
 #pragma once
 
 #include "netd/routing/call.h"

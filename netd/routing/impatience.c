@@ -8,6 +8,7 @@
 #define GIVE_UP_MS_MIN 200U
 #define WAIT_MS_MIN    100U
 #define WAIT_MS_MAX    30000U
+#define FLIGHT_MS_MAX  1000U
 #define SHIFT_MAX      4U
 /* The limit of the wait doubles in about 20 s. */
 #define GROWTH_PART 128U
@@ -20,21 +21,23 @@ void impatience_on_given_up(struct impatience *impatience, uint64_t waited_ms)
     impatience->waited_ms += waited_ms;
 }
 
-void impatience_tick(struct impatience *impatience, uint64_t now_ms)
+void impatience_tick(struct impatience *impatience, bool is_queued, uint64_t now_ms)
 {
     if (now_ms < impatience->judge_ms)
         return;
     const uint64_t took_ms = impatience->took_ms / max_u64(impatience->answered, 1);
     uint64_t wait_ms = impatience->wait_ms_max;
     unsigned shift = impatience->shift;
-    if (impatience->given_up > 1 && impatience->given_up > impatience->answered / 4) {
+    if (impatience->given_up > 1 && impatience->given_up > impatience->answered / 4)
         wait_ms = max_u64(impatience->waited_ms / impatience->given_up / 3, WAIT_MS_MIN);
-        shift += shift < SHIFT_MAX && took_ms > wait_ms;
-    } else if (wait_ms != 0) {
+    else if (wait_ms != 0)
         wait_ms += wait_ms / GROWTH_PART + 1;
-        shift -= shift > 0 && impatience->answered > 0 && took_ms < wait_ms / 4;
-    }
+    const uint64_t flight_ms_max = wait_ms != 0 ? min_u64(wait_ms, FLIGHT_MS_MAX) : FLIGHT_MS_MAX;
+    if (is_queued && took_ms > flight_ms_max)
+        shift += shift < SHIFT_MAX;
+    else if (!is_queued || (impatience->answered > 0 && took_ms < flight_ms_max / 4))
+        shift -= shift > 0;
     *impatience = (struct impatience){.wait_ms_max = wait_ms < WAIT_MS_MAX ? wait_ms : 0,
-                                      .shift = wait_ms < WAIT_MS_MAX ? shift : 0,
+                                      .shift = shift,
                                       .judge_ms = now_ms + JUDGE_MS};
 }

@@ -1,8 +1,12 @@
 /* How long reads or transactions may be queued, by how long their clients wait for them. Pure.
  *
- * Clients have timeouts of their own, which netd isn't told. If the queue is longer than those, each
- * request leaves just before its client gives up, and nobody gets a reply. So where many give up,
- * requests are refused sooner, and fewer are in flight. Both limits recover slowly. */
+ * Clients have timeouts of their own, which netd isn't told. If the queue is longer than those,
+ * each request leaves just before its client gives up, and nobody gets a reply. So where many give
+ * up, requests are refused sooner, and that limit recovers slowly.
+ *
+ * A read in flight can't be dropped when its client gives up. So fewer are sent while they take
+ * long.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -31,4 +35,5 @@ static inline bool impatience_allows(const struct impatience *impatience, uint64
 
 /* A request is cancelled while others are queued. */
 void impatience_on_given_up(struct impatience *impatience, uint64_t waited_ms);
-void impatience_tick(struct impatience *impatience, uint64_t now_ms);
+/* is_queued: requests wait for their turn. */
+void impatience_tick(struct impatience *impatience, bool is_queued, uint64_t now_ms);

@@ -2,7 +2,7 @@
  * which uses replicas.c (whom to ask) and slots.c (what an answer's req_id leads to). gather.c says
  * when a frame waits, clock.c proposes positions, and fresh.c says what a read must see. line.c
  * keeps the appends that wait for a held key, and far.c those whose conditions need a read.
- * silence.c finds replicas that stand still, and overload.c shortens queues. */
+ * silence.c finds replicas that stand still, and deadlines.c ends calls that take too long. */
 #pragma once
 
 #include <sys/queue.h>
@@ -249,19 +249,19 @@ void route_take_back(struct route *route, struct target *target);
 void route_take_back_reads(struct route *route, struct target *target, bool all);
 /* Takes a call out of its list. The slot of a call in flight stays until the answer comes. */
 void route_remove(struct route *route, struct call *call);
-/* Fails the calls whose deadline has passed: the first ones of each list, or `all`. */
-void route_expire(struct route *route, uint64_t now_ms, bool all);
 /* At once, not after a timeout. Appends that may be stored go on waiting. */
 void route_fail_without_quorum(struct route *route);
-void route_fail_overloaded(struct route *route, struct call *call);
+void route_fail(struct route *route, struct call *call, enum err err, const char *text);
 struct buf *target_outbox(struct target *target);
 /* False: what was packed is dropped. */
 bool target_flush(struct target *target);
 
-/* --- silence.c, overload.c: at each tick --- */
+/* --- silence.c, deadlines.c: at each tick --- */
 /* Takes calls back from a target that hasn't answered for long: a process may stand still while its
  * node lives. */
 void route_take_back_silent(struct route *route, uint64_t now_ms);
+/* Fails the calls whose deadline has passed: the first ones of each list, or `all`. */
+void route_expire(struct route *route, uint64_t now_ms, bool all);
 /* Refuses the calls that have been queued for too long. */
 void route_shed(struct route *route);
 

@@ -35,8 +35,6 @@ static bool send_reads(struct route *route, const struct call_list *queue);
 static bool waits_for_appends(const struct route *route, const struct call *call);
 static void fail_leaderless(struct route *route, struct call *call);
 static void send_call(struct target *target, struct call *call, enum slot_kind kind);
-static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
-static void fail(struct route *route, struct call *call, enum err err, const char *text);
 static enum slot_kind read_kind(const struct call *call);
 
 void route_on_message(struct target *target, const struct msg *msg)
@@ -149,7 +147,8 @@ static void note_reply(const struct slot *slot, const struct msg *msg)
     if (slot->kind != SLOT_READ && slot->kind != SLOT_SCAN)
         return;
     route->read_answered_ms = now_ms;
-    impatience_on_answer(&route->impatience, took_ms);
+    if (slot->call == NULL || !call_needs_leader(slot->call)) /* those wait for a commit */
+        impatience_on_answer(&route->impatience, took_ms);
     if (took_ms >= QUEUED_MS)
         slot->target->backlog_ms = now_ms;
     if (slot->price != 0)
@@ -366,7 +365,7 @@ void route_fail_without_quorum(struct route *route)
             continue;
         snprintf(text, sizeof text, "no quorum for partition %lu",
                  call->msg.u.append_req.partition);
-        fail(route, call, ERR_NO_QUORUM, text);
+        route_fail(route, call, ERR_NO_QUORUM, text);
     }
 }
 
@@ -435,8 +434,8 @@ static bool send_reads(struct route *route, const struct call_list *queue)
             break;
         const uint32_t price = target->local ? 0 : credit_price(&route->credit, &call->msg);
         const uint32_t most = kind == SLOT_SCAN ? SCANS_IN_FLIGHT_MAX : READS_IN_FLIGHT_MAX;
-        if (!credit_allows(&route->credit, price) ||
-            route->slots_used[kind] >= most >> route->impatience.shift)
+        const unsigned shift = call_needs_leader(call) ? 0 : route->impatience.shift;
+        if (!credit_allows(&route->credit, price) || route->slots_used[kind] >= most >> shift)
             return false;
         call_list_remove(call);
         send_call(target, call, kind);
@@ -466,7 +465,7 @@ static void fail_leaderless(struct route *route, struct call *call)
     bool unknown = call->maybe && call_writes(call);
     snprintf(text, sizeof text, "%sno quorum for bucket %u", unknown ? "outcome unknown: " : "",
              route->bucket);
-    fail(route, call, unknown ? ERR_TIMEOUT : ERR_NO_QUORUM, text);
+    route_fail(route, call, unknown ? ERR_TIMEOUT : ERR_NO_QUORUM, text);
 }
 
 /* What may look through much gives way to appends, whichever bucket these go to. */
@@ -522,52 +521,7 @@ void route_remove(struct route *route, struct call *call)
     call_list_remove(call);
 }
 
-void route_expire(struct route *route, uint64_t now_ms, bool all)
-{
-    expire(route, &route->line, now_ms, all);
-    expire(route, &route->frame, now_ms, all);
-    expire(route, &route->appends, now_ms, all);
-    expire(route, &route->reading, now_ms, all);
-    expire(route, &route->reads, now_ms, all);
-    expire(route, &route->urgent, now_ms, all);
-    expire(route, &route->fresh.asked, now_ms, all);
-    expire(route, &route->fresh.unasked, now_ms, all);
-}
-
-/* Fails the calls whose deadline has passed. Most calls stand in the order of their deadlines, so
- * the search ends at the first one that has time left. With `all` it looks at every call: some have
- * less time than those before them. Calls without a deadline wait for ever: a subscription follows
- * its bucket whenever it comes back. */
-static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all)
-{
-    route->expiry.last = list->last; /* what is submitted meanwhile isn't looked at */
-    for (struct call *call = list->first; call != NULL; call = route->expiry.next) {
-        route->expiry.next = call == route->expiry.last ? NULL : call->next;
-        if (call->deadline_ms > now_ms && !all)
-            break;
-        if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
-            continue;
-        if (call->sent && call_writes(call))
-            fail(route, call, ERR_TIMEOUT, "outcome unknown");
-        else if (now_ms != UINT64_MAX && list == &route->line)
-            fail(route, call, ERR_HELD, "a key is busy: other transactions held it all the time");
-        else if (now_ms != UINT64_MAX && !call_is_append(call) && route->reads_wait_ms > 0)
-            route_fail_overloaded(route, call);
-        else
-            fail(route, call, ERR_DOWN, "partition unavailable");
-    }
-    route->expiry.next = route->expiry.last = NULL;
-}
-
-void route_fail_overloaded(struct route *route, struct call *call)
-{
-    char text[128];
-    snprintf(text, sizeof text, "bucket %u is overloaded: too many %s are queued on this node",
-             route->bucket, call_is_append(call) ? "appends" : "reads");
-    fail(route, call, ERR_BUSY, text);
-}
-
-static void fail(struct route *route, struct call *call, enum err err, const char *text)
+void route_fail(struct route *route, struct call *call, enum err err, const char *text)
 {
     route_remove(route, call);
     struct msg msg = {.tag = TAG_fail_reply,

@@ -8,9 +8,9 @@
  * Appends: one frame in flight for each bucket; what comes meanwhile gathers and leaves as the next
  * frame when all of the last one's appends have been answered, so that a group commit covers as
  * much as the load gives. If there is only one bucket, the frame then waits a moment for those who
- * were just answered (gather.h). Reads have a credit of their own (credit.h) and leave at the end of
- * each turn. When a link is lost what was in flight goes back to the front of its queue; appends are
- * then sent with APPEND_RETRY, in order, before anything newer. The same happens where a target
+ * were just answered (gather.h). Reads have a credit of their own (credit.h) and leave at the end
+ * of each turn. When a link is lost what was in flight goes back to the front of its queue; appends
+ * are then sent with APPEND_RETRY, in order, before anything newer. The same happens where a target
  * doesn't answer for long, or says that it doesn't lead (any more). Numbers without holes in an
  * epoch keep what is late or was lost on the way from changing the order
  * (bucketd/core/events/order.c).

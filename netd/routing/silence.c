@@ -68,7 +68,8 @@ static uint64_t patience_ms(const struct target *target, uint64_t now_ms)
     const bool is_heard = route->leader == target->node + 1 &&
                           route->confirmed_leader == route->leader &&
                           now_ms < route->confirmed_ms + CONFIRMED_MS;
-    return max_u64(is_heard ? route->router->config->network.request_timeout_ms : 0, SILENCE_MS_MAX);
+    return max_u64(is_heard ? route->router->config->network.request_timeout_ms : 0,
+                   SILENCE_MS_MAX);
 }
 
 void router_confirm_leader(struct router *router, uint32_t bucket, uint64_t leader, uint64_t term)

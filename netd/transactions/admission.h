@@ -1,8 +1,8 @@
 /* Lets only so many transactions of this node compete for a key as can get it in time. The others
  * wait here, first come first served: they hold nothing, and no try's deadline runs. Pure.
  *
- * The limit of a key grows while its transactions end quickly, and shrinks when they don't. So a key
- * whose transactions mostly fail a condition keeps its large batches. */
+ * The limit of a key grows while its transactions end quickly, and shrinks when they don't. So a
+ * key whose transactions mostly fail a condition keeps its large batches. */
 #pragma once
 
 #include <sys/queue.h>

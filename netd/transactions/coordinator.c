@@ -1,6 +1,6 @@
 /* The coordinator's lifetime and its counters. transaction.c, recovery.c and operator.c have its
  * three kinds of jobs. */
-#include "netd/transactions/job.h"
+#include "netd/transactions/start.h"
 
 #include <stdlib.h>
 
@@ -36,13 +36,14 @@ bool coordinator_take_room_made(struct coordinator *coordinator)
 
 void coordinator_tick(struct coordinator *coordinator)
 {
-    impatience_tick(&coordinator->impatience, router_now_ms(coordinator->config.router));
+    impatience_tick(&coordinator->impatience, coordinator->admission.waiting > 0,
+                    router_now_ms(coordinator->config.router));
     coordinator->stats.wait_ms = 0;
     for (struct coordinator_job *job = coordinator->jobs, *next;
          job != NULL && coordinator->admission.waiting > 0; job = next) {
         next = job->next;
-        if (job->tick != NULL)
-            job->tick(job);
+        if (job->start != NULL)
+            start_tick(job->start);
     }
 }
 

@@ -11,8 +11,8 @@ struct coordinator {
     struct coordinator_job *jobs;
     struct admission admission;
     struct impatience impatience; /* of those that wait for it */
-    uint64_t bytes;      /* that the jobs take */
-    uint32_t recoveries; /* jobs for overdue holds */
+    uint64_t bytes;               /* that the jobs take */
+    uint32_t recoveries;          /* jobs for overdue holds */
     bool room_made;
 };
 
@@ -21,7 +21,7 @@ struct coordinator_job {
     struct coordinator_job *prev, *next;
     struct coordinator *coordinator;
     void (*release)(struct coordinator_job *job); /* of its other members; may be NULL */
-    void (*tick)(struct coordinator_job *job);    /* while any waits for admission; may be NULL */
+    struct start *start;                          /* of a transaction; else NULL */
     uint64_t bytes;
     bool forgotten; /* nobody waits for it */
     struct job_round {

@@ -11,8 +11,7 @@
 #include "bucketd/core/planted.h"
 #include "common/assert.h"
 #include "netd/routing/far.h"
-#include "netd/transactions/job.h"
-#include "netd/transactions/plan.h"
+#include "netd/transactions/start.h"
 
 /* How long a try may take before its holds count as overdue. */
 #define ALLOWANCE_MS            1000U
@@ -28,8 +27,7 @@ struct tx {
     struct coordinator_job job;
     struct transaction_request request; /* without its views */
     struct plan plan;
-    struct pass pass;
-    bool probes, has_probed; /* the buckets of this try */
+    struct start start;
     /* Of this try. */
     struct uuid id;
     uint64_t deadline, allowance_ms;
@@ -49,11 +47,8 @@ struct tx {
 };
 
 static void begin_try(struct tx *tx);
-static void seek_admission(struct coordinator_job *job);
-static void on_admitted(struct pass *pass);
-static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply);
-static void tick(struct coordinator_job *job);
-static void give_way(struct tx *tx);
+static void on_start_refused(struct coordinator_job *job, const struct msg *reply);
+static void begin_prepares(struct coordinator_job *job);
 static void go_on(struct tx *tx);
 static void send_prepare(struct tx *tx);
 static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply);
@@ -101,10 +96,11 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
     if (tx->allowance_ms == 0)
         tx->allowance_ms = ALLOWANCE_MS + ALLOWANCE_MS_PER_BUCKET * (tx->plan.prepare_count + 1) +
                            tx->plan.bytes / ALLOWANCE_BYTES_PER_MS;
-    tx->pass = (struct pass){.keys = tx->plan.keys, .on_admitted = on_admitted};
-    for (uint32_t i = 0; i < tx->plan.prepare_count; i++)
-        tx->pass.key_count += tx->plan.prepares[i].count;
-    tx->job.tick = tick;
+    tx->start = (struct start){.job = &tx->job,
+                               .plan = &tx->plan,
+                               .request = &tx->request,
+                               .on_refusal = on_start_refused,
+                               .on_end = begin_prepares};
     coordinator->stats.active++;
     begin_try(tx);
     return &tx->job;
@@ -118,88 +114,26 @@ static void begin_try(struct tx *tx)
     tx->stored_by = tx->id = uuid_random(random);
     tx->tries++;
     tx->prepared = 0;
-    tx->has_probed = false;
     tx->failure.error = ERR_OK;
-    seek_admission(&tx->job);
+    start_try(&tx->start, tx->allowance_ms);
 }
 
-/* --- before it holds anything --- */
-
-static void seek_admission(struct coordinator_job *job)
+static void on_start_refused(struct coordinator_job *job, const struct msg *reply)
 {
     struct tx *tx = (struct tx *)job;
-    struct coordinator *coordinator = job->coordinator;
-    tx->pass.quick_ms = tx->allowance_ms / 4;
-    if (tx->failure.error != ERR_OK)
+    keep_failure(tx, tx->plan.commit_key, reply);
+}
+
+static void begin_prepares(struct coordinator_job *job)
+{
+    struct tx *tx = (struct tx *)job;
+    if (tx->failure.error != ERR_OK) {
         conclude(job);
-    else if (tx->pass.state == PASS_ADMITTED ||
-             admission_enter(&coordinator->admission, &tx->pass,
-                             router_now_ms(coordinator->config.router)))
-        on_admitted(&tx->pass);
-}
-
-/* While it waited for one bucket, it would hold its keys in the others. So a bucket that may not
- * take appends must first show that its log is committed. */
-static void on_admitted(struct pass *pass)
-{
-    struct tx *tx = (struct tx *)((char *)pass - offsetof(struct tx, pass));
-    struct router *router = tx->job.coordinator->config.router;
-    for (uint32_t i = 0; !tx->has_probed && i <= tx->plan.prepare_count; i++) {
-        const uint32_t bucket = i == 0 ? tx->plan.commit_key->bucket : tx->plan.prepares[i - 1].bucket;
-        if (!router_is_unsure(router, bucket))
-            continue;
-        if (tx->job.pending == 0)
-            begin_round(tx, (struct job_round){.on_answer = on_probed,
-                                               .on_end = seek_admission,
-                                               .calls_max = tx->plan.prepare_count + 1});
-        job_call(&tx->job, bucket, 0,
-                 &(struct msg){.tag = TAG_close_req, .u.close_req = {.strong = true}});
+        return;
     }
-    tx->has_probed = true;
-    tx->probes = tx->job.pending > 0;
-    if (tx->probes)
-        return;
-    tx->deadline = router_next_position(router) + tx->allowance_ms * POSITIONS_PER_MS;
+    tx->deadline =
+        router_next_position(job->coordinator->config.router) + tx->allowance_ms * POSITIONS_PER_MS;
     go_on(tx);
-}
-
-/* A bucket with a corrupt log says so again when it gets its part. */
-static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply)
-{
-    struct tx *tx = (struct tx *)job;
-    (void)index;
-    if (reply->tag != TAG_close_reply && job_error_of(reply) != ERR_READONLY)
-        keep_failure(tx, tx->plan.commit_key, reply);
-}
-
-/* One that has its turn and doesn't get on leaves it to others. One that waits for its turn gives up
- * when a try would come too late. */
-static void tick(struct coordinator_job *job)
-{
-    struct tx *tx = (struct tx *)job;
-    struct coordinator_stats *stats = &job->coordinator->stats;
-    const uint64_t now_ms = router_now_ms(job->coordinator->config.router);
-    const uint64_t waited_ms = now_ms - tx->pass.since_ms;
-    if (tx->pass.state == PASS_ADMITTED && (tx->probes || waited_ms > tx->allowance_ms))
-        give_way(tx);
-    if (tx->pass.state != PASS_WAITS)
-        return;
-    stats->wait_ms = max_u64(stats->wait_ms, waited_ms);
-    struct impatience *impatience = &job->coordinator->impatience;
-    if (waited_ms >= tx->pass.quick_ms && tx->request.is_unwanted != NULL && !job->forgotten &&
-        tx->request.is_unwanted(tx->request.ctx))
-        impatience_on_given_up(impatience, waited_ms);
-    else if (now_ms + min_u64(waited_ms, tx->allowance_ms) < tx->request.deadline_ms &&
-             impatience_allows(impatience, waited_ms))
-        return;
-    fail(tx, ERR_HELD, "a key is busy: too many transactions wait for it, and nothing was stored");
-    finish(job);
-}
-
-static void give_way(struct tx *tx)
-{
-    struct coordinator *coordinator = tx->job.coordinator;
-    admission_leave(&coordinator->admission, &tx->pass, router_now_ms(coordinator->config.router));
 }
 
 static void go_on(struct tx *tx)
@@ -349,7 +283,7 @@ static void conclude(struct coordinator_job *job)
         return;
     }
     if (tx->failure.error == ERR_FAR) {
-        give_way(tx);
+        start_give_way(&tx->start);
         read_conditions(tx, 0);
         return;
     }
@@ -514,8 +448,6 @@ static void finish(struct coordinator_job *job)
     }
     tx->failure.text = buf_span(&tx->failure_text);
     count_outcome(tx);
-    if (tx->pass.state == PASS_ADMITTED)
-        impatience_on_answer(&job->coordinator->impatience, 0);
     if (!job->forgotten)
         tx->request.done(tx->request.ctx,
                          &(struct transaction_outcome){
@@ -629,7 +561,7 @@ static void release(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;
     job->coordinator->stats.active--;
-    give_way(tx);
+    start_give_way(&tx->start);
     far_reader_release(&tx->reader);
     plan_release(&tx->plan);
     buf_release(&tx->failure_text);

@@ -88,7 +88,8 @@ static bool must_wait(const struct obstacles *obstacles)
 static bool has_run_out(struct events *events, const struct waiter *waiter)
 {
     const struct msg_append_req *req = &waiter->req;
-    const uint64_t waited_ms = (events->env->ops->now_ns(events->env) - waiter->joined_ns) / NS_PER_MS;
+    const uint64_t waited_ms =
+        (events->env->ops->now_ns(events->env) - waiter->joined_ns) / NS_PER_MS;
     return (req->flags & APPEND_PREPARES) != 0 && !stamps_is_late(events, req) &&
            req->proposal + (waited_ms + req->allowance_ms / 4) * POSITIONS_PER_MS > req->deadline;
 }

@@ -60,7 +60,8 @@ enum err prepare_store(struct events *events, uint32_t link, const struct msg_ap
                      events->config->bucket);
         return ERR_OK;
     }
-    const enum err err = store_find_room(events, link, req, prepare_bound(&prepare), prepare_settle_bound(&prepare));
+    const enum err err =
+        store_find_room(events, link, req, prepare_bound(&prepare), prepare_settle_bound(&prepare));
     if (err != ERR_OK)
         return err == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
     struct wal_event place = {0};

@@ -2,9 +2,9 @@
  * the hold. A leader may be deposed between any two of these entries, so its successor skips the
  * parts that are stored.
  *
- * A committed part is never refused. Other entries leave room for it. It waits if that is too little,
- * and where it can't be stored at all the
- * hold stays, and the settlement is asked for again. */
+ * A committed part is never refused. Other entries leave room for it. It waits if that is too
+ * little, and where it can't be stored at all the hold stays, and the settlement is asked for
+ * again. */
 #include "bucketd/core/events/events.h"
 
 static enum err commit(struct events *events, struct errand *errand, const struct hold *hold);
@@ -175,9 +175,10 @@ static enum err end_hold(struct events *events, const struct hold *hold, bool co
         raft_transfer(events->raft, UINT32_MAX);
         return ERR_READ;
     }
-    const enum err err = events_may_write(events)
-                             ? events_find_room_but(events, WAL_SETTLED_BOUND + settled.changes.len, 0)
-                             : ERR_AGAIN;
+    const enum err err =
+        events_may_write(events)
+            ? events_find_room_but(events, WAL_SETTLED_BOUND + settled.changes.len, 0)
+            : ERR_AGAIN;
     if (err != ERR_OK)
         return err;
     line_wake(&events->transactions.line, hold);

@@ -33,7 +33,8 @@ static inline uint64_t prepare_bound(const struct prepare *prepare)
 {
     return WAL_PREPARE_BYTES_BOUND + prepare->keys.len + prepare->acks.len;
 }
-/* What its parts and its settled entry add to the log at most, with the batches that they are in. */
+/* What its parts and its settled entry add to the log at most, with the batches that they are in.
+ */
 uint64_t prepare_settle_bound(const struct prepare *prepare);
 
 #define WAL_SETTLED_BOUND (WAL_GROUP_BOUND + sizeof(struct uuid) + 1U) /* and the changes */

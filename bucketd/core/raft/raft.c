@@ -191,8 +191,9 @@ static void note_late_turn(struct raft *raft, uint64_t now)
 void raft_on_disk(struct raft *raft, bool is_slow, bool is_overdue)
 {
     if (is_slow != raft->slow)
-        log_event(raft->env->log, is_slow ? LOG_WARN : LOG_INFO, is_slow ? "disk.slow" : "disk.quick",
-                  "limit_ms=%" PRIu64, raft->config.election_timeout_ns / 1000000);
+        log_event(raft->env->log, is_slow ? LOG_WARN : LOG_INFO,
+                  is_slow ? "disk.slow" : "disk.quick", "limit_ms=%" PRIu64,
+                  raft->config.election_timeout_ns / 1000000);
     raft->slow = is_slow;
     raft->overdue = is_overdue;
 }

@@ -14,6 +14,8 @@
 
 /* XREAD and ESCAN answer after this time with what they have. */
 #define GATHER_MS_MAX 1000U
+/* A read of more events waits for a place (netd/order/places.h), unless it may block. */
+#define SHORT_COUNT_MAX 64U
 #define OMIT_ALL                                                                                   \
     (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD |       \
      PART_TAGS)
@@ -24,6 +26,7 @@ struct ordered_read {
     void (*step)(struct ordered_read *read);
     struct order_filters filters;
     struct order_reader reader;
+    struct place place;
     struct store_end end;
     uint64_t late_ms;
     uint64_t found; /* events in `body` */
@@ -84,14 +87,19 @@ void ordered_read_start(struct request *request, const struct ordered_args *aske
 static void on_turn(struct request *request)
 {
     struct ordered_read *read = request->ordered;
-    if (read->late_ms == 0)
-        read->late_ms = services_now_ms(request->services) + GATHER_MS_MAX;
-    order_wake(&request->services->order, &read->reader.alarm);
+    const struct ordered_args *asked = &read->asked;
+    struct order *order = &request->services->order;
+    if (read->late_ms == 0 && asked->count > SHORT_COUNT_MAX && !asked->block && !asked->after_end)
+        places_ask(&order->places, &read->place, &read->reader.alarm);
+    else
+        order_wake(order, &read->reader.alarm);
 }
 
 static void on_wake(void *ctx)
 {
     struct ordered_read *read = ctx;
+    if (read->late_ms == 0)
+        read->late_ms = services_now_ms(read->request->services) + GATHER_MS_MAX;
     read->step(read);
 }
 
@@ -330,6 +338,7 @@ static void release(struct request *request)
     struct ordered_read *read = request->ordered;
     block_end(request);
     hubs_charge(request->services->hubs, -(int64_t)read->charged);
+    places_leave(&request->services->order.places, &read->place);
     reader_release(&read->reader);
     order_filters_release(&read->filters);
     request_keep_nothing(request);

@@ -201,7 +201,8 @@ START_TEST(replicas_with_troubles)
     ck_assert_str_eq((char *)reasons.ptr,
                      "problem_node_away 1\nproblem_no_leader 0\nproblem_replica_behind 1\n"
                      "problem_process_down 1\nproblem_log_damaged 1\nproblem_disk_full 1\n"
-                     "problem_users_differ 0\nproblem_rules_differ 0\nproblem_node_fault 0\n");
+                     "problem_users_differ 0\nproblem_rules_differ 0\nproblem_node_fault 0\n"
+                     "problem_link_down 0\nproblem_stalled 0\n");
     buf_release(&reasons);
 }
 END_TEST

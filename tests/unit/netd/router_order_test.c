@@ -105,13 +105,13 @@ END_TEST
 
 START_TEST(ordered_scans_have_the_credit_of_scans_and_give_way_to_appends)
 {
-    static struct test_call scans[65];
+    static struct test_call scans[9];
     struct test_call append;
     send_append(&append);
-    for (unsigned i = 0; i < 65; i++)
+    for (unsigned i = 0; i < 9; i++)
         world_submit(&scans[i], TAG_scan_order_req, 0);
     world_flush();
-    ck_assert(scans[63].call.sent && !scans[64].call.sent);
+    ck_assert(scans[7].call.sent && !scans[8].call.sent);
     ck_assert(world_next_of(TAG_scan_order_req)->msg.u.scan_order_req.gentle);
 }
 END_TEST

@@ -1,0 +1,106 @@
+/* Calls that run out of time.
+ *
+ * The oldest call is served first. In a queue that is longer than the deadlines, each one would
+ * leave just before its deadline, take its share of the disk or the link, and then expire. So calls
+ * are refused when half their time has gone by in the queue, and reads sooner if their clients give
+ * up before that (impatience.h). */
+#include <stdio.h>
+
+#include "netd/routing/internal.h"
+
+/* The router's time may be a tick old when a call is submitted. */
+#define PASSED_OVER_MS 100U
+
+static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
+static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms);
+static void fail_overloaded(struct route *route, struct call *call);
+
+void route_expire(struct route *route, uint64_t now_ms, bool all)
+{
+    expire(route, &route->line, now_ms, all);
+    expire(route, &route->frame, now_ms, all);
+    expire(route, &route->appends, now_ms, all);
+    expire(route, &route->reading, now_ms, all);
+    expire(route, &route->reads, now_ms, all);
+    expire(route, &route->urgent, now_ms, all);
+    expire(route, &route->fresh.asked, now_ms, all);
+    expire(route, &route->fresh.unasked, now_ms, all);
+}
+
+/* Fails the calls whose deadline has passed. Most calls stand in the order of their deadlines, so
+ * the search ends at the first one that has time left. With `all` it looks at every call: some have
+ * less time than those before them. Calls without a deadline wait for ever: a subscription follows
+ * its bucket whenever it comes back. */
+static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all)
+{
+    route->expiry.last = list->last; /* what is submitted meanwhile isn't looked at */
+    for (struct call *call = list->first; call != NULL; call = route->expiry.next) {
+        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+        if (call->deadline_ms > now_ms && !all)
+            break;
+        if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
+            continue;
+        if (call->sent && call_writes(call))
+            route_fail(route, call, ERR_TIMEOUT, "outcome unknown");
+        else if (now_ms != UINT64_MAX && list == &route->line)
+            route_fail(route, call, ERR_HELD,
+                       "a key is busy: other transactions held it all the time");
+        else if (now_ms != UINT64_MAX && !call_is_append(call) && route->reads_wait_ms > 0)
+            fail_overloaded(route, call);
+        else
+            route_fail(route, call, ERR_DOWN, "partition unavailable");
+    }
+    route->expiry.next = route->expiry.last = NULL;
+}
+
+static void fail_overloaded(struct route *route, struct call *call)
+{
+    char text[128];
+    snprintf(text, sizeof text, "bucket %u is overloaded: too many %s are queued on this node",
+             route->bucket, call_is_append(call) ? "appends" : "reads");
+    route_fail(route, call, ERR_BUSY, text);
+}
+
+void route_shed(struct route *route)
+{
+    route->reads_wait_ms =
+        route->lacks_credit ? shed(route, &route->reads, route->read_answered_ms) : 0;
+    route->appends_wait_ms = shed(route, &route->appends, route->append_answered_ms);
+}
+
+/* Looks at the calls that were left waiting when an answer made room: the others wait for a replica
+ * that is away, and not for a busy one. Returns how long the oldest had waited. A reply that has
+ * begun is finished, and an append that was sent before may be stored. */
+static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms)
+{
+    const uint64_t now_ms = route->router->now_ms;
+    uint64_t longest_ms = 0;
+    route->expiry.last = queue->last;
+    for (struct call *call = queue->first; call != NULL; call = route->expiry.next) {
+        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+        if (call->submitted_ms + PASSED_OVER_MS > answered_ms)
+            break;
+        if (call->sent)
+            continue;
+        const uint64_t waited_ms = now_ms - call->submitted_ms;
+        longest_ms = max_u64(longest_ms, waited_ms);
+        if (call->deadline_ms == 0 || msg_continues_scan(&call->msg))
+            continue;
+        if (now_ms + waited_ms < call->deadline_ms &&
+            (call_is_append(call) || impatience_allows(&route->impatience, waited_ms)))
+            break;
+        fail_overloaded(route, call);
+    }
+    route->expiry.next = route->expiry.last = NULL;
+    return longest_ms;
+}
+
+struct router_waits router_get_waits(const struct router *router)
+{
+    struct router_waits waits = {0};
+    for (uint32_t i = 0; i < router->route_count; i++) {
+        waits.reads_ms = max_u64(waits.reads_ms, router->routes[i].reads_wait_ms);
+        waits.appends_ms = max_u64(waits.appends_ms, router->routes[i].appends_wait_ms);
+    }
+    return waits;
+}

@@ -1,0 +1,160 @@
+/* What the router does with replicas that are slow, and with more calls than they can take. */
+#include "tests/unit/netd/router_world.h"
+#include "tests/unit/run.h"
+
+enum { SCANS = 40, FIRST_CREDIT = 8, TICK_MS = 50 };
+
+static struct test_call scans[SCANS];
+
+static const struct sent *send_one(struct test_call *call, enum msg_tag tag)
+{
+    world_submit(call, tag, 0);
+    world_flush();
+    return world_next_of(tag);
+}
+
+static void send_scans(void)
+{
+    for (unsigned i = 0; i < SCANS; i++)
+        world_submit(&scans[i], TAG_scan_order_req, 0);
+    world_flush();
+}
+
+static unsigned count_in_flight(void)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < SCANS; i++)
+        count += scans[i].call.in_flight;
+    return count;
+}
+
+static void answer_scan(const struct sent *scan, size_t bytes)
+{
+    static const uint8_t junk[SCAN_CHUNK_BYTES];
+    struct buf events = {0};
+    rec_pack_report_problem(&events, &(struct rec_report_problem){.text = span_of(junk, bytes)});
+    world_answer(scan->node, &(struct msg){.tag = TAG_events_reply,
+                                           .u.events_reply = {.req_id = scan->msg.u.get_req.req_id,
+                                                              .events = buf_span(&events)}});
+    buf_release(&events);
+    world_flush();
+}
+
+/* `each` is called before every tick. */
+static void pass(uint64_t ms, void (*each)(uint32_t node), uint32_t node)
+{
+    for (uint64_t passed = 0; passed < ms; passed += TICK_MS) {
+        if (each != NULL)
+            each(node);
+        world_pass(TICK_MS);
+    }
+}
+
+static void confirm(uint32_t node)
+{
+    router_confirm_leader(world.router, 0, node + 1, 1);
+}
+
+static void trickle(uint32_t node)
+{
+    router_on_remote_part(world.router, node, 0);
+}
+
+START_TEST(an_append_stays_with_a_leader_while_its_followers_hear_it)
+{
+    struct test_call append;
+    router_hint(world.router, 0, world.replicas[0] + 1, 1);
+    send_one(&append, TAG_append_req);
+    pass(20000, confirm, world.replicas[0]);
+    ck_assert_ptr_null(world_next());
+    pass(3000, NULL, 0);
+    ck_assert_uint_ne(world_next_of(TAG_append_req)->node, world.replicas[0]);
+}
+END_TEST
+
+START_TEST(a_read_stays_while_the_bytes_of_its_reply_arrive)
+{
+    struct test_call read;
+    const uint32_t node = send_one(&read, TAG_sequence_req)->node;
+    pass(20000, trickle, node);
+    ck_assert_ptr_null(world_next());
+    pass(2000, NULL, 0);
+    ck_assert_uint_ne(world_next_of(TAG_sequence_req)->node, node);
+}
+END_TEST
+
+START_TEST(a_slow_replica_is_asked_last)
+{
+    struct test_call first, second;
+    const uint32_t slow = world.replicas[0];
+    router_hint(world.router, 0, slow + 1, 1);
+    router_set_slow(world.router, slow, 0, true);
+    ck_assert_uint_ne(send_one(&first, TAG_sequence_req)->node, slow);
+    router_node_state(world.router, world.replicas[1], false);
+    router_node_state(world.router, world.replicas[2], false);
+    ck_assert_uint_eq(send_one(&second, TAG_sequence_req)->node, slow);
+}
+END_TEST
+
+START_TEST(quick_replies_raise_the_credit_and_large_late_ones_lower_it)
+{
+    send_scans();
+    ck_assert_uint_eq(count_in_flight(), FIRST_CREDIT);
+    for (unsigned i = 0; i < 4; i++)
+        answer_scan(world_next_of(TAG_scan_order_req), 100);
+    const unsigned raised = count_in_flight();
+    ck_assert_uint_eq(raised, FIRST_CREDIT + 4);
+    world_pass(1000);
+    for (unsigned i = 0; i < raised; i++)
+        answer_scan(world_next_of(TAG_scan_order_req), SCAN_CHUNK_BYTES);
+    ck_assert_uint_eq(count_in_flight(), 1);
+}
+END_TEST
+
+START_TEST(a_promise_passes_the_reads_that_wait)
+{
+    struct test_call close;
+    send_scans();
+    world_submit(&close, TAG_close_req, 0);
+    world_flush();
+    ck_assert(close.call.in_flight && !scans[SCANS - 1].call.in_flight);
+}
+END_TEST
+
+START_TEST(a_read_that_has_queued_for_half_its_time_is_refused)
+{
+    const struct test_call *last = &scans[SCANS - 1];
+    send_scans();
+    for (unsigned second = 1; second <= 15; second++) {
+        ck_assert_uint_eq(last->done, 0);
+        world_pass(999);
+        answer_scan(world_next_of(TAG_scan_order_req), 100);
+        world_pass(1);
+        ck_assert_uint_eq(router_get_waits(world.router).reads_ms, 1000 * second);
+    }
+    ck_assert_uint_eq(last->reply.u.fail_reply.error, ERR_BUSY);
+    ck_assert_str_eq(last->text, "bucket 0 is overloaded: too many reads are queued on this node");
+}
+END_TEST
+
+START_TEST(a_replica_that_answers_nothing_is_not_overloaded)
+{
+    send_scans();
+    pass(30500, NULL, 0);
+    ck_assert_uint_eq(scans[SCANS - 1].reply.u.fail_reply.error, ERR_DOWN);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("router_overload");
+    tcase_add_checked_fixture(tcase, world_setup, world_teardown);
+    tcase_add_test(tcase, an_append_stays_with_a_leader_while_its_followers_hear_it);
+    tcase_add_test(tcase, a_read_stays_while_the_bytes_of_its_reply_arrive);
+    tcase_add_test(tcase, a_slow_replica_is_asked_last);
+    tcase_add_test(tcase, quick_replies_raise_the_credit_and_large_late_ones_lower_it);
+    tcase_add_test(tcase, a_promise_passes_the_reads_that_wait);
+    tcase_add_test(tcase, a_read_that_has_queued_for_half_its_time_is_refused);
+    tcase_add_test(tcase, a_replica_that_answers_nothing_is_not_overloaded);
+    return run_case(tcase);
+}
