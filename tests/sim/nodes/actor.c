@@ -42,7 +42,7 @@ static void wait_until(struct actor *actor, uint64_t time_ns)
     fiber_yield(actor->fiber);
 }
 
-void actor_begin(struct world *world, actor_role *role, uint32_t node)
+struct actor *actor_begin(struct world *world, actor_role *role, uint32_t node)
 {
     struct actor *actor = calloc(1, sizeof *actor);
     ASSERT(actor != NULL);
@@ -53,6 +53,13 @@ void actor_begin(struct world *world, actor_role *role, uint32_t node)
                             .node = node,
                             .patience_ns = PATIENCE_NS};
     actor->fiber = fiber_new(&world->fibers, run, actor);
+    on_news(actor);
+    return actor;
+}
+
+void actor_dismiss(struct actor *actor)
+{
+    actor->is_dismissed = true;
     on_news(actor);
 }
 
@@ -119,7 +126,7 @@ bool actor_read(struct actor *actor)
     actor->items.len = actor->reply.len = 0;
     while (socket != NULL &&
            (err = resp_end_find(&end, buf_span(&socket->to_client))) == ERR_AGAIN &&
-           socket->client != NULL && world->sched.now_ns < until_ns)
+           socket->client != NULL && world->sched.now_ns < until_ns && !actor->is_dismissed)
         wait_until(actor, until_ns);
     if (err == ERR_PROTOCOL)
         trace_fail(&world->trace, "c%u gets what is no reply", actor->number);

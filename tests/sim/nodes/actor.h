@@ -14,6 +14,7 @@ struct actor {
     struct fiber *fiber;
     uint64_t waits; /* numbers them, so that a late wake-up is void */
     uint32_t number, node;
+    bool is_dismissed;             /* it waits for no reply any more */
     uint64_t patience_ns;          /* for a reply */
     struct socket *socket;         /* NULL: the next command connects */
     uint64_t seen[ORACLE_STREAMS]; /* lengths, on this connection */
@@ -28,7 +29,8 @@ struct entry {
     uint64_t version, token;
 };
 
-void actor_begin(struct world *world, actor_role *role, uint32_t node);
+struct actor *actor_begin(struct world *world, actor_role *role, uint32_t node);
+void actor_dismiss(struct actor *actor);
 void actor_sleep(struct actor *actor, uint64_t ns);
 void actor_disconnect(struct actor *actor);
 /* Sends a command whose words are separated by blanks, without waiting. */

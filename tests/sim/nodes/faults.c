@@ -1,34 +1,37 @@
-/* A storm of deaths, a calm, and then perhaps something that is half alive for a long time. */
+/* A storm of short faults, a calm, and then perhaps one that lasts (lasting.c). */
 #include "tests/sim/nodes/world.h"
 
-#define HALF_ALIVE_NS (15 * SECOND)
 /* Until the last process of a storm is back, and has caught up. */
-#define CALM_NS          (6 * SECOND)
-#define DOWN_NS_MAX      (2 * SECOND)
-#define FAST_BYTES_PER_S 125000000U
-#define SLOW_BYTES_PER_S 1250000U
-#define HOT_KEY_CLIENTS  800U
-#define SLOW_READERS     200U
+#define CALM_NS     (6 * SECOND)
+#define DOWN_NS_MAX (2 * SECOND)
+/* Often long enough for a detour, so that the next strikes meet one. */
+#define HALF_ALIVE_NS_MAX (5 * SECOND)
+#define FAST_BYTES_PER_S  125000000U
+/* Seeds in a million that have a lasting fault; and an overload, which takes long to simulate. */
+#define LASTING_CHANCE  30000U
+#define OVERLOAD_CHANCE 5000U
 
 const char *const fault_names[FAULT_CLASSES] = {"kill-bucket", "kill-netd", "power-cut",
                                                 "partition",   "hung-disk", "slow-disk",
                                                 "cut-link",    "slow-link", "hot-key"};
 
 static void strike(struct world *world, enum fault_class fault);
-static void degrade(struct world *world, enum fault_class fault);
-static void overload(struct world *world);
 static void heal(struct world *world);
 
 void faults_draw(struct world *world)
 {
     const struct options *options = &world->options;
     for (unsigned i = 0; i < FAULT_CLASSES; i++) {
-        const bool is_drawn = prng_chance(&world->prng, 600000) && i < FAULT_HUNG_DISK;
+        const bool is_drawn = prng_chance(&world->prng, 600000) && i < FAULT_SLOW_LINK;
+        const bool lasts =
+            prng_chance(&world->prng, i < FAULT_SLOW_LINK ? LASTING_CHANCE : OVERLOAD_CHANCE);
         world->faults[i] = (is_drawn || options->with[i]) && !options->without[i];
-        if (world->faults[i] && i >= FAULT_HUNG_DISK && i != FAULT_HOT_KEY)
+        world->lasting[i] =
+            i >= FAULT_HUNG_DISK && (lasts || options->with[i]) && !options->without[i];
+        if (world->lasting[i] && i != FAULT_HOT_KEY)
             world->node_count = (uint32_t)max_u64(world->node_count, 3);
     }
-    if (world->faults[FAULT_SLOW_LINK]) { /* some reads must leave their node */
+    if (world->lasting[FAULT_SLOW_LINK]) { /* some reads must leave their node */
         world->node_count = ORACLE_NODES_MAX;
         world->bucket_count = BUCKETS_MAX;
     }
@@ -40,7 +43,7 @@ void faults_run(struct world *world)
     struct prng *prng = &world->prng;
     world_pass(world, prng_below(prng, 4 * SECOND));
     for (uint64_t strikes = prng_range(prng, 4, 24); strikes > 0; strikes--) {
-        const enum fault_class fault = (enum fault_class)prng_below(prng, FAULT_HUNG_DISK);
+        const enum fault_class fault = (enum fault_class)prng_below(prng, FAULT_SLOW_LINK);
         if (world->faults[fault])
             strike(world, fault);
         world_pass(world, prng_below(prng, PICK(prng, 10 * MS, 300 * MS, SECOND)));
@@ -50,15 +53,9 @@ void faults_run(struct world *world)
     heal(world);
     world_pass(world, CALM_NS);
     for (unsigned fault = FAULT_HUNG_DISK; fault < FAULT_CLASSES; fault++) {
-        if (!world->faults[fault])
+        if (!world->lasting[fault] || world->trace.failed)
             continue;
-        trace_line(&world->trace, "fault: %s", fault_names[fault]);
-        world->judged_since_ns = world->sched.now_ns;
-        if (fault == FAULT_HOT_KEY)
-            overload(world);
-        else
-            degrade(world, (enum fault_class)fault);
-        world->judged_since_ns = 0;
+        lasting_run(world, (enum fault_class)fault);
         heal(world);
         world_pass(world, CALM_NS);
     }
@@ -70,60 +67,46 @@ static void strike(struct world *world, enum fault_class fault)
     const uint32_t index = (uint32_t)prng_below(prng, world->node_count);
     struct machine *machine = &world->machines[index];
     trace_line(&world->trace, "fault: %s at n%u", fault_names[fault], index);
-    world->totals.kills += fault != FAULT_PARTITION;
-    world->totals.cuts += fault == FAULT_PARTITION;
+    world->totals.kills += fault < FAULT_PARTITION;
+    world->totals.cuts += fault == FAULT_PARTITION || fault == FAULT_CUT_LINK;
+    world->totals.stalls += fault == FAULT_HUNG_DISK || fault == FAULT_SLOW_DISK;
     if (fault == FAULT_KILL_BUCKET) {
         node_die(&machine->replicas[prng_below(prng, world->bucket_count)].process, NODE_KILLED);
     } else if (fault == FAULT_KILL_NETD) {
         machine_kill_netd(machine, prng_range(prng, 5 * MS, 200 * MS));
     } else if (fault == FAULT_POWER_CUT) {
         machine_cut_power(machine, prng_range(prng, 100 * MS, DOWN_NS_MAX));
+    } else if (fault == FAULT_CUT_LINK) {
+        faults_cut_link(world, index);
+        world_pass(world, prng_below(prng, HALF_ALIVE_NS_MAX));
+    } else if (fault != FAULT_PARTITION) {
+        faults_break_disk(world, fault, index, prng_below(prng, DOWN_NS_MAX));
+        world_pass(world, prng_below(prng, DOWN_NS_MAX));
     } else {
         for (uint32_t other = 0; other < world->node_count; other++)
             world->paths[index][other].is_cut = world->paths[other][index].is_cut = true;
     }
 }
 
-static void degrade(struct world *world, enum fault_class fault)
+void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node, uint64_t hang_ns)
 {
-    struct prng *prng = &world->prng;
-    const uint32_t count = world->node_count, a = (uint32_t)prng_below(prng, count);
-    const uint32_t b = (a + 1 + (uint32_t)prng_below(prng, max_u64(count - 1, 1))) % count;
-    world->crowd_until_ns = world->sched.now_ns + HALF_ALIVE_NS;
-    trace_line(&world->trace, "at n%u, or on its way to n%u", a, b);
     for (uint32_t i = 0; i < world->bucket_count; i++) {
-        struct node_faults *disk = &world->machines[a].replicas[i].process.faults;
+        struct node_faults *disk = &world->machines[node].replicas[i].process.faults;
         if (fault == FAULT_HUNG_DISK)
-            disk->hangs_until_ns = world->crowd_until_ns;
-        else if (fault == FAULT_SLOW_DISK)
+            disk->hangs_until_ns = world->sched.now_ns + hang_ns;
+        else
             disk->sync_ns_min = disk->sync_ns_max = 2 * SECOND;
     }
-    if (fault == FAULT_CUT_LINK) {
-        world->paths[a][b].is_cut = true;
-        world->paths[b][a].is_cut = prng_chance(prng, 500000);
-    } else if (fault == FAULT_SLOW_LINK) {
-        for (uint32_t other = 0; other < count; other++)
-            world->paths[other][a].bytes_per_s = SLOW_BYTES_PER_S;
-        roles_crowd_reads(world, a, SLOW_READERS);
-    }
-    world_pass(world, HALF_ALIVE_NS);
 }
 
-/* Far more clients than saturate two keys complete nearly as much as a few do. */
-static void overload(struct world *world)
+void faults_cut_link(struct world *world, uint32_t node)
 {
-    const uint32_t clients[] = {HOT_KEY_CLIENTS / 100, HOT_KEY_CLIENTS};
-    uint64_t commits[2];
-    for (size_t i = 0; i < 2; i++) {
-        world->crowd_commits = 0;
-        world->crowd_until_ns = world->sched.now_ns + HALF_ALIVE_NS;
-        roles_crowd_keys(world, clients[i]);
-        world_pass(world, HALF_ALIVE_NS);
-        commits[i] = world->crowd_commits;
-    }
-    if (commits[1] < commits[0] * 8 / 10)
-        trace_fail(&world->trace, "%u clients commit %lu transactions, and %u commit %lu",
-                   clients[0], commits[0], clients[1], commits[1]);
+    const uint32_t count = world->node_count;
+    const uint32_t other =
+        (node + 1 + (uint32_t)prng_below(&world->prng, max_u64(count - 1, 1))) % count;
+    trace_line(&world->trace, "the link from n%u to n%u is cut", node, other);
+    world->paths[node][other].is_cut = true;
+    world->paths[other][node].is_cut |= prng_chance(&world->prng, 500000);
 }
 
 static void heal(struct world *world)

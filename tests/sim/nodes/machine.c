@@ -54,7 +54,7 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->node.index = machine->index;
     config->replication.factor = (uint32_t)min_u64(world->node_count, 3);
     config->bucket.count = world->bucket_count;
-    config->partition.count = 8;
+    config->partition.count = PARTITIONS;
     config->segment.size_bytes = 128 << 10;
     config->append.max_event_bytes = 32 << 10;
     config->append.max_transaction_bytes = 64 << 10;

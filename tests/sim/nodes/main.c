@@ -150,10 +150,12 @@ int main(int argc, char **argv)
         sum.transfers += one->transfers;
         sum.kills += one->kills;
         sum.cuts += one->cuts;
+        sum.stalls += one->stalls;
     }
-    printf("virtual_s=%lu commands=%lu errors=%lu events=%lu transfers=%lu kills=%lu cuts=%lu\n"
+    printf("virtual_s=%lu commands=%lu errors=%lu events=%lu transfers=%lu kills=%lu cuts=%lu "
+           "stalls=%lu\n"
            "%lu passed, %lu failed\n",
            sum.virtual_ns / SECOND, sum.commands, sum.errors, sum.events, sum.transfers, sum.kills,
-           sum.cuts, line.seeds - failed, failed);
+           sum.cuts, sum.stalls, line.seeds - failed, failed);
     return failed > 0;
 }

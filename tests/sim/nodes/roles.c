@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/partition_map.h"
 #include "tests/sim/nodes/actor.h"
 
 /* While a majority of the nodes is healthy, a client waits no longer for any bucket or for `$all`.
@@ -222,8 +223,10 @@ static void probe(struct actor *actor)
                                  ? append(actor, stream, "*", 0)
                                  : actor_ask(actor, "XREVRANGE %s + - COUNT 1",
                                              step % 3 == 1 ? name_of(actor, stream) : "$all");
+        const bool may_wait = world->overloaded == actor->node + 1 && step % 3 != 0;
+        since_ns = may_wait ? now_of(actor) : since_ns;
         judge_progress(actor, &since_ns, gets_on, steps[step % 3]);
-        step += gets_on;
+        step += gets_on || may_wait;
         if (!gets_on)
             ask_for_master(actor);
         actor_sleep(actor, world->judged_since_ns != 0 ? 10 * MS : 200 * MS);
@@ -231,11 +234,21 @@ static void probe(struct actor *actor)
     world->writers--;
 }
 
+static void crowd_steady(struct actor *actor)
+{
+    for (uint32_t step = actor->number; !actor->is_dismissed; step++) {
+        actor->world->crowd_work +=
+            append(actor, ORACLE_ORDERS + ORACLE_ACCOUNTS + step % ORACLE_PROBES, "*", 1000);
+        actor_sleep(actor, 20 * MS);
+    }
+}
+
 /* Transactions on two keys, as fast as they go. */
 static void crowd_keys(struct actor *actor)
 {
     struct world *world = actor->world;
-    while (now_of(actor) < world->crowd_until_ns) {
+    actor->patience_ns = world->crowd_patience_ns;
+    while (!actor->is_dismissed) {
         actor_send(actor, "MULTI");
         for (uint32_t stream = ORACLE_STREAMS - 2; stream < ORACLE_STREAMS; stream++)
             actor_send(actor, "XADD %s * event_name Noted payload %u:%lu", name_of(actor, stream),
@@ -243,16 +256,30 @@ static void crowd_keys(struct actor *actor)
         actor_send(actor, "EXEC");
         for (size_t replies = 0; replies < 3; replies++)
             actor_read(actor);
-        world->crowd_commits += actor_read(actor);
+        world->crowd_work += actor_read(actor);
         actor_sleep(actor, MS);
     }
 }
 
-static void crowd_reads(struct actor *actor)
+/* Whatever the storm has left of them, their last events are large. */
+static void fill_orders(struct actor *actor)
 {
-    while (now_of(actor) < actor->world->crowd_until_ns) {
-        load(actor, (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS));
-        think(actor, 4 * SECOND);
+    for (uint32_t i = 0; i < ORACLE_ORDERS * 10; i++)
+        append(actor, i % ORACLE_ORDERS, "*", PADDING_BYTES_MAX / 2);
+}
+
+/* Of the buckets that its node has no replica of. */
+static void crowd_loads(struct actor *actor)
+{
+    struct world *world = actor->world;
+    actor->patience_ns = world->crowd_patience_ns;
+    while (!actor->is_dismissed) {
+        const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
+        if (!roles_is_far(world, actor->node, stream))
+            continue;
+        if (actor_ask(actor, "XREVRANGE %s + - COUNT 20", name_of(actor, stream)))
+            world->crowd_work += actor->reply.len;
+        actor_sleep(actor, 20 * MS);
     }
 }
 
@@ -399,15 +426,33 @@ void roles_begin(struct world *world)
     begin(world, consume, (uint32_t)prng_range(&world->prng, 1, 3));
 }
 
-void roles_crowd_keys(struct world *world, uint32_t count)
+void roles_crowd(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count)
 {
-    begin(world, crowd_keys, count);
+    static actor_role *const roles[] = {
+        [CROWD_STEADY] = crowd_steady, [CROWD_KEYS] = crowd_keys, [CROWD_LOADS] = crowd_loads};
+    for (uint32_t i = 0; i < count; i++)
+        BUF_PUSH(
+            struct actor *, &world->crowd,
+            actor_begin(world, roles[kind], kind == CROWD_LOADS ? node : i % world->node_count));
 }
 
-void roles_crowd_reads(struct world *world, uint32_t node, uint32_t count)
+bool roles_is_far(const struct world *world, uint32_t node, uint32_t stream)
 {
-    while (count-- > 0)
-        actor_begin(world, crowd_reads, node);
+    const struct uuid key = uuid_partition_key(span_str(world->oracle.streams[stream].name));
+    const uint32_t bucket = bucket_of(uuid_hash(&key) % PARTITIONS, world->bucket_count);
+    return !world->machines[node].replicas[bucket].is_placed;
+}
+
+void roles_fill(struct world *world, uint32_t node)
+{
+    actor_begin(world, fill_orders, node);
+}
+
+void roles_disperse(struct world *world)
+{
+    for (size_t i = 0; i < BUF_COUNT(struct actor *, &world->crowd); i++)
+        actor_dismiss(BUF_ITEMS(struct actor *, &world->crowd)[i]);
+    world->crowd.len = 0;
 }
 
 void roles_audit(struct world *world)

@@ -4,6 +4,7 @@
  *
  *   world.c    a seed from its first to its last event: begin here
  *   faults.c   what breaks, and when
+ *   lasting.c  what is half alive for long, and the oracle of progress
  *   machine.c  a node: its supervisor, and the turns of its netd
  *   replica.c  a bucket's process, and netd's links to it
  *   wire.c     connections between nodes
@@ -28,6 +29,7 @@
 #include "tests/sim/node.h"
 
 #define BUCKETS_MAX 4U
+#define PARTITIONS  8U
 #define HEALTHY_DISK                                                                               \
     ((struct node_faults){.latency_ns_min = 5 * US,                                                \
                           .latency_ns_max = 100 * US,                                              \
@@ -35,16 +37,17 @@
                           .sync_ns_max = 2 * MS,                                                   \
                           .threads = 4})
 
-/* A seed draws some of the first ones. The others come only with --with. */
+/* A seed draws some for its storm, and now and then one that lasts. --with asks for both. */
 enum fault_class {
     FAULT_KILL_BUCKET,
     FAULT_KILL_NETD,
     FAULT_POWER_CUT,
     FAULT_PARTITION, /* a node reaches no other one */
-    /* What is half alive. It lasts, and clients must make progress meanwhile. */
+    /* What is half alive. While it lasts, clients must make progress. */
     FAULT_HUNG_DISK,
     FAULT_SLOW_DISK,
     FAULT_CUT_LINK,
+    /* Overloads, which come in no storm. */
     FAULT_SLOW_LINK,
     FAULT_HOT_KEY,
     FAULT_CLASSES
@@ -59,7 +62,7 @@ struct options {
 };
 
 struct totals {
-    uint64_t hash, virtual_ns, commands, errors, events, transfers, kills, cuts;
+    uint64_t hash, virtual_ns, commands, errors, events, transfers, kills, cuts, stalls;
 };
 
 /* One incarnation of a node's netd. */
@@ -120,13 +123,15 @@ struct world {
     struct prng prng;
     struct fibers fibers;
     uint32_t node_count, bucket_count;
-    bool is_linearizable, faults[FAULT_CLASSES];
+    bool is_linearizable, faults[FAULT_CLASSES], lasting[FAULT_CLASSES];
     struct machine machines[ORACLE_NODES_MAX];
     struct path paths[ORACLE_NODES_MAX][ORACLE_NODES_MAX];
     struct oracle oracle;
     enum phase phase;
     uint64_t judged_since_ns; /* probes must make progress; 0: they needn't now */
-    uint64_t crowd_until_ns, crowd_commits;
+    uint32_t overloaded;      /* node + 1: its probe's reads needn't */
+    uint64_t crowd_patience_ns, crowd_work;
+    struct buf crowd;         /* struct actor *: those that work now */
     uint32_t actors, writers; /* that haven't ended */
     struct totals totals;
 };
@@ -145,6 +150,14 @@ static inline uint64_t world_latency(struct world *world)
 void faults_draw(struct world *world);
 /* Lets time pass through all of them. Afterwards nothing is broken. */
 void faults_run(struct world *world);
+/* FAULT_HUNG_DISK, for that time; or FAULT_SLOW_DISK. */
+void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node,
+                       uint64_t hang_ns);
+/* To some other node, in one direction or both. */
+void faults_cut_link(struct world *world, uint32_t node);
+
+/* --- lasting.c --- */
+void lasting_run(struct world *world, enum fault_class fault);
 
 /* --- machine.c --- */
 void machine_init(struct world *world, uint32_t index);
@@ -175,7 +188,17 @@ void sockets_on_end(struct process *process);
 
 /* --- roles.c --- */
 void roles_begin(struct world *world);
-/* So many more clients work until world->crowd_until_ns: on two keys, or on long ranges. */
-void roles_crowd_keys(struct world *world, uint32_t count);
-void roles_crowd_reads(struct world *world, uint32_t node, uint32_t count);
+/* So many more clients count what they complete in world->crowd_work. */
+enum crowd_kind {
+    CROWD_STEADY, /* appends to all buckets, on all nodes */
+    CROWD_KEYS,   /* transactions on two keys, on all nodes */
+    CROWD_LOADS,  /* bytes of whole streams, on that node */
+};
+void roles_crowd(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count);
+/* The node has no replica of the stream's bucket. */
+bool roles_is_far(const struct world *world, uint32_t node, uint32_t stream);
+/* Gives the crowd something to load. */
+void roles_fill(struct world *world, uint32_t node);
+/* They close their connections at once. */
+void roles_disperse(struct world *world);
 void roles_audit(struct world *world);

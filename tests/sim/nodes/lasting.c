@@ -1,0 +1,167 @@
+/* What is half alive for a long time, and what must hold meanwhile: probes get on (roles.c), a
+ * crowd of clients completes nearly as much as before, leaders stay, and the status names the
+ * cause. */
+#include <stdio.h>
+
+#include "tests/sim/nodes/world.h"
+
+/* For the cluster to adapt to a fault or a load; and for each measurement. */
+#define ADAPT_NS   (5 * SECOND)
+#define MEASURE_NS (8 * SECOND)
+#define BRIEF_NS   (2 * SECOND)
+/* Clients that give up must have done so once, and a queue may be as long as their patience. */
+#define ADAPT_TO_LOAD_NS (10 * SECOND)
+#define SLOW_BYTES_PER_S 1250000U
+#define SLOW_SYNC_NS     (20 * MS)
+#define STEADY_CLIENTS   5U
+/* The one before the fault, and the one after the handover. */
+#define TERMS_MAX 2U
+
+struct terms {
+    uint64_t last[BUCKETS_MAX], count[BUCKETS_MAX];
+};
+
+static void break_disk(struct world *world, enum fault_class fault, uint32_t node);
+static void cut_link(struct world *world, uint32_t node);
+static void narrow_links(struct world *world, uint32_t node);
+static void slow_down_syncs(struct world *world);
+static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few);
+static uint64_t measure(struct world *world, uint64_t ns);
+static void watch_terms(struct world *world, struct terms *terms, uint64_t ns);
+static void expect_status(struct world *world, uint32_t node, const char *first,
+                          const char *second);
+
+void lasting_run(struct world *world, enum fault_class fault)
+{
+    const uint32_t node = (uint32_t)prng_below(&world->prng, world->node_count);
+    trace_line(&world->trace, "fault: lasting %s at n%u", fault_names[fault], node);
+    world->judged_since_ns = world->sched.now_ns;
+    if (fault == FAULT_HUNG_DISK || fault == FAULT_SLOW_DISK) {
+        break_disk(world, fault, node);
+    } else if (fault == FAULT_CUT_LINK) {
+        cut_link(world, node);
+    } else if (fault == FAULT_SLOW_LINK) {
+        narrow_links(world, node);
+    } else {
+        slow_down_syncs(world);
+        overload(world, CROWD_KEYS, node, 8);
+    }
+    world->judged_since_ns = 0;
+}
+
+static void break_disk(struct world *world, enum fault_class fault, uint32_t node)
+{
+    char name[sizeof "node 4294967295"];
+    while (!world->machines[node].replicas[0].is_placed)
+        node = (node + 1) % world->node_count;
+    roles_crowd(world, CROWD_STEADY, node, STEADY_CLIENTS);
+    const uint64_t before = measure(world, BRIEF_NS);
+    faults_break_disk(world, fault, node, ADAPT_NS + MEASURE_NS);
+    struct terms terms = {0};
+    watch_terms(world, &terms, ADAPT_NS);
+    const uint64_t work = world->crowd_work;
+    watch_terms(world, &terms, MEASURE_NS);
+    const uint64_t after = (world->crowd_work - work) * SECOND / MEASURE_NS;
+    roles_disperse(world);
+    if (after < before * 7 / 10)
+        trace_fail(&world->trace, "%lu appends a second have become %lu", before, after);
+    snprintf(name, sizeof name, "node %u", node);
+    expect_status(world, (node + 1) % world->node_count, name, "disk");
+}
+
+static void cut_link(struct world *world, uint32_t node)
+{
+    faults_cut_link(world, node);
+    world_pass(world, ADAPT_NS + MEASURE_NS);
+    for (uint32_t i = 0; i < world->node_count; i++)
+        expect_status(world, i, "the link between", "is down");
+}
+
+/* To this node, or to the next one that must read some orders elsewhere. */
+static void narrow_links(struct world *world, uint32_t node)
+{
+    for (uint32_t stream = 0; !roles_is_far(world, node, stream % ORACLE_ORDERS); stream++)
+        node = (node + (stream % ORACLE_ORDERS == ORACLE_ORDERS - 1)) % world->node_count;
+    roles_fill(world, node);
+    world_pass(world, BRIEF_NS);
+    for (uint32_t other = 0; other < world->node_count; other++)
+        world->paths[other][node].bytes_per_s = SLOW_BYTES_PER_S;
+    overload(world, CROWD_LOADS, node, 8);
+}
+
+static void slow_down_syncs(struct world *world)
+{
+    for (uint32_t node = 0; node < world->node_count; node++) {
+        for (uint32_t i = 0; i < world->bucket_count; i++) {
+            struct node_faults *disk = &world->machines[node].replicas[i].process.faults;
+            disk->sync_ns_min = disk->sync_ns_max = SLOW_SYNC_NS;
+        }
+    }
+}
+
+/* `few` clients saturate it. Reads of the node's other clients wait in the same queues. */
+static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few)
+{
+    const uint32_t many = few * (uint32_t)PICK(&world->prng, 10, 100);
+    world->crowd_patience_ns = PICK(&world->prng, 3 * SECOND, 60 * SECOND);
+    world->overloaded = kind == CROWD_LOADS ? node + 1 : 0;
+    roles_crowd(world, kind, node, few);
+    world_pass(world, BRIEF_NS);
+    const uint64_t peak = measure(world, MEASURE_NS);
+    roles_crowd(world, kind, node, many - few);
+    world_pass(world, ADAPT_TO_LOAD_NS);
+    const uint64_t rate = measure(world, MEASURE_NS);
+    trace_line(&world->trace, "%u clients: %lu a second; %u: %lu", few, peak, many, rate);
+    if (rate < peak * 8 / 10)
+        trace_fail(&world->trace,
+                   "%u clients complete %lu a second, and %u that wait %lu s only %lu", few, peak,
+                   many, world->crowd_patience_ns / SECOND, rate);
+    roles_disperse(world);
+    world->overloaded = 0;
+    world->judged_since_ns = world->sched.now_ns;
+    world_pass(world, ADAPT_NS + BRIEF_NS);
+}
+
+/* What the crowd completes in a second. */
+static uint64_t measure(struct world *world, uint64_t ns)
+{
+    const uint64_t before = world->crowd_work;
+    world_pass(world, ns);
+    return (world->crowd_work - before) * SECOND / ns;
+}
+
+static void watch_terms(struct world *world, struct terms *terms, uint64_t ns)
+{
+    for (uint64_t passed_ns = 0; passed_ns < ns; passed_ns += 10 * MS) {
+        for (uint32_t i = 0; i < world->node_count * world->bucket_count; i++) {
+            const uint32_t bucket = i % world->bucket_count;
+            const uint64_t term =
+                world->machines[i / world->bucket_count].replicas[bucket].report.last.term;
+            if (term <= terms->last[bucket])
+                continue;
+            terms->last[bucket] = term;
+            if (++terms->count[bucket] > TERMS_MAX)
+                trace_fail(&world->trace, "the leadership of bucket %u flaps", bucket);
+        }
+        world_pass(world, 10 * MS);
+    }
+}
+
+static bool mentions(struct span text, const char *words)
+{
+    return memmem(text.ptr, text.len, words, strlen(words)) != NULL;
+}
+
+/* One of the node's problems or notes has both. */
+static void expect_status(struct world *world, uint32_t node, const char *first, const char *second)
+{
+    struct msg_report_reply report;
+    struct rec_report_problem line;
+    cluster_get_report(world->machines[node].process->netd.services.cluster, &report);
+    while (rec_next_report_problem(&report.problems, &line) == ERR_OK ||
+           rec_next_report_problem(&report.notes, &line) == ERR_OK) {
+        if (mentions(line.text, first) && mentions(line.text, second))
+            return;
+    }
+    trace_fail(&world->trace, "the status of n%u doesn't say \"%s ... %s\"", node, first, second);
+}
