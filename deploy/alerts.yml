@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} is {{ $value }} transactions behind"
 
+      - alert: LinkDown
+        expr: sierradb_problems{reason="link_down"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} links between nodes are down, as seen by {{ $labels.instance }}"
+
       - alert: SlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(sierradb_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m

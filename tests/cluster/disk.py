@@ -63,6 +63,10 @@ class Disk:
         """Each sync takes so much longer."""
         self.ask(f"slow {ms}")
 
+    def seek(self, ms):
+        """Each read takes so much longer, one after the other."""
+        self.ask(f"seek {ms}")
+
     def close(self):
         if self.process.poll() is None:
             self.process.stdin.close()

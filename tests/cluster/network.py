@@ -169,6 +169,16 @@ class Namespaces:
                 self.rules(index, "-A", "INPUT", "-s", self.host(other), "-j", "NFQUEUE", "--queue-num", "1",
                            "--queue-bypass")
 
+    def narrow_between(self, mbit):
+        """Each node sends at most so many Mbit/s to the other nodes; to clients, as much as before."""
+        for index in range(self.count):
+            tc, device = ("tc", "-n", self.name(index)), ("dev", "eth0")
+            run(*tc, "qdisc", "add", *device, "root", "handle", "1:", "htb", "default", "1")
+            run(*tc, "class", "add", *device, "parent", "1:", "classid", "1:1", "htb", "rate", f"{mbit}mbit")
+            run(*tc, "qdisc", "add", *device, "parent", "1:1", "bfifo", "limit", "256kb")
+            run(*tc, "filter", "add", *device, "parent", "1:", "protocol", "ip", "u32", "match", "ip", "dst",
+                f"{self.net}.254", "flowid", "1:0")
+
     def narrow(self, mbit):
         """What a node sends, and what is sent to it, takes the time that so many Mbit/s need."""
         limit = ["root", "tbf", "rate", f"{mbit}mbit", "burst", "128kb", "latency", "50ms"]

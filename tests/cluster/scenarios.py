@@ -7,6 +7,7 @@ import scenarios_catchup  # noqa: F401
 import scenarios_client  # noqa: F401
 import scenarios_clock  # noqa: F401
 import scenarios_conditions  # noqa: F401
+import scenarios_degraded  # noqa: F401
 import scenarios_deletion  # noqa: F401
 import scenarios_disk  # noqa: F401
 import scenarios_fresh  # noqa: F401

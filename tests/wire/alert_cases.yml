@@ -157,6 +157,18 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "p99 disk sync latency on a is 175ms"}
 
+  - name: a link stays down
+    interval: 1m
+    input_series:
+      - {series: 'sierradb_problems{instance="a", reason="link_down"}', values: '0 1x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: LinkDown}
+      - eval_time: 7m
+        alertname: LinkDown
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, reason: link_down}
+            exp_annotations: {summary: "1 links between nodes are down, as seen by a"}
+
   - name: one process ends each minute, another one once
     interval: 1m
     input_series:

@@ -12,6 +12,7 @@ import subprocess
 
 import pytest
 from support.certificate import Certificate
+from support.held import SOURCE, TARGET
 from support.node import build_dir, wait_for
 from support.resp import Client, Error
 from support.timing import DEADLINE_S
@@ -163,9 +164,11 @@ def test_a_full_disk(start, tmp_path):
 
 
 @pytest.mark.slow
-def test_a_disk_that_completes_no_write(start, tmp_path):
+def test_a_disk_that_completes_no_write(start, tmp_path, next_port):
     """The bucket's process still answers, because another thread waits for the disk."""
-    node = start({"bucket.count": 1})
+    web = Web(next_port())
+    node = start({"bucket.count": 1, "http.address": f"127.0.0.1:{web.port}"})
+    master = "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "sierradb"
     delay = f"inject=pwritev2,fdatasync:delay_enter={int(DEADLINE_S) * 2}s"
     with subprocess.Popen(["strace", "-f", "-o", tmp_path / "calls", "-e", "trace=pwritev2,fdatasync", "-e", delay,
                            "-p", str(node.child(0))], stderr=subprocess.PIPE, text=True) as tracer, \
@@ -177,9 +180,33 @@ def test_a_disk_that_completes_no_write(start, tmp_path):
             client.sock.sendall(b"EAPPEND s E\r\n")
             stalled = "bucketd-0 is stalled: its disk doesn't complete a write"
             check_shown(node, stalled, f"node 0: {stalled}")
+            wait_for("/writez fails", lambda: web.get("/writez")[0] == 503, every=0.05)
+            assert "the disk is stalled for 1 of its 1 buckets" in cluster_status(node)
+            with node.client() as other:
+                assert other.ok(*master) is None
         finally:
             tracer.kill()
-    wait_well(node)
+        wait_well(node)
+        wait_for("/writez", lambda: web.get("/writez") == (200, "ok\n"), every=0.05)
+        assert client.reply() and client.ok(*master)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [100, 3000, 30000])
+def test_the_transaction_that_meets_the_end_of_the_disk_holds_no_key(start, tmp_path, size):
+    """Only the bucket that it prepares in fills up."""
+    build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 1024\nexec "$REAL" "$@"\n')
+    node = start({"bucket.count": 2, "segment.size_bytes": 2 << 20, "network.request_timeout_ms": 20000}, build=build)
+    with node.client() as client:
+        stored = 0
+        while True:
+            reply = client.pipeline([("MULTI",), ("XADD", SOURCE, "*", "note", os.urandom(size)),
+                                     ("XADD", TARGET, "*", "amount", 1), ("EXEC",)])[-1]
+            if isinstance(reply, Error):
+                break
+            stored += 1
+        assert "WRITEERR disk full" in str(reply)
+        assert [client.ok("XLEN", stream) for stream in (SOURCE, TARGET)] == [stored, stored]
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@
  *   wipe       everything is lost
  *   lie 0|1    while 1, syncs keep nothing and say that they did
  *   slow MS    each sync takes so much longer
+ *   seek MS    each read takes so much longer, and they take turns
  *   stats      what isn't synced */
 #define _GNU_SOURCE
 #define FUSE_USE_VERSION 31
@@ -178,6 +179,8 @@ static int op_read(const char *path, char *to, size_t len, off_t offset,
                    struct fuse_file_info *info)
 {
     struct volume *v = enter();
+    if (v->seek_ms > 0)
+        usleep(v->seek_ms * 1000);
     struct inode *inode = opened(v, path, info);
     uint64_t at = (uint64_t)offset, end = at + len < inode->size ? at + len : inode->size;
     size_t done = 0;

@@ -307,6 +307,8 @@ void volume_obey(struct volume *v, const char *line)
         v->lies = number != 0;
     } else if (sscanf(line, "slow %lu", &number) == 1) {
         v->slow_ms = (unsigned)number;
+    } else if (sscanf(line, "seek %lu", &number) == 1) {
+        v->seek_ms = (unsigned)number;
     } else {
         count_unsynced(v->root, &loss);
     }

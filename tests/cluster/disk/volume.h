@@ -62,7 +62,7 @@ struct volume {
     struct inode *root;
     uint64_t number, operation, random, syncs;
     bool lies;
-    unsigned slow_ms;
+    unsigned slow_ms, seek_ms;
 };
 
 struct inode *inode_new(struct volume *v, mode_t mode);
