@@ -12,7 +12,7 @@ struct coordinator {
     struct admission admission;
     struct impatience impatience; /* of those that wait for it */
     uint64_t bytes;               /* that the jobs take */
-    uint32_t recoveries;          /* jobs for overdue holds */
+    struct hash_index recoveries; /* jobs for overdue holds */
     bool room_made;
 };
 

@@ -1,14 +1,16 @@
 /* Ends holds that no client waits for: those of a try that has failed, and those that are overdue.
  *
- * Nothing here is repeated after a failure. The hold's leader reports it again each second. */
+ * Nothing here is repeated after a failure. The hold's leader reports it again each second, which
+ * begins a new job only if the last one has ended. */
 #include "netd/transactions/job.h"
 
-/* So a hold has a few jobs at most, and a slow disk still has time to answer. */
+/* A slow disk still has time to answer. */
 #define RECOVERY_MS_MAX 5000U
 #define RECOVERIES_MAX  16384U
 
 struct recovery {
     struct coordinator_job job;
+    struct hash_entry entry; /* in coordinator->recoveries, if is_overdue */
     struct uuid transaction_id;
     uint32_t bucket; /* of the hold */
     bool is_overdue, is_known, committed;
@@ -33,13 +35,16 @@ void recovery_abort(struct coordinator *coordinator, const struct uuid *transact
 void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
                             const struct msg_overdue *overdue)
 {
-    if (coordinator->recoveries >= RECOVERIES_MAX)
+    /* Ids are random. If two holds meet here, one waits for its next report. */
+    const uint64_t hash = load_u64(overdue->transaction_id.bytes) + bucket;
+    if (coordinator->recoveries.count >= RECOVERIES_MAX ||
+        hash_index_first(&coordinator->recoveries, hash) != NULL)
         return;
     /* The hold shows that positions are on, even if this netd hasn't found that out yet. */
     router_begin_positions(coordinator->config.router);
     struct recovery *recovery = recovery_new(coordinator, &overdue->transaction_id, bucket);
     recovery->is_overdue = true;
-    coordinator->recoveries++;
+    hash_index_add(&coordinator->recoveries, &recovery->entry, hash);
     begin_round(recovery, (struct job_round){.on_answer = on_outcome, .on_end = settle});
     job_call(&recovery->job, job_bucket_of(&recovery->job, &overdue->commit_event), 0,
              &(struct msg){.tag = TAG_outcome_req,
@@ -59,7 +64,9 @@ static struct recovery *recovery_new(struct coordinator *coordinator,
 
 static void release(struct coordinator_job *job)
 {
-    job->coordinator->recoveries -= ((struct recovery *)job)->is_overdue;
+    struct recovery *recovery = (struct recovery *)job;
+    if (recovery->is_overdue)
+        hash_index_remove(&job->coordinator->recoveries, &recovery->entry);
 }
 
 static void begin_round(struct recovery *recovery, struct job_round round)

@@ -385,9 +385,10 @@ START_TEST(an_overdue_hold_is_settled_only_as_the_deciding_bucket_says)
 {
     const struct uuid id = uuid_random((uint8_t[16]){0xee});
     add_key(3, true, 0);
-    coordinator_on_overdue(
-        world.coordinator, 1,
-        &(struct msg_overdue){.transaction_id = id, .commit_event = world.keys[0].partition_key});
+    const struct msg_overdue overdue = {.transaction_id = id,
+                                        .commit_event = world.keys[0].partition_key};
+    coordinator_on_overdue(world.coordinator, 1, &overdue);
+    coordinator_on_overdue(world.coordinator, 1, &overdue); /* this one asks nothing */
     struct call *ask = next_call(TAG_outcome_req, 3);
     if (_i == IS_UNREADABLE) {
         refuse(ask, (struct msg_fail_reply){.error = ERR_READ});
