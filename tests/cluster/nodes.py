@@ -289,6 +289,8 @@ def unsettled(report, nodes, lag_max=LAG_MAX):
     dead = [n["node"] for n in report["nodes"] if n["node"] in nodes and not n["alive"]]
     if dead:
         return f"nodes {dead} aren't seen"
+    if detours := [problem for problem in report["problems"] if problem.startswith("the link between")]:
+        return detours[0]
     leaders = leaders_of(report)
     for replica in replicas_of(report):
         if replica["node"] not in nodes:

@@ -139,6 +139,7 @@ class Mixture:
 
     def restart(self):
         node = self.some_node()
+        node.process.send_signal(signal.SIGCONT)  # the fault before this one may have paused its supervisor
         node.stop()
         self.undo.append(node.start)
 
