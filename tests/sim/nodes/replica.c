@@ -86,6 +86,9 @@ static void on_turn(void *ctx)
     struct buf news = {0};
     bucket_get_replica_state(replica->process.bucket, &state);
     replica->had_log |= state.commit_idx >= LOG_BEGUN_IDX;
+    struct world *world = replica->machine->world;
+    if (state.stale)
+        world->stale_until_ns = world->sched.now_ns + SECOND;
     if (replica->link != 0)
         report_replica(&replica->report, replica->process.bucket, node_now(&replica->process),
                        &news);

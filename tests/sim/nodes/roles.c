@@ -63,7 +63,8 @@ static void take_entries(struct actor *actor, uint32_t stream, uint64_t *next)
 
 static void expect_fresh(struct actor *actor, uint32_t stream, uint64_t length, uint64_t due)
 {
-    if (length < due)
+    const struct world *world = actor->world;
+    if (length < due && (world->is_linearizable || now_of(actor) >= world->stale_until_ns))
         trace_fail(&actor->world->trace, "c%u sees %lu events of stream %u, and must see %lu",
                    actor->number, length, stream, due);
 }
