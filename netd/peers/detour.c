@@ -17,15 +17,16 @@ static void take_way(struct peer_node *node, struct peer_node *through);
 static struct peer_node *find_third(const struct peer_node *node);
 static void post(struct peer_node *neighbour, const struct msg_detour *detour);
 
-/* Detours have no detours. */
-static bool is_neighbour(const struct peer_node *node)
+/* Detours have no detours. An older program would take their parts for those of other items. */
+bool detour_is_neighbour(const struct peer_node *node)
 {
-    return node->alive && node->detour.through == NULL && node->session.tls;
+    return node->has_told && node->knows_detours && node->detour.through == NULL &&
+           node->session.tls;
 }
 
 static bool leads_to(const struct peer_node *third, const struct peer_node *node)
 {
-    return is_neighbour(third) && third->has_told && node_set_has(&third->neighbours, node->node);
+    return detour_is_neighbour(third) && node_set_has(&third->neighbours, node->node);
 }
 
 /* --- frames out --- */
@@ -69,7 +70,7 @@ void way_send(struct peer_node *node, size_t len, bool later)
 static void post(struct peer_node *neighbour, const struct msg_detour *detour)
 {
     struct buf *packed = &neighbour->peers->detour_message;
-    if (!is_neighbour(neighbour))
+    if (!detour_is_neighbour(neighbour))
         return;
     packed->len = 0;
     msg_pack_detour(packed, detour);

@@ -49,6 +49,8 @@ bool way_is_tls(const struct peer_node *node);
 uint8_t *way_room(struct peer_node *node, size_t len);
 void way_send(struct peer_node *node, size_t len, bool later);
 
+/* Frames of others may be passed on to it. */
+bool detour_is_neighbour(const struct peer_node *node);
 /* The node's hello has come through that one, or directly (NULL), and is answered on that way. */
 void detour_follow(struct peer_node *node, struct peer_node *through);
 /* A session has begun or ended. */

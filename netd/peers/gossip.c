@@ -178,6 +178,7 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->faults = gossip->faults;
     node->overloads = gossip->overloads;
     node->list = gossip->list;
+    node->knows_detours = gossip->neighbours.len > 0;
     node->neighbours = node_set_of(gossip->neighbours);
     node->detoured = node_set_of(gossip->detoured);
     node->detour.has_dialled = gossip->dialled != 0;

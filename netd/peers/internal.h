@@ -55,6 +55,7 @@ struct peer_node {
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
     uint64_t users, rules, faults, overloads, list;
+    bool knows_detours;
     struct node_set neighbours, detoured;
     struct endpoints endpoints;
     struct endpoint dialled; /* where our connection went when it told them */

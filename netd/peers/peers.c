@@ -237,8 +237,7 @@ static void tick_node(struct peer_node *node, uint64_t now_ms)
     if (why != NULL)
         peers_end_session(node, why);
     const bool is_direct = node->detour.through == NULL;
-    node_set_put(&node->peers->neighbours, node->node,
-                 node->alive && is_direct && node->session.tls);
+    node_set_put(&node->peers->neighbours, node->node, detour_is_neighbour(node));
     node_set_put(&node->peers->detoured, node->node, node->alive && !is_direct);
     if (node->alive) {
         if (now_ms - node->gossip_ms >= node->heartbeat_ms)
