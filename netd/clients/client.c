@@ -413,6 +413,7 @@ bool client_on_events(struct client *client, int events)
         return true;
     /* No input is wanted now. The poll is stopped only when input shows, so that a short wait costs
      * no system call. */
+    client->input_waited = true;
     client->events &= ~CLIENT_READABLE;
     client->clients->io->watch(client);
     return false;
@@ -426,8 +427,10 @@ uint8_t *client_input_room(struct client *client, size_t least, size_t *ret_room
 
 void client_on_input(struct client *client, size_t len)
 {
-    const uint64_t waited_ms = netd_env_ms(client->clients->env) - client->last_ms;
-    client->last_ms += waited_ms;
+    const uint64_t now_ms = netd_env_ms(client->clients->env);
+    const bool comes_late = !client->input_waited && now_ms >= client->last_ms + HALF_CLOSE_MS;
+    client->input_waited = false;
+    client->last_ms = now_ms;
     client->replies.read_ns = netd_env_ns(client->clients->env);
     client->is_trimmed = false;
     if (len == 0 && client->replies.blocked > 0) {
@@ -438,7 +441,7 @@ void client_on_input(struct client *client, size_t len)
         /* Half a close: what was asked is answered, subscriptions end. */
         client->end_of_input = client->no_more = client->input_done = true;
         client_end_subscriptions(client);
-        client->has_left = waited_ms >= HALF_CLOSE_MS;
+        client->has_left = comes_late;
         if (client->has_left && client->clients->reads_queue)
             replies_drop_reads(&client->replies);
         client_mark(client, false);

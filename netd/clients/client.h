@@ -63,7 +63,8 @@ struct client {
     bool no_more;            /* take no further requests: QUIT, protocol error, end of input */
     bool input_done;         /* no whole request is left in the reader */
     bool end_of_input;
-    bool has_left; /* that came while it had been waiting for a reply: it has probably given up */
+    bool input_waited; /* in the socket, so nobody knows when it came */
+    bool has_left; /* its input ended while it had been waiting: it has probably given up */
     bool closing;
     bool is_dirty, is_stalled, wake, push_blocked, is_trimmed;
     char name[256], lib_name[128], lib_version[32], address[64];

@@ -315,6 +315,14 @@ enum handled append_check_format(struct request *request, uint32_t format)
     return HANDLED_DONE;
 }
 
+/* A client that has simply gone may never have wanted a reply. */
+static bool is_unwanted(struct call *call)
+{
+    const struct request *request =
+        (struct request *)((char *)call - offsetof(struct request, call));
+    return request->replies != NULL && request->replies->client->has_left;
+}
+
 void append_send(struct request *request, const struct append_demands *demands,
                  void (*done)(struct request *request, const struct msg *reply))
 {
@@ -322,6 +330,7 @@ void append_send(struct request *request, const struct append_demands *demands,
     request->writing = true;
     request->append.done = done != NULL ? done : answer;
     request->call.done = on_append;
+    request->call.is_unwanted = is_unwanted;
     request->call.deadline_ms =
         services_now_ms(services) + services->config->network.request_timeout_ms;
     request->call.bytes = (uint32_t)(request->bytes.len + demands->conditions.len);

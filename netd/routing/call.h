@@ -24,6 +24,8 @@ struct call {
     /* NULL: a shelf may answer it. Else whether one may do so now: what it shows must not be older
      * than an earlier answer that a bucket still owes to the same client. */
     bool (*is_next)(struct call *call);
+    /* Of an append: its client has given up, so it may be refused if it is queued. May be NULL. */
+    bool (*is_unwanted)(struct call *call);
     struct far_append *far; /* the router's, for an append with conditions; else NULL */
     uint64_t deadline_ms; /* loop time; 0: waits as long as it takes */
     uint64_t need;        /* with `is_bound`: the part of its request's that is never given up */

@@ -10,9 +10,12 @@
 
 /* The router's time may be a tick old when a call is submitted. */
 #define PASSED_OVER_MS 100U
+/* A shorter queue of appends isn't worth searching. */
+#define UNWANTED_AFTER_MS 1000U
 
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all);
 static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms);
+static void drop_unwanted(struct route *route);
 static void fail_overloaded(struct route *route, struct call *call);
 
 void route_expire(struct route *route, uint64_t now_ms, bool all)
@@ -66,6 +69,20 @@ void route_shed(struct route *route)
     route->reads_wait_ms =
         route->lacks_credit ? shed(route, &route->reads, route->read_answered_ms) : 0;
     route->appends_wait_ms = shed(route, &route->appends, route->append_answered_ms);
+    if (route->appends_wait_ms >= UNWANTED_AFTER_MS)
+        drop_unwanted(route);
+}
+
+/* All of a connection's at once, so that its pipeline gets no hole. */
+static void drop_unwanted(struct route *route)
+{
+    route->expiry.last = route->appends.last;
+    for (struct call *call = route->appends.first; call != NULL; call = route->expiry.next) {
+        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+        if (!call->sent && call->is_unwanted != NULL && call->is_unwanted(call))
+            fail_overloaded(route, call);
+    }
+    route->expiry.next = route->expiry.last = NULL;
 }
 
 /* Looks at the calls that were left waiting when an answer made room: the others wait for a replica

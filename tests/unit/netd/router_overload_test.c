@@ -145,6 +145,31 @@ START_TEST(a_replica_that_answers_nothing_is_not_overloaded)
 }
 END_TEST
 
+static bool is_unwanted(struct call *call)
+{
+    (void)call;
+    return true;
+}
+
+START_TEST(an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue)
+{
+    static struct test_call appends[4];
+    world.config.network.bucket_inflight_bytes = 100; /* one in a frame */
+    for (unsigned i = 0; i < 4; i++)
+        world_submit(&appends[i], TAG_append_req, 0);
+    appends[1].call.is_unwanted = appends[3].call.is_unwanted = is_unwanted;
+    world_flush();
+    world_pass(500);
+    world_stored(world_next_of(TAG_append_req), 0);
+    world_pass(1);
+    ck_assert(appends[1].call.in_flight && appends[3].done == 0);
+    world_pass(500);
+    ck_assert(appends[1].done == 0 && appends[2].done == 0);
+    ck_assert_str_eq(appends[3].text,
+                     "bucket 0 is overloaded: too many appends are queued on this node");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("router_overload");
@@ -156,5 +181,6 @@ int main(void)
     tcase_add_test(tcase, a_promise_passes_the_reads_that_wait);
     tcase_add_test(tcase, a_read_that_has_queued_for_half_its_time_is_refused);
     tcase_add_test(tcase, a_replica_that_answers_nothing_is_not_overloaded);
+    tcase_add_test(tcase, an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue);
     return run_case(tcase);
 }
