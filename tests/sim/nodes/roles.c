@@ -217,8 +217,9 @@ static void probe(struct actor *actor)
     static const char *const steps[] = {"append", "read", "read $all"};
     struct world *world = actor->world;
     uint64_t since_ns = 0;
-    actor->patience_ns = PROBE_PATIENCE_NS;
     for (uint32_t step = 0; world->phase == PHASE_WORK;) {
+        /* Round trips over a saturated link take long, and a new try would begin them again. */
+        actor->patience_ns = world->overloaded != 0 ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
         const uint32_t stream = ORACLE_ORDERS + ORACLE_ACCOUNTS + step / 3 % ORACLE_PROBES;
         const bool gets_on = step % 3 == 0
                                  ? append(actor, stream, "*", 0)

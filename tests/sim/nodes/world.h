@@ -129,7 +129,7 @@ struct world {
     struct oracle oracle;
     enum phase phase;
     uint64_t judged_since_ns; /* probes must make progress; 0: they needn't now */
-    uint64_t stale_until_ns; /* a replica has been without a quorum for long */
+    uint64_t stale_until_ns;  /* a replica has been without a quorum for long */
     uint32_t overloaded;      /* node + 1: its probe's reads needn't */
     uint64_t crowd_patience_ns, crowd_work;
     struct buf crowd;         /* struct actor *: those that work now */
