@@ -53,6 +53,7 @@ size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t
 {
     ASSERT(session->open);
     struct peer_head head = head_of(session);
+    session->has_sent = true;
     head.to_boot = session->boot;
     head.session = session->id_out;
     if (body.len >= COMPRESS_BYTES_MIN && session->as_they_are > 0)
@@ -87,6 +88,8 @@ size_t peer_session_seal_hello(struct peer_session *session, bool tls,
         .listed = session->own->listed,
         .directory = session->own->directory,
         .port = session->own->port,
+        .continues = session->open && session->has_sent &&
+ uuid_equal(&session->heard_nonce, &session->peer_nonce),
     };
     hello.version.len = min_u64(hello.version.len, VERSION_LEN_MAX);
     struct buf body = {0};
@@ -193,6 +196,10 @@ enum peer_refusal peer_session_on_hello(struct peer_session *session, const stru
         session->heard_nonce = hello->nonce; /* so that our next hello tells it the same */
         *ret_hello = *hello;
         return PEER_REFUSED_SETTINGS;
+    } else if (ours && hello->continues != 0) {
+        result.ended = session->open;
+        peer_session_end(session, nonce);
+        result.answer = true;
     } else if (ours) {
         result.ended = session->open;
         session->number = head->number;
@@ -265,6 +272,7 @@ static void open_session(struct peer_session *session, uint64_t boot, struct uui
 {
     forget_keys(session);
     session->open = true;
+    session->has_sent = false;
     session->boot = boot;
     session->peer_nonce = peer_nonce;
     session->tls = tls;

@@ -14,7 +14,8 @@
  *     hello(nonce a, echo b)            ------>     open
  *                                       <------     hello(nonce b, echo a)
  *
- * Who has opened a session says a hello before anything else: the other side counts from it.
+ * Who has opened a session says a hello before anything else: the other side counts from it. If
+ * that one is lost with frames behind it, as on a detour, a later hello says so and opens nothing.
  *
  * Frames are numbered from 1 for the life of the sending process, hellos included. In a session
  * each number must follow the last one: a frame twice is refused, a frame that is missing ends the
@@ -60,7 +61,7 @@ struct peer_session {
     unsigned as_they_are;       /* so many large frames go without lz4 before the next try */
     bool open;
     struct uuid peer_nonce; /* from here on: of the open session; its boot is `boot` */
-    bool tls;
+    bool tls, has_sent;
     uint64_t id_out, id_in;
     struct peer_key *key_out, *key_in; /* NULL with TLS */
 };

@@ -362,6 +362,24 @@ START_TEST(recordings_convince_nobody)
 }
 END_TEST
 
+START_TEST(frames_that_are_lost_with_the_first_hello_end_the_session)
+{
+    struct frame frame = hello(&a);
+    ck_assert_int_eq(receive(&b, &frame), PEER_OK);
+    frame = hello(&b);
+    ck_assert_int_eq(receive(&a, &frame), PEER_OK);
+    ck_assert_uint_eq(a.opened, 1);
+    (void)hello(&a);
+    (void)data(&a, "a request");
+    frame = hello(&a);
+    ck_assert_int_eq(receive(&b, &frame), PEER_OK);
+    ck_assert(b.result.answer && !b.result.opened);
+    shake_hands(&b, &a);
+    ck_assert_uint_eq(a.ended, 1); /* so it sends the request again */
+    check_both_talk();
+}
+END_TEST
+
 START_TEST(a_new_process_replaces_the_old_one)
 {
     shake_hands(&a, &b);
@@ -586,6 +604,7 @@ int main(void)
     tcase_add_test(tcase, nothing_altered_is_believed);
     tcase_add_test(tcase, strangers_are_refused);
     tcase_add_test(tcase, recordings_convince_nobody);
+    tcase_add_test(tcase, frames_that_are_lost_with_the_first_hello_end_the_session);
     tcase_add_test(tcase, a_new_process_replaces_the_old_one);
     tcase_add_test(tcase, an_unproven_hello_changes_nothing);
     tcase_add_test(tcase, an_old_boot_gets_in_only_when_nobody_else_is);
