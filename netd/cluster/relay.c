@@ -478,7 +478,7 @@ static void watch_locals(struct cluster *cluster)
                                               router_awaits_local(router, i));
         local->silent_ticks = is_due ? local->silent_ticks + 1 : 0;
         enum stall stall = local->linked && local->known ? local->last.stall : STALL_NONE;
-        if (stall == STALL_NONE && local->silent_ticks >= SILENT_TICKS)
+        if (stall < STALL_DISK && local->silent_ticks >= SILENT_TICKS)
             stall = STALL_SILENT;
         cluster->gossip_now |= stall != local->stall;
         cluster->stalled += stall >= STALL_DISK;

@@ -6,12 +6,6 @@
 /* Of so many nodes; a cluster is usually overloaded as a whole. */
 #define NOTED_NODES_MAX 10U
 
-static void pack_note(struct buf *text, struct buf *out)
-{
-    rec_pack_report_problem(out, &(struct rec_report_problem){.text = buf_span(text)});
-    text->len = 0;
-}
-
 static void note_node(const struct cluster_view *view, const struct rec_report_node *node,
                       struct buf *out)
 {
@@ -22,13 +16,13 @@ static void note_node(const struct cluster_view *view, const struct rec_report_n
                    "node %lu: the disk is slow for %u of its %lu buckets: a write took longer than "
                    "replication.election_timeout_ms",
                    node->node, stalls.counts[STALL_SLOW_DISK], node->replicas);
-        pack_note(&text, out);
+        view_pack_line(&text, out);
     }
     for (enum overload kind = 0; kind < OVERLOAD_KINDS; kind++) {
         if ((node->overloads >> kind & 1) == 0)
             continue;
         buf_printf(&text, "node %lu is overloaded: %s", node->node, overload_text(kind));
-        pack_note(&text, out);
+        view_pack_line(&text, out);
     }
     buf_release(&text);
 }

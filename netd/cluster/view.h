@@ -89,3 +89,11 @@ bool view_shows(const struct cluster_view *view, uint32_t node);
 bool view_is_stalled(const struct cluster_view *view);
 /* Lines for stats_reply: "problem_node_away 0" ... */
 void view_print_reasons(const struct cluster_view *view, struct buf *out);
+
+/* A problem or a note, unless it is empty. Empties `text`. */
+static inline void view_pack_line(struct buf *text, struct buf *out)
+{
+    if (text->len > 0)
+        rec_pack_report_problem(out, &(struct rec_report_problem){.text = buf_span(text)});
+    text->len = 0;
+}

@@ -11,13 +11,6 @@ static uint32_t count_zones(const struct roster *roster);
 static bool find_vital(const struct cluster_view *view, const struct view_bucket *bucket,
                        bool *vital);
 
-static void pack_note(struct buf *text, struct buf *out)
-{
-    if (text->len > 0)
-        rec_pack_report_problem(out, &(struct rec_report_problem){.text = buf_span(text)});
-    text->len = 0;
-}
-
 void zone_notes_pack(const struct cluster_view *view, const struct config *config, struct span wait,
                      struct buf *out)
 {
@@ -27,12 +20,12 @@ void zone_notes_pack(const struct cluster_view *view, const struct config *confi
                    config->node.zone, (int)wait.len, (const char *)wait.ptr);
     else if (config->cluster.leader_zone[0] != '\0' && config_has_others(config))
         note_leader_zone(view, config->cluster.leader_zone, &text);
-    pack_note(&text, out);
+    view_pack_line(&text, out);
     if (view->roster != NULL && count_zones(view->roster) > 0) {
         note_missing(view->roster, &text);
-        pack_note(&text, out);
+        view_pack_line(&text, out);
         note_quorums(view, &text);
-        pack_note(&text, out);
+        view_pack_line(&text, out);
     }
     buf_release(&text);
 }
