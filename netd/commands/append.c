@@ -316,11 +316,16 @@ enum handled append_check_format(struct request *request, uint32_t format)
 }
 
 /* A client that has simply gone may never have wanted a reply. */
-static bool is_unwanted(struct call *call)
+static enum demand demand_of(struct call *call)
 {
     const struct request *request =
         (struct request *)((char *)call - offsetof(struct request, call));
-    return request->replies != NULL && request->replies->client->has_left;
+    const struct replies *replies = request->replies;
+    if (replies != NULL && replies->client->has_left)
+        return DEMAND_NONE;
+    return replies != NULL && replies == &replies->client->replies && replies->pending == 1
+               ? DEMAND_ALONE
+               : DEMAND_PIPELINE;
 }
 
 void append_send(struct request *request, const struct append_demands *demands,
@@ -330,7 +335,7 @@ void append_send(struct request *request, const struct append_demands *demands,
     request->writing = true;
     request->append.done = done != NULL ? done : answer;
     request->call.done = on_append;
-    request->call.is_unwanted = is_unwanted;
+    request->call.demand = demand_of;
     request->call.deadline_ms =
         services_now_ms(services) + services->config->network.request_timeout_ms;
     request->call.bytes = (uint32_t)(request->bytes.len + demands->conditions.len);

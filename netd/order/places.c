@@ -1,60 +1,108 @@
 /* See places.h. */
 #include "netd/order/places.h"
 
-#define PLACES_MAX   32U
-#define TAKEN_MS_MAX 100U
+#define PLACES_MAX          32U
+#define TAKEN_MS_MAX        100U
+#define SCARCE_TAKEN_MS_MAX 1000U
+#define SCARCE_MS           2000U
 
+static void vacate(struct places *places, struct place *place);
+static void refuse_late(struct places *places);
 static void let_in(struct places *places);
 
 void places_init(struct places *places, struct order_base *base)
 {
-    *places = (struct places){.base = base};
+    *places = (struct places){.base = base, .count = PLACES_MAX};
     TAILQ_INIT(&places->taken);
     TAILQ_INIT(&places->awaited);
+}
+
+bool places_are_scarce(const struct places *places)
+{
+    return places->base->now_ms < places->scarce_until_ms;
 }
 
 void places_ask(struct places *places, struct place *place, struct order_waiter *waiter)
 {
     *place =
-        (struct place){.state = PLACE_AWAITED, .since_ms = places->base->now_ms, .waiter = waiter};
+        (struct place){.state = PLACE_AWAITED, .asked_ms = places->base->now_ms, .waiter = waiter};
     TAILQ_INSERT_TAIL(&places->awaited, place, link);
     let_in(places);
 }
 
-void places_leave(struct places *places, struct place *place)
+void places_leave(struct places *places, struct place *place, bool is_answered)
+{
+    const uint64_t now_ms = places->base->now_ms;
+    if (place->waiter == NULL || place->state == PLACE_REFUSED)
+        return;
+    if (is_answered)
+        impatience_on_answer(&places->impatience, now_ms - place->taken_ms);
+    else if (!TAILQ_EMPTY(&places->awaited))
+        impatience_on_given_up(&places->impatience, now_ms - place->asked_ms);
+    vacate(places, place);
+    let_in(places);
+}
+
+/* The number of places follows what the router can take, one step at each tick. */
+void places_tick(struct places *places)
+{
+    const uint64_t now_ms = places->base->now_ms;
+    if (router_get_waits(places->base->router).reads_ms > 0) {
+        places->scarce_until_ms = now_ms + SCARCE_MS;
+        places->count = (uint32_t)max_u64(min_u64(places->count, places->taken_count) * 3 / 4, 1);
+    } else if (!router_lacks_credit(places->base->router)) {
+        places->count += places->count < PLACES_MAX;
+    }
+    if (places_are_scarce(places) && !TAILQ_EMPTY(&places->awaited))
+        places->scarce_until_ms = now_ms + SCARCE_MS;
+    const uint64_t ms_max = places_are_scarce(places) ? SCARCE_TAKEN_MS_MAX : TAKEN_MS_MAX;
+    for (struct place *place;
+         (place = TAILQ_FIRST(&places->taken)) != NULL && now_ms >= place->taken_ms + ms_max;)
+        vacate(places, place);
+    impatience_tick(&places->impatience, false, now_ms);
+    refuse_late(places);
+    let_in(places);
+}
+
+uint64_t places_wait_ms(const struct places *places)
+{
+    const struct place *first = TAILQ_FIRST(&places->awaited);
+    return first != NULL ? places->base->now_ms - first->asked_ms : 0;
+}
+
+static void vacate(struct places *places, struct place *place)
 {
     if (place->state == PLACE_AWAITED)
         TAILQ_REMOVE(&places->awaited, place, link);
     if (place->state == PLACE_TAKEN) {
         TAILQ_REMOVE(&places->taken, place, link);
         places->taken_count--;
-        let_in(places);
     }
     place->state = PLACE_NONE;
 }
 
-void places_tick(struct places *places)
+/* As the router does: after half of its time, or sooner if clients give up. */
+static void refuse_late(struct places *places)
 {
-    for (struct place *place; (place = TAILQ_FIRST(&places->taken)) != NULL &&
-                              places->base->now_ms >= place->since_ms + TAKEN_MS_MAX;)
-        places_leave(places, place);
-}
-
-uint64_t places_wait_ms(const struct places *places)
-{
-    const struct place *first = TAILQ_FIRST(&places->awaited);
-    return first != NULL ? places->base->now_ms - first->since_ms : 0;
+    for (uint64_t waited_ms; (waited_ms = places_wait_ms(places)) > 0 &&
+                             (waited_ms >= places->base->timeout_ms / 2 ||
+                              !impatience_allows(&places->impatience, waited_ms));) {
+        struct place *place = TAILQ_FIRST(&places->awaited);
+        vacate(places, place);
+        place->state = PLACE_REFUSED;
+        order_waiter_join(place->waiter, &places->base->ready);
+    }
 }
 
 static void let_in(struct places *places)
 {
-    struct place *place = TAILQ_FIRST(&places->awaited);
-    if (place == NULL || places->taken_count == PLACES_MAX)
-        return;
-    TAILQ_REMOVE(&places->awaited, place, link);
-    TAILQ_INSERT_TAIL(&places->taken, place, link);
-    places->taken_count++;
-    place->state = PLACE_TAKEN;
-    place->since_ms = places->base->now_ms;
-    order_waiter_join(place->waiter, &places->base->ready);
+    for (struct place *place;
+         places->taken_count < places->count && (place = TAILQ_FIRST(&places->awaited)) != NULL;) {
+        TAILQ_REMOVE(&places->awaited, place, link);
+        TAILQ_INSERT_TAIL(&places->taken, place, link);
+        places->taken_count++;
+        place->state = PLACE_TAKEN;
+        place->taken_ms = places->base->now_ms;
+        order_waiter_join(place->waiter, &places->base->ready);
+    }
 }

@@ -15,6 +15,13 @@ enum consistency {
     CONSISTENCY_LINEARIZABLE, /* all that was committed by then */
 };
 
+/* How an append's client waits for it. */
+enum demand {
+    DEMAND_PIPELINE, /* with further requests, which a refusal would leave with a hole */
+    DEMAND_ALONE,
+    DEMAND_NONE, /* it has given up */
+};
+
 struct call {
     struct call *prev, *next;
     struct call_list *list; /* the list it waits in, NULL outside the router */
@@ -24,8 +31,7 @@ struct call {
     /* NULL: a shelf may answer it. Else whether one may do so now: what it shows must not be older
      * than an earlier answer that a bucket still owes to the same client. */
     bool (*is_next)(struct call *call);
-    /* Of an append: its client has given up, so it may be refused if it is queued. May be NULL. */
-    bool (*is_unwanted)(struct call *call);
+    enum demand (*demand)(struct call *call); /* of an append; NULL: DEMAND_PIPELINE */
     struct far_append *far; /* the router's, for an append with conditions; else NULL */
     uint64_t deadline_ms; /* loop time; 0: waits as long as it takes */
     uint64_t need;        /* with `is_bound`: the part of its request's that is never given up */

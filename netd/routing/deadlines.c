@@ -2,7 +2,7 @@
  *
  * The oldest call is served first. In a queue that is longer than the deadlines, each one would
  * leave just before its deadline, take its share of the disk or the link, and then expire. So calls
- * are refused when half their time has gone by in the queue, and reads sooner if their clients give
+ * are refused when half their time has gone by in the queue, and sooner if their clients give
  * up before that (impatience.h). */
 #include <stdio.h>
 
@@ -17,6 +17,21 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
 static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms);
 static void drop_unwanted(struct route *route);
 static void fail_overloaded(struct route *route, struct call *call);
+
+static struct call *walk_on(struct route *route)
+{
+    struct call *call = route->expiry.next;
+    route->expiry.next = call == NULL || call == route->expiry.last ? NULL : call->next;
+    return call;
+}
+
+/* The owner of a call that fails may cancel others, and what it submits isn't looked at. */
+static struct call *begin_walk(struct route *route, const struct call_list *list)
+{
+    route->expiry.next = list->first;
+    route->expiry.last = list->last;
+    return walk_on(route);
+}
 
 void route_expire(struct route *route, uint64_t now_ms, bool all)
 {
@@ -36,9 +51,7 @@ void route_expire(struct route *route, uint64_t now_ms, bool all)
  * its bucket whenever it comes back. */
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all)
 {
-    route->expiry.last = list->last; /* what is submitted meanwhile isn't looked at */
-    for (struct call *call = list->first; call != NULL; call = route->expiry.next) {
-        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+    for (struct call *call = begin_walk(route, list); call != NULL; call = walk_on(route)) {
         if (call->deadline_ms > now_ms && !all)
             break;
         if (call->deadline_ms == 0 || call->deadline_ms > now_ms)
@@ -48,12 +61,11 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
         else if (now_ms != UINT64_MAX && list == &route->line)
             route_fail(route, call, ERR_HELD,
                        "a key is busy: other transactions held it all the time");
-        else if (now_ms != UINT64_MAX && !call_is_append(call) && route->reads_wait_ms > 0)
+        else if (now_ms != UINT64_MAX && list == &route->reads && route->reads_wait_ms > 0)
             fail_overloaded(route, call);
         else
             route_fail(route, call, ERR_DOWN, "partition unavailable");
     }
-    route->expiry.next = route->expiry.last = NULL;
 }
 
 static void fail_overloaded(struct route *route, struct call *call)
@@ -69,20 +81,24 @@ void route_shed(struct route *route)
     route->reads_wait_ms =
         route->lacks_credit ? shed(route, &route->reads, route->read_answered_ms) : 0;
     route->appends_wait_ms = shed(route, &route->appends, route->append_answered_ms);
-    if (route->appends_wait_ms >= UNWANTED_AFTER_MS)
+    if (route->appends_wait_ms >= UNWANTED_AFTER_MS ||
+        !impatience_allows(&route->append_impatience, route->appends_wait_ms))
         drop_unwanted(route);
 }
 
 /* All of a connection's at once, so that its pipeline gets no hole. */
 static void drop_unwanted(struct route *route)
 {
-    route->expiry.last = route->appends.last;
-    for (struct call *call = route->appends.first; call != NULL; call = route->expiry.next) {
-        route->expiry.next = call == route->expiry.last ? NULL : call->next;
-        if (!call->sent && call->is_unwanted != NULL && call->is_unwanted(call))
+    for (struct call *call = begin_walk(route, &route->appends); call != NULL;
+         call = walk_on(route)) {
+        const uint64_t waited_ms = route->router->now_ms - call->submitted_ms;
+        const enum demand demand = call->sent ? DEMAND_PIPELINE : call_demand(call);
+        if (demand == DEMAND_NONE)
+            impatience_on_given_up(&route->append_impatience, waited_ms);
+        if (demand == DEMAND_NONE ||
+            (demand == DEMAND_ALONE && !impatience_allows(&route->append_impatience, waited_ms)))
             fail_overloaded(route, call);
     }
-    route->expiry.next = route->expiry.last = NULL;
 }
 
 /* Looks at the calls that were left waiting when an answer made room: the others wait for a replica
@@ -92,9 +108,7 @@ static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answ
 {
     const uint64_t now_ms = route->router->now_ms;
     uint64_t longest_ms = 0;
-    route->expiry.last = queue->last;
-    for (struct call *call = queue->first; call != NULL; call = route->expiry.next) {
-        route->expiry.next = call == route->expiry.last ? NULL : call->next;
+    for (struct call *call = begin_walk(route, queue); call != NULL; call = walk_on(route)) {
         if (call->submitted_ms + PASSED_OVER_MS > answered_ms)
             break;
         if (call->sent)
@@ -103,13 +117,23 @@ static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answ
         longest_ms = max_u64(longest_ms, waited_ms);
         if (call->deadline_ms == 0 || msg_continues_scan(&call->msg))
             continue;
-        if (now_ms + waited_ms < call->deadline_ms &&
-            (call_is_append(call) || impatience_allows(&route->impatience, waited_ms)))
+        const bool has_time = now_ms + waited_ms < call->deadline_ms;
+        if (has_time && (call_is_append(call) || impatience_allows(&route->impatience, waited_ms)))
             break;
-        fail_overloaded(route, call);
+        if (!has_time ||
+            call->msg.tag != TAG_scan_order_req) /* netd/order/places.h sees to those */
+            fail_overloaded(route, call);
     }
-    route->expiry.next = route->expiry.last = NULL;
     return longest_ms;
+}
+
+bool router_lacks_credit(const struct router *router)
+{
+    for (uint32_t i = 0; i < router->route_count; i++) {
+        if (router->routes[i].lacks_credit)
+            return true;
+    }
+    return false;
 }
 
 struct router_waits router_get_waits(const struct router *router)

@@ -1,4 +1,4 @@
-/* How long reads or transactions may be queued, by how long their clients wait for them. Pure.
+/* How long requests may be queued, by how long their clients wait for them. Pure.
  *
  * Clients have timeouts of their own, which netd isn't told. If the queue is longer than those,
  * each request leaves just before its client gives up, and nobody gets a reply. So where many give

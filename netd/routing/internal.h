@@ -14,6 +14,7 @@
 #include "netd/routing/gather.h"
 #include "netd/routing/impatience.h"
 #include "netd/routing/router.h"
+#include "netd/routing/window.h"
 #include "proto/groups.h"
 
 #define FOLLOW_REST_MS 2000u
@@ -52,6 +53,7 @@ struct target {
     /* It said "not I", or "not now": it isn't asked before. */
     uint64_t appends_rest_until_ms, reads_rest_until_ms, follows_rest_until_ms;
     uint64_t no_quorum_until_ms; /* it said so not long ago */
+    uint64_t lags_until_ms;      /* reads prefer the others */
     uint64_t backlog_ms;         /* when it last answered a read that had queued */
     uint64_t arriving_ms;        /* since when parts of its next answer come; 0: none has */
 };
@@ -78,18 +80,20 @@ struct route {
     struct target *line_target;
     struct target *frame_target;
     uint64_t frame_sent_ms, frame_moved_ms; /* the last answer of it, or when its bytes are there */
+    uint64_t frame_bytes;
+    struct window window;
     uint32_t frame_pending; /* answers the frame still owes, cancelled calls included */
     uint64_t epoch, number; /* of the next append */
     uint64_t arrivals;
     struct call_list reads, reading;
     struct call_list urgent; /* reads that pass the others: call_is_urgent */
     struct credit credit;
-    struct impatience impatience;
+    struct impatience impatience, append_impatience; /* of readers, and of writers */
     bool lacks_credit; /* for the first of `reads` */
     uint64_t read_answered_ms, append_answered_ms;
     uint64_t reads_wait_ms, appends_wait_ms; /* as in struct router_waits */
     struct fresh fresh;
-    /* While calls expire: those left to look at. The owner of one may cancel others. */
+    /* While calls expire: those left to look at. Otherwise they are only compared with. */
     struct {
         struct call *next, *last;
     } expiry;
@@ -144,6 +148,17 @@ static inline void route_mark(struct route *route)
 static inline bool route_has_room(const struct route *route)
 {
     return route->queued_bytes < route->router->config->network.bucket_queue_bytes;
+}
+
+/* Its calls, or their copies, go over links between nodes. */
+static inline bool route_has_others(const struct route *route)
+{
+    return route->target_count > 1 || route->local == NULL;
+}
+
+static inline enum demand call_demand(struct call *call)
+{
+    return call->demand != NULL ? call->demand(call) : DEMAND_PIPELINE;
 }
 
 static inline bool call_is_append(const struct call *call)

@@ -32,16 +32,11 @@ bool route_is_up(const struct route *route)
     return false;
 }
 
-static bool has_others(const struct route *route)
-{
-    return route->target_count > 1 || route->local == NULL;
-}
-
 bool route_is_down(const struct route *route)
 {
     const struct router *router = route->router;
     bool young = router->started_ms == 0 || router->now_ms - router->started_ms < APPEAR_MS;
-    return route->down && !route_is_up(route) && !(young && has_others(route));
+    return route->down && !route_is_up(route) && !(young && route_has_others(route));
 }
 
 /* It is asked only if no other one can be. */
@@ -78,6 +73,11 @@ static unsigned distance_of(const struct target *target)
     return (target->local ? 0U : target->near ? 1U : 2U) + (is_avoided(target) ? 3U : 0U);
 }
 
+static unsigned read_distance_of(const struct target *target, uint64_t now_ms)
+{
+    return distance_of(target) + (now_ms < target->lags_until_ms ? 3U : 0U);
+}
+
 struct target *route_read_target(struct route *route, const struct call *call, uint64_t now_ms)
 {
     if (call_needs_leader(call))
@@ -92,10 +92,11 @@ struct target *route_read_target(struct route *route, const struct call *call, u
         if (!target->up || now_ms < target->reads_rest_until_ms ||
             (call->tried & target_bit(target)) != 0)
             continue;
-        if (distance_of(target) == 0)
+        const unsigned distance = read_distance_of(target, now_ms);
+        if (distance == 0)
             return target;
-        if (best == NULL || distance_of(target) < distance_of(best) ||
-            (distance_of(target) == distance_of(best) && route->leader == target->node + 1))
+        if (best == NULL || distance < read_distance_of(best, now_ms) ||
+            (distance == read_distance_of(best, now_ms) && route->leader == target->node + 1))
             best = target;
     }
     return best;
@@ -131,7 +132,7 @@ bool route_has_no_quorum(const struct route *route, uint64_t now_ms)
         any |= target->up;
     }
     /* One process that is its bucket's only replica is waited for. */
-    return any || (has_others(route) && now_ms - route->up_ms >= UNREACHED_MS);
+    return any || (route_has_others(route) && now_ms - route->up_ms >= UNREACHED_MS);
 }
 
 void route_learn_leader(struct route *route, uint64_t leader, uint64_t term)

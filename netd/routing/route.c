@@ -15,6 +15,8 @@
 #define NOT_READY_REST_MS  50u
 #define NO_QUORUM_REST_MS  100u
 #define NO_QUORUM_HOLDS_MS 1000u
+/* A replica that has kept a read waiting in vain is behind. It is asked last for so long. */
+#define LAGGING_MS 3000u
 /* Searches are gentle for so long after an append. */
 #define GENTLE_MS 10u
 /* Appends of many bytes get more time before their target counts as silent, for slow links. */
@@ -142,8 +144,15 @@ static void note_reply(const struct slot *slot, const struct msg *msg)
 {
     struct route *route = slot->target->route;
     const uint64_t now_ms = route->router->now_ms, took_ms = now_ms - slot->sent_ms;
-    if (slot->kind == SLOT_APPEND && msg->tag != TAG_fail_reply)
+    if (slot->kind == SLOT_APPEND && msg->tag != TAG_fail_reply) {
         route->append_answered_ms = now_ms;
+        impatience_on_answer(&route->append_impatience, took_ms);
+        if (route->appends_wait_ms > 0 && slot->call != NULL &&
+            call_demand(slot->call) == DEMAND_NONE)
+            impatience_on_given_up(&route->append_impatience, now_ms - slot->call->submitted_ms);
+    }
+    if (slot->kind == SLOT_APPEND && route->frame_pending == 1 && route_has_others(route))
+        window_on_frame(&route->window, route->frame_bytes, took_ms);
     if (slot->kind != SLOT_READ && slot->kind != SLOT_SCAN)
         return;
     route->read_answered_ms = now_ms;
@@ -151,6 +160,9 @@ static void note_reply(const struct slot *slot, const struct msg *msg)
         impatience_on_answer(&route->impatience, took_ms);
     if (took_ms >= QUEUED_MS)
         slot->target->backlog_ms = now_ms;
+    if (took_ms >= QUEUED_MS && msg->tag == TAG_fail_reply &&
+        msg->u.fail_reply.error == ERR_NOT_READY)
+        slot->target->lags_until_ms = now_ms + LAGGING_MS;
     if (slot->price != 0)
         credit_on_reply(&route->credit, slot->price, slot->kind == SLOT_SCAN, msg, took_ms);
 }
@@ -372,7 +384,10 @@ void route_fail_without_quorum(struct route *route)
 void route_send_frame(struct route *route, struct target *target)
 {
     struct router *router = route->router;
-    uint64_t room = router->config->network.bucket_inflight_bytes, bytes = 0;
+    const uint64_t room =
+        min_u64(router->config->network.bucket_inflight_bytes,
+ route_has_others(route) ? window_bytes(&route->window) : UINT64_MAX);
+    uint64_t bytes = 0;
     bool was_full = !route_has_room(route);
     router->stats.frames++;
     router->frame_ms = router->now_ms;
@@ -398,6 +413,7 @@ void route_send_frame(struct route *route, struct target *target)
         route->frame_pending++;
         router->stats.frame_appends++;
     }
+    route->frame_bytes = bytes;
     route->frame_moved_ms += bytes / SLOW_BYTES_PER_MS;
     if (was_full && route_has_room(route))
         router->room_made = true;

@@ -450,6 +450,7 @@ void router_tick(struct router *router, uint64_t now_ms)
         fresh_tick(route, now_ms);
         credit_tick(&route->credit, now_ms);
         impatience_tick(&route->impatience, route->lacks_credit, now_ms);
+        impatience_tick(&route->append_impatience, false, now_ms);
         route_shed(route);
         if (route->target_count > 1) {
             route_take_back_silent(route, now_ms);

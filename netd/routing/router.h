@@ -156,6 +156,8 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns);
 bool router_is_gathering(const struct router *router);
 /* Ends calls whose deadline has passed. */
 void router_tick(struct router *router, uint64_t now_ms);
+/* The last flush has left reads of some bucket waiting for those in flight. */
+bool router_lacks_credit(const struct router *router);
 /* As of the last tick. */
 struct router_waits router_get_waits(const struct router *router);
 void router_get_stats(const struct router *router, struct router_stats *ret_stats);

@@ -14,7 +14,7 @@
 
 /* XREAD and ESCAN answer after this time with what they have. */
 #define GATHER_MS_MAX 1000U
-/* A read of more events waits for a place (netd/order/places.h), unless it may block. */
+/* A read of more events always waits for a place (netd/order/places.h), unless it may block. */
 #define SHORT_COUNT_MAX 64U
 #define OMIT_ALL                                                                                   \
     (PART_PARTITION_KEY | PART_TRANSACTION_ID | PART_STREAM | PART_METADATA | PART_PAYLOAD |       \
@@ -33,7 +33,8 @@ struct ordered_read {
     struct buf body;
     struct order_range rest; /* of a long reply, behind `body` */
     uint64_t counted;        /* its events that aren't written yet */
-    uint64_t charged;        /* among the memory of blocked reads */
+    bool is_answered;
+    uint64_t charged; /* among the memory of blocked reads */
 };
 
 static void on_turn(struct request *request);
@@ -89,7 +90,8 @@ static void on_turn(struct request *request)
     struct ordered_read *read = request->ordered;
     const struct ordered_args *asked = &read->asked;
     struct order *order = &request->services->order;
-    if (read->late_ms == 0 && asked->count > SHORT_COUNT_MAX && !asked->block && !asked->after_end)
+    if (read->late_ms == 0 && !asked->block && !asked->after_end &&
+        (asked->count > SHORT_COUNT_MAX || places_are_scarce(&order->places)))
         places_ask(&order->places, &read->place, &read->reader.alarm);
     else
         order_wake(order, &read->reader.alarm);
@@ -100,7 +102,13 @@ static void on_wake(void *ctx)
     struct ordered_read *read = ctx;
     if (read->late_ms == 0)
         read->late_ms = services_now_ms(read->request->services) + GATHER_MS_MAX;
-    read->step(read);
+    if (read->place.state != PLACE_REFUSED) {
+        read->step(read);
+        return;
+    }
+    request_error(read->request, err_code(ERR_BUSY),
+                  span_str("$all is overloaded: too many reads are queued on this node"));
+    finish(read);
 }
 
 static void find_end(struct ordered_read *read)
@@ -329,6 +337,7 @@ static void fail(struct ordered_read *read)
 static void finish(struct ordered_read *read)
 {
     struct request *request = read->request;
+    read->is_answered = true;
     release(request);
     request_done(request);
 }
@@ -338,7 +347,7 @@ static void release(struct request *request)
     struct ordered_read *read = request->ordered;
     block_end(request);
     hubs_charge(request->services->hubs, -(int64_t)read->charged);
-    places_leave(&request->services->order.places, &read->place);
+    places_leave(&request->services->order.places, &read->place, read->is_answered);
     reader_release(&read->reader);
     order_filters_release(&read->filters);
     request_keep_nothing(request);

@@ -1,4 +1,5 @@
 /* What the router does with replicas that are slow, and with more calls than they can take. */
+#include "netd/routing/internal.h"
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -145,10 +146,10 @@ START_TEST(a_replica_that_answers_nothing_is_not_overloaded)
 }
 END_TEST
 
-static bool is_unwanted(struct call *call)
+static enum demand is_unwanted(struct call *call)
 {
     (void)call;
-    return true;
+    return DEMAND_NONE;
 }
 
 START_TEST(an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue)
@@ -157,7 +158,7 @@ START_TEST(an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue)
     world.config.network.bucket_inflight_bytes = 100; /* one in a frame */
     for (unsigned i = 0; i < 4; i++)
         world_submit(&appends[i], TAG_append_req, 0);
-    appends[1].call.is_unwanted = appends[3].call.is_unwanted = is_unwanted;
+    appends[1].call.demand = appends[3].call.demand = is_unwanted;
     world_flush();
     world_pass(500);
     world_stored(world_next_of(TAG_append_req), 0);
@@ -167,6 +168,88 @@ START_TEST(an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue)
     ck_assert(appends[1].done == 0 && appends[2].done == 0);
     ck_assert_str_eq(appends[3].text,
                      "bucket 0 is overloaded: too many appends are queued on this node");
+}
+END_TEST
+
+enum { APPENDS = 200, APPEND_BYTES = 1000 };
+static struct test_call many[APPENDS];
+
+static void submit_many(void)
+{
+    for (unsigned i = 0; i < APPENDS; i++) {
+        world_submit(&many[i], TAG_append_req, 0);
+        many[i].call.bytes = APPEND_BYTES;
+        world.router->routes[0].queued_bytes += APPEND_BYTES - 100;
+    }
+    world_flush();
+}
+
+/* Returns how many appends the frame had. */
+static unsigned answer_frame_after(uint64_t ms)
+{
+    const unsigned count = world.router->routes[0].frame_pending;
+    world_pass(ms);
+    for (unsigned i = 0; i < count; i++)
+        world_stored(world_next_of(TAG_append_req), i);
+    world_flush();
+    return count;
+}
+
+START_TEST(frames_shrink_while_they_are_slow_and_grow_again)
+{
+    submit_many();
+    ck_assert_uint_eq(answer_frame_after(1200), 65);
+    ck_assert_uint_eq(answer_frame_after(300), 16);
+    ck_assert_uint_eq(answer_frame_after(1), 16);
+    ck_assert_uint_eq(answer_frame_after(1), 64);
+}
+END_TEST
+
+START_TEST(the_time_of_a_slow_disk_does_not_keep_frames_small)
+{
+    struct window window = {0};
+    for (unsigned i = 0; i < 12; i++)
+        window_on_frame(&window, window_bytes(&window), 2000);
+    ck_assert_uint_gt(window_bytes(&window), 4U << 20);
+}
+END_TEST
+
+static enum demand is_alone(struct call *call)
+{
+    (void)call;
+    return DEMAND_ALONE;
+}
+
+START_TEST(where_writers_give_up_appends_are_refused_sooner_but_not_out_of_a_pipeline)
+{
+    submit_many();
+    for (unsigned i = APPENDS - 100; i < APPENDS - 2; i++)
+        many[i].call.demand = is_unwanted;
+    many[APPENDS - 2].call.demand = is_alone;
+    (void)answer_frame_after(1200);
+    pass(600, NULL, 0);
+    ck_assert_uint_eq(many[APPENDS - 2].reply.u.fail_reply.error, ERR_BUSY);
+    ck_assert_uint_eq(many[APPENDS - 1].done, 0);
+}
+END_TEST
+
+START_TEST(a_replica_that_keeps_a_read_in_vain_is_asked_last_for_a_while)
+{
+    static struct test_call reads[3];
+    const struct sent *first = send_one(&reads[0], TAG_get_req);
+    const uint32_t behind = first->node;
+    world_pass(1000);
+    world_answer(behind, &(struct msg){.tag = TAG_fail_reply,
+                                       .u.fail_reply = {.req_id = first->msg.u.get_req.req_id,
+                                                        .error = ERR_NOT_READY}});
+    world_flush();
+    answer_scan(world_next_of(TAG_get_req), 1);
+    world_pass(1000);
+    const struct sent *second = send_one(&reads[1], TAG_get_req);
+    ck_assert_uint_ne(second->node, behind);
+    answer_scan(second, 1);
+    world_pass(3000);
+    ck_assert_uint_eq(send_one(&reads[2], TAG_get_req)->node, behind);
 }
 END_TEST
 
@@ -182,5 +265,10 @@ int main(void)
     tcase_add_test(tcase, a_read_that_has_queued_for_half_its_time_is_refused);
     tcase_add_test(tcase, a_replica_that_answers_nothing_is_not_overloaded);
     tcase_add_test(tcase, an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue);
+    tcase_add_test(tcase, frames_shrink_while_they_are_slow_and_grow_again);
+    tcase_add_test(tcase, the_time_of_a_slow_disk_does_not_keep_frames_small);
+    tcase_add_test(tcase,
+                   where_writers_give_up_appends_are_refused_sooner_but_not_out_of_a_pipeline);
+    tcase_add_test(tcase, a_replica_that_keeps_a_read_in_vain_is_asked_last_for_a_while);
     return run_case(tcase);
 }

@@ -1,0 +1,25 @@
+/* See window.h. */
+#include "netd/routing/window.h"
+
+#include "common/buf.h"
+
+#define FRAME_MS    300U
+#define BYTES_FIRST (64U << 10)
+#define BYTES_MIN   (4U << 10)
+#define GROWTH_MAX  4U
+
+uint64_t window_bytes(const struct window *window)
+{
+    return window->bytes != 0 ? window->bytes : BYTES_FIRST;
+}
+
+/* A quick frame proves only that a few times as much would be quick enough. */
+void window_on_frame(struct window *window, uint64_t bytes, uint64_t took_ms)
+{
+    if (took_ms < window->fixed_ms || (window->bytes == BYTES_MIN && bytes <= BYTES_MIN))
+        window->fixed_ms = took_ms;
+    const uint64_t goal_ms = FRAME_MS + window->fixed_ms / 2, bytes_ms = took_ms - window->fixed_ms;
+    window->bytes = bytes_ms <= goal_ms / GROWTH_MAX
+                        ? max_u64(bytes * GROWTH_MAX, window_bytes(window))
+                        : max_u64(bytes * goal_ms / bytes_ms, BYTES_MIN);
+}
