@@ -496,6 +496,8 @@ static struct disk_verdict before_disk_op(void *ctx, enum disk_op op)
 static size_t cached_bytes(void *ctx, size_t len)
 {
     struct node *node = ctx;
+    if (node->faults.cold_read_ns != 0)
+        return 0;
     if (prng_below(&node->prng, 3) < (node->incarnation + node->config.node) % 4)
         return len;
     return (node->incarnation + node->config.node) % 4 == 0 ? 0 : prng_below(&node->prng, len + 1);
@@ -506,6 +508,8 @@ static uint64_t latency(struct node *node, enum disk_op op)
     const struct node_faults *faults = &node->faults;
     if (op == DISK_SYNC || op == DISK_SYNC_DIR)
         return prng_range(&node->prng, faults->sync_ns_min, faults->sync_ns_max);
+    if (op == DISK_READ && faults->cold_read_ns != 0)
+        return faults->cold_read_ns;
     return prng_range(&node->prng, faults->latency_ns_min, faults->latency_ns_max);
 }
 

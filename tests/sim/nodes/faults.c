@@ -9,11 +9,12 @@
 #define FAST_BYTES_PER_S  125000000U
 /* Seeds in a million that have a lasting fault; and an overload, which takes long to simulate. */
 #define LASTING_CHANCE  30000U
-#define OVERLOAD_CHANCE 5000U
+#define OVERLOAD_CHANCE 2000U
 
-const char *const fault_names[FAULT_CLASSES] = {"kill-bucket", "kill-netd", "power-cut",
-                                                "partition",   "hung-disk", "slow-disk",
-                                                "cut-link",    "slow-link", "hot-key"};
+const char *const fault_names[FAULT_CLASSES] = {
+    "kill-bucket", "kill-netd",  "power-cut", "partition",  "hung-disk",
+    "slow-disk",   "cut-link",   "slow-link", "hot-key",    "many-appends",
+    "cold-loads",  "busy-group", "all-pages", "large-event"};
 
 static void strike(struct world *world, enum fault_class fault);
 static void heal(struct world *world);
@@ -28,10 +29,11 @@ void faults_draw(struct world *world)
         world->faults[i] = (is_drawn || options->with[i]) && !options->without[i];
         world->lasting[i] =
             i >= FAULT_HUNG_DISK && (lasts || options->with[i]) && !options->without[i];
-        if (world->lasting[i] && i != FAULT_HOT_KEY)
+        if (world->lasting[i] && i != FAULT_HOT_KEY && i != FAULT_COLD_LOADS)
             world->node_count = (uint32_t)max_u64(world->node_count, 3);
     }
-    if (world->lasting[FAULT_SLOW_LINK]) { /* some reads must leave their node */
+    /* Some reads must leave their node. */
+    if (world->lasting[FAULT_SLOW_LINK] || world->lasting[FAULT_ALL_PAGES]) {
         world->node_count = ORACLE_NODES_MAX;
         world->bucket_count = BUCKETS_MAX;
     }

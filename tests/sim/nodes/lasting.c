@@ -13,6 +13,9 @@
 #define ADAPT_TO_LOAD_NS (10 * SECOND)
 #define SLOW_BYTES_PER_S 1250000U
 #define SLOW_SYNC_NS     (20 * MS)
+#define COLD_READ_NS     (20 * MS)
+#define LONG_PATIENCE_NS (60 * SECOND)
+#define ALL_NODES        UINT32_MAX
 #define STEADY_CLIENTS   5U
 /* The one before the fault, and the one after the handover. */
 #define TERMS_MAX 2U
@@ -23,10 +26,15 @@ struct terms {
 
 static void break_disk(struct world *world, enum fault_class fault, uint32_t node);
 static void cut_link(struct world *world, uint32_t node);
-static void narrow_links(struct world *world, uint32_t node);
+static uint32_t narrow_links_to_one(struct world *world, uint32_t node);
+static void narrow_all_links(struct world *world);
 static void slow_down_syncs(struct world *world);
+static void chill_disks(struct world *world, uint32_t node);
 static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few);
+static void move_large_event(struct world *world, uint32_t node);
+static void recover(struct world *world);
 static uint64_t measure(struct world *world, uint64_t ns);
+static uint64_t sum_terms(const struct world *world);
 static void watch_terms(struct world *world, struct terms *terms, uint64_t ns);
 static void expect_status(struct world *world, uint32_t node, const char *first,
                           const char *second);
@@ -36,17 +44,29 @@ void lasting_run(struct world *world, enum fault_class fault)
     const uint32_t node = (uint32_t)prng_below(&world->prng, world->node_count);
     trace_line(&world->trace, "fault: lasting %s at n%u", fault_names[fault], node);
     world->judged_since_ns = world->sched.now_ns;
+    world->crowd_patience_ns = LONG_PATIENCE_NS;
     if (fault == FAULT_HUNG_DISK || fault == FAULT_SLOW_DISK) {
         break_disk(world, fault, node);
     } else if (fault == FAULT_CUT_LINK) {
         cut_link(world, node);
-    } else if (fault == FAULT_SLOW_LINK) {
-        narrow_links(world, node);
-    } else {
+    } else if (fault == FAULT_SLOW_LINK || fault == FAULT_ALL_PAGES) {
+        overload(world, fault == FAULT_SLOW_LINK ? CROWD_FAR_LOADS : CROWD_ALL,
+                 narrow_links_to_one(world, node), 8);
+    } else if (fault == FAULT_HOT_KEY) {
         slow_down_syncs(world);
         overload(world, CROWD_KEYS, node, 8);
+    } else if (fault == FAULT_MANY_APPENDS || fault == FAULT_BUSY_GROUP) {
+        narrow_all_links(world);
+        overload(world, fault == FAULT_MANY_APPENDS ? CROWD_APPENDS : CROWD_GROUP, node, 10);
+    } else if (fault == FAULT_COLD_LOADS) {
+        chill_disks(world, node);
+        overload(world, CROWD_OLD_LOADS, node, 8);
+    } else {
+        narrow_all_links(world);
+        move_large_event(world, node);
     }
     world->judged_since_ns = 0;
+    world->is_overloaded = false;
 }
 
 static void break_disk(struct world *world, enum fault_class fault, uint32_t node)
@@ -54,7 +74,7 @@ static void break_disk(struct world *world, enum fault_class fault, uint32_t nod
     char name[sizeof "node 4294967295"];
     while (!world->machines[node].replicas[0].is_placed)
         node = (node + 1) % world->node_count;
-    roles_crowd(world, CROWD_STEADY, node, STEADY_CLIENTS);
+    crowd_grow(world, CROWD_STEADY, node, STEADY_CLIENTS);
     const uint64_t before = measure(world, BRIEF_NS);
     faults_break_disk(world, fault, node, ADAPT_NS + MEASURE_NS);
     struct terms terms = {0};
@@ -62,7 +82,7 @@ static void break_disk(struct world *world, enum fault_class fault, uint32_t nod
     const uint64_t work = world->crowd_work;
     watch_terms(world, &terms, MEASURE_NS);
     const uint64_t after = (world->crowd_work - work) * SECOND / MEASURE_NS;
-    roles_disperse(world);
+    crowd_disperse(world);
     if (after < before * 7 / 10)
         trace_fail(&world->trace, "%lu appends a second have become %lu", before, after);
     snprintf(name, sizeof name, "node %u", node);
@@ -77,16 +97,38 @@ static void cut_link(struct world *world, uint32_t node)
         expect_status(world, i, "the link between", "is down");
 }
 
-/* To this node, or to the next one that must read some orders elsewhere. */
-static void narrow_links(struct world *world, uint32_t node)
+/* To this node, or to the next one that must read some orders elsewhere. Returns that. */
+static uint32_t narrow_links_to_one(struct world *world, uint32_t node)
 {
-    for (uint32_t stream = 0; !roles_is_far(world, node, stream % ORACLE_ORDERS); stream++)
+    for (uint32_t stream = 0; !crowd_is_far(world, node, stream % ORACLE_ORDERS); stream++)
         node = (node + (stream % ORACLE_ORDERS == ORACLE_ORDERS - 1)) % world->node_count;
-    roles_fill(world, node);
+    crowd_fill(world, node);
     world_pass(world, BRIEF_NS);
     for (uint32_t other = 0; other < world->node_count; other++)
         world->paths[other][node].bytes_per_s = SLOW_BYTES_PER_S;
-    overload(world, CROWD_LOADS, node, 8);
+    world->queued_reads = 1U << node;
+    return node;
+}
+
+static void narrow_all_links(struct world *world)
+{
+    for (uint32_t from = 0; from < world->node_count; from++) {
+        for (uint32_t to = 0; to < world->node_count; to++)
+            world->paths[from][to].bytes_per_s = SLOW_BYTES_PER_S;
+    }
+    world->queued_reads = world->queued_appends = ALL_NODES;
+}
+
+/* As if the store were far larger than the memory. */
+static void chill_disks(struct world *world, uint32_t node)
+{
+    crowd_fill(world, node);
+    world_pass(world, BRIEF_NS);
+    for (uint32_t i = 0; i < world->node_count * world->bucket_count; i++) {
+        struct machine *machine = &world->machines[i / world->bucket_count];
+        machine->replicas[i % world->bucket_count].process.faults.cold_read_ns = COLD_READ_NS;
+    }
+    world->queued_reads = ALL_NODES;
 }
 
 static void slow_down_syncs(struct world *world)
@@ -99,25 +141,44 @@ static void slow_down_syncs(struct world *world)
     }
 }
 
-/* `few` clients saturate it. Reads of the node's other clients wait in the same queues. */
+/* `few` clients saturate it. Probes may wait in the same queues. */
 static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few)
 {
     const uint32_t many = few * (uint32_t)PICK(&world->prng, 10, 100);
-    world->crowd_patience_ns = PICK(&world->prng, 3 * SECOND, 60 * SECOND);
-    world->overloaded = kind == CROWD_LOADS ? node + 1 : 0;
-    roles_crowd(world, kind, node, few);
+    world->crowd_patience_ns = PICK(&world->prng, 3 * SECOND, LONG_PATIENCE_NS);
+    world->is_overloaded = world->queued_reads != 0;
+    crowd_grow(world, kind, node, few);
     world_pass(world, BRIEF_NS);
-    const uint64_t peak = measure(world, MEASURE_NS);
-    roles_crowd(world, kind, node, many - few);
+    const uint64_t peak = measure(world, MEASURE_NS), terms = sum_terms(world);
+    crowd_grow(world, kind, node, many - few);
     world_pass(world, ADAPT_TO_LOAD_NS);
-    const uint64_t rate = measure(world, MEASURE_NS);
+    uint64_t rate = measure(world, MEASURE_NS);
+    /* A bucket that goes back to its preferred leader first fills its slowest replica. */
+    if (rate < peak * 8 / 10 && sum_terms(world) != terms)
+        rate = measure(world, MEASURE_NS);
     trace_line(&world->trace, "%u clients: %lu a second; %u: %lu", few, peak, many, rate);
     if (rate < peak * 8 / 10)
         trace_fail(&world->trace,
                    "%u clients complete %lu a second, and %u that wait %lu s only %lu", few, peak,
                    many, world->crowd_patience_ns / SECOND, rate);
-    roles_disperse(world);
-    world->overloaded = 0;
+    recover(world);
+}
+
+static void move_large_event(struct world *world, uint32_t node)
+{
+    const uint64_t before = world->crowd_work;
+    crowd_grow(world, CROWD_LARGE_EVENT, node, 1);
+    while (world->crowd_work == before && !world->trace.failed)
+        world_pass(world, SECOND);
+    world->crowd.len = 0;
+    world->queued_reads = world->queued_appends = 0;
+}
+
+/* The load ends, its cause stays, and all probes must get on again. */
+static void recover(struct world *world)
+{
+    crowd_disperse(world);
+    world->queued_reads = world->queued_appends = 0;
     world->judged_since_ns = world->sched.now_ns;
     world_pass(world, ADAPT_NS + BRIEF_NS);
 }
@@ -128,6 +189,16 @@ static uint64_t measure(struct world *world, uint64_t ns)
     const uint64_t before = world->crowd_work;
     world_pass(world, ns);
     return (world->crowd_work - before) * SECOND / ns;
+}
+
+static uint64_t sum_terms(const struct world *world)
+{
+    uint64_t sum = 0;
+    for (uint32_t node = 0; node < world->node_count; node++) {
+        for (uint32_t bucket = 0; bucket < world->bucket_count; bucket++)
+            sum += world->machines[node].replicas[bucket].report.last.term;
+    }
+    return sum;
 }
 
 static void watch_terms(struct world *world, struct terms *terms, uint64_t ns)

@@ -55,10 +55,12 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->replication.factor = (uint32_t)min_u64(world->node_count, 3);
     config->bucket.count = world->bucket_count;
     config->partition.count = PARTITIONS;
-    config->segment.size_bytes = 128 << 10;
-    config->append.max_event_bytes = 32 << 10;
-    config->append.max_transaction_bytes = 64 << 10;
-    config->cache.capacity_bytes = config->cache.index_capacity_bytes = 1 << 20;
+    const uint64_t event_bytes = world->lasting[FAULT_LARGE_EVENT] ? LARGE_EVENT_BYTES : 32 << 10;
+    config->append.max_event_bytes = event_bytes;
+    config->append.max_transaction_bytes = event_bytes + (32 << 10);
+    config->segment.size_bytes = 2 * config->append.max_transaction_bytes;
+    config->cache.capacity_bytes = world->lasting[FAULT_COLD_LOADS] ? 0 : 1 << 20;
+    config->cache.index_capacity_bytes = 1 << 20;
     config->groups.lease_ms = 2000;
     config->groups.max_deliveries = 1000;
     config->network.linearizable_reads = world->is_linearizable;

@@ -1,10 +1,9 @@
 /* What clients do, and what their replies must be. Writers end with the faults. Readers go on until
  * they have the whole store. */
+#include "tests/sim/nodes/roles.h"
+
 #include <stdio.h>
 #include <stdlib.h>
-
-#include "common/partition_map.h"
-#include "tests/sim/nodes/actor.h"
 
 /* While a majority of the nodes is healthy, a client waits no longer for any bucket or for `$all`.
  */
@@ -12,11 +11,6 @@
 #define PROBE_PATIENCE_NS SECOND
 #define PADDING_BYTES_MAX 20000U
 #define ID_LEN            48U
-
-static const char *name_of(const struct actor *actor, uint32_t stream)
-{
-    return actor->world->oracle.streams[stream].name;
-}
 
 static uint64_t now_of(const struct actor *actor)
 {
@@ -26,6 +20,13 @@ static uint64_t now_of(const struct actor *actor)
 static void think(struct actor *actor, uint64_t ns_max)
 {
     actor_sleep(actor, prng_below(&actor->prng, PICK(&actor->prng, MS, ns_max)));
+}
+
+/* Its large replies would take a changing share of the link or disk that a crowd is measured by. */
+static void make_way(struct actor *actor)
+{
+    while (actor->world->is_overloaded)
+        actor_sleep(actor, SECOND);
 }
 
 /* Now and then it moves to another node. */
@@ -86,16 +87,18 @@ static uint64_t version_of(struct span id)
     return strtoull((const char *)id.ptr, NULL, 10);
 }
 
-/* id: "*", or the expected version. */
-static bool append(struct actor *actor, uint32_t stream, const char *id, size_t padding)
+bool roles_append(struct actor *actor, uint32_t stream, const char *id, size_t padding)
 {
     struct oracle *oracle = &actor->world->oracle;
     const uint64_t token = oracle_send(oracle, stream);
-    char text[PADDING_BYTES_MAX];
+    char *text = malloc(padding + 1);
+    ASSERT(text != NULL);
+    prng_fill(&actor->prng, text, padding);
     for (size_t i = 0; i < padding; i++)
-        text[i] = (char)('a' + prng_below(&actor->prng, 26));
+        text[i] = (char)('@' + (text[i] & 63));
     const bool is_stored = actor_ask(actor, "XADD %s %s event_name Noted payload %u:%lu:%.*s",
                                      name_of(actor, stream), id, stream, token, (int)padding, text);
+    free(text);
     if (is_stored)
         oracle_acknowledge(oracle, token, version_of(actor_item(actor).text), actor->node);
     else if (actor_got(actor, "WRONGVER"))
@@ -109,12 +112,14 @@ static bool append(struct actor *actor, uint32_t stream, const char *id, size_t 
 static void keep_orders(struct actor *actor)
 {
     for (; actor->world->phase == PHASE_WORK; think(actor, 600 * MS), wander(actor)) {
+        make_way(actor);
         const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
         const uint64_t length = load(actor, stream);
         char id[ID_LEN];
         snprintf(id, sizeof id, "%lu-1", length);
         if (length != UINT64_MAX)
-            append(actor, stream, id, PICK(&actor->prng, 0, 100, 100, 2000, PADDING_BYTES_MAX));
+            roles_append(actor, stream, id,
+                         PICK(&actor->prng, 0, 100, 100, 2000, PADDING_BYTES_MAX));
     }
     actor->world->writers--;
 }
@@ -219,13 +224,14 @@ static void probe(struct actor *actor)
     uint64_t since_ns = 0;
     for (uint32_t step = 0; world->phase == PHASE_WORK;) {
         /* Round trips over a saturated link take long, and a new try would begin them again. */
-        actor->patience_ns = world->overloaded != 0 ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
-        const uint32_t stream = ORACLE_ORDERS + ORACLE_ACCOUNTS + step / 3 % ORACLE_PROBES;
+        actor->patience_ns = world->queued_reads != 0 ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
+        const uint32_t stream = probe_stream(step / 3);
         const bool gets_on = step % 3 == 0
-                                 ? append(actor, stream, "*", 0)
+                                 ? roles_append(actor, stream, "*", 0)
                                  : actor_ask(actor, "XREVRANGE %s + - COUNT 1",
                                              step % 3 == 1 ? name_of(actor, stream) : "$all");
-        const bool may_wait = world->overloaded == actor->node + 1 && step % 3 != 0;
+        const uint32_t queued = step % 3 == 0 ? world->queued_appends : world->queued_reads;
+        const bool may_wait = (queued >> actor->node & 1) != 0;
         since_ns = may_wait ? now_of(actor) : since_ns;
         judge_progress(actor, &since_ns, gets_on, steps[step % 3]);
         step += gets_on || may_wait;
@@ -234,55 +240,6 @@ static void probe(struct actor *actor)
         actor_sleep(actor, world->judged_since_ns != 0 ? 10 * MS : 200 * MS);
     }
     world->writers--;
-}
-
-static void crowd_steady(struct actor *actor)
-{
-    for (uint32_t step = actor->number; !actor->is_dismissed; step++) {
-        actor->world->crowd_work +=
-            append(actor, ORACLE_ORDERS + ORACLE_ACCOUNTS + step % ORACLE_PROBES, "*", 1000);
-        actor_sleep(actor, 20 * MS);
-    }
-}
-
-/* Transactions on two keys, as fast as they go. */
-static void crowd_keys(struct actor *actor)
-{
-    struct world *world = actor->world;
-    actor->patience_ns = world->crowd_patience_ns;
-    while (!actor->is_dismissed) {
-        actor_send(actor, "MULTI");
-        for (uint32_t stream = ORACLE_STREAMS - 2; stream < ORACLE_STREAMS; stream++)
-            actor_send(actor, "XADD %s * event_name Noted payload %u:%lu", name_of(actor, stream),
-                       stream, oracle_send(&world->oracle, stream));
-        actor_send(actor, "EXEC");
-        for (size_t replies = 0; replies < 3; replies++)
-            actor_read(actor);
-        world->crowd_work += actor_read(actor);
-        actor_sleep(actor, MS);
-    }
-}
-
-/* Whatever the storm has left of them, their last events are large. */
-static void fill_orders(struct actor *actor)
-{
-    for (uint32_t i = 0; i < ORACLE_ORDERS * 10; i++)
-        append(actor, i % ORACLE_ORDERS, "*", PADDING_BYTES_MAX / 2);
-}
-
-/* Of the buckets that its node has no replica of. */
-static void crowd_loads(struct actor *actor)
-{
-    struct world *world = actor->world;
-    actor->patience_ns = world->crowd_patience_ns;
-    while (!actor->is_dismissed) {
-        const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
-        if (!roles_is_far(world, actor->node, stream))
-            continue;
-        if (actor_ask(actor, "XREVRANGE %s + - COUNT 20", name_of(actor, stream)))
-            world->crowd_work += actor->reply.len;
-        actor_sleep(actor, 20 * MS);
-    }
 }
 
 /* --- readers --- */
@@ -324,6 +281,7 @@ static void follow_all(struct actor *actor)
     char checkpoint[ID_LEN] = "0-0";
     struct entry entry;
     for (; !has_all(world, next); think(actor, 200 * MS), wander(actor)) {
+        make_way(actor);
         actor_ask(actor, "XREAD COUNT %lu BLOCK 1000 STREAMS $all %s",
                   PICK(&actor->prng, 1, 10, 1000), checkpoint);
         for (size_t at = 0; actor_next_entry(actor, &at, &entry) &&
@@ -377,6 +335,7 @@ static void consume(struct actor *actor)
     while (!actor_ask(actor, "XGROUP CREATE $all work 0") && !actor_got(actor, "BUSYGROUP"))
         actor_sleep(actor, 100 * MS);
     for (uint64_t life = 0; !is_all_handled(world); think(actor, 100 * MS), wander(actor)) {
+        make_way(actor);
         const uint64_t asked_ns = now_of(actor);
         ids.len = list.len = 0;
         bool lives =
@@ -426,35 +385,6 @@ void roles_begin(struct world *world)
     begin(world, follow_stream, 2);
     begin(world, follow_all, 2);
     begin(world, consume, (uint32_t)prng_range(&world->prng, 1, 3));
-}
-
-void roles_crowd(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count)
-{
-    static actor_role *const roles[] = {
-        [CROWD_STEADY] = crowd_steady, [CROWD_KEYS] = crowd_keys, [CROWD_LOADS] = crowd_loads};
-    for (uint32_t i = 0; i < count; i++)
-        BUF_PUSH(
-            struct actor *, &world->crowd,
-            actor_begin(world, roles[kind], kind == CROWD_LOADS ? node : i % world->node_count));
-}
-
-bool roles_is_far(const struct world *world, uint32_t node, uint32_t stream)
-{
-    const struct uuid key = uuid_partition_key(span_str(world->oracle.streams[stream].name));
-    const uint32_t bucket = bucket_of(uuid_hash(&key) % PARTITIONS, world->bucket_count);
-    return !world->machines[node].replicas[bucket].is_placed;
-}
-
-void roles_fill(struct world *world, uint32_t node)
-{
-    actor_begin(world, fill_orders, node);
-}
-
-void roles_disperse(struct world *world)
-{
-    for (size_t i = 0; i < BUF_COUNT(struct actor *, &world->crowd); i++)
-        actor_dismiss(BUF_ITEMS(struct actor *, &world->crowd)[i]);
-    world->crowd.len = 0;
 }
 
 void roles_audit(struct world *world)

@@ -11,6 +11,7 @@
  *   socket.c   connections of clients
  *   actor.c    a client: it sends commands and waits for replies, on a fiber
  *   roles.c    what clients do, and what they expect
+ *   crowds.c   the clients of an overload
  *   oracle.c   all events that were sent and seen
  *   main.c     the command line
  *
@@ -28,8 +29,9 @@
 #include "tests/sim/nodes/oracle.h"
 #include "tests/sim/node.h"
 
-#define BUCKETS_MAX 4U
-#define PARTITIONS  8U
+#define BUCKETS_MAX       4U
+#define PARTITIONS        8U
+#define LARGE_EVENT_BYTES (8U << 20)
 #define HEALTHY_DISK                                                                               \
     ((struct node_faults){.latency_ns_min = 5 * US,                                                \
                           .latency_ns_max = 100 * US,                                              \
@@ -50,6 +52,11 @@ enum fault_class {
     /* Overloads, which come in no storm. */
     FAULT_SLOW_LINK,
     FAULT_HOT_KEY,
+    FAULT_MANY_APPENDS,
+    FAULT_COLD_LOADS,
+    FAULT_BUSY_GROUP,
+    FAULT_ALL_PAGES,
+    FAULT_LARGE_EVENT,
     FAULT_CLASSES
 };
 extern const char *const fault_names[FAULT_CLASSES];
@@ -116,6 +123,17 @@ enum phase {
     PHASE_AUDITED /* all events are known, and readers must come to its end */
 };
 
+enum crowd_kind {
+    CROWD_STEADY,      /* small appends to all buckets, on all nodes */
+    CROWD_APPENDS,     /* large ones */
+    CROWD_KEYS,        /* transactions on two keys, on all nodes */
+    CROWD_FAR_LOADS,   /* bytes of streams that the node has no replica of */
+    CROWD_OLD_LOADS,   /* from anywhere in a stream's history */
+    CROWD_ALL,         /* bytes of pages of `$all` */
+    CROWD_GROUP,       /* jobs of one queue, on all nodes */
+    CROWD_LARGE_EVENT, /* appends it, reads it at any node, and leaves */
+};
+
 struct world {
     struct options options;
     struct sched sched;
@@ -128,10 +146,12 @@ struct world {
     struct path paths[ORACLE_NODES_MAX][ORACLE_NODES_MAX];
     struct oracle oracle;
     enum phase phase;
-    uint64_t judged_since_ns; /* probes must make progress; 0: they needn't now */
-    uint64_t stale_until_ns;  /* a replica has been without a quorum for long */
-    uint32_t overloaded;      /* node + 1: its probe's reads needn't */
-    uint64_t crowd_patience_ns, crowd_work;
+    uint64_t judged_since_ns;              /* probes must make progress; 0: they needn't now */
+    uint64_t stale_until_ns;               /* a replica has been without a quorum for long */
+    uint32_t queued_reads, queued_appends; /* a bit for each node whose probe waits with a crowd */
+    bool is_overloaded;
+    enum crowd_kind crowd_kind;
+    uint64_t crowd_patience_ns, crowd_work, filled_ns;
     struct buf crowd;         /* struct actor *: those that work now */
     uint32_t actors, writers; /* that haven't ended */
     struct totals totals;
@@ -189,17 +209,14 @@ void sockets_on_end(struct process *process);
 
 /* --- roles.c --- */
 void roles_begin(struct world *world);
-/* So many more clients count what they complete in world->crowd_work. */
-enum crowd_kind {
-    CROWD_STEADY, /* appends to all buckets, on all nodes */
-    CROWD_KEYS,   /* transactions on two keys, on all nodes */
-    CROWD_LOADS,  /* bytes of whole streams, on that node */
-};
-void roles_crowd(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count);
-/* The node has no replica of the stream's bucket. */
-bool roles_is_far(const struct world *world, uint32_t node, uint32_t stream);
-/* Gives the crowd something to load. */
-void roles_fill(struct world *world, uint32_t node);
-/* They close their connections at once. */
-void roles_disperse(struct world *world);
 void roles_audit(struct world *world);
+
+/* --- crowds.c --- */
+/* So many more clients count what they complete in world->crowd_work. */
+void crowd_grow(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count);
+/* They close their connections at once. */
+void crowd_disperse(struct world *world);
+/* The node has no replica of the stream's bucket. */
+bool crowd_is_far(const struct world *world, uint32_t node, uint32_t stream);
+/* Gives them something to load, whatever the storm has left. */
+void crowd_fill(struct world *world, uint32_t node);
