@@ -223,8 +223,10 @@ static void probe(struct actor *actor)
     struct world *world = actor->world;
     uint64_t since_ns = 0;
     for (uint32_t step = 0; world->phase == PHASE_WORK;) {
-        /* Round trips over a saturated link take long, and a new try would begin them again. */
-        actor->patience_ns = world->queued_reads != 0 ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
+        /* Round trips over a saturated link take long, and a new try would begin them again. After
+         * many appends it stays saturated, until the slowest replica has caught up. */
+        const bool is_slow = world->queued_reads != 0 || (world->is_overloaded && world->crowd_kind == CROWD_APPENDS);
+        actor->patience_ns = is_slow ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
         const uint32_t stream = probe_stream(step / 3);
         const bool gets_on = step % 3 == 0
                                  ? roles_append(actor, stream, "*", 0)
