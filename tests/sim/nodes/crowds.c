@@ -5,6 +5,7 @@
 #include "tests/sim/nodes/roles.h"
 
 #define FILLER_BYTES 10000U
+#define READ_TRIES 20U
 #define ID_LEN       48U
 /* After an error, as a client's library would; and so that quick replies cost little. */
 #define PAUSE_NS (20 * MS)
@@ -81,7 +82,7 @@ static uint64_t work_in_group(struct actor *actor)
     return actor_ask(actor, "XACK %s crowd %s", name, id);
 }
 
-/* Fails the run unless both work at the first try. */
+/* Fails the run unless both work. The read may be refused while other readers fetch the event. */
 static uint64_t move_large_event(struct actor *actor)
 {
     struct world *world = actor->world;
@@ -91,7 +92,8 @@ static uint64_t move_large_event(struct actor *actor)
     const uint64_t version = oracle_length(&world->oracle, stream) - 1;
     actor_disconnect(actor);
     actor->node = (uint32_t)prng_below(&actor->prng, world->node_count);
-    actor_ask(actor, "XREAD BLOCK 30000 STREAMS %s %lu-0", name_of(actor, stream), version);
+    for (unsigned tries = 0; tries == 0 || (tries < READ_TRIES && actor_got(actor, "TRYAGAIN")); tries++)
+        actor_ask(actor, "XREAD BLOCK 30000 STREAMS %s %lu-0", name_of(actor, stream), version);
     if (actor->reply.len < LARGE_EVENT_BYTES - 1024)
         trace_fail(&world->trace, "the large event isn't read");
     actor->is_dismissed = true;

@@ -16,6 +16,7 @@
 #define COLD_READ_NS     (20 * MS)
 #define LONG_PATIENCE_NS (60 * SECOND)
 #define ALL_NODES        UINT32_MAX
+#define TRIES_MAX 3U
 #define STEADY_CLIENTS   5U
 /* The one before the fault, and the one after the handover. */
 #define TERMS_MAX 2U
@@ -141,27 +142,34 @@ static void slow_down_syncs(struct world *world)
     }
 }
 
-/* `few` clients saturate it. Probes may wait in the same queues. */
+/* `few` clients saturate it. Probes may wait in the same queues. A bucket that goes back to its
+ * preferred leader uses other links from then on, so the comparison is made again. */
 static void overload(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t few)
 {
     const uint32_t many = few * (uint32_t)PICK(&world->prng, 10, 100);
+    const uint32_t queued_reads = world->queued_reads, queued_appends = world->queued_appends;
+    uint64_t peak = 0, rate = 0, terms = 0;
     world->crowd_patience_ns = PICK(&world->prng, 3 * SECOND, LONG_PATIENCE_NS);
-    world->is_overloaded = world->queued_reads != 0;
-    crowd_grow(world, kind, node, few);
-    world_pass(world, BRIEF_NS);
-    const uint64_t peak = measure(world, MEASURE_NS), terms = sum_terms(world);
-    crowd_grow(world, kind, node, many - few);
-    world_pass(world, ADAPT_TO_LOAD_NS);
-    uint64_t rate = measure(world, MEASURE_NS);
-    /* A bucket that goes back to its preferred leader first fills its slowest replica. */
-    if (rate < peak * 8 / 10 && sum_terms(world) != terms)
+    world->is_overloaded = queued_reads != 0;
+    for (unsigned tries = 0;
+         tries == 0 || (tries < TRIES_MAX && rate < peak * 8 / 10 && sum_terms(world) != terms);
+         tries++) {
+        world->queued_reads = queued_reads;
+        world->queued_appends = queued_appends;
+        terms = sum_terms(world);
+        crowd_grow(world, kind, node, few);
+        world_pass(world, BRIEF_NS);
+        peak = measure(world, MEASURE_NS);
+        crowd_grow(world, kind, node, many - few);
+        world_pass(world, ADAPT_TO_LOAD_NS);
         rate = measure(world, MEASURE_NS);
-    trace_line(&world->trace, "%u clients: %lu a second; %u: %lu", few, peak, many, rate);
+        trace_line(&world->trace, "%u clients: %lu a second; %u: %lu", few, peak, many, rate);
+        recover(world);
+    }
     if (rate < peak * 8 / 10)
         trace_fail(&world->trace,
                    "%u clients complete %lu a second, and %u that wait %lu s only %lu", few, peak,
                    many, world->crowd_patience_ns / SECOND, rate);
-    recover(world);
 }
 
 static void move_large_event(struct world *world, uint32_t node)
