@@ -390,7 +390,7 @@ static uint64_t work(struct bucket *bucket)
     if (wal_pending(bucket->wal)) {
         uint64_t now = env->ops->now_ns(env);
         stats_on_pending(bucket, now);
-        if (!wal_flushing(bucket->wal))
+        if (!wal_flushing(bucket->wal) && (bucket->stopping || !raft_gathers(bucket->raft)))
             start_flush(bucket);
     }
     if (wal_disk_full(bucket->wal))

@@ -27,6 +27,7 @@ static void check_clock(struct router *router);
 static uint32_t flush_appends(struct route *route, bool may_work);
 static void flush_route(struct route *route);
 static uint32_t frames_at_work(const struct router *router);
+static bool holds_all_buckets(const struct router *router);
 static bool are_appends_few(const struct router *router);
 static void tell_shown(struct route *route);
 
@@ -359,8 +360,8 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
         call_list_remove(call);
         call_list_add(&router->routes[call->bucket].reads, call);
     }
-    uint32_t working = frames_at_work(router), first = router->first_route;
-    bool few = are_appends_few(router);
+    const bool is_limited = holds_all_buckets(router) && !are_appends_few(router);
+    uint32_t working = is_limited ? frames_at_work(router) : 0, first = router->first_route;
     for (uint32_t i = 0; i < router->route_count; i++) {
         struct route *route = &router->routes[(first + i) % router->route_count];
         if (!router->marks[route->bucket])
@@ -372,7 +373,7 @@ void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns)
                      gather_waits(&router->gather, route->queued_appends, now_ns);
         bool large = route->queued_appends >= LARGE_FRAME_APPENDS;
         if (!waits && route->frame_pending == 0 && route->appends.first != NULL)
-            working += flush_appends(route, few || large || working < router->working_max);
+            working += flush_appends(route, !is_limited || large || working < router->working_max);
         flush_route(route);
         if (route->appends.first != NULL || route_has_reads(route))
             route_mark(route);
@@ -411,6 +412,17 @@ static void flush_route(struct route *route)
         if (target->up && !target_flush(target))
             route_take_back(route, target);
     }
+}
+
+/* Otherwise frames are at work on other machines, and a bucket's appends come through many nodes:
+ * only its leader can gather them. */
+static bool holds_all_buckets(const struct router *router)
+{
+    for (uint32_t i = 0; i < router->route_count; i++) {
+        if (router->routes[i].local == NULL)
+            return false;
+    }
+    return true;
 }
 
 /* Then their time goes to the disk, not to the processors, and none gains by waiting for others. */

@@ -165,6 +165,8 @@ struct leading {
     uint32_t transfer_to; /* node + 1; 0: no transfer under way */
     uint64_t transfer_ask_ns; /* when the successor is next told to stand */
     uint64_t transfer_deadline_ns, transfer_next_ns;
+    uint64_t round_idx; /* entries up to here may be sent and flushed ... */
+    uint64_t round_ns;  /* ... since then */
 };
 
 /* Proofs that this replica leads: a quorum has echoed a tick. There is one proof at a time.

@@ -1,6 +1,10 @@
 /* The leader's part: it sends each replica the entries that it lacks, and commits what a quorum
  * has.
  *
+ * It does so in rounds, as group commit does with syncs: entries that come while a round is being
+ * committed form the next one. Every node sends frames of its own, and each would otherwise cost a
+ * sync on all replicas. A lone writer finds no round under way.
+ *
  * When no acknowledgement comes in time, the entries may be lost, or still on their way over a slow
  * link. The leader then sends an empty probe behind them. Its answer tells which entries have
  * arrived, and only then the others are sent again. */
@@ -20,8 +24,11 @@
 /* How long a replica that nobody reads from may wait to hear what is committed: the next entries
  * tell it, and a message of its own would wake two processes. */
 #define COMMIT_PATIENCE_NS 5000000u
+/* Then the next round begins anyway. Between distant nodes, several are on their way. */
+#define ROUND_NS_MAX 20000000u
 
 static void probe_from(struct peer *peer, uint64_t next);
+static uint64_t begin_round(struct raft *raft, uint64_t now);
 static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now);
 static void tell_commit(struct raft *raft, struct peer *peer);
 static uint64_t held_back_until(const struct raft *raft, const struct peer *peer, uint64_t now);
@@ -84,7 +91,7 @@ static void probe_from(struct peer *peer, uint64_t next)
 
 uint64_t lead_turn(struct raft *raft, uint64_t now)
 {
-    uint64_t next = UINT64_MAX, bytes = 0;
+    uint64_t next = begin_round(raft, now), bytes = 0;
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         struct peer *peer = &raft->peers[raft->peer_turn++ % raft->peer_count];
         uint64_t before = peer->flight_bytes;
@@ -94,6 +101,32 @@ uint64_t lead_turn(struct raft *raft, uint64_t now)
             return now;
     }
     return next;
+}
+
+/* Returns when the next one begins at the latest. */
+static uint64_t begin_round(struct raft *raft, uint64_t now)
+{
+    struct leading *leading = &raft->leading;
+    const uint64_t last = wal_last_idx(raft->log), due = leading->round_ns + ROUND_NS_MAX;
+    if (leading->round_idx >= last)
+        return UINT64_MAX;
+    if (wal_commit_idx(raft->log) < leading->round_idx && now < due)
+        return due;
+    leading->round_idx = last;
+    leading->round_ns = now;
+    return UINT64_MAX;
+}
+
+bool raft_gathers(const struct raft *raft)
+{
+    const uint64_t round_idx = raft->leading.round_idx;
+    return raft_leads(raft) && wal_commit_idx(raft->log) < round_idx &&
+           round_idx <= wal_durable_idx(raft->log) && round_idx < wal_last_idx(raft->log);
+}
+
+static uint64_t sendable_idx(const struct raft *raft, const struct peer *peer)
+{
+    return min_u64(pair_sendable_idx(raft, peer), raft->leading.round_idx);
 }
 
 static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
@@ -110,7 +143,7 @@ static uint64_t peer_turn(struct raft *raft, struct peer *peer, uint64_t now)
     /* A peer that isn't heard gets only ticks until it answers. */
     if (!alive)
         return UINT64_MAX;
-    uint64_t last = pair_sendable_idx(raft, peer), until = held_back_until(raft, peer, now);
+    uint64_t last = sendable_idx(raft, peer), until = held_back_until(raft, peer, now);
     if (peer->progress == PROGRESS_STREAM) {
         bool sent = false;
         while (until == 0 && peer->next <= last && peer->progress == PROGRESS_STREAM &&
@@ -181,7 +214,7 @@ static uint64_t held_back_until(const struct raft *raft, const struct peer *peer
  * memory, so a job has been started to read them, or will be when it is due. */
 static bool send_from_memory(struct raft *raft, struct peer *peer, size_t bytes_max, bool probe)
 {
-    uint64_t last = pair_sendable_idx(raft, peer);
+    uint64_t last = sendable_idx(raft, peer);
     struct msg_entries m = {.prev_idx = peer->next - 1};
     ASSERT(peer->next >= 1 && peer->next <= wal_last_idx(raft->log) + 1);
     bool wants = bytes_max > 0 && peer->next <= last;

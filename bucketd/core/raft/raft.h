@@ -142,6 +142,9 @@ bool raft_is_orphan(const struct raft *raft, uint64_t now);
 /* This replica leads, and its own flush alone would commit nothing: no other voter has acknowledged
  * the next entry yet. Entries are on their way to one: its answer or a timeout follows. */
 bool raft_awaits_others(const struct raft *raft);
+/* This replica leads, and all that it hasn't flushed waits for the next round of replication. The
+ * turn that begins that round flushes it. */
+bool raft_gathers(const struct raft *raft);
 /* A job runs, or leadership is being handed over. */
 bool raft_busy(const struct raft *raft);
 /* The newest entries, in memory; NULL where there is one replica only. */
