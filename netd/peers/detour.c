@@ -111,8 +111,12 @@ bool detour_take(struct peer_node *neighbour, const struct msg_detour *detour)
 
 void detour_follow(struct peer_node *node, struct peer_node *through)
 {
-    if (through != NULL ? leads_to(through, node) : node->connected)
-        take_way(node, through);
+    const bool was_direct = node->detour.through == NULL;
+    if (through != NULL ? !leads_to(through, node) : !node->connected)
+        return;
+    take_way(node, through);
+    if (node->alive && was_direct && through != NULL)
+        detour_on_session(node); /* for this one, which would otherwise never go back */
 }
 
 static void take_way(struct peer_node *node, struct peer_node *through)

@@ -110,7 +110,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .neighbours = span_of(peers->neighbours.bits, set_bytes),
                                       .detoured = span_of(peers->detoured.bits, set_bytes),
                                       .overloads = peers->overloads,
-                                      .dialled = to->detour.is_dialled,
+                                      .dialled = to->detour.is_dialled || to->detour.through == NULL,
                                   });
     return buf_span(&peers->body);
 }
