@@ -167,6 +167,8 @@ struct leading {
     uint64_t transfer_deadline_ns, transfer_next_ns;
     uint64_t round_idx; /* entries up to here may be sent and flushed ... */
     uint64_t round_ns;  /* ... since then */
+    uint64_t timed_idx, timed_ns; /* the round whose time is taken; idx 0: none */
+    uint64_t least_ns, usual_ns;  /* of rounds, until they are committed; 0: none was */
 };
 
 /* Proofs that this replica leads: a quorum has echoed a tick. There is one proof at a time.

@@ -24,8 +24,10 @@
 /* How long a replica that nobody reads from may wait to hear what is committed: the next entries
  * tell it, and a message of its own would wake two processes. */
 #define COMMIT_PATIENCE_NS 5000000u
-/* Then the next round begins anyway. Between distant nodes, several are on their way. */
+/* Then the next round begins in any case. */
 #define ROUND_NS_MAX 20000000u
+#define QUEUED_TIMES 3u
+#define LEAST_PART   16u
 
 static void probe_from(struct peer *peer, uint64_t next);
 static uint64_t begin_round(struct raft *raft, uint64_t now);
@@ -103,17 +105,42 @@ uint64_t lead_turn(struct raft *raft, uint64_t now)
     return next;
 }
 
+static void time_round(struct leading *leading, uint64_t commit_idx, uint64_t now)
+{
+    if (leading->timed_idx == 0 || commit_idx < leading->timed_idx)
+        return;
+    const uint64_t took_ns = max_u64(now - leading->timed_ns, 1);
+    const bool is_first = leading->least_ns == 0;
+    leading->least_ns = is_first ? took_ns : min_u64(leading->least_ns, took_ns);
+    leading->usual_ns = is_first ? took_ns : (7 * leading->usual_ns + took_ns) / 8;
+    leading->timed_idx = 0;
+}
+
+/* Waiting pays as far as rounds queue for processors and disks. What even the quickest one takes is
+ * distance, over which several may be on their way. */
+static uint64_t round_ns_max(const struct leading *leading)
+{
+    const uint64_t queued_ns = leading->usual_ns - leading->least_ns;
+    return min_u64(QUEUED_TIMES * queued_ns + leading->least_ns / LEAST_PART, ROUND_NS_MAX);
+}
+
 /* Returns when the next one begins at the latest. */
 static uint64_t begin_round(struct raft *raft, uint64_t now)
 {
     struct leading *leading = &raft->leading;
-    const uint64_t last = wal_last_idx(raft->log), due = leading->round_ns + ROUND_NS_MAX;
+    const uint64_t last = wal_last_idx(raft->log), commit_idx = wal_commit_idx(raft->log);
+    time_round(leading, commit_idx, now);
     if (leading->round_idx >= last)
         return UINT64_MAX;
-    if (wal_commit_idx(raft->log) < leading->round_idx && now < due)
+    const uint64_t due = leading->round_ns + round_ns_max(leading);
+    if (commit_idx < leading->round_idx && now < due)
         return due;
     leading->round_idx = last;
     leading->round_ns = now;
+    if (leading->timed_idx == 0) {
+        leading->timed_idx = last;
+        leading->timed_ns = now;
+    }
     return UINT64_MAX;
 }
 

@@ -357,6 +357,62 @@ START_TEST(a_leader_awaits_its_flush_only_if_something_follows_from_it)
 }
 END_TEST
 
+/* Returns in how many steps the leader's log has grown on disk. */
+static unsigned append_in_steps(struct group_world *group, unsigned count, uint64_t step_ns)
+{
+    const uint32_t leader = group_leader(group);
+    const struct wal *wal = group->nodes[leader].bucket->wal;
+    unsigned flushes = 0;
+    for (unsigned i = 0; i < count; i++) {
+        const uint64_t durable = wal_durable_idx(wal);
+        group_append(group, leader, group->now_ns / step_ns, 100);
+        group_run(group, step_ns, step_ns);
+        flushes += wal_durable_idx(wal) > durable;
+    }
+    return flushes;
+}
+
+START_TEST(appends_that_come_during_a_round_share_the_next_one)
+{
+    struct group_world *group = group_new(MS / 10);
+    group_run(group, 50 * MS, MS);
+    (void)append_in_steps(group, 10, MS / 10);
+    group->one_way_ns = MS; /* the nodes get busy */
+    (void)append_in_steps(group, 200, MS / 10);
+    const unsigned flushes = append_in_steps(group, 200, MS / 10);
+    ck_assert_msg(flushes >= 7 && flushes <= 11, "%u", flushes); /* one for each round trip */
+    group_run(group, 10 * MS, MS / 10);
+    ck_assert_uint_eq(group->answered, 410);
+    group_free(group);
+}
+END_TEST
+
+START_TEST(a_lone_writer_waits_for_one_round_trip)
+{
+    struct group_world *group = group_new(MS);
+    group_run(group, 50 * MS, MS);
+    for (uint64_t i = 1; i <= 5; i++) {
+        group_append(group, group_leader(group), i, 100);
+        const uint64_t sent_ns = group->now_ns;
+        while (group->answered < i)
+            group_run(group, MS / 10, MS / 10);
+        ck_assert_uint_le(group->now_ns - sent_ns, 2 * MS + MS / 2);
+    }
+    group_free(group);
+}
+END_TEST
+
+START_TEST(distant_replicas_get_several_rounds_at_a_time)
+{
+    struct group_world *group = group_new(50 * MS);
+    group_run(group, 500 * MS, MS);
+    ck_assert_uint_ge(append_in_steps(group, 100, MS), 10);
+    group_run(group, 115 * MS, MS);
+    ck_assert_uint_eq(group->answered, 100);
+    group_free(group);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tc = tcase_create("links");
@@ -374,5 +430,8 @@ int main(void)
     tcase_add_test(tc, a_successor_is_asked_until_it_stands);
     tcase_add_test(tc, who_is_read_hears_of_commits_at_once);
     tcase_add_loop_test(tc, a_leader_awaits_its_flush_only_if_something_follows_from_it, 0, 3);
+    tcase_add_test(tc, appends_that_come_during_a_round_share_the_next_one);
+    tcase_add_test(tc, a_lone_writer_waits_for_one_round_trip);
+    tcase_add_test(tc, distant_replicas_get_several_rounds_at_a_time);
     return run_case(tc);
 }
