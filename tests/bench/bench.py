@@ -7,6 +7,7 @@ measured). UmaDB and PostgreSQL take part if they are installed."""
 import argparse
 import contextlib
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -201,6 +202,7 @@ def run(bench):
 
 
 def main():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so its nodes end, too
     options = arguments()
     options.before_build = other_build(options.before)  # before the machine is looked at
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=options.folder or ROOT) as folder:

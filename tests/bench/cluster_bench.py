@@ -11,6 +11,7 @@ through the same node. Of an older build only default reads are measured, and bo
 import argparse
 import contextlib
 import os
+import signal
 import statistics
 import sys
 import tempfile
@@ -124,6 +125,7 @@ def sent_bytes(cluster):
 
 
 def main():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so its nodes end, too
     parser = argparse.ArgumentParser(prog="tests/bench/cluster", description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3, help="default 3")
