@@ -18,7 +18,7 @@ bucket_core_sources = [
   'core/events/figures.c', 'core/events/groups.c', 'core/events/lag.c', 'core/events/parked.c',
   'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',
   'core/groups/give.c', 'core/groups/known.c', 'core/groups/ledger.c', 'core/groups/rules.c', 'core/groups/state.c',
-  'core/groups/chains.c', 'core/groups/tags.c',
+  'core/groups/chains.c', 'core/groups/tags.c', 'core/groups/wakeups.c',
   'core/holds/carry.c', 'core/holds/file.c', 'core/holds/holds.c',
   'core/index/begun.c', 'core/index/bloom.c', 'core/index/catalog.c', 'core/index/check.c',
   'core/index/expect.c', 'core/index/find.c',

@@ -154,6 +154,7 @@ static bool is_request(const struct msg *msg)
     case TAG_unfollow_req:
     case TAG_info_req:
     case TAG_group_req:
+    case TAG_group_pass:
     case TAG_streams_req:
     case TAG_find_req:
     case TAG_settle_req:

@@ -20,8 +20,9 @@
 #define POSITION_MAX       ((uint64_t)INT64_MAX)
 /* A position's id in Redis's commands is <position / this>-<position % this>. */
 #define POSITIONS_PER_MS UINT64_C(1000000)
-/* A bound in the log lies so far above the promise that needs it. */
-#define POSITION_BOUND_AHEAD (250 * POSITIONS_PER_MS)
+/* A bound in the log lies so far above the promise that needs it; further in a quiet bucket. */
+#define POSITION_BOUND_AHEAD       (250 * POSITIONS_PER_MS)
+#define POSITION_BOUND_AHEAD_QUIET (1000 * POSITIONS_PER_MS)
 
 /* A bucket's numbers within each tick. */
 struct lane {

@@ -5,7 +5,7 @@ certificate_lib = static_library('certificate', 'tls/certificate.c',
 resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
   include_directories: root, link_with: common_lib)
 # What ECLUSTER answers.
-cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/zone_notes.c',
+cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/size_notes.c', 'cluster/zone_notes.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 # With hooks for planted bugs: the simulator compiles these again.
 netd_planted_sources = files('routing/far.c', 'routing/route.c',
@@ -27,7 +27,7 @@ netd_core_lib = static_library('netd_core',
   'commands/deletion.c', 'commands/find.c', 'commands/order/ordered.c', 'commands/order/read.c',
   'commands/exec/conditions.c', 'commands/mistakes.c',
   'commands/exec/keys.c', 'commands/exec/transactions.c', 'commands/exec/watch.c',
-  'commands/pubsub.c', 'commands/sentinel.c', 'commands/act_table.c',
+  'commands/pubsub.c', 'commands/sentinel.c', 'commands/leader.c', 'commands/act_table.c',
   'peers/alive.c', 'peers/detour.c', 'peers/gossip.c', 'peers/listing.c', 'peers/send.c',
   'peers/peers.c', 'peers/refusals.c',
   'clients/channels.c', 'cluster/contact.c', 'cluster/overloads.c', 'cluster/strain_notes.c', 'cluster/ranks.c',

@@ -80,6 +80,22 @@ static void on_overdue(void *ctx, uint32_t bucket, const struct msg_overdue *ove
     coordinator_on_overdue(netd->services.coordinator, bucket, overdue);
 }
 
+static void on_group_news(void *ctx, uint32_t bucket, uint32_t node,
+                          const struct msg_group_news *news)
+{
+    lines_on_news(&((struct netd *)ctx)->services.lines, bucket, node, news);
+}
+
+static void on_leader_lost(void *ctx, uint32_t bucket)
+{
+    lines_on_leader_lost(&((struct netd *)ctx)->services.lines, bucket);
+}
+
+static void pass_news(void *ctx, uint32_t bucket, uint32_t node, const struct msg *msg)
+{
+    router_tell(ctx, bucket, node, msg);
+}
+
 static void random_id(void *ctx, uint8_t bytes[static 16])
 {
     memcpy(bytes, services_random(ctx, 16), 16);
@@ -235,6 +251,8 @@ static void init_routing(struct netd *netd, const struct child_args *args)
                                       .on_tail = on_tail,
                                       .on_order_tail = on_order_tail,
                                       .on_overdue = on_overdue,
+                                      .on_group_news = on_group_news,
+                                      .on_leader_lost = on_leader_lost,
                                       .read_clocks = read_clocks,
                                   });
     const uint64_t hash_seed = load_u64(services_random(services, 8));
@@ -286,7 +304,10 @@ enum err netd_init(struct netd *netd, const struct netd_world *world, struct con
                                                            .push_room = tail_push_room,
                                                            .damaged = tail_damaged,
                                                        });
-    services->lines = lines_of(services->hubs, config->bucket.count);
+    services->lines = (struct lines){.hubs = services->hubs,
+                                     .bucket_count = config->bucket.count,
+                                     .ctx = services->router,
+                                     .pass = pass_news};
     enum err err = open_cluster(netd, config, args);
     if (err != ERR_OK)
         return err;
@@ -415,7 +436,7 @@ void netd_tick(struct netd *netd)
     clients_tick(&netd->clients);
     block_tick(&netd->services, now);
     sentinel_tick(&netd->services, now);
-    lines_tick(&netd->services.lines, now, config_has_others(services->config));
+    lines_tick(&netd->services.lines, now);
 }
 
 static void find_overloads(struct netd *netd, uint64_t now_ms)

@@ -29,6 +29,7 @@ enum group_flags {
     GROUP_OWN = 8,         /* CLAIM, LIST: only events that `consumer` holds */
     GROUP_ALL = 16,        /* INFO: all groups of the key; of the bucket, where that is empty */
     GROUP_GENTLE = 32,     /* READ: appends arrive at the node, for whichever bucket */
+    GROUP_WAKE = 64,       /* READ: consumers wait at the asker, which wants a group_news */
 };
 
 enum nack_mode { NACK_SILENT, NACK_FAIL, NACK_FATAL };

@@ -167,6 +167,7 @@ static void init_events(struct bucket *bucket)
                        .config = &bucket->wal_config,
                        .raft = raft,
                        .derived = &bucket->derived,
+                       .wakeups = &events->groups.wakeups,
                        .salt = bucket->salt,
                        .bucket = config->bucket,
                        .bucket_count = config->bucket_count,
@@ -213,6 +214,8 @@ static void init_groups(struct bucket *bucket)
     groups->decision.settings = &groups->settings;
     groups->decision.tags.seed = bucket->hash_seed;
     TAILQ_INIT(&groups->tasks);
+    wakeups_init(&groups->wakeups, bucket->events.env, &bucket->timers, &groups->settings,
+                 &bucket->ledger.newest, bucket->hash_seed);
 }
 
 static void fill_defaults(struct bucket_config *config)
@@ -252,6 +255,7 @@ void bucket_free(struct bucket *bucket)
     append_release(&bucket->events);
     groups_release(&bucket->events);
     ledger_release(&bucket->ledger);
+    timers_release(&bucket->timers);
     holds_release(&bucket->holds);
     reclaim_release(&bucket->reclaim);
     deletions_release(&bucket->deletions);
@@ -366,6 +370,8 @@ static uint64_t work(struct bucket *bucket)
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)
         return next;
+    if (bucket->events.stamps.asked != 0 && wal_pending(bucket->wal) && !bucket->stopping)
+        stamps_renew(&bucket->events);
     if (raft_is_alone(bucket->raft))
         (void)raft_begin_alone(bucket->raft);
     else if (bucket->copy == COPY_KEPT)
@@ -387,6 +393,8 @@ static uint64_t work(struct bucket *bucket)
         next = min_u64(next, search_turn(&bucket->events));
     if (bucket->ledger.has_newest && !bucket->stopping)
         next = min_u64(next, groups_turn(&bucket->events));
+    if (timers_are_set(&bucket->timers))
+        next = min_u64(next, timers_fire(&bucket->timers, env->ops->now_ns(env)));
     if (wal_pending(bucket->wal)) {
         uint64_t now = env->ops->now_ns(env);
         stats_on_pending(bucket, now);

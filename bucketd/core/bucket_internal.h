@@ -39,6 +39,7 @@ struct bucket {
     struct runs runs;
     struct upkeep upkeep;
     uint64_t checked_round; /* of the scrubber, behind which the runs were checked */
+    struct timers timers;
     struct ledger ledger;
     struct deletions deletions;
     struct holds holds;

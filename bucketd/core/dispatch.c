@@ -41,6 +41,9 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
         else
             groups_on_request(&bucket->events, link, &msg->u.group_req);
         break;
+    case TAG_group_pass:
+        groups_on_pass(&bucket->events, &msg->u.group_pass);
+        break;
     case TAG_shown:
         bucket->events.counts.reads += msg->u.shown.count;
         break;

@@ -65,6 +65,7 @@ struct cluster {
     struct broken_link *broken;
     uint32_t broken_count, broken_cap;
     bool stopping;
+    struct buf shown, unshown; /* of another node's requests: answers, and those that are left */
 
     uint64_t patience_ms;
     uint64_t due_ms; /* cluster_due_ms */

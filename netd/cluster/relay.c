@@ -20,6 +20,7 @@
 /* While more bytes than this wait for a local process, messages of other replicas to it are
  * dropped: Raft sends them again. Requests are bounded by their senders' credit. */
 #define LOCAL_WAITING_BYTES_MAX (64u << 20)
+#define SHOWN_KEEP_BYTES        (256u << 10)
 
 static enum err open_peers(struct cluster *cluster);
 static void on_growth(void *ctx, const struct msg *msg);
@@ -37,6 +38,7 @@ static void on_replica_state(struct cluster *cluster, uint32_t bucket,
 static bool is_broken(const struct cluster *cluster, uint32_t bucket, uint32_t node, uint64_t boot);
 static void break_link(struct cluster *cluster, uint32_t bucket, uint32_t node, uint64_t boot);
 static void tell_broken(struct cluster *cluster);
+static void on_requests(struct cluster *cluster, uint32_t bucket, struct msg_relay m);
 static void watch_locals(struct cluster *cluster);
 
 enum err cluster_new(const struct cluster_config *config, struct cluster **ret_cluster)
@@ -121,8 +123,11 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
         return;
     }
     switch (kind) {
-    case RELAY_PEER:
     case RELAY_REQUEST:
+        on_requests(cluster, bucket,
+                    (struct msg_relay){.kind = kind, .node = node, .boot = boot, .bytes = bytes});
+        break;
+    case RELAY_PEER:
     case RELAY_NOTICE:
     case RELAY_TICK:
     case RELAY_ENTRIES:
@@ -139,6 +144,22 @@ static void on_item(void *ctx, uint32_t node, uint64_t boot, uint32_t bucket, en
     case RELAY_DETOUR: /* peers keeps those */
         break;
     }
+}
+
+/* Reads that the read cache has don't wake the bucket's process, whichever node they come from. */
+static void on_requests(struct cluster *cluster, uint32_t bucket, struct msg_relay m)
+{
+    struct msg_relay replies = {.kind = RELAY_REPLY, .node = m.node, .boot = m.boot};
+    buf_clear(&cluster->shown, SHOWN_KEEP_BYTES);
+    buf_clear(&cluster->unshown, SHOWN_KEEP_BYTES);
+    m.bytes = router_show_to_node(cluster->config.router, bucket, m.bytes,
+                                  netd_env_ns(cluster->config.env), &cluster->shown,
+                                  &cluster->unshown);
+    replies.bytes = buf_span(&cluster->shown);
+    if (m.bytes.len > 0)
+        pass_to_local(cluster, bucket, &m);
+    if (replies.bytes.len > 0)
+        pass_to_peer(cluster, bucket, &replies);
 }
 
 static void on_reply_part(void *ctx, uint32_t node, uint32_t bucket)

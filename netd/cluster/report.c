@@ -2,6 +2,7 @@
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
+#include "netd/cluster/size_notes.h"
 #include "netd/cluster/strain_notes.h"
 #include "netd/cluster/zone_notes.h"
 
@@ -286,6 +287,7 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     strain_notes_pack(&view, &cluster->report_notes);
     zone_notes_pack(&view, cluster->config.config, buf_span(&cluster->zone_wait),
                     &cluster->report_notes);
+    size_notes_pack(&view, cluster->config.config->partition.count, &cluster->report_notes);
     for (uint32_t i = 0; i < view.node_count; i++) {
         if (view_shows(&view, i))
             rec_pack_report_node(&cluster->report_nodes, &view.nodes[i]);

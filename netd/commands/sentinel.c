@@ -58,6 +58,17 @@ void sentinel_tick(struct services *services, uint64_t now_ms)
         dismiss(services->clients);
 }
 
+struct endpoint sentinel_find_node(const struct client *client, const struct services *services,
+                                   uint32_t node)
+{
+    const struct asker asker = asker_of(client);
+    struct other other = {0};
+    if (node == services->config->node.index)
+        return asker.master;
+    (void)find_other(services, &asker, node, &other);
+    return other.at;
+}
+
 enum handled cmd_sentinel(struct request *request, struct args *args)
 {
     bool is_known = false;

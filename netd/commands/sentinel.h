@@ -8,3 +8,6 @@
 /* Updates services->contact, and tells clients what follows from it. Once before the first command,
  * then every 100 ms or more often. */
 void sentinel_tick(struct services *services, uint64_t now_ms);
+/* Where this client reaches a node; its port is 0 if that isn't known. */
+struct endpoint sentinel_find_node(const struct client *client, const struct services *services,
+                                   uint32_t node);

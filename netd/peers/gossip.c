@@ -83,6 +83,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
     const struct endpoints *own = &peers->endpoints;
     const size_t set_bytes = (peers->node_count + 7) / 8;
     uint64_t now = now_us(peers);
+    const bool is_dialled = to->detour.is_dialled || to->detour.through == NULL;
     peers->body.len = 0;
     msg_pack_gossip(&peers->body, &(struct msg_gossip){
                                       .age = peers->own.age_ms,
@@ -110,7 +111,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .neighbours = span_of(peers->neighbours.bits, set_bytes),
                                       .detoured = span_of(peers->detoured.bits, set_bytes),
                                       .overloads = peers->overloads,
-                                      .dialled = to->detour.is_dialled || to->detour.through == NULL,
+                                      .dialled = is_dialled,
                                   });
     return buf_span(&peers->body);
 }

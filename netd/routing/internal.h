@@ -130,6 +130,7 @@ struct router {
     bool *marks;
     bool marked; /* any of them */
     struct router_stats stats;
+    uint64_t erasures;
     struct call_list to_show; /* reads that a shelf may answer, since the last flush */
     LIST_HEAD(, far_append) far_appends;
     struct buf events;      /* from a shelf, on their way to who asked */
@@ -143,6 +144,13 @@ struct router {
 static inline void route_mark(struct route *route)
 {
     route->router->marks[route->bucket] = route->router->marked = true;
+}
+
+static inline void route_on_leader_lost(const struct route *route)
+{
+    const struct router_callbacks *callbacks = &route->router->callbacks;
+    if (callbacks->on_leader_lost != NULL)
+        callbacks->on_leader_lost(callbacks->ctx, route->bucket);
 }
 
 static inline bool route_has_room(const struct route *route)

@@ -139,6 +139,8 @@ void route_learn_leader(struct route *route, uint64_t leader, uint64_t term)
 {
     if (term < route->leader_term || (leader == 0 && term == route->leader_term))
         return;
+    if (term > route->leader_term)
+        route_on_leader_lost(route);
     route->leader_term = term;
     route->leader = leader;
     struct target *target = leader == 0 ? NULL : route_find_target(route, (uint32_t)(leader - 1));

@@ -79,6 +79,11 @@ void route_on_message(struct target *target, const struct msg *msg)
             router->callbacks.on_overdue(router->callbacks.ctx, target->route->bucket,
                                          &msg->u.overdue);
         break;
+    case TAG_group_news:
+        if (router->callbacks.on_group_news != NULL)
+            router->callbacks.on_group_news(router->callbacks.ctx, target->route->bucket,
+                                            target->node, &msg->u.group_news);
+        break;
     case TAG_reached:
         node_clock_learn(&router->clock, msg->u.reached.position);
         target->route->told |= target->local;
@@ -119,6 +124,9 @@ static void on_reply(struct target *target, uint64_t req_id, const struct msg *m
     bool refused = call != NULL && is_refusal(target, call, msg);
     if (call != NULL)
         call->in_flight = false;
+    if (call != NULL && call_is_append(call) &&
+        (call->msg.u.append_req.flags & APPEND_DELETES) != 0)
+        route->router->erasures++;
     if (msg->tag == TAG_append_reply || msg->tag == TAG_prepare_reply ||
         (msg->tag != TAG_fail_reply && call != NULL && call_needs_leader(call)))
         route->leader = target->node + 1;
@@ -340,6 +348,7 @@ void route_take_back_reads(struct route *route, struct target *target, bool all)
 
 void route_take_back(struct route *route, struct target *target)
 {
+    route_on_leader_lost(route);
     route_take_back_reads(route, target, true);
     /* The slots of the line stay until it is recalled. */
     route->line_is_void |= route->line_target == target && route->slots_used[SLOT_IN_LINE] > 0;

@@ -282,6 +282,23 @@ uint64_t router_next_position(struct router *router)
                    POSITION_FLOOR);
 }
 
+uint64_t router_erasures(const struct router *router)
+{
+    return router->erasures;
+}
+
+bool router_find_leader(struct router *router, uint32_t bucket, uint32_t *ret_node)
+{
+    struct route *route = &router->routes[bucket];
+    const struct target *leader = route->local;
+    if (route_has_others(route))
+        leader = route->leader != 0 ? route_find_target(route, (uint32_t)route->leader - 1) : NULL;
+    if (leader == NULL || !leader->up)
+        return false;
+    *ret_node = leader->node;
+    return true;
+}
+
 uint64_t router_now_ms(const struct router *router)
 {
     return router->now_ms;
@@ -304,6 +321,13 @@ void router_unfollow(struct router *router, uint32_t bucket, uint32_t partition)
     struct route *route = &router->routes[bucket];
     if (route->follow != NULL)
         target_unfollow(route->follow, partition);
+}
+
+void router_tell(struct router *router, uint32_t bucket, uint32_t node, const struct msg *msg)
+{
+    struct target *target = route_find_target(&router->routes[bucket], node);
+    if (target != NULL && target->up)
+        msg_pack(target_outbox(target), msg);
 }
 
 bool router_has_room(const struct router *router, uint32_t bucket)

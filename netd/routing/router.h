@@ -65,6 +65,12 @@ struct router_callbacks {
     void (*on_order_tail)(void *ctx, uint32_t bucket, const struct msg_order_tail *tail);
     /* The local process leads the bucket, and has had this hold for too long. May be NULL. */
     void (*on_overdue)(void *ctx, uint32_t bucket, const struct msg_overdue *overdue);
+    /* May be NULL. node: whose replica tells it. */
+    void (*on_group_news)(void *ctx, uint32_t bucket, uint32_t node,
+                          const struct msg_group_news *news);
+    /* What its leader was asked to remember may be forgotten. It must not call the router. May be
+     * NULL. */
+    void (*on_leader_lost)(void *ctx, uint32_t bucket);
     /* Called only after router_begin_positions. */
     struct clock_reading (*read_clocks)(void *ctx);
 };
@@ -141,6 +147,12 @@ bool router_bucket_was_led(const struct router *router, uint32_t bucket);
 bool router_bucket_is_up(const struct router *router, uint32_t bucket);
 bool router_bucket_is_down(const struct router *router, uint32_t bucket);
 
+/* Counts the answers to deletions. */
+uint64_t router_erasures(const struct router *router);
+/* Where the bucket's next append would go. False: no leader is known, or it can't be reached. */
+bool router_find_leader(struct router *router, uint32_t bucket, uint32_t *ret_node);
+/* A message that has no answer, to the replica on that node if it is up. */
+void router_tell(struct router *router, uint32_t bucket, uint32_t node, const struct msg *msg);
 /* Where the bucket's local process shows what is read. Used while router_local_state says that the
  * process is up. */
 void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf *shelf);
@@ -148,6 +160,10 @@ void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf
  * valid until the next call; the caller hands it to call->done. NULL: there is no further one. The
  * others leave with the flush. now_ns: the monotonic clock at this moment. */
 struct call *router_take_shown(struct router *router, uint64_t now_ns, struct msg *ret_reply);
+/* Requests of another node for the local process. Appends the answers that its shelf has to
+ * `replies`, and returns the other requests: a view of them, or of `rest`. */
+struct span router_show_to_node(struct router *router, uint32_t bucket, struct span requests,
+                                uint64_t now_ns, struct buf *replies, struct buf *rest);
 /* End of a turn: queues into outboxes, outboxes out. now_ns: the monotonic clock; it may have
  * another zero than now_ms. */
 void router_flush(struct router *router, uint64_t now_ms, uint64_t now_ns);

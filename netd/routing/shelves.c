@@ -1,4 +1,5 @@
 /* Reads that are answered from what a bucket's process shows in memory (proto/shelf.h). */
+#include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
 /* Memory kept for the next events. */
@@ -17,13 +18,17 @@ void router_set_shelf(struct router *router, uint32_t bucket, const struct shelf
     router->routes[bucket].has_shelf = true;
 }
 
+static bool is_plain_scan(const struct msg *msg)
+{
+    return msg->tag == TAG_scan_stream_req && msg->u.scan_stream_req.watermark == UINT64_MAX &&
+           msg->u.scan_stream_req.filter.len == 0;
+}
+
 static bool may_show(const struct route *route, const struct call *call)
 {
     const struct msg *msg = &call->msg;
     return route->has_shelf && runs_here(route) && !call->at_witness &&
-           (msg->tag == TAG_version_req ||
-            (msg->tag == TAG_scan_stream_req && msg->u.scan_stream_req.watermark == UINT64_MAX &&
-             msg->u.scan_stream_req.filter.len == 0));
+           (msg->tag == TAG_version_req || is_plain_scan(msg));
 }
 
 /* The events of a scan are fetched from memory while the call before it is answered. The first call
@@ -59,6 +64,50 @@ struct call *router_take_shown(struct router *router, uint64_t now_ns, struct ms
         call_list_add(&route->reads, call);
     }
     return NULL;
+}
+
+/* As the bucket would, it tells its `reached` ahead of the answer. */
+static bool answer_node(struct route *route, const struct msg *msg, uint64_t now_ns,
+                        struct buf *replies)
+{
+    struct router *router = route->router;
+    const struct msg_scan_stream_req *req = &msg->u.scan_stream_req;
+    struct msg_events_reply reply;
+    if (!is_plain_scan(msg) || req->partition >= router->config->partition.count ||
+        bucket_of((uint32_t)req->partition, router->route_count) != route->bucket ||
+        req->stream.len == 0 || req->stream.len > STREAM_ID_LEN_MAX)
+        return false;
+    buf_clear(&router->events, EVENTS_KEEP);
+    if (!shelf_scan(&route->shelf, req, now_ns, &router->events, &reply))
+        return false;
+    const uint64_t reached = shelf_reached(&route->shelf);
+    if (reached != 0)
+        msg_pack_reached(replies, &(struct msg_reached){.position = reached});
+    msg_pack_events_reply(replies, &reply);
+    route->shown++;
+    router->stats.shown++;
+    return true;
+}
+
+struct span router_show_to_node(struct router *router, uint32_t bucket, struct span requests,
+                                uint64_t now_ns, struct buf *replies, struct buf *rest)
+{
+    struct route *route = &router->routes[bucket];
+    struct span left = requests;
+    const uint8_t *kept = requests.ptr, *at = requests.ptr; /* what is between is for the process */
+    struct msg msg;
+    if (!route->has_shelf || !runs_here(route))
+        return requests;
+    for (; replies->len < EVENTS_KEEP && msg_unpack(&left, &msg) == ERR_OK; at = left.ptr) {
+        if (!answer_node(route, &msg, now_ns, replies))
+            continue;
+        buf_append(rest, kept, (size_t)(at - kept));
+        kept = left.ptr;
+    }
+    if (kept == requests.ptr)
+        return requests;
+    buf_append(rest, kept, (size_t)(requests.ptr + requests.len - kept));
+    return buf_span(rest);
 }
 
 static bool answer(struct route *route, struct call *call, uint64_t now_ns, struct msg *ret_reply)

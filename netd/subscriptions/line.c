@@ -1,4 +1,4 @@
-/* Who of a group's waiting consumers asks, and when. */
+/* Who of a group's waiting consumers asks which bucket, and when. */
 #include "netd/subscriptions/line.h"
 
 #include <search.h>
@@ -7,23 +7,29 @@
 #include "common/assert.h"
 #include "common/partition_map.h"
 #include "netd/subscriptions/tail.h"
-#include "netd/subscriptions/wait.h"
 #include "proto/groups.h"
 #include "proto/key.h"
 
-#define LOOK_MS 200u
-/* A waiter asks after so long if events are pending, or were passed over by the key's filter. */
-#define ASK_AGAIN_MS 1000u
-/* ... and if none are: another node may have moved or destroyed the group. */
-#define ASK_ANYWAY_MS 10000u
-/* In one look, about so many lines are checked for events that were passed over. Each of them then
- * asks all buckets: without a bound, every group would cost that while others' events arrive. */
-#define PASSED_OVER_CHECKS 10u
-/* A line outlives its last waiter, who will probably be back: following is much work. */
-#define KEPT_MS 2000u
+#define FAILED_REST_MS 1000u
+/* Of a bucket that tells no news. Each line adds a millisecond, up to FAILED_REST_MS. */
+#define POLL_REST_MS 50u
+/* No news should ever be lost. If some are, that is no reason to wait for ever. */
+#define QUIET_REST_MS 60000u
+/* A line outlives its last waiter, who will probably be back: a new one has to ask all buckets. */
+#define KEPT_MS    10000u
+#define WANTED_MAX 1024u
 
 struct line_name {
     struct span key, group;
+};
+
+/* What a line knows of a bucket. */
+struct source {
+    uint64_t rest_until_ms;  /* then it counts as having news; 0: it isn't resting */
+    uint32_t wanted;         /* so many more waiters should ask it */
+    uint32_t owed;           /* the node + 1 that expects a read or a pass; 0: none does */
+    bool has_news;           /* since it was last asked */
+    bool will_wake, is_full; /* by its last answer */
 };
 
 struct line {
@@ -31,37 +37,37 @@ struct line {
     struct buf texts; /* of the name */
     struct lines *lines;
     LIST_ENTRY(line) all;
-    struct key key;
-    struct filter *filter;
-    struct wait *wait; /* NULL until somebody sleeps; or there is no room: then it polls */
     TAILQ_HEAD(, waiter) sleepers;
     uint32_t members, asking;
-    bool due;     /* somebody is to ask, though no event is new */
-    bool pending; /* so an answer has said, since the line has last asked for that reason */
-    uint64_t asked_ms;
-    uint32_t count;  /* of the key's partitions */
-    uint64_t seen[]; /* for each: the group had nothing to give below this watermark */
+    uint64_t left_ms;      /* the last member */
+    uint64_t look_ms;      /* no rest ends earlier */
+    bool may_be_due;       /* false: no source is */
+    uint32_t first, count; /* the key's buckets */
+    struct source sources[];
 };
 
 static struct line *find(struct lines *lines, struct span key, struct span group);
 static int compare_names(const void *a, const void *b);
 static struct line *line_new(struct lines *lines, struct span key, struct span group);
 static void line_free(struct line *line);
-static void begin_wait(struct line *line);
-static bool has_passed_over(const struct line *line);
-static void saw(struct line *line, uint32_t source, uint64_t seen);
-static void dispatch(void *ctx);
-static void wake_first(struct line *line);
+static void end_rests(struct line *line);
+static void dispatch(struct line *line);
+static void pass(struct lines *lines, uint32_t bucket, uint32_t node, struct line_name name);
 
-static uint32_t partition_of(const struct line *line, uint32_t source)
-{
-    return line->count > 1 ? source : line->key.partition;
-}
-
-/* Without its wait. */
 static int64_t bytes_of(const struct line *line)
 {
-    return (int64_t)(sizeof *line + line->count * sizeof *line->seen + line->texts.cap);
+    return (int64_t)(sizeof *line + line->count * sizeof *line->sources + line->texts.cap);
+}
+
+static bool is_due(const struct source *source)
+{
+    return source->has_news || source->wanted > 0;
+}
+
+/* NULL: the key has no partition in that bucket. */
+static struct source *source_of(struct line *line, uint32_t bucket)
+{
+    return bucket - line->first < line->count ? &line->sources[bucket - line->first] : NULL;
 }
 
 void lines_join(struct lines *lines, struct span key, struct span group, struct waiter *waiter)
@@ -72,93 +78,119 @@ void lines_join(struct lines *lines, struct span key, struct span group, struct 
     waiter->line->members++;
 }
 
-void lines_stir(struct lines *lines, struct span key, struct span group)
+void lines_on_news(struct lines *lines, uint32_t bucket, uint32_t node,
+                   const struct msg_group_news *news)
 {
-    struct line *line = find(lines, key, group);
-    if (line == NULL)
+    struct line *line = find(lines, news->key, news->group);
+    struct source *source = line != NULL ? source_of(line, bucket) : NULL;
+    if (source == NULL) {
+        pass(lines, bucket, node, (struct line_name){news->key, news->group});
         return;
-    line->due = true;
+    }
+    source->has_news = line->may_be_due = true;
+    source->owed = node + 1;
     dispatch(line);
 }
 
-void lines_tick(struct lines *lines, uint64_t now_ms, bool others)
+void lines_on_leader_lost(struct lines *lines, uint32_t bucket)
+{
+    struct line *line;
+    LIST_FOREACH(line, &lines->all, all)
+    {
+        struct source *source = source_of(line, bucket);
+        if (source != NULL && (source->will_wake || line->asking > 0))
+            source->has_news = line->may_be_due = true;
+    }
+}
+
+void lines_tick(struct lines *lines, uint64_t now_ms)
 {
     lines->now_ms = now_ms;
-    if (now_ms < lines->next_look_ms)
-        return;
-    lines->next_look_ms = now_ms + LOOK_MS;
-    const uint64_t checked_every = lines->count / PASSED_OVER_CHECKS + 1;
-    uint64_t turn = lines->looks++;
     for (struct line *line = LIST_FIRST(&lines->all), *next; line != NULL; line = next) {
         next = LIST_NEXT(line, all);
-        const bool is_checked = turn++ % checked_every == 0;
-        uint64_t quiet_ms = now_ms - line->asked_ms;
-        if (line->members == 0 && quiet_ms >= KEPT_MS) {
+        if (line->members == 0 && now_ms - line->left_ms >= KEPT_MS) {
             line_free(line);
-        } else if (quiet_ms + LOOK_MS > ASK_AGAIN_MS && !TAILQ_EMPTY(&line->sleepers) &&
-                   (line->pending || line->wait == NULL || (is_checked && has_passed_over(line)) ||
-                    (others && quiet_ms >= ASK_ANYWAY_MS))) {
-            line->pending = false;
-            line->due = true;
+        } else if (line->members > 0) {
+            if (now_ms >= line->look_ms)
+                end_rests(line);
             dispatch(line);
         }
     }
 }
 
-uint32_t waiter_first_bucket(const struct waiter *waiter, uint32_t random)
+/* --- waiters --- */
+
+/* Only the bucket can say that the group is full, or what has gone wrong: a new command hears it.
+ */
+uint32_t waiter_pick(const struct waiter *waiter, const bool *done, uint32_t from)
 {
     const struct line *line = waiter->line;
-    /* Not always the first one: a busy partition would keep all others waiting. */
-    for (uint32_t i = 0; line != NULL && line->wait != NULL && i < line->count; i++) {
-        uint32_t source = (random % line->count + i) % line->count;
-        if (wait_need(line->wait, source) > wait_seen(line->wait, source))
-            return bucket_of(partition_of(line, source), line->lines->bucket_count);
+    uint32_t second = LINE_NO_BUCKET;
+    for (uint32_t i = 0, at = from; i < line->count; i++, at = at + 1 < line->count ? at + 1 : 0) {
+        const struct source *source = &line->sources[at];
+        const bool is_polled = !source->will_wake && source->rest_until_ms != 0;
+        if (done[at])
+            continue;
+        if (is_due(source))
+            return at;
+        if (second == LINE_NO_BUCKET && (source->is_full || (is_polled && !waiter->was_woken)))
+            second = at;
     }
-    return random;
+    return second;
 }
 
-void waiter_note(struct waiter *waiter, uint32_t bucket, const struct msg_group_reply *reply)
+void waiter_ask(struct waiter *waiter, uint32_t bucket)
 {
-    struct line *line = waiter->line;
-    line->pending |= reply == NULL || reply->pending;
-    /* Its news wake nobody again: it is asked after a second. */
-    for (uint32_t i = 0; reply == NULL && line->wait != NULL && i < line->count; i++) {
-        if (bucket_of(partition_of(line, i), line->lines->bucket_count) == bucket)
-            saw(line, i, wait_need(line->wait, i));
-    }
-    if (reply == NULL || reply->more)
-        return;
-    /* All who wait get the same refusal, one after another. */
-    line->due |= reply->outcome == GROUP_NO_KEY || reply->outcome == GROUP_NO_GROUP;
-    struct group_place place;
-    for (struct span list = reply->seen; place_next(&list, &place);) {
-        uint32_t source = line->count > 1 ? place.partition : 0;
-        if (source < line->count)
-            saw(line, source, place.number);
-    }
+    struct source *source = &waiter->line->sources[bucket];
+    waiter->line->asking += !waiter->asks;
+    waiter->asks = true;
+    waiter->open = bucket + 1;
+    source->wanted -= source->wanted > 0;
+    source->has_news = false;
+    source->owed = 0;
+    source->rest_until_ms = 0;
 }
 
-void waiter_has_asked(struct waiter *waiter, bool more)
+void waiter_note(struct waiter *waiter, const struct msg_group_reply *reply)
 {
     struct line *line = waiter->line;
-    line->asking -= waiter->asks;
+    struct source *source = &line->sources[waiter->open - 1];
+    waiter->open = 0;
+    source->will_wake = reply != NULL && reply->will_wake != 0;
+    source->is_full = reply != NULL && reply->outcome >= GROUP_FULL;
+    if (reply != NULL && reply->more && reply->found.len > 0)
+        source->wanted = (uint32_t)min_u64(source->wanted + 2, WANTED_MAX);
+    else /* all who wait get the same refusal, one after another */
+        source->wanted =
+            reply != NULL && (reply->more || (reply->outcome != GROUP_DONE && !source->is_full));
+    line->may_be_due |= source->wanted > 0;
+    const uint64_t poll_ms = reply != NULL ? POLL_REST_MS + line->lines->count : FAILED_REST_MS;
+    source->rest_until_ms = line->lines->now_ms +
+                            (source->will_wake ? QUIET_REST_MS : min_u64(poll_ms, FAILED_REST_MS));
+    line->look_ms = min_u64(line->look_ms, source->rest_until_ms);
+}
+
+bool waiter_expects_news(const struct waiter *waiter)
+{
+    for (uint32_t i = 0; i < waiter->line->count; i++) {
+        if (waiter->line->sources[i].will_wake)
+            return true;
+    }
+    return false;
+}
+
+void waiter_has_asked(struct waiter *waiter)
+{
+    waiter->line->asking -= waiter->asks;
     waiter->asks = false;
-    for (unsigned i = 0; more && i < 2 && !TAILQ_EMPTY(&line->sleepers); i++)
-        wake_first(line);
-    /* After an empty answer it goes back to sleep at once, and that looks for news. */
-    if (!waiter->first || more)
-        dispatch(line);
+    dispatch(waiter->line);
 }
 
 void waiter_sleep(struct waiter *waiter)
 {
     struct line *line = waiter->line;
-    if (line->wait == NULL && hubs_have_room(line->lines->hubs, wait_bytes(line->count)))
-        begin_wait(line);
-    if (TAILQ_EMPTY(&line->sleepers))
-        line->asked_ms = line->lines->now_ms;
     waiter->asleep = true;
-    if (waiter->first)
+    if (waiter->was_woken)
         TAILQ_INSERT_HEAD(&line->sleepers, waiter, sleepers);
     else
         TAILQ_INSERT_TAIL(&line->sleepers, waiter, sleepers);
@@ -178,12 +210,15 @@ void waiter_leave(struct waiter *waiter)
     if (line == NULL)
         return;
     waiter_get_up(waiter);
-    line->asking -= waiter->asks;
+    if (waiter->open != 0)
+        line->sources[waiter->open - 1].has_news = line->may_be_due = true;
     if (--line->members == 0)
-        line->asked_ms = line->lines->now_ms;
+        line->left_ms = line->lines->now_ms;
+    waiter_has_asked(waiter);
     waiter->line = NULL;
-    dispatch(line);
 }
+
+/* --- lines --- */
 
 static struct line *find(struct lines *lines, struct span key, struct span group)
 {
@@ -203,15 +238,21 @@ static struct line *line_new(struct lines *lines, struct span key, struct span g
     struct buf texts = {0};
     buf_append_span(&texts, key);
     buf_append_span(&texts, group);
-    struct key parsed = key_parse(span_of(texts.ptr, key.len), lines->hubs->partition_count);
-    uint32_t count = parsed.kind == KEY_OF_GROUPS ? lines->hubs->partition_count : 1;
-    struct line *line = calloc(1, sizeof *line + count * sizeof *line->seen);
+    const struct key parsed = key_parse(key, lines->hubs->partition_count);
+    const bool is_of_all = parsed.kind == KEY_OF_GROUPS;
+    const uint32_t count = is_of_all ? lines->bucket_count : 1;
+    struct line *line = calloc(1, sizeof *line + count * sizeof *line->sources);
     ASSERT(line != NULL);
-    *line = (struct line){.name = {parsed.text, span_of(texts.ptr + key.len, group.len)},
-                          .texts = texts,
-                          .lines = lines,
-                          .key = parsed,
-                          .count = count};
+    *line = (struct line){
+        .name = {span_of(texts.ptr, key.len), span_of(texts.ptr + key.len, group.len)},
+        .texts = texts,
+        .lines = lines,
+        .look_ms = UINT64_MAX,
+        .may_be_due = true,
+        .first = is_of_all ? 0 : bucket_of(parsed.partition, lines->bucket_count),
+        .count = count};
+    for (uint32_t i = 0; i < count; i++)
+        line->sources[i].has_news = true;
     TAILQ_INIT(&line->sleepers);
     LIST_INSERT_HEAD(&lines->all, line, all);
     lines->count++;
@@ -227,69 +268,49 @@ static void line_free(struct line *line)
     LIST_REMOVE(line, all);
     line->lines->count--;
     hubs_charge(line->lines->hubs, -bytes_of(line));
-    if (line->wait != NULL)
-        wait_free(line->wait);
-    filter_free(line->filter);
     buf_release(&line->texts);
     free(line);
 }
 
-static void begin_wait(struct line *line)
+static void end_rests(struct line *line)
 {
-    struct buf filter = {0}, sources = {0};
-    key_pack_filter(&line->key, &filter);
-    enum err err = filter_new(buf_span(&filter), &line->filter);
-    ASSERT(err == ERR_OK);
-    for (uint32_t i = 0; i < line->count; i++) {
-        struct wait_source source = {
-            .partition = partition_of(line, i), .seen = line->seen[i], .filter = line->filter};
-        if (line->key.kind == KEY_STREAM) {
-            source.stream = line->key.name;
-            source.key = line->key.partition_key;
-        }
-        BUF_PUSH(struct wait_source, &sources, source);
+    line->look_ms = UINT64_MAX;
+    for (struct source *source = line->sources; source < line->sources + line->count; source++) {
+        if (source->rest_until_ms > line->lines->now_ms)
+            line->look_ms = min_u64(line->look_ms, source->rest_until_ms);
+        else if (source->rest_until_ms != 0)
+            source->has_news = line->may_be_due = true;
     }
-    line->wait = wait_new(line->lines->hubs, BUF_ITEMS(struct wait_source, &sources), line->count,
-                          dispatch, line);
-    buf_release(&filter);
-    buf_release(&sources);
 }
 
-/* The buckets should look at these events, too: until then they count as the group's lag. */
-static bool has_passed_over(const struct line *line)
+static bool has_due(struct line *line)
 {
-    for (uint32_t i = 0; line->filter != NULL && i < line->count; i++) {
-        if (wait_seen(line->wait, i) > line->seen[i])
-            return true;
+    uint32_t i = 0;
+    while (line->may_be_due && i < line->count && !is_due(&line->sources[i]))
+        i++;
+    return line->may_be_due &= i < line->count;
+}
+
+/* Each waiter that is woken takes one due question at once. Those who are asking go on to the rest,
+ * or their end comes here again. */
+static void dispatch(struct line *line)
+{
+    for (struct waiter *waiter; (waiter = TAILQ_FIRST(&line->sleepers)) != NULL && has_due(line);) {
+        waiter_get_up(waiter);
+        waiter->was_woken = true;
+        waiter->woken(waiter);
     }
-    return false;
+    for (uint32_t i = 0; line->may_be_due && line->asking == 0 && i < line->count; i++) {
+        struct source *source = &line->sources[i];
+        if (source->owed != 0)
+            pass(line->lines, line->first + i, source->owed - 1, line->name);
+        source->owed = 0;
+    }
 }
 
-static void saw(struct line *line, uint32_t source, uint64_t seen)
+static void pass(struct lines *lines, uint32_t bucket, uint32_t node, struct line_name name)
 {
-    line->seen[source] = max_u64(line->seen[source], seen);
-    if (line->wait != NULL)
-        wait_saw(line->wait, source, seen);
-}
-
-/* Wakes a waiter if there is a reason to, unless one is asking: its end looks again. */
-static void dispatch(void *ctx)
-{
-    struct line *line = ctx;
-    if (line->asking > 0 || TAILQ_EMPTY(&line->sleepers) ||
-        (!line->due && (line->wait == NULL || wait_begin(line->wait))))
-        return;
-    if (line->due)
-        line->asked_ms = line->lines->now_ms;
-    line->due = false;
-    wake_first(line);
-}
-
-static void wake_first(struct line *line)
-{
-    struct waiter *waiter = TAILQ_FIRST(&line->sleepers);
-    waiter_get_up(waiter);
-    waiter->asks = waiter->first = true;
-    line->asking++;
-    waiter->woken(waiter);
+    const struct msg msg = {.tag = TAG_group_pass,
+                            .u.group_pass = {.key = name.key, .group = name.group}};
+    lines->pass(lines->ctx, bucket, node, &msg);
 }

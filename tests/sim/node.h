@@ -22,7 +22,7 @@ enum node_end { NODE_KILLED, NODE_POWER_CUT, NODE_STOPPED };
 struct node_faults {
     uint64_t read_error, write_error, sync_error, other_error;
     uint64_t latency_ns_min, latency_ns_max, sync_ns_min, sync_ns_max;
-    uint64_t cold_read_ns; /* the page cache has nothing, and a read takes so long; 0: it may have */
+    uint64_t cold_read_ns; /* if not 0: the page cache has nothing, and a read takes so long */
     uint64_t hangs_until_ns; /* no operation of a job ends before */
     unsigned threads;        /* of the pool */
 };

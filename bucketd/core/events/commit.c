@@ -14,8 +14,8 @@
 /* When no scan has used a gap for so many events, appends stop keeping the gaps open. */
 #define GAPS_UNUSED_EVENTS 1000000u
 
-static void show_to_gaps(struct partitions *partitions, const struct tail_entry *tail,
-                         struct lsn at, struct span written);
+static void show_to_filters(struct partitions *partitions, const struct tail_entry *tail,
+                            struct lsn at, struct span written);
 static void publish(struct partitions *partitions, const struct tail_entry *entry, struct lsn at,
                     struct span written);
 static void show(struct partitions *partitions, const struct wal_entry *entry);
@@ -107,8 +107,9 @@ uint64_t commit_up_to(struct partitions *partitions, uint64_t idx, struct lsn at
     uint64_t events = 0;
     for (uint64_t i = wal_commit_idx(wal) + 1; i <= idx; i++) {
         const struct tail_entry *entry = wal_tail_entry(wal, i);
-        if (gaps_are_open(&partitions->gaps) && entry->kind == ENTRY_TX)
-            show_to_gaps(partitions, entry, at, written);
+        if ((gaps_are_open(&partitions->gaps) || partitions->wakeups->count > 0) &&
+            entry->kind == ENTRY_TX)
+            show_to_filters(partitions, entry, at, written);
         set_reached(partitions, entry->stamps.reached);
         if (awaited)
             derived_on_commit(partitions->derived, i);
@@ -205,24 +206,30 @@ static uint64_t end_of_gap(void *ctx, uint32_t partition)
 
 /* Before the entry counts as committed. Filters don't look at contents, so nothing is decompressed.
  */
-static void show_to_gaps(struct partitions *partitions, const struct tail_entry *tail,
-                         struct lsn at, struct span written)
+static void show_to_filters(struct partitions *partitions, const struct tail_entry *tail,
+                            struct lsn at, struct span written)
 {
     const struct entry_head head = wal_tail_head(tail);
     const struct wal_entry entry = {.offset = tail->at.offset,
                                     .head = &head,
                                     .bytes = entry_bytes(partitions, tail, at, written)};
     struct gaps *gaps = &partitions->gaps;
+    struct wakeups *wakeups = partitions->wakeups;
+    const bool has_gaps = gaps_are_open(gaps);
     uint64_t shown = 0;
     struct event_view event;
     uint32_t offset;
     for (uint64_t next = 0; wal_entry_event(&entry, &next, NULL, &event, &offset) == ERR_OK;
          shown++) {
-        if (!PLANTED(partitions->config, PLANT_GAP_STAYS_OPEN))
+        if (wakeups->count > 0)
+            wakeups_on_event(wakeups, tail->idx, event.partition, FILTER_EVENT(&event));
+        if (has_gaps && !PLANTED(partitions->config, PLANT_GAP_STAYS_OPEN))
             gaps_show_event(gaps, event.partition, event.sequence, event.position,
                             FILTER_EVENT(&event));
     }
-    if (shown != tail->count || gaps->unused_for >= GAPS_UNUSED_EVENTS)
+    if (shown != tail->count && wakeups->count > 0)
+        wakeups_on_event(wakeups, tail->idx, tail->partition, NULL);
+    if (has_gaps && (shown != tail->count || gaps->unused_for >= GAPS_UNUSED_EVENTS))
         gaps_close_all(gaps, end_of_gap, partitions);
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "bucketd/core/derived/derived.h"
+#include "bucketd/core/groups/wakeups.h"
 #include "bucketd/core/raft/raft.h"
 #include "proto/gaps.h"
 #include "proto/shelf.h"
@@ -29,6 +30,7 @@ struct partitions {
     const struct wal_config *config;
     const struct raft *raft;
     struct derived *derived;
+    struct wakeups *wakeups;
     struct format_salt salt;
     uint32_t bucket, bucket_count; /* partition i * bucket_count + bucket is list[i] */
     struct partition *list;

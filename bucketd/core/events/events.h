@@ -120,6 +120,11 @@ struct stamps {
     struct lane lane;
     uint64_t term;
     uint64_t high; /* in that term: the next event comes above it; 0: it needs no position */
+    uint64_t asked; /* the highest position that a reader has had closed; 0: none of late */
+    struct last_bound {
+        uint64_t position, ns, stored; /* when it was written for readers; ns 0: none was */
+        uint64_t ahead;
+    } bound;
 };
 
 struct expiry {
@@ -165,6 +170,7 @@ struct own_scan {
 struct group_requests {
     struct ledger *ledger;
     struct group_settings settings;
+    struct wakeups wakeups;
     TAILQ_HEAD(, group_task) tasks; /* that aren't answered, the oldest first */
     uint32_t task_count;
     bool arrived;         /* some haven't had their first step: the next turn takes them together */
@@ -390,6 +396,8 @@ enum err stamps_close(struct events *events, uint32_t link,
 /* Nothing is stored at or below this position any more, by any leader once the log is committed.
  * ERR_AGAIN, ERR_FULL. */
 enum err stamps_promise(struct events *events, uint64_t position) MUST_CHECK;
+/* Before a flush, if stamps.asked isn't 0. */
+void stamps_renew(struct events *events);
 uint64_t stamps_high(struct events *events);
 /* Its position would lie above its deadline. */
 bool stamps_is_late(struct events *events, const struct msg_append_req *req);
@@ -449,6 +457,7 @@ void groups_answer_count(struct events *events, uint32_t link, const struct msg_
 void groups_retry_waiting(struct events *events);
 /* Goes on with what nobody waits for. Returns the next wanted time. */
 uint64_t groups_turn(struct events *events);
+void groups_on_pass(struct events *events, const struct msg_group_pass *pass);
 void groups_link_lost(struct events *events, uint32_t link);
 void groups_release(struct events *events);
 

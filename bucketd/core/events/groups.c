@@ -28,6 +28,7 @@ struct group_task {
     struct key key;
     struct known known;
     uint64_t watermark;  /* of a stream's partition, when `known` was begun */
+    uint64_t seen_idx;   /* the commit index then */
     uint64_t held_bytes; /* its part of the groups' */
 
     struct buf wishes;      /* struct wish, of the last decision */
@@ -130,12 +131,20 @@ uint64_t groups_turn(struct events *events)
     return events->groups.arrived ? now_of(events) : next_ns;
 }
 
+void groups_on_pass(struct events *events, const struct msg_group_pass *pass)
+{
+    const struct group *group = groups_find(&events->groups.ledger->newest, pass->key, pass->group);
+    if (group != NULL)
+        wakeups_on_pass(group);
+}
+
 /* Its request is sent again. If both gave events, those of one would reach nobody. */
 void groups_link_lost(struct events *events, uint32_t link)
 {
     struct group_task *task;
     TAILQ_FOREACH(task, &events->groups.tasks, all)
     task->over |= task->link == link;
+    wakeups_on_link_lost(&events->groups.wakeups, link);
 }
 
 void groups_release(struct events *events)
@@ -145,6 +154,7 @@ void groups_release(struct events *events)
         next = TAILQ_NEXT(task, all);
         task_free(task);
     }
+    wakeups_release(&events->groups.wakeups);
     decision_release(&events->groups.decision);
     buf_release(&events->groups.joint.bytes);
     buf_release(&events->groups.seen);
@@ -492,6 +502,7 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
         return ERR_OK;
     uint32_t partition, count = groups_partitions(groups, key, &partition);
     ends->len = 0;
+    task->seen_idx = wal_commit_idx(events->wal);
     for (uint32_t i = 0; i < count;
          i++, partition = partition_after(partition, groups->bucket_count)) {
         task->watermark = commit_partition(&events->partitions, partition)->watermark;
@@ -524,8 +535,10 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
         decision_renew_leases(decision, group);
         decision_note_read(decision, group);
         group->turn += task->req.op == GROUP_READ;
-        if (task->req.op == GROUP_MOVE)
+        if (task->req.op == GROUP_MOVE) {
             lag_forget(group);
+            wakeups_on_move(group);
+        }
         if (decision->is_limited)
             figures_warn(events, groups, group);
     }
@@ -539,6 +552,11 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     if (task->req.op == GROUP_CREATE ||
         (task->req.op == GROUP_READ && group != NULL && decision->found.len == 0))
         skips_open_for_group(&events->partitions, &task->key);
+    if (task->req.op == GROUP_READ && group != NULL && decision->reply.outcome != GROUP_TOO_MANY) {
+        wakeups_on_read(&events->groups.wakeups, group, task->link, decision, task->seen_idx,
+                        wal_commit_idx(events->wal));
+        decision->reply.will_wake = (task->req.flags & GROUP_WAKE) != 0;
+    }
     answer(task, decision->needs_entry);
     return ERR_OK;
 }

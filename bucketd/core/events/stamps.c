@@ -1,14 +1,22 @@
 /* The leader gives each event its position, and promises that none will come below a given one
- * (docs/order.md). It reads no clock: netd proposes, and the leader keeps the log sorted.
+ * (docs/order.md). Positions come from no clock here: netd proposes, and the leader keeps the log
+ * sorted.
  *
  * A promise must outlive its leader. So the log has a bound at or above it, and each term begins
- * above all bounds. A bound lies far enough ahead that most promises write nothing. */
+ * above all bounds. A bound lies far enough ahead that most promises write nothing. While readers
+ * ask, the next one shares the sync of an append. A bucket with too few appends for that puts it
+ * further ahead, at the price of a longer jump of its positions if its leader changes. */
 #include "bucketd/core/events/events.h"
 
 #include <inttypes.h>
 
+/* Events for each bound, from which on a bucket isn't quiet. */
+#define BUSY_EVENTS 8U
+
 static uint64_t *high_of(struct events *events);
-static enum err write_bound(struct events *events, uint64_t position);
+static enum err promise(struct events *events, uint64_t position, bool is_for_reader);
+static enum err write_readers_bound(struct events *events, uint64_t position);
+static enum err write_bound(struct events *events, uint64_t bound);
 static void answer(struct events *events, uint32_t link, const struct msg_close_req *req);
 static bool answers_early(const struct events *events);
 
@@ -52,7 +60,7 @@ enum err stamps_close(struct events *events, uint32_t link, const struct msg_clo
                      events->config->bucket, events->damage.segment, events->damage.offset);
         return ERR_OK;
     }
-    const enum err err = stamps_promise(events, position);
+    const enum err err = promise(events, position, true);
     if (err == ERR_AGAIN)
         return err;
     if (err != ERR_OK) {
@@ -61,17 +69,37 @@ enum err stamps_close(struct events *events, uint32_t link, const struct msg_clo
                      events->config->bucket);
         return ERR_OK;
     }
+    events->stamps.asked = max_u64(events->stamps.asked, position);
     answer(events, link, req);
     return ERR_OK;
 }
 
 enum err stamps_promise(struct events *events, uint64_t position)
 {
+    return promise(events, position, false);
+}
+
+void stamps_renew(struct events *events)
+{
+    struct stamps *stamps = &events->stamps;
+    const uint64_t reached = wal_reached(events->wal);
+    if (!raft_takes_appends(events->raft) || stamps->bound.ns == 0 ||
+        reached > stamps->asked + POSITION_BOUND_AHEAD_QUIET)
+        stamps->asked = 0;
+    else if (wal_high(events->wal) < reached + stamps->bound.ahead / 2)
+        (void)write_readers_bound(events, reached);
+}
+
+static enum err promise(struct events *events, uint64_t position, bool is_for_reader)
+{
     /* Until an entry of this term is committed, a tail of an earlier one can come back. */
     if (!raft_takes_appends(events->raft))
         return ERR_AGAIN;
     uint64_t *high = high_of(events);
-    const enum err err = position > wal_high(events->wal) ? write_bound(events, position) : ERR_OK;
+    enum err err = ERR_OK;
+    if (position > wal_high(events->wal))
+        err = is_for_reader ? write_readers_bound(events, position)
+                            : write_bound(events, position + POSITION_BOUND_AHEAD);
     if (err == ERR_OK && !PLANTED(events->config, PLANT_RAISE_HIGH))
         *high = max_u64(*high, position);
     return err;
@@ -103,8 +131,25 @@ static uint64_t *high_of(struct events *events)
     return &stamps->high;
 }
 
+/* Positions that have outrun the time come from another bucket's jump. A far bound would add to it
+ * at the next change of a leader. */
+static enum err write_readers_bound(struct events *events, uint64_t position)
+{
+    struct stamps *stamps = &events->stamps;
+    const uint64_t now_ns = events->env->ops->now_ns(events->env), stored = events->counts.stored;
+    const bool is_quiet =
+        stamps->bound.ns != 0 && stored < stamps->bound.stored + BUSY_EVENTS &&
+        position < stamps->bound.position + (now_ns - stamps->bound.ns) + POSITION_BOUND_AHEAD / 2;
+    const uint64_t ahead = is_quiet ? POSITION_BOUND_AHEAD_QUIET : POSITION_BOUND_AHEAD;
+    const uint64_t high = wal_high(events->wal);
+    const enum err err = position + ahead > high ? write_bound(events, position + ahead) : ERR_OK;
+    if (err == ERR_OK)
+        stamps->bound = (struct last_bound){position, now_ns, stored, ahead};
+    return err;
+}
+
 /* ERR_AGAIN: it must wait for room; ERR_FULL. */
-static enum err write_bound(struct events *events, uint64_t position)
+static enum err write_bound(struct events *events, uint64_t bound)
 {
     if (PLANTED(events->config, PLANT_BOUND) && wal_high(events->wal) != 0)
         return ERR_OK;
@@ -113,7 +158,7 @@ static enum err write_bound(struct events *events, uint64_t position)
     if (err != ERR_OK)
         return err;
     (void)high_of(events); /* a single replica may have begun its term just now */
-    (void)wal_append_bound(events->wal, position + POSITION_BOUND_AHEAD);
+    (void)wal_append_bound(events->wal, bound);
     return ERR_OK;
 }
 

@@ -93,6 +93,25 @@ void rules_claim(struct decision *decision)
     }
 }
 
+uint64_t rules_free_ns(const struct group_settings *settings, const struct groups *groups,
+                       struct group *group, uint64_t now_ns)
+{
+    const struct decision question = {
+        .settings = settings, .groups = groups, .group = group, .now_ns = now_ns};
+    uint64_t since_ns = UINT64_MAX;
+    for (uint32_t i = 0; group->pending > 0 && i < group->part_count; i++) {
+        struct part *part = &group->parts[i];
+        if (part->count == 0)
+            continue;
+        part->quiet = find_quiet(&question, part);
+        if (part_seek(part, part->quiet.below) < part->count)
+            return now_ns;
+        since_ns = min_u64(since_ns, part->quiet.since_ns);
+    }
+    return since_ns != UINT64_MAX && group_is_ordered(group) ? since_ns + settings->lease_ns
+                                                             : UINT64_MAX;
+}
+
 /* Beyond the shared limit, groups that have little pending go on with a reserve. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group)
 {

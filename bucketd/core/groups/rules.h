@@ -70,6 +70,10 @@ void decision_note_read(const struct decision *decision, struct group *group);
 /* --- give.c --- */
 void rules_read(struct decision *decision);
 void rules_claim(struct decision *decision);
+/* When a read can next give one of the pending events, at the earliest: now_ns, the end of a lease,
+ * or UINT64_MAX. The group remembers what this has found out. */
+uint64_t rules_free_ns(const struct group_settings *settings, const struct groups *groups,
+                       struct group *group, uint64_t now_ns);
 /* How many further events may become pending in a group, by the limit that all of them share. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group);
 

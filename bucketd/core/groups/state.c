@@ -159,6 +159,7 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
     struct group *group = slot_get(&groups->by_number, change->group);
     if (group == NULL || change->kind == CHANGE_CREATE)
         return group == NULL && change->kind == CHANGE_CREATE && create(groups, change, now_ns);
+    group_touch_wakeup(group);
     if (change->kind == CHANGE_NAME)
         return name_consumer(groups, group, change, now_ns);
     struct part *part = group_find_part(group, change->place.partition);
@@ -206,6 +207,9 @@ static void destroy(struct groups *groups, struct group *group)
     for (uint32_t i = 0; i < group->part_count; i++)
         clear_part(groups, group, &group->parts[i]);
     chains_on_destroyed(groups, group);
+    group_touch_wakeup(group);
+    if (group->wakeup != NULL)
+        group->wakeup->group = NULL;
     groups->parts -= group->part_count;
     for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
         free(BUF_ITEMS(struct consumer *, &group->consumers)[i]);

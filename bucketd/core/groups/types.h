@@ -7,6 +7,7 @@
 
 #include "bucketd/core/groups/changes.h"
 #include "common/hash_index.h"
+#include "common/timers.h"
 #include "proto/key.h"
 
 #define NO_PENDING UINT64_MAX
@@ -56,6 +57,13 @@ struct consumer {
     uint64_t given_ns; /* the leader's: when it last got an event; 0: never */
 };
 
+/* What a group knows of its wakeup (wakeups.h), which outlives it. */
+struct wakeup_hook {
+    struct timer timer; /* it fires as soon as the group has changed */
+    struct timers *timers;
+    struct group *group; /* NULL: it is gone */
+};
+
 struct group {
     struct label label;
     uint32_t number;
@@ -65,6 +73,7 @@ struct group {
     struct buf holders;   /* the same by holder; NULL: a free number */
     uint64_t pending;     /* in all parts */
     /* The leader's: */
+    struct wakeup_hook *wakeup; /* NULL: no consumer waits */
     uint64_t acknowledged;
     uint64_t swept_ns;   /* when consumers were last looked for that have left */
     uint64_t warn_at_ns; /* from then on the log may say that it is at a limit */
@@ -91,6 +100,12 @@ struct groups {
 static inline bool group_is_ordered(const struct group *group)
 {
     return group->key.kind != KEY_STREAM;
+}
+
+static inline void group_touch_wakeup(const struct group *group)
+{
+    if (group->wakeup != NULL)
+        timers_set(group->wakeup->timers, &group->wakeup->timer, 0);
 }
 
 /* The index of the first event whose number isn't below this one. */

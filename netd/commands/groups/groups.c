@@ -6,7 +6,6 @@
 static group_starter start_group, start_ack, start_nack;
 static group_step on_created, on_changed, on_acknowledged, on_given_back;
 static bool is_complete(struct group_work *work);
-static void stir(const struct group_work *work);
 
 enum handled cmd_xgroup(struct request *request, struct args *args)
 {
@@ -71,7 +70,6 @@ static void on_changed(struct group_work *work)
 {
     struct request *request = work->request;
     uint64_t op = work->req.op, outcome;
-    stir(work);
     if (!is_complete(work) || !group_outcome(work, &outcome))
         ; /* the error is written */
     else if (outcome != GROUP_DONE && !(op == GROUP_DESTROY && outcome == GROUP_NO_GROUP))
@@ -142,14 +140,7 @@ static enum handled start_nack(struct group_work *work, struct args *args)
 
 static void on_given_back(struct group_work *work)
 {
-    stir(work);
     if (group_succeeded(work))
         resp_number(request_out(work->request), (int64_t)group_sum(work));
     group_end(work);
-}
-
-/* Consumers that wait at this node may get events now, or an error. */
-static void stir(const struct group_work *work)
-{
-    lines_stir(&work->request->services->lines, work->req.key, work->req.group);
 }

@@ -1,6 +1,7 @@
 /* XREADGROUP. Its keys are read one after another. For a key of all partitions the buckets are
  * asked one after another, too, and the first one that has events gives the key's whole answer. So
- * there is one entry in one log and one lease, and nothing is merged.
+ * there is one entry in one log and one lease, and nothing is merged. A read that blocks skips the
+ * buckets that will tell when they have events (netd/subscriptions/line.h).
  *
  * Events that were given and won't reach the client are given back. */
 #include <stdlib.h>
@@ -10,6 +11,9 @@
 #include "common/data_format.h"
 #include "netd/commands/block.h"
 #include "netd/commands/groups/work.h"
+
+/* A read that blocks for less asks all buckets: their news might come too late for it. */
+#define NEWS_MS_MAX 100u
 
 struct source {
     struct waiter waiter; /* with BLOCK */
@@ -30,19 +34,19 @@ struct group_reading {
     struct buf out; /* the keys that have an answer */
     uint32_t found;
     struct buf gifts; /* struct gift */
-    bool slept, delivered;
+    bool trusts_news, slept, delivered;
     uint64_t charged; /* among the memory of blocked reads */
 
     /* A round goes through the sources from `at` up to `end`. */
     uint32_t at, end;
-    bool heard;         /* some bucket has answered in it */
+    bool heard;         /* some bucket has answered in it, or will tell its news */
     bool failed;        /* some bucket hasn't ... */
     struct msg failure; /* ... and this came of the first one */
     struct buf failure_text;
 
     /* The buckets of the source at hand. */
     struct buf drained; /* bool for each: it has nothing more, or has failed */
-    uint32_t turn, asked, left, full;
+    uint32_t turn, asked, full;
     bool is_starved; /* one has events, and no room for them because of other groups */
 
     uint32_t source_count;
@@ -52,7 +56,6 @@ struct group_reading {
 /* GROUP_RETURN on its way: nobody waits for its answer. */
 struct returning {
     struct call call;
-    struct lines *lines;
     struct buf texts;
 };
 
@@ -60,12 +63,13 @@ static group_starter start;
 static bool take_sources(struct group_work *work, struct args *args);
 static void begin_round(struct group_work *work, uint32_t first, uint32_t end);
 static void read_source(struct group_work *work);
+static uint32_t pick_bucket(const struct group_reading *reading, uint32_t count);
 static void ask_next_bucket(struct group_work *work);
 static void on_answer(struct call *call, const struct msg *reply);
 static void on_events(struct group_work *work, const struct msg_group_reply *reply);
 static void on_failure(struct group_work *work, const struct msg *reply);
 static void on_own(struct group_work *work);
-static void end_source(struct group_work *work, bool more);
+static void end_source(struct group_work *work);
 static void begin_entries(struct group_work *work, uint64_t count);
 static void refuse(struct group_work *work, const struct msg_group_reply *reply);
 static void end_round(struct group_work *work);
@@ -118,6 +122,8 @@ static enum handled start(struct group_work *work, struct args *args)
     }
     request->expires_ms = block_until(services, (uint64_t)xread.block_ms);
     request->blocks = xread.block;
+    reading->flags |= xread.block ? GROUP_WAKE : 0;
+    reading->trusts_news = xread.block && (xread.block_ms == 0 || xread.block_ms >= NEWS_MS_MAX);
     request->replies->blocked += request->blocks;
     for (uint32_t i = 0; request->blocks && i < count; i++) {
         group_set_key(work, &reading->sources[i].key);
@@ -187,12 +193,27 @@ static void read_source(struct group_work *work)
     uint32_t first, count = group_buckets(work, &first);
     reading->drained.len = 0;
     buf_append_zeros(&reading->drained, count * sizeof(bool));
-    reading->left = count;
     reading->asked = reading->full = 0;
     reading->is_starved = false;
     uint32_t random = load_u32(services_random(work->request->services, sizeof random));
-    reading->turn = waiter_first_bucket(&source->waiter, random) % count;
+    reading->turn = random % count;
     ask_next_bucket(work);
+}
+
+/* A new command asks one bucket at least, so that the group knows its consumer. */
+static uint32_t pick_bucket(const struct group_reading *reading, uint32_t count)
+{
+    const struct waiter *waiter = &reading->sources[reading->at].waiter;
+    const bool *drained = BUF_ITEMS(const bool, &reading->drained);
+    const uint32_t picked =
+        waiter->line != NULL ? waiter_pick(waiter, drained, reading->turn) : LINE_NO_BUCKET;
+    if (picked != LINE_NO_BUCKET || (reading->trusts_news && reading->asked > 0))
+        return picked;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!drained[(reading->turn + i) % count])
+            return (reading->turn + i) % count;
+    }
+    return LINE_NO_BUCKET;
 }
 
 /* A bucket that looks for rare events is asked again and again, and the others in between. */
@@ -202,15 +223,17 @@ static void ask_next_bucket(struct group_work *work)
     struct request *request = work->request;
     struct services *services = request->services;
     uint32_t first, count = group_buckets(work, &first);
-    if (reading->left == 0 || (reading->asked >= count && is_over(request))) {
+    struct waiter *waiter = &reading->sources[reading->at].waiter;
+    reading->turn = pick_bucket(reading, count);
+    if (reading->turn == LINE_NO_BUCKET || (reading->asked >= count && is_over(request))) {
         if (reading->is_starved)
             refuse(work, &(struct msg_group_reply){.outcome = GROUP_BUCKET_FULL});
         else
-            end_source(work, false);
+            end_source(work);
         return;
     }
-    while (BUF_ITEMS(bool, &reading->drained)[reading->turn])
-        reading->turn = (reading->turn + 1) % count;
+    if (waiter->line != NULL)
+        waiter_ask(waiter, reading->turn);
     reading->asked++;
     work->req.op = GROUP_READ;
     work->req.flags = reading->flags;
@@ -237,12 +260,12 @@ static void on_answer(struct call *call, const struct msg *reply)
     if (gave || (said == NULL && call->sent))
         BUF_PUSH(struct gift, &reading->gifts, ((struct gift){reading->at, call->bucket, false}));
     if (waiter->line != NULL)
-        waiter_note(waiter, call->bucket, said);
+        waiter_note(waiter, said);
     if (request->replies == NULL || request->replies->client->closing) {
         group_end(work);
         return;
     }
-    reading->heard |= said != NULL;
+    reading->heard |= said != NULL || (waiter->line != NULL && waiter_expects_news(waiter));
     if (gave) {
         on_events(work, said);
         return;
@@ -257,10 +280,7 @@ static void on_answer(struct call *call, const struct msg *reply)
         refuse(work, said);
         return;
     }
-    if (said == NULL || !said->more) {
-        BUF_ITEMS(bool, &reading->drained)[reading->turn] = true;
-        reading->left--;
-    }
+    BUF_ITEMS(bool, &reading->drained)[reading->turn] = said == NULL || !said->more;
     reading->turn = (reading->turn + 1) % count;
     ask_next_bucket(work);
 }
@@ -280,7 +300,7 @@ static void on_events(struct group_work *work, const struct msg_group_reply *rep
     for (size_t i = 0; i < BUF_COUNT(struct gift, &reading->gifts); i++)
         gifts[i].answered |=
             gifts[i].source == reading->at && gifts[i].bucket == work->request->call.bucket;
-    end_source(work, reply->more);
+    end_source(work);
 }
 
 /* A bucket that can't answer keeps its own events back, and nobody else's. */
@@ -302,14 +322,14 @@ static void on_own(struct group_work *work)
 {
     begin_entries(work, work->entry_count);
     buf_append_span(&work->reading->out, buf_span(&work->entries));
-    end_source(work, false);
+    end_source(work);
 }
 
-static void end_source(struct group_work *work, bool more)
+static void end_source(struct group_work *work)
 {
     struct waiter *waiter = &work->reading->sources[work->reading->at++].waiter;
     if (waiter->line != NULL)
-        waiter_has_asked(waiter, more);
+        waiter_has_asked(waiter);
     read_source(work);
 }
 
@@ -330,7 +350,7 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     struct buf *text = &request->services->error;
     buf_clear(text, 4096);
     if (reply->outcome >= GROUP_FULL && work->reading->found > 0) {
-        end_source(work, false); /* the next command is told */
+        end_source(work); /* the next command is told */
         return;
     }
     if (reply->outcome == GROUP_FULL) {
@@ -413,6 +433,7 @@ static void woken(struct waiter *waiter)
     struct group_reading *reading = source->work->reading;
     uint32_t at = (uint32_t)(source - reading->sources);
     block_end(source->work->request);
+    reading->trusts_news = true;
     for (uint32_t i = 0; i < reading->source_count; i++)
         waiter_get_up(&reading->sources[i].waiter);
     begin_round(source->work, at, at + 1);
@@ -451,7 +472,6 @@ static void give_back(struct group_work *work, const struct gift *gift)
     size_t key_len = texts->len;
     buf_append_span(texts, group);
     buf_append_span(texts, consumer);
-    returning->lines = &services->lines;
     returning->call = (struct call){
         .done = on_returned,
         .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
@@ -468,8 +488,7 @@ static void give_back(struct group_work *work, const struct gift *gift)
 static void on_returned(struct call *call, const struct msg *reply)
 {
     struct returning *returning = (struct returning *)call;
-    if (reply->tag == TAG_group_reply && reply->u.group_reply.count > 0)
-        lines_stir(returning->lines, call->msg.u.group_req.key, call->msg.u.group_req.group);
+    (void)reply;
     buf_release(&returning->texts);
     free(returning);
 }

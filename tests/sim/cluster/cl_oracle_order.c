@@ -298,7 +298,7 @@ void oracle_order_step(struct oracle *oracle, uint32_t node)
     for (const struct hold *hold = NULL;
          (hold = holds_next(&bucket->holds, HOLDS_NEWEST, hold)) != NULL;)
         order->highest = max_u64(order->highest, hold->prepare.position);
-    if (high > max_u64(order->highest, POSITION_OLD_END) + POSITION_BOUND_AHEAD)
+    if (high > max_u64(order->highest, POSITION_OLD_END) + POSITION_BOUND_AHEAD_QUIET)
         inside_fail(oracle, "bounds", "node %u has the bound %lu; no event is above %lu", node,
                     high, order->highest);
     if (self->restored)

@@ -5,7 +5,7 @@
 #include "tests/sim/nodes/roles.h"
 
 #define FILLER_BYTES 10000U
-#define READ_TRIES 20U
+#define READ_TRIES   20U
 #define ID_LEN       48U
 /* After an error, as a client's library would; and so that quick replies cost little. */
 #define PAUSE_NS (20 * MS)
@@ -92,7 +92,8 @@ static uint64_t move_large_event(struct actor *actor)
     const uint64_t version = oracle_length(&world->oracle, stream) - 1;
     actor_disconnect(actor);
     actor->node = (uint32_t)prng_below(&actor->prng, world->node_count);
-    for (unsigned tries = 0; tries == 0 || (tries < READ_TRIES && actor_got(actor, "TRYAGAIN")); tries++)
+    for (unsigned tries = 0; tries == 0 || (tries < READ_TRIES && actor_got(actor, "TRYAGAIN"));
+         tries++)
         actor_ask(actor, "XREAD BLOCK 30000 STREAMS %s %lu-0", name_of(actor, stream), version);
     if (actor->reply.len < LARGE_EVENT_BYTES - 1024)
         trace_fail(&world->trace, "the large event isn't read");

@@ -43,6 +43,7 @@ void faults_draw(struct world *world)
 void faults_run(struct world *world)
 {
     struct prng *prng = &world->prng;
+    world->is_stormy = world->faults[FAULT_CUT_LINK];
     world_pass(world, prng_below(prng, 4 * SECOND));
     for (uint64_t strikes = prng_range(prng, 4, 24); strikes > 0; strikes--) {
         const enum fault_class fault = (enum fault_class)prng_below(prng, FAULT_SLOW_LINK);
@@ -52,6 +53,7 @@ void faults_run(struct world *world)
         if (prng_chance(prng, 400000))
             heal(world);
     }
+    world->is_stormy = false;
     heal(world);
     world_pass(world, CALM_NS);
     for (unsigned fault = FAULT_HUNG_DISK; fault < FAULT_CLASSES; fault++) {

@@ -16,7 +16,7 @@
 #define COLD_READ_NS     (20 * MS)
 #define LONG_PATIENCE_NS (60 * SECOND)
 #define ALL_NODES        UINT32_MAX
-#define TRIES_MAX 3U
+#define TRIES_MAX        3U
 #define STEADY_CLIENTS   5U
 /* The one before the fault, and the one after the handover. */
 #define TERMS_MAX 2U

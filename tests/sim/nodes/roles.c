@@ -10,7 +10,9 @@
 #define PROGRESS_NS       (5 * SECOND)
 #define PROBE_PATIENCE_NS SECOND
 #define PADDING_BYTES_MAX 20000U
-#define ID_LEN            48U
+/* Longer than the end of a run waits for a delivery, so that only the bucket's news can end it. */
+#define LONG_BLOCK_MS 20000U
+#define ID_LEN        48U
 
 static uint64_t now_of(const struct actor *actor)
 {
@@ -225,7 +227,8 @@ static void probe(struct actor *actor)
     for (uint32_t step = 0; world->phase == PHASE_WORK;) {
         /* Round trips over a saturated link take long, and a new try would begin them again. After
          * many appends it stays saturated, until the slowest replica has caught up. */
-        const bool is_slow = world->queued_reads != 0 || (world->is_overloaded && world->crowd_kind == CROWD_APPENDS);
+        const bool is_slow = world->queued_reads != 0 ||
+                             (world->is_overloaded && world->crowd_kind == CROWD_APPENDS);
         actor->patience_ns = is_slow ? PROGRESS_NS - SECOND : PROBE_PATIENCE_NS;
         const uint32_t stream = probe_stream(step / 3);
         const bool gets_on = step % 3 == 0
@@ -296,9 +299,9 @@ static void follow_all(struct actor *actor)
     }
 }
 
-static bool is_all_handled(struct world *world)
+bool roles_have_handled_all(struct world *world)
 {
-    bool is = world->phase == PHASE_AUDITED;
+    bool is = true;
     for (uint64_t token = BUF_COUNT(struct sent, &world->oracle.sent); is && token > 0; token--) {
         const struct sent *sent = oracle_find(&world->oracle, token);
         is = sent->version == UINT64_MAX || sent->is_handled;
@@ -334,15 +337,18 @@ static void consume(struct actor *actor)
 {
     struct world *world = actor->world;
     struct buf ids = {0}, list = {0};
+    const uint64_t block_ms = PICK(&actor->prng, 1000, LONG_BLOCK_MS, LONG_BLOCK_MS);
+    actor->patience_ns += block_ms * MS;
     while (!actor_ask(actor, "XGROUP CREATE $all work 0") && !actor_got(actor, "BUSYGROUP"))
         actor_sleep(actor, 100 * MS);
-    for (uint64_t life = 0; !is_all_handled(world); think(actor, 100 * MS), wander(actor)) {
+    for (uint64_t life = 0; world->phase != PHASE_AUDITED || !roles_have_handled_all(world);
+         think(actor, 100 * MS), wander(actor)) {
         make_way(actor);
         const uint64_t asked_ns = now_of(actor);
         ids.len = list.len = 0;
         bool lives =
-            actor_ask(actor, "XREADGROUP GROUP work c%u-%lu COUNT %lu BLOCK 1000 STREAMS $all >",
-                      actor->number, life, PICK(&actor->prng, 1, 10, 1000));
+            actor_ask(actor, "XREADGROUP GROUP work c%u-%lu COUNT %lu BLOCK %lu STREAMS $all >",
+                      actor->number, life, PICK(&actor->prng, 1, 10, 1000), block_ms);
         take_deliveries(actor, asked_ns, &ids, &list);
         const uint64_t *tokens = BUF_ITEMS(uint64_t, &list), count = BUF_COUNT(uint64_t, &list);
         lives &= world->phase != PHASE_WORK || !prng_chance(&actor->prng, 20000);
@@ -353,6 +359,7 @@ static void consume(struct actor *actor)
         for (size_t i = 0; lives && i < count; i++)
             oracle_find(&world->oracle, tokens[i])->acknowledged_ns = now_of(actor);
         life += !lives;
+        world->delivered_ns = count > 0 ? now_of(actor) : world->delivered_ns;
     }
 }
 

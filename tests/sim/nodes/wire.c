@@ -13,7 +13,9 @@
 #define USER_TIMEOUT_NS (2 * SECOND)
 #define DIAL_NS         SECOND
 #define PAUSE_NS        (100 * MS)
-#define RESEND_NS       (50 * MS)
+/* A handshake on a busy machine takes too long, though the other direction works. */
+#define SLOW_DIAL_CHANCE 200000U
+#define RESEND_NS        (50 * MS)
 
 struct frame {
     STAILQ_ENTRY(frame) others;
@@ -124,9 +126,10 @@ static void on_unwanted(void *ctx, uint64_t unused)
 
 static void dial(struct peer_wire *wire, uint32_t node)
 {
-    const struct world *world = world_of(wire);
+    struct world *world = world_of(wire);
     const struct process *other = world->machines[node].process;
-    const bool is_unanswered = is_silent(world, index_of(wire), node);
+    const bool is_unanswered = is_silent(world, index_of(wire), node) ||
+                               (world->is_stormy && prng_chance(&world->prng, SLOW_DIAL_CHANCE));
     wire->nodes[node].try_ns = world->sched.now_ns + (is_unanswered ? DIAL_NS : PAUSE_NS);
     if (is_unanswered)
         return;

@@ -3,9 +3,14 @@
 
 /* An append whose client has given up is stored by then, or never. */
 #define SETTLE_NS (15 * SECOND)
+/* Longer than a lease. */
+#define DELIVERY_NS (5 * SECOND)
+/* A link that has failed again and again is left alone for 32 s. */
+#define HEALTH_NS (40 * SECOND)
 #define END_NS    (120 * SECOND)
 
 static void wait_for_none(struct world *world, const uint32_t *count, const char *who);
+static void wait_for_health(struct world *world);
 
 bool world_run(struct world *world, const struct options *options)
 {
@@ -27,8 +32,11 @@ bool world_run(struct world *world, const struct options *options)
     world->phase = PHASE_DRAIN;
     wait_for_none(world, &world->writers, "writers");
     world_pass(world, SETTLE_NS);
+    if (world->sched.now_ns > world->delivered_ns + DELIVERY_NS && !roles_have_handled_all(world))
+        trace_fail(&world->trace, "consumers sleep while their group has events");
     roles_audit(world);
     wait_for_none(world, &world->actors, "readers");
+    wait_for_health(world);
     world->totals.hash = world->trace.hash;
     world->totals.virtual_ns = world->sched.now_ns;
     return !world->trace.failed;
@@ -50,4 +58,22 @@ static void wait_for_none(struct world *world, const uint32_t *count, const char
         world_pass(world, 100 * MS);
     if (*count > 0)
         trace_fail(&world->trace, "%u %s don't come to their end", *count, who);
+}
+
+/* No node's status has a problem. */
+static void wait_for_health(struct world *world)
+{
+    const uint64_t until_ns = world->sched.now_ns + HEALTH_NS;
+    for (uint32_t node = 0; node < world->node_count && !world->trace.failed;) {
+        struct msg_report_reply report;
+        struct rec_report_problem problem;
+        cluster_get_report(world->machines[node].process->netd.services.cluster, &report);
+        if (rec_next_report_problem(&report.problems, &problem) != ERR_OK)
+            node++;
+        else if (world->sched.now_ns < until_ns)
+            world_pass(world, SECOND);
+        else
+            trace_fail(&world->trace, "in the end n%u says: %.*s", node, (int)problem.text.len,
+                       (const char *)problem.text.ptr);
+    }
 }

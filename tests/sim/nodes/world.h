@@ -147,9 +147,10 @@ struct world {
     struct oracle oracle;
     enum phase phase;
     uint64_t judged_since_ns;              /* probes must make progress; 0: they needn't now */
+    uint64_t delivered_ns;                 /* when a consumer last got events */
     uint64_t stale_until_ns;               /* a replica has been without a quorum for long */
     uint32_t queued_reads, queued_appends; /* a bit for each node whose probe waits with a crowd */
-    bool is_overloaded;
+    bool is_stormy, is_overloaded;
     enum crowd_kind crowd_kind;
     uint64_t crowd_patience_ns, crowd_work, filled_ns;
     struct buf crowd;         /* struct actor *: those that work now */
@@ -209,6 +210,8 @@ void sockets_on_end(struct process *process);
 
 /* --- roles.c --- */
 void roles_begin(struct world *world);
+/* The consumers have got each event that anybody has seen. */
+bool roles_have_handled_all(struct world *world);
 void roles_audit(struct world *world);
 
 /* --- crowds.c --- */

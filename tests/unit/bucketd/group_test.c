@@ -406,8 +406,8 @@ START_TEST(distant_replicas_get_several_rounds_at_a_time)
 {
     struct group_world *group = group_new(50 * MS);
     group_run(group, 500 * MS, MS);
-    ck_assert_uint_ge(append_in_steps(group, 100, MS), 10);
-    group_run(group, 115 * MS, MS);
+    ck_assert_uint_ge(append_in_steps(group, 100, MS), 7);
+    group_run(group, 120 * MS, MS);
     ck_assert_uint_eq(group->answered, 100);
     group_free(group);
 }

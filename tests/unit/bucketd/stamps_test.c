@@ -212,6 +212,52 @@ START_TEST(most_promises_write_nothing)
 }
 END_TEST
 
+/* For 10 s a reader asks every 10 ms, and so many ms apart the bucket has an append. Returns how
+ * many of the promises have written. */
+static unsigned follow(struct bucket_run *run, unsigned append_ms)
+{
+    unsigned writes = 0;
+    for (unsigned ms = 0; ms < 10000; ms += 10) {
+        run->now_ns += STEP_NS;
+        if (ms % append_ms == 0)
+            (void)append(run, NOW + ms * POSITIONS_PER_MS);
+        const uint64_t idx = wal_last_idx(run->bucket->wal);
+        (void)promise(run, NOW + (ms + 5) * POSITIONS_PER_MS);
+        writes += wal_last_idx(run->bucket->wal) > idx;
+    }
+    return writes;
+}
+
+START_TEST(bounds_share_the_syncs_of_appends_or_come_once_a_second)
+{
+    static const struct {
+        unsigned append_ms, writes_max;
+        uint64_t ahead;
+    } cases[] = {{10, 1, POSITION_BOUND_AHEAD},
+                 {400, 2, POSITION_BOUND_AHEAD_QUIET},
+                 {10000, 11, POSITION_BOUND_AHEAD_QUIET}};
+    struct bucket_run *run = open_run(1U << 20);
+    ck_assert_uint_le(follow(run, cases[_i].append_ms), cases[_i].writes_max);
+    ck_assert_uint_le(wal_high(run->bucket->wal), NOW + 10 * SECOND + cases[_i].ahead);
+    /* The reader has left. */
+    (void)append(run, NOW + 12 * SECOND);
+    const uint64_t idx = wal_last_idx(run->bucket->wal);
+    (void)append(run, NOW + 13 * SECOND);
+    ck_assert_uint_eq(wal_last_idx(run->bucket->wal), idx + 1);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_jump_of_positions_gets_no_far_bound)
+{
+    struct bucket_run *run = open_run(1U << 20);
+    (void)follow(run, 10000);
+    (void)promise(run, NOW + 12 * SECOND);
+    ck_assert_uint_eq(wal_high(run->bucket->wal), NOW + 12 * SECOND + POSITION_BOUND_AHEAD);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(segments_with_only_bounds_lose_nothing)
 {
     struct bucket_run *run = open_run(16U << 10);
@@ -442,6 +488,8 @@ int main(void)
     tcase_add_loop_test(tcase, positions_begin_with_the_first_proposal_or_promise, 0, 2);
     tcase_add_test(tcase, a_repeated_append_is_told_its_first_positions);
     tcase_add_test(tcase, most_promises_write_nothing);
+    tcase_add_loop_test(tcase, bounds_share_the_syncs_of_appends_or_come_once_a_second, 0, 3);
+    tcase_add_test(tcase, a_jump_of_positions_gets_no_far_bound);
     tcase_add_loop_test(tcase, segments_with_only_bounds_lose_nothing, 0, 2);
     tcase_add_test(tcase, a_full_disk_refuses_only_a_new_bound);
     tcase_add_test(tcase, a_damaged_log_promises_nothing);

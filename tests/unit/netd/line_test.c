@@ -4,79 +4,80 @@
 #include "proto/groups.h"
 #include "tests/unit/run.h"
 
-#define WAITERS   100u
-#define PARTITION 3u
-#define KEY       span_str("$partition-3")
-#define GROUP     span_str("workers")
+#define WAITERS 100u
+#define BUCKETS 4u
+#define LEADER  7u
+#define KEY     span_str("$all")
+#define GROUP   span_str("workers")
+#define NOTHING ((struct msg_group_reply){.will_wake = 1})
+#define EVENT   ((struct msg_group_reply){.will_wake = 1, .found = span_str("an event")})
 
 struct world {
     struct lines lines;
-    struct call *follow; /* the hub's request */
     struct waiter waiters[WAITERS];
-    uint64_t watermark;
+    unsigned passes;
 };
 
-static void submit(void *ctx, uint32_t partition, struct call *call)
-{
-    ck_assert_uint_eq(partition, PARTITION);
-    ((struct world *)ctx)->follow = call;
-}
+static const bool none_done[BUCKETS];
 
-static void unfollow(void *ctx, uint32_t partition)
+static void pass(void *ctx, uint32_t bucket, uint32_t node, const struct msg *msg)
 {
-    (void)ctx, (void)partition;
+    ck_assert(bucket == 2 && node == LEADER && span_equal(msg->u.group_pass.group, GROUP));
+    ((struct world *)ctx)->passes++;
 }
 
 static void woken(struct waiter *waiter)
 {
-    ck_assert(waiter->asks);
+    const uint32_t bucket = waiter_pick(waiter, none_done, 0);
+    ck_assert_uint_ne(bucket, LINE_NO_BUCKET);
+    waiter_ask(waiter, bucket);
 }
 
 /* The bucket answers; a waiter that has got nothing goes to sleep. */
-static void answer(struct world *world, unsigned i, struct msg_group_reply reply, bool got)
+static void answer(struct world *world, unsigned i, struct msg_group_reply reply)
 {
-    struct buf seen = {0};
-    place_pack(&seen, (struct group_place){PARTITION, world->watermark});
-    reply.seen = buf_span(&seen);
-    waiter_note(&world->waiters[i], 0, &reply);
-    waiter_has_asked(&world->waiters[i], got && reply.more);
-    if (got)
+    waiter_note(&world->waiters[i], &reply);
+    waiter_has_asked(&world->waiters[i]);
+    if (reply.found.len > 0)
         waiter_leave(&world->waiters[i]);
     else
         waiter_sleep(&world->waiters[i]);
-    buf_release(&seen);
 }
 
-static void begin(struct world *world, bool pending)
+/* The first waiter has asked all buckets, and all sleep. */
+static void begin(struct world *world, unsigned count, struct msg_group_reply reply)
 {
-    struct tail_ops ops = {.ctx = world, .submit = submit, .unfollow = unfollow};
-    *world = (struct world){.lines = lines_of(hubs_new(8, &ops), 1)};
-    for (unsigned i = 0; i < WAITERS; i++) {
+    *world = (struct world){.lines = {.hubs = hubs_new(8, &(struct tail_ops){0}),
+                                      .bucket_count = BUCKETS,
+                                      .ctx = world,
+                                      .pass = pass}};
+    for (unsigned i = 0; i < count; i++) {
         world->waiters[i].woken = woken;
         lines_join(&world->lines, KEY, GROUP, &world->waiters[i]);
-        answer(world, i, (struct msg_group_reply){.pending = pending}, false);
+        for (uint32_t bucket = 0; i == 0 && bucket < BUCKETS; bucket++) {
+            ck_assert_uint_eq(waiter_pick(&world->waiters[i], none_done, bucket), bucket);
+            waiter_ask(&world->waiters[i], bucket);
+            waiter_note(&world->waiters[i], &reply);
+        }
+        waiter_has_asked(&world->waiters[i]);
+        waiter_sleep(&world->waiters[i]);
     }
-    world->follow->done(world->follow, &(struct msg){.tag = TAG_follow_reply});
 }
 
 static void end(struct world *world)
 {
     for (unsigned i = 0; i < WAITERS; i++)
+        waiter_get_up(&world->waiters[i]);
+    for (unsigned i = 0; i < WAITERS; i++)
         waiter_leave(&world->waiters[i]);
-    lines_tick(&world->lines, UINT32_MAX, false);
+    lines_tick(&world->lines, UINT32_MAX);
     ck_assert(LIST_EMPTY(&world->lines.all));
     hubs_free(world->lines.hubs);
 }
 
-static void commit(struct world *world)
+static void tell_news(struct world *world)
 {
-    struct buf events = {0};
-    struct msg_tail tail = {.partition = PARTITION, .first = world->watermark++, .count = 1};
-    rec_pack_stored_event(
-        &events, &(struct rec_stored_event){.partition = PARTITION, .sequence = tail.first});
-    tail.events = buf_span(&events);
-    hubs_on_tail(world->lines.hubs, &tail);
-    buf_release(&events);
+    lines_on_news(&world->lines, 2, LEADER, &(struct msg_group_news){.key = KEY, .group = GROUP});
 }
 
 static unsigned asking(const struct world *world)
@@ -87,16 +88,22 @@ static unsigned asking(const struct world *world)
     return count;
 }
 
-START_TEST(an_event_wakes_the_first_waiter_only)
+static bool asks(const struct world *world, unsigned i, uint32_t bucket)
+{
+    return world->waiters[i].open == bucket + 1;
+}
+
+START_TEST(news_wake_the_first_waiter_only_and_it_asks_that_bucket_only)
 {
     struct world world;
-    begin(&world, false);
+    begin(&world, WAITERS, NOTHING);
     ck_assert_uint_eq(asking(&world), 0);
-    commit(&world);
-    ck_assert(asking(&world) == 1 && world.waiters[0].asks);
-    answer(&world, 0, (struct msg_group_reply){0}, true);
-    lines_tick(&world.lines, 60000, false);
-    ck_assert_uint_eq(asking(&world), 0);
+    tell_news(&world);
+    ck_assert(asking(&world) == 1 && asks(&world, 0, 2));
+    ck_assert_uint_eq(waiter_pick(&world.waiters[0], none_done, 0), LINE_NO_BUCKET);
+    answer(&world, 0, EVENT);
+    lines_tick(&world.lines, 50000);
+    ck_assert(asking(&world) == 0 && world.passes == 0);
     end(&world);
 }
 END_TEST
@@ -104,11 +111,13 @@ END_TEST
 START_TEST(each_full_answer_wakes_two_more)
 {
     struct world world;
-    begin(&world, false);
-    commit(&world);
+    struct msg_group_reply full = EVENT;
+    full.more = true;
+    begin(&world, WAITERS, NOTHING);
+    tell_news(&world);
     for (unsigned i = 0; i < 10; i++) {
         ck_assert_uint_eq(asking(&world), i + 1);
-        answer(&world, i, (struct msg_group_reply){.more = true}, true);
+        answer(&world, i, full);
     }
     end(&world);
 }
@@ -117,70 +126,96 @@ END_TEST
 START_TEST(a_waiter_that_leaves_passes_the_news_on)
 {
     struct world world;
-    begin(&world, false);
-    commit(&world);
+    begin(&world, WAITERS, NOTHING);
+    tell_news(&world);
     waiter_leave(&world.waiters[0]);
-    ck_assert(asking(&world) == 1 && world.waiters[1].asks);
+    ck_assert(asking(&world) == 1 && asks(&world, 1, 2));
     end(&world);
 }
 END_TEST
 
-START_TEST(one_asks_each_second_while_events_are_pending)
+START_TEST(news_that_overtake_an_answer_count)
 {
     struct world world;
-    begin(&world, true);
-    lines_tick(&world.lines, 500, false);
-    ck_assert_uint_eq(asking(&world), 0);
-    lines_tick(&world.lines, 1000, false);
-    ck_assert(asking(&world) == 1 && world.waiters[0].asks);
-    answer(&world, 0, (struct msg_group_reply){0}, false);
-    lines_tick(&world.lines, 9000, true);
-    ck_assert_uint_eq(asking(&world), 0);
-    /* Another node may have moved the group. The waiter has kept its place. */
-    lines_tick(&world.lines, 11000, true);
-    ck_assert(asking(&world) == 1 && world.waiters[0].asks);
+    begin(&world, 1, NOTHING);
+    tell_news(&world);
+    tell_news(&world);
+    answer(&world, 0, NOTHING);
+    ck_assert(asks(&world, 0, 2));
     end(&world);
 }
 END_TEST
 
-START_TEST(without_room_for_a_wait_one_asks_each_second)
+START_TEST(news_that_nobody_is_free_for_go_back_and_are_remembered)
 {
-    struct world world = {0};
-    world.lines = lines_of(hubs_new(8, &(struct tail_ops){.ctx = &world, .submit = submit}), 1);
-    hubs_charge(world.lines.hubs, (int64_t)HUBS_MIB_MAX << 20);
-    world.waiters[0].woken = woken;
+    struct world world;
+    begin(&world, 1, NOTHING);
+    tell_news(&world);
+    tell_news(&world);
+    ck_assert_uint_eq(world.passes, 0);
+    answer(&world, 0, EVENT);
+    ck_assert_uint_eq(world.passes, 1);
     lines_join(&world.lines, KEY, GROUP, &world.waiters[0]);
-    answer(&world, 0, (struct msg_group_reply){0}, false);
-    ck_assert(world.follow == NULL && asking(&world) == 0);
-    lines_tick(&world.lines, 1000, false);
-    ck_assert_uint_eq(asking(&world), 1);
+    ck_assert_uint_eq(waiter_pick(&world.waiters[0], none_done, 0), 2);
+    waiter_leave(&world.waiters[0]);
+    lines_tick(&world.lines, 60000); /* the line is gone */
+    tell_news(&world);
+    ck_assert_uint_eq(world.passes, 2);
     end(&world);
 }
 END_TEST
 
-static void follow_at_once(void *ctx, uint32_t partition, struct call *call)
+START_TEST(a_new_leader_is_asked)
 {
-    (void)ctx, (void)partition;
-    call->done(call, &(struct msg){.tag = TAG_follow_reply});
-}
-
-START_TEST(groups_take_turns_to_ask_about_events_of_others)
-{
-    struct world world = {0};
-    world.lines = lines_of(
-        hubs_new(8, &(struct tail_ops){.submit = follow_at_once, .unfollow = unfollow}), 1);
-    for (uint8_t i = 0; i < WAITERS; i++) {
-        world.waiters[i].woken = woken;
-        lines_join(&world.lines, span_str("$ce-quiet"), span_of(&i, 1), &world.waiters[i]);
-        answer(&world, i, (struct msg_group_reply){0}, false);
-    }
-    commit(&world);
+    struct world world;
+    begin(&world, WAITERS, NOTHING);
+    lines_on_leader_lost(&world.lines, 3);
     ck_assert_uint_eq(asking(&world), 0);
-    for (uint64_t looks = 1; looks <= 11; looks++) {
-        lines_tick(&world.lines, 1000 + 200 * looks, false);
-        ck_assert_uint_le(asking(&world), 10 * looks);
+    lines_tick(&world.lines, 50);
+    ck_assert(asking(&world) == 1 && asks(&world, 0, 3));
+    end(&world);
+}
+END_TEST
+
+START_TEST(a_bucket_that_has_failed_is_asked_after_a_second_and_by_new_commands)
+{
+    struct world world;
+    begin(&world, 1, NOTHING);
+    tell_news(&world);
+    waiter_note(&world.waiters[0], NULL);
+    waiter_has_asked(&world.waiters[0]);
+    waiter_sleep(&world.waiters[0]);
+    lines_join(&world.lines, KEY, GROUP, &world.waiters[1]);
+    ck_assert_uint_eq(waiter_pick(&world.waiters[1], none_done, 0), 2);
+    lines_tick(&world.lines, 950);
+    ck_assert_uint_eq(asking(&world), 0);
+    lines_tick(&world.lines, 1000);
+    ck_assert(asks(&world, 0, 2));
+    end(&world);
+}
+END_TEST
+
+START_TEST(buckets_of_an_older_version_are_polled)
+{
+    struct world world;
+    begin(&world, WAITERS, (struct msg_group_reply){0});
+    ck_assert_uint_eq(asking(&world), 0);
+    lines_tick(&world.lines, 100);
+    ck_assert_uint_eq(asking(&world), BUCKETS);
+    end(&world);
+}
+END_TEST
+
+START_TEST(all_who_wait_hear_that_the_group_is_gone)
+{
+    struct world world;
+    begin(&world, WAITERS, NOTHING);
+    tell_news(&world);
+    for (unsigned i = 0; i < WAITERS; i++) {
+        ck_assert(asks(&world, i, 2));
+        waiter_note(&world.waiters[i], &(struct msg_group_reply){.outcome = GROUP_NO_GROUP});
+        waiter_leave(&world.waiters[i]);
     }
-    ck_assert_uint_eq(asking(&world), WAITERS);
     end(&world);
 }
 END_TEST
@@ -188,11 +223,14 @@ END_TEST
 int main(void)
 {
     TCase *tcase = tcase_create("line");
-    tcase_add_test(tcase, an_event_wakes_the_first_waiter_only);
+    tcase_add_test(tcase, news_wake_the_first_waiter_only_and_it_asks_that_bucket_only);
     tcase_add_test(tcase, each_full_answer_wakes_two_more);
     tcase_add_test(tcase, a_waiter_that_leaves_passes_the_news_on);
-    tcase_add_test(tcase, one_asks_each_second_while_events_are_pending);
-    tcase_add_test(tcase, without_room_for_a_wait_one_asks_each_second);
-    tcase_add_test(tcase, groups_take_turns_to_ask_about_events_of_others);
+    tcase_add_test(tcase, news_that_overtake_an_answer_count);
+    tcase_add_test(tcase, news_that_nobody_is_free_for_go_back_and_are_remembered);
+    tcase_add_test(tcase, a_new_leader_is_asked);
+    tcase_add_test(tcase, a_bucket_that_has_failed_is_asked_after_a_second_and_by_new_commands);
+    tcase_add_test(tcase, buckets_of_an_older_version_are_polled);
+    tcase_add_test(tcase, all_who_wait_hear_that_the_group_is_gone);
     return run_case(tcase);
 }

@@ -1,0 +1,44 @@
+/* The leader knows at which nodes a group's consumers wait, and wakes one of them when the group
+ * has something to give: a new event of its key, one that was given back or whose turn has come, or
+ * one whose lease has ended. So an event costs the same with any number of nodes, and nobody polls.
+ *
+ * A netd is woken once for each time that it has read with GROUP_WAKE. It reads again, or passes.
+ * If it does neither soon, twice as many others are woken. None of this is in the log: a netd reads
+ * again when the leader changes. */
+#pragma once
+
+#include "bucketd/core/env.h"
+#include "bucketd/core/groups/rules.h"
+#include "proto/clues.h"
+
+/* It must not move. */
+struct wakeups {
+    struct timer sweep; /* first */
+    struct env *env;
+    struct timers *timers;
+    const struct group_settings *settings;
+    const struct groups *groups;
+    TAILQ_HEAD(, wakeup) all; /* in the order in which they are swept */
+    size_t count, unswept;
+    struct clues clues;          /* of the keys that aren't streams */
+    struct hash_index by_stream; /* the others */
+    uint64_t event_idx;          /* the last committed entry with events */
+};
+
+void wakeups_init(struct wakeups *wakeups, struct env *env, struct timers *timers,
+                  const struct group_settings *settings, const struct groups *groups,
+                  uint64_t hash_seed);
+void wakeups_release(struct wakeups *wakeups);
+
+/* A read is decided, and its changes are made. It has seen the events up to the entry seen_idx, and
+ * the log is committed up to commit_idx. */
+void wakeups_on_read(struct wakeups *wakeups, struct group *group, uint32_t link,
+                     const struct decision *decision, uint64_t seen_idx, uint64_t commit_idx);
+/* The group has been moved to another place in its key. */
+void wakeups_on_move(const struct group *group);
+void wakeups_on_pass(const struct group *group);
+void wakeups_on_link_lost(struct wakeups *wakeups, uint32_t link);
+
+/* An event of the entry idx is committed; NULL: one that can't be read. */
+void wakeups_on_event(struct wakeups *wakeups, uint64_t idx, uint32_t partition,
+                      const struct filter_event *event);

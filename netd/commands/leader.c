@@ -1,0 +1,61 @@
+/* ELEADER: where an append needs no forwarding. It asks nobody, so the answer may be out of date.
+ */
+#include "common/partition_map.h"
+#include "netd/commands/command.h"
+#include "netd/commands/sentinel.h"
+
+static void write_leader(struct request *request, uint32_t bucket);
+
+enum handled cmd_eleader(struct request *request, struct args *args)
+{
+    const struct config *config = request->services->config;
+    struct key key;
+    if (args->left == 0) {
+        struct buf *out = request_out(request);
+        resp_map(out, request->proto, 2);
+        resp_bulk_str(out, "partitions");
+        resp_number(out, config->partition.count);
+        resp_bulk_str(out, "leaders");
+        resp_array(out, config->bucket.count);
+        for (uint32_t bucket = 0; bucket < config->bucket.count; bucket++)
+            write_leader(request, bucket);
+        return HANDLED_DONE;
+    }
+    if (!args_key(args, config->partition.count, &key) || !args_end(args))
+        return HANDLED_FAILED;
+    if (key.kind != KEY_STREAM && key.kind != KEY_PARTITION) {
+        args_fail(args,
+                  "this key has no single leader: expected a stream, or nothing for all buckets");
+        return HANDLED_FAILED;
+    }
+    write_leader(request, bucket_of(key.partition, config->bucket.count));
+    return HANDLED_DONE;
+}
+
+static void write_leader(struct request *request, uint32_t bucket)
+{
+    struct buf *out = request_out(request);
+    struct endpoint at = {0};
+    uint32_t node = 0;
+    const bool is_known = router_find_leader(request->services->router, bucket, &node);
+    if (is_known)
+        at = sentinel_find_node(request->replies->client, request->services, node);
+    resp_map(out, request->proto, 4);
+    resp_bulk_str(out, "bucket");
+    resp_number(out, bucket);
+    resp_bulk_str(out, "node");
+    if (is_known)
+        resp_number(out, node);
+    else
+        resp_null(out, request->proto);
+    resp_bulk_str(out, "host");
+    if (at.port != 0)
+        resp_bulk_str(out, at.host);
+    else
+        resp_null(out, request->proto);
+    resp_bulk_str(out, "port");
+    if (at.port != 0)
+        resp_number(out, at.port);
+    else
+        resp_null(out, request->proto);
+}

@@ -1,0 +1,47 @@
+/* Which numbers of nodes and buckets get advice, and what it says. */
+#include "netd/cluster/size_notes.h"
+
+#include "tests/unit/run.h"
+
+static const struct {
+    uint32_t nodes, buckets, partitions;
+    const char *note;
+} cases[] = {
+    {1, 64, 256, ""},
+    {3, 1, 32, ""},
+    {3, 4, 32, ""},
+    {5, 4, 32, ""},
+    {4, 16, 32, ""},
+    {20, 16, 32, ""},
+    {24, 64, 256, ""},
+    {6, 4, 32,
+     "6 nodes have only 4 buckets to lead: 8 would spread appends over all (sierradb restore "
+     "--buckets)"},
+    {48, 32, 32,
+     "48 nodes have only 32 buckets to lead: 64 would spread appends over all, but "
+     "partition.count allows 32 at most"},
+    {3, 64, 256,
+     "64 buckets are many for 3 nodes: each syncs its own log, so 4 would take more appends. They "
+     "suit a cluster that will grow to 32 nodes or more"},
+};
+
+START_TEST(only_a_poor_fit_gets_a_note)
+{
+    const struct cluster_view view = {.nodes_shown = cases[_i].nodes,
+                                      .bucket_count = cases[_i].buckets};
+    struct buf notes = {0};
+    struct rec_report_problem note = {0};
+    size_notes_pack(&view, cases[_i].partitions, &notes);
+    struct span list = buf_span(&notes);
+    ck_assert((rec_next_report_problem(&list, &note) == ERR_OK) == (cases[_i].note[0] != '\0'));
+    ck_assert(span_equal(note.text, span_str(cases[_i].note)) && list.len == 0);
+    buf_release(&notes);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("size_notes");
+    tcase_add_loop_test(tcase, only_a_poor_fit_gets_a_note, 0, sizeof cases / sizeof *cases);
+    return run_case(tcase);
+}
