@@ -11,13 +11,20 @@
 
 #define HISTORIES_BYTES   (32U << 20)
 #define HISTORY_BYTES_MAX (4U << 20)
+/* With many buckets it is more: a request for less costs more than its events. */
+#define BUCKET_BYTES_MAX  (128U << 10)
 #define HISTORY_BYTES_MIN (32U << 10)
 /* Asked of each bucket beyond its share of the wanted events: they aren't spread evenly. */
 #define SPARE_EVENTS 8U
+/* A shorter read is rather a look-up than a page. */
+#define PAGE_EVENTS_MIN 32U
+/* Less than a replica may be behind, so what another node has erased is shown no longer. */
+#define FRESH_MS 500U
 
 enum source_state {
     SOURCE_MORE,   /* it can be asked for the next chunk */
-    SOURCE_ASKED,  /* and was */
+    SOURCE_LATER,  /* the same, but it has promised to have nothing before scan.from */
+    SOURCE_ASKED,  /* it was asked */
     SOURCE_OPEN,   /* its replica's log ends within the range: it needs a promise */
     SOURCE_FAILED, /* history->failure says why */
     SOURCE_DONE,
@@ -37,9 +44,13 @@ struct source {
 struct history {
     struct order_base *base;
     struct promises *promises;
-    struct order_waiter *waiter;
+    struct order_waiter *waiter; /* NULL: it is paused */
+    struct buf filter;
     struct order_range range;      /* what is left */
     uint64_t wanted, held, coming; /* events */
+    uint64_t taken, taken_before;  /* events: in all, and by earlier pages */
+    uint64_t after;                /* no event is left between this and range.from */
+    uint64_t begun_ms, erasures;   /* the router's count then */
     enum consistency consistency;
     bool has_begun;
     /* The newest event that was known when a log first ended; 0: none has. Beyond it the end of the
@@ -55,6 +66,7 @@ static void begin(struct history *history);
 static void take_ahead(struct source *source);
 static uint64_t key_of(const struct source *source);
 static enum order_step advance(struct source *source);
+static void ask_later_ones(struct history *history);
 static enum order_step find_end(struct history *history);
 static bool use_promise(struct source *source);
 static void ask(struct source *source);
@@ -72,6 +84,9 @@ struct history *history_new(struct order_base *base, struct promises *promises,
     history->promises = promises;
     history->waiter = waiter;
     history->range = range;
+    history->begun_ms = base->now_ms;
+    history->erasures = router_erasures(base->router);
+    buf_append_span(&history->filter, filter);
     history->consistency = consistency;
     base->histories++;
     for (uint32_t bucket = 0; bucket < base->bucket_count; bucket++) {
@@ -81,7 +96,7 @@ struct history *history_new(struct order_base *base, struct promises *promises,
                                             .reverse = range.reverse,
                                             .from = range.from,
                                             .omit = omit,
-                                            .filter = filter};
+                                            .filter = buf_span(&history->filter)};
         merge_add(&history->merge, bucket, 0);
     }
     return history;
@@ -99,7 +114,39 @@ void history_free(struct history *history)
     }
     history->base->histories--;
     merge_release(&history->merge);
+    buf_release(&history->filter);
     free(history);
+}
+
+/* One that has looked for the end of the store has cut its range there. */
+bool history_pause(struct history *history)
+{
+    history->waiter = NULL;
+    return !history->range.reverse && history->taken >= PAGE_EVENTS_MIN &&
+           history->end.round == 0 && history->failure.err == ERR_OK &&
+           history->consistency != CONSISTENCY_LINEARIZABLE &&
+           merge_first(&history->merge) != NULL && history_is_fresh(history);
+}
+
+bool history_is_fresh(const struct history *history)
+{
+    return history->base->now_ms < history->begun_ms + FRESH_MS &&
+           history->erasures == router_erasures(history->base->router) &&
+           history->failure.err == ERR_OK;
+}
+
+bool history_resume(struct history *history, struct order_range range, struct span filter,
+                    uint64_t omit, enum consistency consistency, struct order_waiter *waiter)
+{
+    if (range.reverse || range.from < history->after || range.from > history->range.from ||
+        range.to != history->range.to || omit != history->sources[0].scan.omit ||
+        consistency != history->consistency || !span_equal(filter, buf_span(&history->filter)) ||
+        !history_is_fresh(history))
+        return false;
+    history->waiter = waiter;
+    history->horizon = 0;
+    history->taken_before = history->taken;
+    return true;
 }
 
 static uint32_t source_bucket(const struct source *source)
@@ -123,7 +170,7 @@ static uint64_t position_at(const struct source *source)
 enum order_step history_peek(struct history *history, uint64_t wanted,
                              const struct rec_stored_event **ret_event)
 {
-    history->wanted = wanted;
+    history->wanted = min_u64(wanted, UINT32_MAX) + history->taken_before;
     if (!history->has_begun)
         begin(history);
     for (const struct merge_entry *first; (first = merge_first(&history->merge)) != NULL;) {
@@ -163,7 +210,9 @@ void history_pop(struct history *history)
     ASSERT(first != NULL);
     chunk_events_pop(&history->sources[first->source].events);
     history->held--;
+    history->taken++;
     history->range.from += history->range.reverse ? UINT64_MAX : 1;
+    history->after = history->range.from;
 }
 
 uint64_t history_next(const struct history *history)
@@ -174,7 +223,9 @@ uint64_t history_next(const struct history *history)
 uint64_t history_share_bytes(const struct order_base *base)
 {
     const uint64_t share = HISTORIES_BYTES / max_u64(base->histories, 1);
-    return max_u64(min_u64(share, HISTORY_BYTES_MAX), HISTORY_BYTES_MIN);
+    const uint64_t most =
+        max_u64(HISTORY_BYTES_MAX, (uint64_t)base->bucket_count * BUCKET_BYTES_MAX);
+    return max_u64(min_u64(share, most), HISTORY_BYTES_MIN);
 }
 
 /* Backwards from the end, no scan is of use before that is known. */
@@ -183,10 +234,17 @@ static void begin(struct history *history)
     const struct order_range *range = &history->range;
     history->has_begun = true;
     for (uint32_t bucket = 0; bucket < history->base->bucket_count; bucket++) {
-        if (range->reverse && range->from == POSITION_MAX)
-            history->sources[bucket].state = SOURCE_OPEN;
-        else if (is_in_range(range, range->from))
-            ask(&history->sources[bucket]);
+        struct source *source = &history->sources[bucket];
+        const struct promise promise = promises_get(history->promises, bucket);
+        if (range->reverse && range->from == POSITION_MAX) {
+            source->state = SOURCE_OPEN;
+        } else if (!range->reverse && promise.last < range->from &&
+                   promise.closed >= max_u64(range->from, POSITION_OLD_END)) {
+            source->state = SOURCE_LATER;
+            source->scan.from = promise.closed + 1;
+        } else if (is_in_range(range, range->from)) {
+            ask(source);
+        }
     }
 }
 
@@ -220,6 +278,8 @@ static enum order_step advance(struct source *source)
         history->waiter->failure = history->failure;
         return ORDER_FAILED;
     }
+    if (source->state == SOURCE_LATER)
+        ask_later_ones(history);
     if (source->state == SOURCE_MORE)
         ask(source);
     if (source->state == SOURCE_ASKED || (history->horizon == 0 && history->coming > 0))
@@ -244,6 +304,16 @@ static enum order_step advance(struct source *source)
     return has_moved ? ORDER_READY
                      : promises_close(history->promises, source_bucket(source), source->scan.from,
                                       history->waiter);
+}
+
+/* Their promises end at about the same position. */
+static void ask_later_ones(struct history *history)
+{
+    for (uint32_t bucket = 0; bucket < history->base->bucket_count; bucket++) {
+        struct source *source = &history->sources[bucket];
+        if (source->state == SOURCE_LATER && is_in_range(&history->range, source->scan.from))
+            ask(source);
+    }
 }
 
 /* Cuts the range at the end of the store. */
@@ -316,7 +386,8 @@ static void on_chunk(struct call *call, const struct msg *reply)
         history->failure = order_failure_of(source_bucket(source), reply);
         source->state = SOURCE_FAILED;
     }
-    order_waiter_join(history->waiter, &history->base->ready);
+    if (history->waiter != NULL)
+        order_waiter_join(history->waiter, &history->base->ready);
 }
 
 /* Backwards, a chunk counts only if nothing can come between its first event and the start. */

@@ -27,6 +27,10 @@ void reader_init(struct order_reader *reader, struct order *order,
 
 void reader_release(struct order_reader *reader)
 {
+    if (reader->history != NULL && !reader->follows) {
+        order_pause_history(reader->order, reader->history);
+        reader->history = NULL;
+    }
     close_history(reader);
     leave_hub(reader);
     end_gap(reader);
@@ -189,9 +193,8 @@ static void open_history(struct order_reader *reader)
     if (reader->follows)
         range.to = min_u64(range.to, live_first(order->live, false) - 1);
     leave_hub(reader);
-    reader->history = history_new(
-        &order->base, order->promises, range,
-        config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},
+    reader->history = order_open_history(
+        order, range, config->filters[0] != NULL ? config->filters[0]->packed : (struct span){0},
         config->omit & ~filter_parts(config->filters[1]), config->consistency, &reader->waiter);
 }
 

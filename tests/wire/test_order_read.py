@@ -424,3 +424,23 @@ def test_a_full_disk(start: Start, tmp_path: Path) -> None:
         subprocess.run(["prlimit", f"--pid={node.child(0)}", "--fsize=unlimited:"], check=True)
         wait_for("room", lambda: not isinstance(client.cmd("EPOSITION"), Error))
         assert read_all(client)[-1] == last
+
+
+def test_the_next_page_shows_no_event_that_was_erased_since_the_last_one(start: Start) -> None:
+    """netd keeps what it has read ahead."""
+    with start({"deletion.streams": "*"}).client() as client:
+        stored = append(client, [(f"order-{number}", "Placed") for number in range(600)], "secret")
+        start_at = "-"
+        for _ in range(3):
+            start_at = client.ok("ESCAN", "$all", start_at, "+", "COUNT", 50)["next"]
+        client.ok("DEL", *(one.stream for one in stored[150:160]))
+        page = client.ok("ESCAN", "$all", start_at, "+", "COUNT", 50)["events"]
+        shown = {event["stream_id"].decode() for event in page if event["payload"] == b"secret"}
+        assert shown >= {one.stream for one in stored[160:200]}
+        assert not shown & {one.stream for one in stored[150:160]}
+
+
+def test_pages_that_overlap_or_differ_get_their_own_events(reader: Client, stored: list[Stored]) -> None:
+    for first, key in (0, "$all"), (40, "$all"), (79, "$all"), (119, "$ce-order"), (119, "$all"), (160, "$all"):
+        entries = reader.ok("XRANGE", key, id_of(stored[first].position), "+", "COUNT", 40)
+        assert of_entries(entries) == of_key(stored[first:], key)[:40]
