@@ -24,7 +24,7 @@ STREAMS_EACH = 4
 
 EVENTS_EACH, CONSUMERS_EACH = 10, 4  # of a stream at the start; on a node
 STREAM_NAMESPACE = uuid.UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
-CALM_S = 2.0
+CALM_S, SETTLE_S = 2.0, 120.0
 
 
 class NotMeasuredError(Exception):
@@ -74,6 +74,7 @@ class Cluster:
         self.node_groups: list[Group] = []
         self.load_groups: dict[str, Group] = {}
         self.leaders: list[int] = []
+        self.trouble = ""
         self.is_netd: dict[int, bool] = {}
         folder.mkdir()
         with open(folder / "page", "w+b") as file:
@@ -126,19 +127,23 @@ class Cluster:
                 self.leaders, since = leaders, time.monotonic()
             return bool(leaders) and time.monotonic() >= since + calm_s
 
-        wait_for(f"the cluster {self.shape} has settled", is_calm, every=0.3)
+        try:
+            wait_for("it has settled", is_calm, SETTLE_S, 0.3)
+        except TimeoutError:
+            raise NotMeasuredError(f"the cluster {self.shape} doesn't settle: {self.trouble}") from None
 
     def find_leaders(self) -> list[int]:
         """Empty while anything is wrong."""
         try:
             with self.client() as client:
-                if resp.as_dict(client.ok("ECLUSTER"))["state"] != b"ok":
-                    return []
+                summary = resp.as_dict(client.ok("ECLUSTER"))
                 buckets = [resp.as_dict(bucket) for bucket in client.ok("ECLUSTER", "PARTITIONS")]
-        except (OSError, resp.Closed):
+        except (OSError, resp.Closed) as error:
+            self.trouble = str(error)
             return []
+        self.trouble = str(summary["problems"] or "its leaders keep changing")
         is_whole = all(bucket["leader"] is not None and len(bucket["replicas"]) == 3 for bucket in buckets)
-        return [bucket["leader"] for bucket in buckets] if is_whole else []
+        return [bucket["leader"] for bucket in buckets] if is_whole and summary["state"] == b"ok" else []
 
     def raise_format(self) -> bool:
         """For groups and transactions. By a slow clock that would take long."""

@@ -1,5 +1,5 @@
 """Does throughput grow with the number of nodes? Measures real clusters on one small machine. Fails if a bar is missed.
-Needs root, 2 idle CPUs and 4 GiB of memory, and takes about 15 minutes.
+Needs root, 2 idle CPUs and 4 GiB of memory, and takes about 8 minutes.
 
 Every node gets the same small computer: a cgroup with 1/20 of a CPU, and clocks that run 20 times slower. By its own
 clock it has one whole CPU, so its timers cost what they would cost there. All rates and latencies are by that clock.
@@ -30,7 +30,15 @@ sys.path[:1] = [str(ROOT)]
 
 from tests.bench import report  # noqa: E402
 from tests.bench.scale import cgroups  # noqa: E402
-from tests.bench.scale.cluster import STEPS_PER_DOUBLING, WORKS, Cluster, NotMeasuredError, Sample, Setup, Shape  # noqa: E402
+from tests.bench.scale.cluster import (  # noqa: E402
+    STEPS_PER_DOUBLING,
+    WORKS,
+    Cluster,
+    NotMeasuredError,
+    Sample,
+    Setup,
+    Shape,
+)
 from tests.support.node import build_dir, first_port  # noqa: E402
 
 Figures = dict[str, float]

@@ -1,0 +1,76 @@
+"""The table and the picture of docs/performance.md, from the results of tests/bench/scale/run."""
+
+from tests.bench import plot, report
+
+Results = dict[str, dict[str, dict[str, float]]]
+
+WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = plot.WIDTH, 400, 70, 560, 60, 340
+NODES_MAX, TIMES_MAX = 24, 12
+TITLE = "Appends per second, as a multiple of what 3 nodes with 4 buckets take"
+DEFAULT = "3x4"
+# Its label, its colour, and its shapes.
+LINES = (("8 to 32 buckets, clients at the leader", "#1a9e5a",
+          ("6x8+zone+direct", "12x16+zone+direct", "24x32+zone+direct")),
+         ("4 to 32 buckets, clients anywhere", "#218bff", (DEFAULT, "6x8+zone", "12x16+zone", "24x32+zone")),
+         ("always 64 buckets, clients anywhere", "#bf8700", ("3x64", "6x64", "12x64", "24x64")))
+LOADS = {"append": "append", "cycle": "load 10 events, then append", "transfer": "transfer between two keys"}
+READERS = {"one": "no reader", "one+all": "a subscriber of `$all`", "one+group": "48 blocked consumers"}
+
+
+def nodes_of(shape: str) -> int:
+    return int(shape.partition("x")[0])
+
+
+def times_of(results: Results, shape: str, row: str = "append") -> float:
+    return 1 if shape == DEFAULT else results[shape][row]["efficiency"] * nodes_of(shape) / 3
+
+
+def point(nodes: float, times: float) -> tuple[int, int]:
+    return round(LEFT + nodes / NODES_MAX * (RIGHT - LEFT)), round(BOTTOM - times / TIMES_MAX * (BOTTOM - TOP))
+
+
+def text(x: int, y: int, words: object, anchor: str = "start") -> str:
+    return f'  <text class="small" x="{x}" y="{y}" text-anchor="{anchor}">{words}</text>\n'
+
+
+def line(points: list[tuple[int, int]], style: str) -> str:
+    return f'  <polyline points="{" ".join(f"{x},{y}" for x, y in points)}" fill="none" {style}/>\n'
+
+
+def write(results: Results, path: str) -> None:
+    parts = [plot.HEAD.format(width=WIDTH, height=HEIGHT, left=plot.LEFT, title=TITLE)]
+    linear = point(NODES_MAX, NODES_MAX / 3)
+    for times in range(0, TIMES_MAX + 1, 2):
+        parts += [line([point(0, times), point(NODES_MAX, times)], 'stroke="#8c959f" stroke-opacity=".3"'),
+                  text(LEFT - 10, point(0, times)[1] + 4, f"{times} ×", "end")]
+    parts += [text(point(nodes, 0)[0], BOTTOM + 20, nodes, "middle") for nodes in (3, 6, 12, 24)]
+    parts += [text((LEFT + RIGHT) // 2, BOTTOM + 42, "nodes", "middle"), text(RIGHT + 12, linear[1] + 4, "linear"),
+              line([point(3, 1), linear], 'stroke="#8c959f" stroke-dasharray="5 5"')]
+    label_y = TOP
+    for label, colour, shapes in LINES:
+        points = [point(nodes_of(shape), times_of(results, shape)) for shape in shapes]
+        parts.append(line(points, f'stroke="{colour}" stroke-width="2.5"'))
+        parts += [f'  <circle cx="{x}" cy="{y}" r="4" fill="{colour}"/>\n' for x, y in points]
+        label_y = max(points[-1][1], label_y + 18)
+        parts.append(text(RIGHT + 12, label_y + 4, label))
+    with open(path, "w", encoding="utf-8") as file:
+        file.write("".join(parts) + "</svg>\n")
+
+
+def table(results: Results) -> list[str]:
+    rows = [(f"{label}{beside}", "24x64", f"{load}{readers}") for readers, beside in
+            (("", ""), ("+all+group", ", beside a subscriber of `$all` and a group")) for load, label in LOADS.items()]
+    rows += [("append, clients at the leader", "24x64+direct", "append"),
+             ("append, 32 buckets and a zone", "24x32+zone", "append"),
+             ("the same, clients at the leader", "24x32+zone+direct", "append")]
+    lines = ["| 24 nodes, 64 buckets | × 3 nodes | efficiency | syncs | frames | bytes |", "|---|---|---|---|---|---|"]
+    for label, shape, row in rows:
+        found = results[shape][row]
+        lines.append(f"| {label} | {times_of(results, shape, row):.1f} | {found['efficiency']:.2f} | "
+                     f"{found['syncs']:.2f} | {found['frames']:.2f} | {report.number(found['bytes'])} |")
+    light = results["12x64"]
+    lines += ["", "| 12 nodes, 64 buckets, 100 appends/s | syncs | frames | bytes |", "|---|---|---|---|"]
+    for row, label in READERS.items():
+        lines.append(f"| {label} | {light[row]['syncs']:.1f} | {light[row]['frames']:.0f} | "
+                     f"{report.number(light[row]['bytes'])} |")
+    return lines
