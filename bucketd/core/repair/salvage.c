@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 
+/* Without its end the log is beyond repair, and one I/O error is no proof of that. */
+#define OPEN_TRIES 3u
+
 static enum err read_segment(struct salvage *salvage, struct disk *disk);
 static void take_end(struct salvage *salvage, const struct wal_pass *pass,
                      const struct wal_front *front);
@@ -95,8 +98,11 @@ static void read_behind(struct salvage *salvage, struct disk *disk)
     struct wal_reader reader = {0};
     struct wal_front front;
     struct wal_pass pass;
-    if (wal_pass_open(&pass, &reader, disk, &salvage->config, salvage->segment + 1, &scan,
-                      &front) != ERR_OK)
+    enum err err = ERR_IO;
+    for (unsigned i = 0; err == ERR_IO && i < OPEN_TRIES; i++)
+        err = wal_pass_open(&pass, &reader, disk, &salvage->config, salvage->segment + 1, &scan,
+                            &front);
+    if (err != ERR_OK)
         return;
     if (salvage->end_known && (salvage->end_idx != front.checkpoint.last_idx ||
                                salvage->end_chain != front.checkpoint.last_chain))
