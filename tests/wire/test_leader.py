@@ -68,7 +68,7 @@ def test_every_node_names_the_leaders_and_follows_a_failover(cluster: Cluster) -
 @pytest.mark.parametrize("cause", ["append", "XNACK", "XACK", "SETID"])
 def test_another_nodes_command_wakes_a_consumer(cluster: Cluster, name: str, cause: str) -> None:  # noqa: F811
     """Its BLOCK ends before it would ask by itself."""
-    with cluster.nodes[0].client() as here, cluster.nodes[1].client() as there, cluster.nodes[1].client() as asker:
+    with cluster.nodes[0].client() as here, cluster.nodes[1].client() as there:
         group = Group(here, f"$ce-{name}", name)
         wait_for("all nodes know groups",
                  lambda: not isinstance(here.cmd("XGROUP", "CREATE", group.key, name, 0), Error))
@@ -77,7 +77,7 @@ def test_another_nodes_command_wakes_a_consumer(cluster: Cluster, name: str, cau
         if cause == "XACK":
             here.ok("XADD", f"{name}-1", "*", "n", "second")
         there.send(*group.reading("idle", "BLOCK", 50000))
-        wait_for("it is blocked", lambda: blocked_clients(asker) == 1)
+        wait_for("it is blocked", lambda: blocked_clients(cluster.nodes[1]) == 1)
         here.ok(*{"append": ("XADD", f"{name}-2", "*", "n", "second"),
                   "XNACK": ("XNACK", group.key, name, "FAIL", "IDS", 1, held),
                   "XACK": ("XACK", group.key, name, held),

@@ -288,7 +288,10 @@ static bool is_quorum(const struct oracle *oracle, uint32_t node, uint32_t mask)
     /* One of two may give up its log. No third one comes, so the other goes on alone. */
     if (replicas == 2 && (wiped > 0 || swarm->failing_disks))
         return oracle_voters_suffice(oracle, node, mask);
-    return (uint32_t)__builtin_popcount(mask) > (replicas - min_u64(wiped, (replicas - 1) / 2)) / 2;
+    if ((uint32_t)__builtin_popcount(mask) > (replicas - min_u64(wiped, (replicas - 1) / 2)) / 2)
+        return true;
+    /* After read errors, one may have given up a log that has no hole. */
+    return swarm->faults[CL_READ_ERROR] && oracle_voters_suffice(oracle, node, mask);
 }
 
 static void on_leader(struct oracle *oracle, uint32_t node, const struct replica_state *now)

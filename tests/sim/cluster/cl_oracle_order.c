@@ -4,6 +4,7 @@
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
+#include "bucketd/core/log/internal.h"
 
 struct ordered_event {
     uint64_t position;
@@ -277,7 +278,7 @@ void oracle_check_promise(struct oracle *oracle, const struct oracle_op *op)
     for (uint64_t idx = state->commit_idx + 1; idx <= state->last_idx; idx++) {
         const struct tail_entry *entry = wal_tail_entry(bucket->wal, idx);
         early |= entry != NULL && entry->kind == ENTRY_BOUND &&
-                 entry->stamps.high <= op->to + POSITION_BOUND_AHEAD;
+                 op->to > bucket->wal->undo.commit_stamps.high;
     }
     if (early)
         inside_fail(oracle, "promise", "node %u promises %lu, and has committed only idx %lu",
