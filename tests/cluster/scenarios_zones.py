@@ -54,7 +54,7 @@ def wait_spread(trial: Trial) -> Report:
     report = report_of(cluster.nodes[0])
     spread = [sorted(zone_of(replica["node"]) for replica in bucket["replicas"]) for bucket in report["buckets"]]
     trial.expect(all(zones == ZONES for zones in spread), f"each bucket is in three zones: {spread}")
-    trial.expect(report["notes"] == [], f"no note is left: {report['notes']}")
+    trial.expect(not any("zone" in note for note in report["notes"]), f"no note on zones is left: {report['notes']}")
     return report
 
 

@@ -561,7 +561,8 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     return ERR_OK;
 }
 
-/* An answer without an entry of its own is right only if this replica still leads. */
+/* An answer without an entry of its own is right only if this replica still leads. `seen` is for
+ * netds of version 0.3.0, which follow the partitions. */
 static void answer(struct group_task *task, bool wrote)
 {
     struct events *events = task->events;
