@@ -159,6 +159,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['purge', ['bucketd/purge_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['wakeups', ['bucketd/wakeups_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['expiry', ['bucketd/expiry_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['stalls', 'bucketd/stalls_test.c', [bucket_core_lib, proto_lib, common_lib]],

@@ -56,6 +56,7 @@ void faults_run(struct world *world)
     world->is_stormy = false;
     heal(world);
     world_pass(world, CALM_NS);
+    world_expect_deliveries(world);
     for (unsigned fault = FAULT_HUNG_DISK; fault < FAULT_CLASSES; fault++) {
         if (!world->lasting[fault] || world->trace.failed)
             continue;

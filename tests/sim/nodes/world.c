@@ -32,8 +32,7 @@ bool world_run(struct world *world, const struct options *options)
     world->phase = PHASE_DRAIN;
     wait_for_none(world, &world->writers, "writers");
     world_pass(world, SETTLE_NS);
-    if (world->sched.now_ns > world->delivered_ns + DELIVERY_NS && !roles_have_handled_all(world))
-        trace_fail(&world->trace, "consumers sleep while their group has events");
+    world_expect_deliveries(world);
     roles_audit(world);
     wait_for_none(world, &world->actors, "readers");
     wait_for_health(world);
@@ -49,6 +48,16 @@ void world_pass(struct world *world, uint64_t ns)
     while (!world->trace.failed && sched->count > 0 && sched->heap[0].time_ns <= until_ns)
         sched_step(sched);
     sched->now_ns = until_ns;
+}
+
+void world_expect_deliveries(struct world *world)
+{
+    if (world->sched.now_ns <= world->delivered_ns + DELIVERY_NS || roles_have_handled_all(world))
+        return;
+    const uint64_t before_ns = world->delivered_ns;
+    world_pass(world, DELIVERY_NS);
+    if (world->delivered_ns == before_ns)
+        trace_fail(&world->trace, "consumers sleep while their group has events");
 }
 
 static void wait_for_none(struct world *world, const uint32_t *count, const char *who)

@@ -162,6 +162,8 @@ struct world {
 bool world_run(struct world *world, const struct options *options);
 /* Virtual time passes, unless the run has failed. */
 void world_pass(struct world *world, uint64_t ns);
+/* After a calm: if the group has events, its consumers get some. */
+void world_expect_deliveries(struct world *world);
 /* Of a wake-up, or a message within a machine. */
 static inline uint64_t world_latency(struct world *world)
 {
