@@ -18,7 +18,7 @@
 #define ALL_NODES        UINT32_MAX
 #define TRIES_MAX        3U
 #define STEADY_CLIENTS   5U
-/* The one before the fault, and the one after the handover. */
+/* With a leader: the one before the fault, and the one after the handover. */
 #define TERMS_MAX 2U
 
 struct terms {
@@ -214,11 +214,11 @@ static void watch_terms(struct world *world, struct terms *terms, uint64_t ns)
     for (uint64_t passed_ns = 0; passed_ns < ns; passed_ns += 10 * MS) {
         for (uint32_t i = 0; i < world->node_count * world->bucket_count; i++) {
             const uint32_t bucket = i % world->bucket_count;
-            const uint64_t term =
-                world->machines[i / world->bucket_count].replicas[bucket].report.last.term;
-            if (term <= terms->last[bucket])
+            const struct msg_replica_state *state =
+                &world->machines[i / world->bucket_count].replicas[bucket].report.last;
+            if (state->role != VIEW_LEADER || state->term <= terms->last[bucket])
                 continue;
-            terms->last[bucket] = term;
+            terms->last[bucket] = state->term;
             if (++terms->count[bucket] > TERMS_MAX)
                 trace_fail(&world->trace, "the leadership of bucket %u flaps", bucket);
         }
