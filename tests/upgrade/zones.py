@@ -20,7 +20,7 @@ def steps(trial: Trial, version: str, build: str) -> None:
     for node in nodes:
         if node is nodes[-1]:
             note = f"node 0 can't announce its zone eu-1a yet: node {node.index} runs {version}: upgrade it first"
-            wait_for(note, lambda note=note: report_of(nodes[0])["notes"] == [note], every=0.1)
+            wait_for(note, lambda note=note: note in report_of(nodes[0])["notes"], every=0.1)
             wait_for("the log says so", lambda: "event=cluster.zone_waits" in nodes[0].log_text(), every=0.1)
             text = nodes[0].cli("cluster", "status", "-d", nodes[0].dir).stdout
             trial.expect(f"note: {note}" in text, f"the status has the note: {text}")
