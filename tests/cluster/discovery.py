@@ -97,7 +97,8 @@ def restart(node):
     node.start()
 
 
-@scenario(network="namespaces", config={"network.mdns": True})
+# The read cache counts in netd's memory as the clients fill it. A small one leaves what the liars cost.
+@scenario(network="namespaces", config={"network.mdns": True, "cache.capacity_bytes": 1 << 20})
 def mdns(trial):
     """Nodes without network.peers find one another, one of them at a new address, with liars in their network"""
     cluster = trial.cluster
