@@ -1,7 +1,7 @@
 # The core: deterministic, no clock, threads, sockets or files (checked by tests/check_core_symbols.py).
 bucket_core_sources = [
-  'core/bucket.c', 'core/deleting.c', 'core/outbox.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
-  'core/division.c', 'core/division_prepare.c', 'core/dispatch.c', 'core/jobs.c', 'core/merging.c',
+  'core/bucket.c', 'core/deleting.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
+  'core/division.c', 'core/division_prepare.c', 'core/dispatch.c', 'core/env.c', 'core/merging.c',
   'core/stalls.c',
   'core/derived/derived.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c',

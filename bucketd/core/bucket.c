@@ -52,10 +52,9 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     ASSERT(bucket != NULL);
     bucket->config = *config;
     fill_defaults(&bucket->config);
-    jobs_init(&bucket->jobs, env);
-    env = bucket->env = &bucket->jobs.env;
+    bucket->env = env;
+    env_attach(env, &bucket->events.partitions.reached);
     bucket->stalls.limit_ns = bucket->config.election_timeout_ns;
-    outbox_env_init(&bucket->replies, env, &bucket->events.partitions.reached);
     bucket->salt = (struct format_salt){.cluster_id = config->cluster_id, .bucket = config->bucket};
     bucket->flush_took_ns = UINT64_MAX; /* none yet */
     env->ops->random(env, &bucket->hash_seed, sizeof bucket->hash_seed);
@@ -136,7 +135,7 @@ static void init_derived(struct bucket *bucket)
 static void init_events(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;
-    struct env *env = &bucket->replies.env;
+    struct env *env = bucket->env;
     struct wal *wal = bucket->wal;
     struct raft *raft = bucket->raft;
     struct events *events = &bucket->events;
@@ -247,7 +246,7 @@ static void fill_defaults(struct bucket_config *config)
 
 void bucket_free(struct bucket *bucket)
 {
-    jobs_release(&bucket->jobs);
+    env_detach(bucket->env);
     query_release(&bucket->events);
     streams_release(&bucket->events);
     search_release(&bucket->events);
@@ -341,7 +340,7 @@ static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *
 /* The disk is judged last, so that the timer knows the jobs that this turn has begun. */
 uint64_t bucket_turn(struct bucket *bucket)
 {
-    const uint64_t next = work(bucket), awaited_ns = jobs_awaited_ns(&bucket->jobs);
+    const uint64_t next = work(bucket), awaited_ns = env_jobs_awaited_ns(bucket->env);
     struct stalls *stalls = &bucket->stalls;
     if (awaited_ns == 0 && stalls->stall == STALL_NONE)
         return next;
@@ -477,7 +476,7 @@ bool bucket_idle(const struct bucket *bucket)
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
     bool requests_wait = pager_busy(&bucket->pager) || bucket->events.queries_len > 0 ||
                          bucket->events.waiting.len > bucket->events.waiting_at;
-    return written && !requests_wait && !jobs_are_running(&bucket->jobs) &&
+    return written && !requests_wait && !env_has_jobs(bucket->env) &&
            !raft_busy(bucket->raft);
 }
 

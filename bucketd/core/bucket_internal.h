@@ -3,8 +3,6 @@
 
 #include "bucketd/core/bucket.h"
 #include "bucketd/core/events/events.h"
-#include "bucketd/core/jobs.h"
-#include "bucketd/core/outbox.h"
 #include "bucketd/core/repair/lend.h"
 #include "bucketd/core/repair/reclaim.h"
 #include "bucketd/core/repair/repair.h"
@@ -26,9 +24,7 @@ struct taken {
 struct bucket {
     struct bucket_config config;
     struct stalls stalls;
-    struct jobs jobs;
-    struct env *env;           /* that of `jobs` */
-    struct outbox_env replies; /* for all that is sent to a link: events.env */
+    struct env *env;
     struct format_salt salt; /* segment and where are filled in per use */
     uint64_t hash_seed;
     struct wal_config wal_config;

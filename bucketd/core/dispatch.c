@@ -86,7 +86,7 @@ static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow
         query_whole_partition(events, link, req->req_id, req->partition) == NULL)
         return;
     const uint64_t watermark = commit_follow(&events->partitions, req->partition, link);
-    struct buf *out = bucket->events.env->ops->outbox(bucket->events.env, link);
+    struct buf *out = env_reply_to(bucket->env, link);
     if (out != NULL)
         msg_pack_follow_reply(out, &(struct msg_follow_reply){.req_id = req->req_id,
                                                               .partition = req->partition,
@@ -112,7 +112,7 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
 
 void bucket_on_link_up(struct bucket *bucket, uint32_t link)
 {
-    outbox_tell(&bucket->replies, link);
+    env_tell_reached(bucket->env, link);
     bucket->events.transactions.netd_link = link;
 }
 

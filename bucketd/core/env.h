@@ -109,7 +109,7 @@ struct job {
     /* From submit to done: */
     uint64_t awaited_ns;    /* since when the log can't go on without it; 0: it can */
     struct job *next;       /* the environment's */
-    LIST_ENTRY(job) listed; /* both are those of jobs.c */
+    LIST_ENTRY(job) listed; /* both are those of env.c */
     void (*owners_done)(struct job *);
 };
 
@@ -123,10 +123,20 @@ static inline void job_discard(struct job *job)
  * leader that is neither yet, as far as this replica knows. */
 #define ENV_PEERS_MAX (2 * REPLICAS_MAX + 1)
 
+/* Of the bucket that runs in an environment. Zeroed, there is none. */
+struct env_core {
+    LIST_HEAD(, job) running;
+    const uint64_t *reached;
+    /* What was told last. Answers to one link mostly follow one another. */
+    uint64_t told;
+    uint32_t told_link;
+};
+
 struct env {
     const struct env_ops *ops;
     struct disk *disk;
     const struct log *log;
+    struct env_core core;
 };
 
 struct env_ops {
@@ -147,3 +157,26 @@ struct env_ops {
      * is on the disk now (ERR_OK): end the process; nothing more is sent. */
     void (*fatal)(struct env *, enum err, const char *what);
 };
+
+/* A bucket begins to run here. `reached` (proto/messages.def) must last until env_detach. */
+void env_attach(struct env *env, const uint64_t *reached);
+/* The jobs that run will never end. Call it before their owners are freed. */
+void env_detach(struct env *env);
+
+/* ops->submit. The job is listed until it is done, so no part of a bucket needs a list of its own.
+ */
+void env_start_job(struct env *env, struct job *job);
+/* A job writes this segment's index files, or a file that is made from them. */
+bool env_jobs_use_index(const struct env *env, uint64_t segment);
+/* Since when the log has been waiting for the oldest job that it needs; 0: it waits for none. */
+uint64_t env_jobs_awaited_ns(const struct env *env);
+static inline bool env_has_jobs(const struct env *env)
+{
+    return !LIST_EMPTY(&env->core.running);
+}
+
+/* ops->outbox, with `reached` ahead of what is packed into it. So a netd has raised its clock before
+ * it passes on an answer, whichever part of the core has packed that. */
+struct buf *env_reply_to(struct env *env, uint32_t link);
+/* Tells a link now, also that it is 0. */
+void env_tell_reached(struct env *env, uint32_t link);

@@ -88,7 +88,7 @@ void repair_on_message(struct bucket *bucket, uint32_t node, const struct msg *m
 bool repair_may_replace(void *ctx, uint64_t segment)
 {
     const struct bucket *bucket = ctx;
-    return !jobs_use_index(&bucket->jobs, segment);
+    return !env_jobs_use_index(bucket->env, segment);
 }
 
 /* What other replicas have sent may have erased content: all deletions are looked at again. */

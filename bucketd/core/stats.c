@@ -140,7 +140,7 @@ void bucket_answer_info(struct bucket *bucket, uint32_t link, const struct msg_i
     const struct buf *lengths = &bucket->deletions.lengths;
     for (size_t i = 0; i < BUF_COUNT(uint64_t, lengths); i++)
         streams -= streams > 0 && BUF_ITEMS(uint64_t, lengths)[i] > 0; /* `$deletions` */
-    struct buf *out = bucket->events.env->ops->outbox(bucket->events.env, link);
+    struct buf *out = env_reply_to(bucket->env, link);
     if (out != NULL)
         msg_pack_info_reply(out, &(struct msg_info_reply){.req_id = req->req_id,
                                                           .cache_hits = stats.cache_hits,

@@ -21,7 +21,7 @@ struct buf *answers_begin(struct answers *answers, uint32_t link, uint64_t req_i
     uint64_t proof = refusal ? raft_prove(answers->raft) : 0;
     struct answer_queue *queue = proof != 0 ? &answers->refusals : &answers->appends;
     if (proof == 0 && idx <= wal_commit_idx(answers->log) && queue->bytes.len == queue->at)
-        return answers->env->ops->outbox(answers->env, link);
+        return env_reply_to(answers->env, link);
     /* answers_end fills in the length. */
     struct waiting_answer head = {.idx = idx, .proof = proof, .req_id = req_id, .link = link};
     queue->head = queue->bytes.len;
@@ -48,7 +48,7 @@ void answers_refuse(struct answers *answers, uint32_t link, const struct msg_fai
                     bool refusal)
 {
     bool early = refusal && PLANTED(wal_settings(answers->log), PLANT_CONFLICT_BEFORE_COMMIT);
-    struct buf *out = early ? answers->env->ops->outbox(answers->env, link)
+    struct buf *out = early ? env_reply_to(answers->env, link)
                             : answers_begin(answers, link, reply->req_id, refusal);
     if (out == NULL)
         return;
@@ -64,7 +64,7 @@ void answers_send(struct answers *answers, struct answer_queue *queue)
         memcpy(&head, bytes->ptr + queue->at, sizeof head);
         if (head.idx > wal_commit_idx(answers->log) || !raft_proven(answers->raft, head.proof))
             break;
-        struct buf *out = answers->env->ops->outbox(answers->env, head.link);
+        struct buf *out = env_reply_to(answers->env, head.link);
         if (out != NULL)
             buf_append(out, bytes->ptr + queue->at + sizeof head, head.len);
         queue->at += sizeof head + head.len;

@@ -362,7 +362,7 @@ static void feed_add(struct feed *feed, const struct event_view *event)
 static void feed_send(struct feed *feed, struct env *env, const struct msg *msg)
 {
     for (uint32_t i = 0; i < feed->links_len; i++) {
-        struct buf *out = env->ops->outbox(env, feed->links[i]);
+        struct buf *out = env_reply_to(env, feed->links[i]);
         if (out != NULL)
             msg_pack(out, msg);
     }

@@ -132,7 +132,7 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
         checks_refuse(events, link, &reply, verdict == ERR_CHANGED);
         return;
     }
-    struct buf *out = events->env->ops->outbox(events->env, link);
+    struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_fail_reply(out, &reply);
 }

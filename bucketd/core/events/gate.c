@@ -233,7 +233,7 @@ static enum verdict judge_parts(struct gate *gate, const struct msg *msg, uint64
         return VERDICT_FAILED;
     }
     if (is_new) {
-        struct buf *out = gate->env->ops->outbox(gate->env, read->link);
+        struct buf *out = env_reply_to(gate->env, read->link);
         read->prepared_idx = wal_commit_idx(gate->log);
         if (out != NULL)
             msg_pack_waits(out, &(struct msg_waits){.req_id = req_id});
@@ -369,7 +369,7 @@ static void fail(struct gate *gate, uint32_t link, uint64_t req_id, enum verdict
         gate_fail_not_leader(gate, link, req_id);
         return;
     }
-    struct buf *out = gate->env->ops->outbox(gate->env, link);
+    struct buf *out = env_reply_to(gate->env, link);
     static const char text[] = "this replica isn't in sync";
     if (out != NULL)
         msg_pack_fail_reply(out, &(struct msg_fail_reply){
@@ -389,7 +389,7 @@ void gate_release(struct gate *gate)
 void gate_fail_not_leader(const struct gate *gate, uint32_t link, uint64_t req_id)
 {
     const struct raft *raft = gate->raft;
-    struct buf *out = gate->env->ops->outbox(gate->env, link);
+    struct buf *out = env_reply_to(gate->env, link);
     if (out == NULL)
         return;
     uint32_t leader = raft_leads(raft) ? 0 : raft_leader(raft);

@@ -108,7 +108,7 @@ void groups_answer_count(struct events *events, uint32_t link, const struct msg_
     struct msg_group_reply reply = {
         .req_id = req->req_id,
         .count = groups_of_key(&events->groups.ledger->committed, req->key, &first)};
-    struct buf *out = events->env->ops->outbox(events->env, link);
+    struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_group_reply(out, &reply);
 }
@@ -267,7 +267,7 @@ static bool may_read(const struct group_task *task)
 static bool must_give_way(const struct group_task *task)
 {
     const struct events *events = task->events;
-    const struct buf *out = events->env->ops->outbox(events->env, task->link);
+    const struct buf *out = env_reply_to(events->env, task->link);
     const uint64_t unsent = events->groups.held_bytes + answers_waiting_bytes(&events->answers) +
                             (out != NULL ? out->len : 0);
     return task->held_bytes == 0 && unsent > UNSENT_BYTES_MAX;
@@ -582,7 +582,7 @@ static void answer(struct group_task *task, bool wrote)
     reply->found = buf_span(&events->groups.decision.found);
     reply->seen = buf_span(seen);
     struct buf *out = wrote && PLANTED(events->config, PLANT_GROUP_ANSWERS_EARLY)
-                          ? events->env->ops->outbox(events->env, task->link)
+                          ? env_reply_to(events->env, task->link)
                           : answers_begin(&events->answers, task->link, reply->req_id, !wrote);
     if (out == NULL)
         return;

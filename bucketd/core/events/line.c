@@ -311,7 +311,7 @@ static void join(struct events *events, uint32_t link, const struct msg_append_r
     if (req->deadline != 0)
         line->deadline_min = min_u64(line->deadline_min, req->deadline);
     rest(line, waiter, obstacles);
-    struct buf *out = events->env->ops->outbox(events->env, link);
+    struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_waits(out, &(struct msg_waits){.req_id = req->req_id});
 }

@@ -32,7 +32,7 @@ enum err outcome_step(struct events *events, const struct errand *errand)
         return ERR_OK;
     }
     struct buf *out = PLANTED(events->config, PLANT_PROMISE_DURABLE)
-                          ? events->env->ops->outbox(events->env, errand->link)
+                          ? env_reply_to(events->env, errand->link)
                           : answers_begin(&events->answers, errand->link, errand->req_id, false);
     if (out != NULL)
         msg_pack_outcome_reply(out, &reply);

@@ -70,7 +70,7 @@ void overdue_list(struct events *events, uint32_t link, const struct msg_holds_r
                                                    .keys = hold->key_count,
                                                    .streams = buf_span(&streams)});
     }
-    struct buf *out = events->env->ops->outbox(events->env, link);
+    struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_holds_reply(out, &(struct msg_holds_reply){.req_id = req->req_id,
                                                             .total = events->holds->count,
@@ -90,7 +90,7 @@ static void tell(struct events *events, const struct hold *hold)
     const uint32_t link = events->transactions.netd_link;
     if (link == PAGER_NO_LINK || PLANTED(events->config, PLANT_OVERDUE))
         return;
-    struct buf *out = events->env->ops->outbox(events->env, link);
+    struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_overdue(out, &(struct msg_overdue){.transaction_id = hold->prepare.transaction_id,
                                                     .commit_event = hold->prepare.commit_event,

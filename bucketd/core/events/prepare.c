@@ -152,7 +152,7 @@ static bool do_conditions_hold(struct events *events, uint32_t link,
 static void answer(struct events *events, uint32_t link, const struct msg_prepare_reply *reply)
 {
     struct buf *out = PLANTED(events->config, PLANT_ANSWER_COMMITTED)
-                          ? events->env->ops->outbox(events->env, link)
+                          ? env_reply_to(events->env, link)
                           : answers_begin(&events->answers, link, reply->req_id, false);
     if (out == NULL)
         return;

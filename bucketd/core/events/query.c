@@ -402,7 +402,7 @@ static void answer_sequence(struct events *events, uint32_t link,
     if (p == NULL)
         return;
     const bool held = holds_oldest_part(events->partitions.derived->holds) != 0;
-    struct buf *out = events->env->ops->outbox(events->env, link);
+    struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_number_reply(
             out, &(struct msg_number_reply){.req_id = req->req_id,
@@ -566,7 +566,7 @@ static void answer_events(struct events *events, struct query *query, bool more)
         receiver(query->receiver_ctx, &reply);
         return;
     }
-    struct buf *out = events->env->ops->outbox(events->env, query->link);
+    struct buf *out = env_reply_to(events->env, query->link);
     if (out != NULL)
         msg_pack_events_reply(out, &reply);
 }
@@ -574,7 +574,7 @@ static void answer_events(struct events *events, struct query *query, bool more)
 static void answer_version(struct events *events, const struct query *query, bool present)
 {
     const struct source *source = &query->reader.source;
-    struct buf *out = events->env->ops->outbox(events->env, query->link);
+    struct buf *out = env_reply_to(events->env, query->link);
     if (out != NULL)
         msg_pack_number_reply(out, &(struct msg_number_reply){.req_id = query->req_id,
                                                               .present = present,

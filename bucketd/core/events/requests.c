@@ -12,7 +12,7 @@
 void request_fail(struct env *env, uint32_t link, uint64_t req_id, enum err err, const char *format,
                   ...)
 {
-    struct buf *out = link != NO_LINK ? env->ops->outbox(env, link) : NULL;
+    struct buf *out = link != NO_LINK ? env_reply_to(env, link) : NULL;
     if (out == NULL)
         return;
     char text[512];

@@ -291,7 +291,7 @@ static void answer(struct events *events, struct search *search, const struct ba
         reply.need = next->event.sequence + 1;
         reply.left = thousandths_before(events, next->number);
     }
-    struct buf *out = events->env->ops->outbox(events->env, search->link);
+    struct buf *out = env_reply_to(events->env, search->link);
     if (out != NULL)
         msg_pack_find_reply(out, &reply);
 }

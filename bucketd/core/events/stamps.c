@@ -168,7 +168,7 @@ static void answer(struct events *events, uint32_t link, const struct msg_close_
 {
     const bool strong = req->strong && !PLANTED(events->config, PLANT_PROOF);
     const bool early = !strong && answers_early(events);
-    struct buf *out = early ? events->env->ops->outbox(events->env, link)
+    struct buf *out = early ? env_reply_to(events->env, link)
                             : answers_begin(&events->answers, link, req->req_id, strong);
     if (out == NULL)
         return;

@@ -164,7 +164,7 @@ static bool answer(struct events *events, const struct list_request *request)
 static bool reply(struct events *events, const struct list_request *request,
                   const struct begun_list *page)
 {
-    struct buf *out = events->env->ops->outbox(events->env, request->link);
+    struct buf *out = env_reply_to(events->env, request->link);
     if (out == NULL)
         return true;
     struct pager *pager = events->scans.pager;

@@ -283,7 +283,7 @@ static void wake(struct wakeup *wakeup, size_t count)
     struct env *env = wakeup->wakeups->env;
     const struct msg_group_news news = {.key = wakeup->label.key, .group = wakeup->label.name};
     for (size_t i = 0; i < count; i++) {
-        struct buf *out = env->ops->outbox(env, BUF_ITEMS(uint32_t, &wakeup->links)[i]);
+        struct buf *out = env_reply_to(env, BUF_ITEMS(uint32_t, &wakeup->links)[i]);
         if (out != NULL)
             msg_pack_group_news(out, &news);
     }

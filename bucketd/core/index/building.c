@@ -62,7 +62,7 @@ void building_turn(struct segments *segments)
     };
     job->salt.segment = wanted.segment;
     segments->building = true;
-    segments->config.env->ops->submit(segments->config.env, &job->job);
+    env_start_job(segments->config.env, &job->job);
 }
 
 static void job_work(struct job *base, struct disk *disk)

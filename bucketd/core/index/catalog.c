@@ -486,7 +486,7 @@ static void start_seal(struct segments *segments, struct segment *segment)
     };
     segments->sealing++;
     segment->sealing = true;
-    segments->config.env->ops->submit(segments->config.env, &job->job);
+    env_start_job(segments->config.env, &job->job);
 }
 
 static void seal_work(struct job *base, struct disk *disk)

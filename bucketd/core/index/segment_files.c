@@ -31,7 +31,7 @@ static void job_free(struct job *base);
 void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t segment,
                          struct buf *bytes)
 {
-    env->ops->submit(env, job_new(env, kind, segment, bytes));
+    env_start_job(env, job_new(env, kind, segment, bytes));
 }
 
 void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,

@@ -198,7 +198,7 @@ static void start_job(struct segments *segments, uint32_t number)
         .disk_id = wal_disk_id(segments->config.wal),
     };
     segments->summaries[number].building = true;
-    segments->config.env->ops->submit(segments->config.env, &job->job);
+    env_start_job(segments->config.env, &job->job);
 }
 
 static void job_work(struct job *base, struct disk *disk)

@@ -81,7 +81,7 @@ static void start(struct stream_walk *walk)
     }
     walk->salt = segments->salt;
     walk->job = (struct job){.work = work, .done = done, .kind = JOB_READ};
-    segments->config.env->ops->submit(segments->config.env, &walk->job);
+    env_start_job(segments->config.env, &walk->job);
 }
 
 static void work(struct job *job, struct disk *disk)

@@ -316,7 +316,7 @@ void wal_flush_again(struct wal *wal)
     wal->flush.running = true;
     wal->flush.started_ns = wal->env->ops->now_ns(wal->env);
     wal->flush.job.brief = false;
-    wal->env->ops->submit(wal->env, &wal->flush.job);
+    env_start_job(wal->env, &wal->flush.job);
 }
 
 void wal_set_full(struct wal *wal, bool full)

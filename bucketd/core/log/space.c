@@ -193,7 +193,7 @@ static void space_start(struct wal *wal, struct wal_space_job *job)
     job->running = true;
     job->job.kind = JOB_SPACE;
     if (!wal->opening) {
-        wal->env->ops->submit(wal->env, &job->job);
+        env_start_job(wal->env, &job->job);
         return;
     }
     job->job.work(&job->job, wal->env->disk);

@@ -65,7 +65,7 @@ static void flush_start(struct wal *wal)
     wal->head.offset = batch_next_offset(&group->batch);
     wal->open = group == &wal->groups[0] ? &wal->groups[1] : &wal->groups[0];
     wal_group_open(wal, wal->open);
-    wal->env->ops->submit(wal->env, &job->job);
+    env_start_job(wal->env, &job->job);
     wal_space_poll(wal);
 }
 

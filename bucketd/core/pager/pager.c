@@ -346,7 +346,7 @@ static void start_job(struct pager *pager, struct pager_wait *wait)
     pager->reading_bytes += wait->missed_bytes;
     wait->job = (struct job){
         .work = job_work, .done = job_done, .kind = wait->for_appends ? JOB_CHECK : JOB_READ};
-    pager->env->ops->submit(pager->env, &wait->job);
+    env_start_job(pager->env, &wait->job);
 }
 
 /* Its job starts at once, and it is resumed before others, who may be waiting for it. */

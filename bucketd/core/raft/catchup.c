@@ -55,7 +55,7 @@ void catchup_start(struct raft *raft, struct peer *peer)
     read->from_idx = peer->next;
     read->to_idx = min_u64(wal_durable_idx(raft->log), pair_sendable_idx(raft, peer));
     read->bytes = peer->doubted ? 0 : STRETCH_BYTES;
-    raft->env->ops->submit(raft->env, &read->job);
+    env_start_job(raft->env, &read->job);
 }
 
 void catchup_abandon(struct peer *peer)

@@ -104,7 +104,7 @@ void lender_on_fetch(struct lender *lender, uint32_t node, const struct msg_fetc
     read->from_idx = fetch->from_idx;
     read->to_idx = max_u64(to_idx, fetch->from_idx);
     read->bytes = min_u64(fetch->bytes, LOAN_BYTES_MAX);
-    lender->env->ops->submit(lender->env, &read->job);
+    env_start_job(lender->env, &read->job);
 }
 
 /* Answers without reading files, if memory has the entries, or if only the chain value before them

@@ -374,7 +374,7 @@ static void start(struct reclaim *reclaim, enum reclaim_phase phase)
     reclaim->phase = phase;
     reclaim->running = true;
     reclaim->not_before_ns = env->ops->now_ns(env);
-    env->ops->submit(env, &reclaim->job);
+    env_start_job(env, &reclaim->job);
 }
 
 _Static_assert(offsetof(struct reclaim, job) == 0, "a job is its reclaim");

@@ -227,7 +227,7 @@ static void start(struct repairer *repairer, enum repair_work work)
     build->durable = wal_durable(repairer->wal);
     repairer->running = true;
     repairer->phase = PHASE_BUILD;
-    repairer->env->ops->submit(repairer->env, &build->job);
+    env_start_job(repairer->env, &build->job);
 }
 
 static void on_done(struct job *job)

@@ -36,7 +36,7 @@ uint64_t scrub_turn(struct scrub *scrub, uint64_t now, uint64_t newest)
     scrub->segment %= newest;
     scrub->running = true;
     scrub->next_ns = now;
-    scrub->env->ops->submit(scrub->env, &scrub->job);
+    env_start_job(scrub->env, &scrub->job);
     return UINT64_MAX;
 }
 

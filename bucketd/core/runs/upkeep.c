@@ -349,7 +349,7 @@ static void start(struct upkeep *upkeep, enum upkeep_work what, uint64_t now)
         upkeep->job.segment = runs_end(runs);
         upkeep->job.indexes = (uint32_t)(runs->next.to - runs_end(runs));
     }
-    env_of(upkeep)->ops->submit(env_of(upkeep), &upkeep->job);
+    env_start_job(env_of(upkeep), &upkeep->job);
 }
 
 static void work(struct job *job, struct disk *disk)

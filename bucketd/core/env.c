@@ -1,0 +1,91 @@
+/* What the core adds to its environment: the list of running jobs, and `reached` in replies. */
+#include "bucketd/core/env.h"
+
+static void on_done(struct job *job);
+static void tell(struct env *env, uint32_t link, struct buf *out);
+
+void env_attach(struct env *env, const uint64_t *reached)
+{
+    env->core = (struct env_core){.reached = reached};
+}
+
+void env_detach(struct env *env)
+{
+    for (struct job *job = LIST_FIRST(&env->core.running), *next; job != NULL; job = next) {
+        next = LIST_NEXT(job, listed);
+        if (job->discard != NULL)
+            job->discard(job);
+    }
+    env->core = (struct env_core){0};
+}
+
+/* --- jobs --- */
+
+void env_start_job(struct env *env, struct job *job)
+{
+    if (env->core.reached != NULL) {
+        const bool is_awaited = job->kind == JOB_FLUSH || job->kind == JOB_CHECK;
+        job->owners_done = job->done;
+        job->done = on_done;
+        job->awaited_ns = is_awaited ? env->ops->now_ns(env) : 0;
+        LIST_INSERT_HEAD(&env->core.running, job, listed);
+    }
+    env->ops->submit(env, job);
+}
+
+/* Its owner may free it, or submit it again. */
+static void on_done(struct job *job)
+{
+    LIST_REMOVE(job, listed);
+    job->done = job->owners_done;
+    job->done(job);
+}
+
+uint64_t env_jobs_awaited_ns(const struct env *env)
+{
+    uint64_t since_ns = 0;
+    for (const struct job *job = LIST_FIRST(&env->core.running); job != NULL;
+         job = LIST_NEXT(job, listed)) {
+        if (job->awaited_ns != 0 && (since_ns == 0 || job->awaited_ns < since_ns))
+            since_ns = job->awaited_ns;
+    }
+    return since_ns;
+}
+
+bool env_jobs_use_index(const struct env *env, uint64_t segment)
+{
+    for (const struct job *job = LIST_FIRST(&env->core.running); job != NULL;
+         job = LIST_NEXT(job, listed)) {
+        if (segment >= job->segment && segment - job->segment < job->indexes)
+            return true;
+    }
+    return false;
+}
+
+/* --- replies --- */
+
+/* Frames to other nodes get lost, so each one tells it. While it is 0 the netd may be of a version
+ * that doesn't know the message. */
+struct buf *env_reply_to(struct env *env, uint32_t link)
+{
+    const struct env_core *core = &env->core;
+    struct buf *out = env->ops->outbox(env, link);
+    if (out != NULL && core->reached != NULL && *core->reached != 0 &&
+        (out->len == 0 || core->told != *core->reached || core->told_link != link))
+        tell(env, link, out);
+    return out;
+}
+
+void env_tell_reached(struct env *env, uint32_t link)
+{
+    struct buf *out = env->ops->outbox(env, link);
+    if (out != NULL)
+        tell(env, link, out);
+}
+
+static void tell(struct env *env, uint32_t link, struct buf *out)
+{
+    env->core.told_link = link;
+    env->core.told = *env->core.reached;
+    msg_pack_reached(out, &(struct msg_reached){.position = env->core.told});
+}
