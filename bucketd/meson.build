@@ -13,6 +13,7 @@ bucket_core_sources = [
   'core/events/prepare.c', 'core/events/settle.c', 'core/events/transactions.c',
   'core/events/errands.c', 'core/events/store.c',
   'core/events/query.c', 'core/events/search.c', 'core/events/sieve.c',
+  'core/events/request_queue.c',
   'core/events/requests.c', 'core/events/stamps.c', 'core/events/streams.c', 'core/events/versions.c',
   'core/events/acks.c', 'core/events/deletes.c', 'core/events/expiry.c',
   'core/events/figures.c', 'core/events/groups.c', 'core/events/lag.c', 'core/events/parked.c',

@@ -212,7 +212,6 @@ static void init_groups(struct bucket *bucket)
 #endif
     groups->decision.settings = &groups->settings;
     groups->decision.tags.seed = bucket->hash_seed;
-    TAILQ_INIT(&groups->tasks);
     wakeups_init(&groups->wakeups, bucket->events.env, &bucket->timers, &groups->settings,
                  &bucket->ledger.newest, bucket->hash_seed);
 }
@@ -270,7 +269,6 @@ void bucket_free(struct bucket *bucket)
     pager_release(&bucket->pager);
     wal_free(bucket->wal);
     cache_free(bucket->cache);
-    buf_release(&bucket->events.waiting);
     free(bucket);
 }
 
@@ -375,7 +373,7 @@ static uint64_t work(struct bucket *bucket)
         (void)raft_begin_alone(bucket->raft);
     else if (bucket->copy == COPY_KEPT)
         next = min_u64(next, group_turn(bucket, env->ops->now_ns(env)));
-    if (raft_is_alone(bucket->raft) && bucket->events.gate.held_count > 0)
+    if (raft_is_alone(bucket->raft) && bucket->events.gate.held.count > 0)
         next = min_u64(next, gate_turn(&bucket->events.gate, env->ops->now_ns(env)));
     uint64_t sealed = wal_durable(bucket->wal).segment;
     if (bucket->deletions.possible && !bucket->stopping)
@@ -475,7 +473,7 @@ bool bucket_idle(const struct bucket *bucket)
 {
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
     bool requests_wait = pager_busy(&bucket->pager) || bucket->events.queries_len > 0 ||
-                         bucket->events.waiting.len > bucket->events.waiting_at;
+                         bucket->events.waiting.count > 0;
     return written && !requests_wait && !env_has_jobs(bucket->env) &&
            !raft_busy(bucket->raft);
 }

@@ -128,7 +128,7 @@ static bool is_read(void *ctx)
     bool read = told != bucket->told_at_ack;
     bucket->told_at_ack = told;
     return read || bucket->events.partitions.feed.links_len > 0 ||
-           bucket->events.gate.held_count > 0;
+           bucket->events.gate.held.count > 0;
 }
 
 static bool needs_repair(void *ctx)

@@ -49,7 +49,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->holds = bucket->events.holds->count;
     ret_stats->oldest_hold_ms = overdue_oldest_ms(&bucket->events);
     ret_stats->hold_waits = bucket->events.transactions.line.waits;
-    ret_stats->hold_waiters = bucket->events.transactions.line.count;
+    ret_stats->hold_waiters = bucket->events.transactions.line.all.count;
     uint64_t since_ms = bucket->deletions.since_ms;
     ret_stats->erasures_waiting = erasures_count(&bucket->deletions.waiting);
     ret_stats->rewritten_segments = bucket->reclaim.segments;

@@ -10,15 +10,12 @@
 static bool may_wait(struct events *events, uint32_t link, uint64_t req_id, size_t len);
 static bool is_taken(struct events *events, uint32_t link, const struct msg_append_req *req);
 static enum err serve_transactions(struct events *events);
-static size_t first_waiting(const struct events *events, uint32_t *ret_link, struct msg *ret_msg);
-static void drop_consumed(struct events *events);
 static enum err append_now(struct events *events, uint32_t link, const struct msg_append_req *req);
 static bool may_be_stored(struct events *events, uint32_t link, const struct msg_append_req *req);
 static bool answer_duplicate(struct events *events, uint32_t link,
                              const struct msg_append_req *req);
 static enum err store(struct events *events, uint32_t link, const struct msg_append_req *req);
 static void fail_order(struct events *events, uint32_t link, const struct msg_append_req *req);
-static void keep_waiting(struct events *events, uint32_t link, const struct msg *msg);
 static void reply_appended(struct events *events, uint32_t link, struct msg_append_reply *reply);
 
 static void resume(void *ctx)
@@ -31,7 +28,7 @@ void append_init(struct events *events)
     events->append.reader.wait = (struct pager_wait){
         .resume = resume, .ctx = events, .link = PAGER_NO_LINK, .for_appends = true};
     stamps_init(events);
-    errands_init(events);
+    events->transactions.netd_link = PAGER_NO_LINK;
     line_init(events);
 }
 
@@ -40,6 +37,7 @@ void append_release(struct events *events)
     struct append_scratch *scratch = &events->append;
     errands_clear(events, false);
     line_clear(events, false);
+    request_queue_clear(&events->waiting);
     free(scratch->events);
     free(scratch->records);
     free(scratch->positions);
@@ -61,10 +59,10 @@ void append_on_request(struct events *events, uint32_t link, const struct msg *m
     if (!may_wait(events, link, req->req_id, len) || !is_taken(events, link, req))
         return;
     /* Requests take effect in the order in which they were sent: later ones wait, too. */
-    bool others_wait = events->waiting.len > events->waiting_at || events->transactions.stalled;
+    bool others_wait = events->waiting.count > 0 || events->transactions.stalled;
     if (!others_wait && append_now(events, link, req) != ERR_AGAIN)
         return;
-    keep_waiting(events, link, msg);
+    (void)request_queue_add(&events->waiting, sizeof(struct queued_request), link, msg);
 }
 
 void append_on_close(struct events *events, uint32_t link, const struct msg *msg)
@@ -74,13 +72,13 @@ void append_on_close(struct events *events, uint32_t link, const struct msg *msg
         gate_fail_not_leader(&events->gate, link, req->req_id);
     else if (stamps_close(events, link, req) == ERR_AGAIN &&
              may_wait(events, link, req->req_id, sizeof *req))
-        keep_waiting(events, link, msg);
+        (void)request_queue_add(&events->waiting, sizeof(struct queued_request), link, msg);
 }
 
 /* False: the queue has no room for so many bytes, and the request is failed. */
 static bool may_wait(struct events *events, uint32_t link, uint64_t req_id, size_t len)
 {
-    if (events->waiting.len - events->waiting_at + len <= WAITING_BYTES_MAX)
+    if (events->waiting.bytes + len <= WAITING_BYTES_MAX)
         return true;
     request_fail(events->env, link, req_id, ERR_BUSY, "bucket %u: too many appends queued",
                  events->config->bucket);
@@ -125,30 +123,9 @@ void append_fail_waiting(struct events *events)
     errands_clear(events, true);
     line_clear(events, true);
     events->transactions.stalled = false;
-    while (events->waiting_at < events->waiting.len) {
-        uint32_t link;
-        struct msg msg;
-        events->waiting_at += first_waiting(events, &link, &msg);
-        gate_fail_not_leader(&events->gate, link,
-                             msg.tag == TAG_close_req ? msg.u.close_req.req_id
-                                                      : msg.u.append_req.req_id);
-    }
-    buf_clear(&events->waiting, 1u << 20);
-    events->waiting_at = 0;
-}
-
-void append_drop_waiting(struct events *events, uint32_t link)
-{
-    struct buf *waiting = &events->waiting;
-    size_t kept = events->waiting_at;
-    for (size_t at = kept, len = 0; at < waiting->len; at += len) {
-        len = 8 + (size_t)load_u32(waiting->ptr + at + 4);
-        if (load_u32(waiting->ptr + at) == link)
-            continue;
-        memmove(waiting->ptr + kept, waiting->ptr + at, len);
-        kept += len;
-    }
-    waiting->len = kept;
+    REQUEST_QUEUE_EACH (queued_request, request, &events->waiting)
+        gate_fail_not_leader(&events->gate, request->link, queued_request_id(request));
+    request_queue_clear(&events->waiting);
 }
 
 void append_retry_waiting(struct events *events)
@@ -156,20 +133,15 @@ void append_retry_waiting(struct events *events)
     groups_retry_waiting(events);
     if (transactions_have_work(&events->transactions) && serve_transactions(events) == ERR_AGAIN)
         return;
-    while (events->waiting_at < events->waiting.len) {
-        uint32_t link;
-        struct msg msg;
-        size_t len = first_waiting(events, &link, &msg);
-        enum err err = msg.tag == TAG_close_req ? stamps_close(events, link, &msg.u.close_req)
-                                                : append_now(events, link, &msg.u.append_req);
-        if (err == ERR_AGAIN) {
-            drop_consumed(events);
+    for (struct queued_request *first; (first = request_queue_first(&events->waiting)) != NULL;) {
+        const struct msg *msg = &first->msg;
+        const enum err err = msg->tag == TAG_close_req
+                                 ? stamps_close(events, first->link, &msg->u.close_req)
+                                 : append_now(events, first->link, &msg->u.append_req);
+        if (err == ERR_AGAIN)
             return;
-        }
-        events->waiting_at += len;
+        request_queue_drop(&events->waiting, first);
     }
-    buf_clear(&events->waiting, 1u << 20);
-    events->waiting_at = 0;
 }
 
 /* Settlements don't queue behind appends, since those may wait for them. Then comes the line. */
@@ -180,28 +152,6 @@ static enum err serve_transactions(struct events *events)
         err = line_go_on(events, append_now);
     events->transactions.stalled = err == ERR_AGAIN;
     return err;
-}
-
-/* Returns how many bytes of the queue it takes. */
-static size_t first_waiting(const struct events *events, uint32_t *ret_link, struct msg *ret_msg)
-{
-    const uint8_t *at = events->waiting.ptr + events->waiting_at;
-    size_t len = load_u32(at + 4);
-    struct span frame = span_of(at + 8, len);
-    enum err err = msg_unpack(&frame, ret_msg);
-    ASSERT(err == ERR_OK && (ret_msg->tag == TAG_append_req || ret_msg->tag == TAG_close_req));
-    *ret_link = load_u32(at);
-    return 8 + len;
-}
-
-/* Under steady load the queue is never empty. Moving only where less is left than was consumed
- * makes each byte move once at most, and the queue holds at most twice what waits. */
-static void drop_consumed(struct events *events)
-{
-    if (events->waiting_at > events->waiting.len / 2) {
-        buf_consume(&events->waiting, events->waiting_at);
-        events->waiting_at = 0;
-    }
 }
 
 /* Answers the request, or puts it into the line. ERR_AGAIN: its checks wait for the disk, or the
@@ -296,16 +246,6 @@ static void fail_order(struct events *events, uint32_t link, const struct msg_ap
 {
     request_fail(events->env, link, req->req_id, ERR_ORDER,
                  "append %lu of epoch %lu isn't the next one", req->number, req->epoch);
-}
-
-static void keep_waiting(struct events *events, uint32_t link, const struct msg *msg)
-{
-    struct buf *waiting = &events->waiting;
-    size_t head = waiting->len;
-    buf_append_zeros(waiting, 8);
-    msg_pack(waiting, msg);
-    store_u32(waiting->ptr + head, link);
-    store_u32(waiting->ptr + head + 4, (uint32_t)(waiting->len - head - 8));
 }
 
 static void reply_appended(struct events *events, uint32_t link, struct msg_append_reply *reply)

@@ -2,24 +2,12 @@
  * queue, so that a settlement that waits on a full disk holds up no question. */
 #include "bucketd/core/events/events.h"
 
-#include <stdlib.h>
-
-#include "common/assert.h"
-
 #define ERRANDS_MAX   65536U
 #define FULL_RETRY_NS (100 * NS_PER_MS)
 
 static bool is_valid(const struct events *events, const struct msg *msg);
-static enum err serve(struct events *events, struct errand_queue *queue);
-static void drop_first(struct transactions *transactions, struct errand_queue *queue);
-
-void errands_init(struct events *events)
-{
-    struct transactions *transactions = &events->transactions;
-    STAILQ_INIT(&transactions->settlements);
-    STAILQ_INIT(&transactions->questions);
-    transactions->netd_link = PAGER_NO_LINK;
-}
+static enum err serve(struct events *events, struct request_queue *queue);
+static void drop(struct request_queue *queue, struct errand *errand);
 
 void errands_add(struct events *events, uint32_t link, const struct msg *msg)
 {
@@ -36,22 +24,13 @@ void errands_add(struct events *events, uint32_t link, const struct msg *msg)
                      events->config->bucket);
         return;
     }
-    if (transactions->errand_count >= ERRANDS_MAX) {
+    if (errand_count(transactions) >= ERRANDS_MAX) {
         request_fail(events->env, link, req_id, ERR_BUSY,
                      "bucket %u: too many transactions wait to be settled", events->config->bucket);
         return;
     }
-    struct errand *errand = calloc(1, sizeof *errand);
-    ASSERT(errand != NULL);
-    errand->link = link;
-    errand->req_id = req_id;
-    if (settles)
-        errand->settle = msg->u.settle_req;
-    else
-        errand->outcome = msg->u.outcome_req;
-    struct errand_queue *queue = settles ? &transactions->settlements : &transactions->questions;
-    STAILQ_INSERT_TAIL(queue, errand, in_queue);
-    transactions->errand_count++;
+    (void)request_queue_add(settles ? &transactions->settlements : &transactions->questions,
+                            sizeof(struct errand), link, msg);
 }
 
 enum err errands_go_on(struct events *events)
@@ -68,14 +47,14 @@ enum err errands_go_on(struct events *events)
 void errands_clear(struct events *events, bool answers)
 {
     struct transactions *transactions = &events->transactions;
-    struct errand_queue *queues[] = {&transactions->settlements, &transactions->questions};
+    struct request_queue *queues[] = {&transactions->settlements, &transactions->questions};
     transactions->retry_ns = transactions->own_from_idx = 0;
     for (size_t i = 0; i < 2; i++) {
-        while (!STAILQ_EMPTY(queues[i])) {
-            const struct errand *errand = STAILQ_FIRST(queues[i]);
+        REQUEST_QUEUE_EACH (errand, errand, queues[i]) {
             if (answers)
-                gate_fail_not_leader(&events->gate, errand->link, errand->req_id);
-            drop_first(transactions, queues[i]);
+                gate_fail_not_leader(&events->gate, errand->request.link,
+                                     queued_request_id(&errand->request));
+            drop(queues[i], errand);
         }
     }
 }
@@ -90,27 +69,24 @@ static bool is_valid(const struct events *events, const struct msg *msg)
            commit_partition(&events->partitions, partition) != NULL;
 }
 
-static enum err serve(struct events *events, struct errand_queue *queue)
+static enum err serve(struct events *events, struct request_queue *queue)
 {
     struct transactions *transactions = &events->transactions;
-    while (!STAILQ_EMPTY(queue)) {
+    while (queue->count > 0) {
         if (!events_may_write(events) || events->append.reader.wait.pending)
             return ERR_AGAIN;
-        struct errand *errand = STAILQ_FIRST(queue);
+        struct errand *errand = request_queue_first(queue);
         const enum err err = queue == &transactions->settlements ? settle_step(events, errand)
                                                                  : outcome_step(events, errand);
         if (err != ERR_OK)
             return err;
-        drop_first(transactions, queue);
+        drop(queue, errand);
     }
     return ERR_OK;
 }
 
-static void drop_first(struct transactions *transactions, struct errand_queue *queue)
+static void drop(struct request_queue *queue, struct errand *errand)
 {
-    struct errand *errand = STAILQ_FIRST(queue);
-    STAILQ_REMOVE_HEAD(queue, in_queue);
-    transactions->errand_count--;
     buf_release(&errand->parts);
-    free(errand);
+    request_queue_drop(queue, &errand->request);
 }

@@ -171,8 +171,7 @@ struct group_requests {
     struct ledger *ledger;
     struct group_settings settings;
     struct wakeups wakeups;
-    TAILQ_HEAD(, group_task) tasks; /* that aren't answered, the oldest first */
-    uint32_t task_count;
+    struct request_queue tasks; /* struct group_task: those that aren't answered */
     bool arrived;         /* some haven't had their first step: the next turn takes them together */
     struct changes joint; /* decided, and not yet in the log */
     uint64_t joint_room;  /* the log can take so many bytes of them */
@@ -212,8 +211,7 @@ struct events {
     uint64_t uncommitted_bytes_max;
     struct match_budget condition_budget; /* of one request */
     struct lsn damage;  /* where raft_is_damaged */
-    struct buf waiting; /* requests that don't fit now: {link u32, len u32, packed message} */
-    size_t waiting_at;  /* consumed part of it */
+    struct request_queue waiting; /* appends and promises that don't fit now */
     struct append_scratch append;
     struct stamps stamps;
     struct transactions transactions;
@@ -312,8 +310,6 @@ void append_on_close(struct events *events, uint32_t link, const struct msg *msg
 void append_retry_waiting(struct events *events);
 /* This replica doesn't lead any more: fails those that wait, and names the new leader. */
 void append_fail_waiting(struct events *events);
-/* Those of a link that is lost. */
-void append_drop_waiting(struct events *events, uint32_t link);
 
 /* --- store.c --- */
 /* Room for the request's entry. With any error but ERR_AGAIN the request is failed. */
@@ -380,7 +376,7 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
 /* False: line_admits would admit any request. */
 static inline bool line_is_needed(const struct events *events)
 {
-    return !holds_none(events->holds) || events->holds->lost || events->transactions.line.count > 0;
+    return !holds_none(events->holds) || events->holds->lost || events->transactions.line.all.count > 0;
 }
 
 /* --- stamps.c: all need a leader --- */

@@ -14,14 +14,19 @@
 /* Reads wait for a prepared part until its hold is overdue by so much. */
 #define OVERDUE_NS_MAX (5000 * NS_PER_MS)
 
-/* A read that can't be answered yet; its packed message follows in the same buffer. */
-struct held_read {
-    uint32_t link, len;
+/* What a read that can't be answered yet waits for. */
+struct read_wait {
+    uint32_t link;
     uint64_t deadline_ns;
     uint64_t proof; /* of leadership, which a strong read needs; 0: none */
     /* It waits for the parts that were prepared up to this entry, and has no other deadline than
      * theirs; 0: it hasn't come that far. */
     uint64_t prepared_idx;
+};
+
+struct held_read {
+    struct queued_request request;
+    struct read_wait wait;
 };
 
 /* What a request asks of the replica that answers it. */
@@ -48,15 +53,13 @@ static struct demand demand_of(const struct msg *msg);
 static enum verdict judge(struct gate *gate, const struct demand *demand, uint64_t proof,
                           uint64_t now);
 static enum verdict judge_all(struct gate *gate, const struct msg *msg, const struct demand *demand,
-                              struct held_read *read, uint64_t now);
+                              struct read_wait *read, uint64_t now);
 static enum verdict judge_parts(struct gate *gate, const struct msg *msg, uint64_t req_id,
-                                struct held_read *read, uint64_t now);
+                                struct read_wait *read, uint64_t now);
 static uint64_t awaited_part(const struct holds *holds, const struct msg *msg);
 static const struct hold *hold_at(const struct holds *holds, uint64_t idx);
 static void fail_held(struct gate *gate, uint32_t link, uint64_t req_id, const struct hold *hold);
-static void hold(struct gate *gate, const struct msg *msg, struct held_read head);
 static void fail(struct gate *gate, uint32_t link, uint64_t req_id, enum verdict verdict);
-static void forget(struct gate *gate, uint32_t link, uint64_t partition);
 
 void gate_on_request(struct gate *gate, uint32_t link, const struct msg *msg)
 {
@@ -76,7 +79,7 @@ static bool admit(struct gate *gate, uint32_t link, const struct msg *msg)
             return true;
     }
     const uint64_t now = gate->env->ops->now_ns(gate->env);
-    struct held_read read = {.link = link, .deadline_ns = now + gate->wait_ns};
+    struct read_wait read = {.link = link, .deadline_ns = now + gate->wait_ns};
     if (demand.mode == READ_STRONG && raft_leads(gate->raft) && !raft_is_alone(gate->raft))
         read.proof = raft_prove(gate->raft);
     enum verdict verdict = judge_all(gate, msg, &demand, &read, now);
@@ -84,11 +87,12 @@ static bool admit(struct gate *gate, uint32_t link, const struct msg *msg)
         return true;
     if (verdict != VERDICT_WAIT) {
         fail(gate, link, demand.req_id, verdict);
-    } else if (gate->held_count >= HELD_MAX || gate->held.len >= HELD_BYTES_MAX) {
+    } else if (gate->held.count >= HELD_MAX || gate->held.bytes >= HELD_BYTES_MAX) {
         request_fail(gate->env, link, demand.req_id, ERR_BUSY, "bucket %u: too many reads queued",
                      gate->bucket);
     } else {
-        hold(gate, msg, read);
+        struct held_read *held = request_queue_add(&gate->held, sizeof *held, link, msg);
+        held->wait = read;
     }
     return false;
 }
@@ -194,7 +198,7 @@ static enum verdict judge(struct gate *gate, const struct demand *demand, uint64
 
 /* Only a replica that is fresh enough knows which parts were prepared when the read came. */
 static enum verdict judge_all(struct gate *gate, const struct msg *msg, const struct demand *demand,
-                              struct held_read *read, uint64_t now)
+                              struct read_wait *read, uint64_t now)
 {
     const struct holds *holds = gate->partitions->derived->holds;
     enum verdict verdict = judge(gate, demand, read->proof, now);
@@ -214,7 +218,7 @@ static enum verdict judge_all(struct gate *gate, const struct msg *msg, const st
 /* A read waits for no later prepare, or a key with one transaction after another would starve its
  * readers. netd is told, so that the read doesn't keep its place among those in flight. */
 static enum verdict judge_parts(struct gate *gate, const struct msg *msg, uint64_t req_id,
-                                struct held_read *read, uint64_t now)
+                                struct read_wait *read, uint64_t now)
 {
     const struct holds *holds = gate->partitions->derived->holds;
     const uint64_t idx = awaited_part(holds, msg);
@@ -282,83 +286,38 @@ static void fail_held(struct gate *gate, uint32_t link, uint64_t req_id, const s
                  is_full ? gate->bucket : bucket_of(partition, gate->partitions->bucket_count));
 }
 
-static void hold(struct gate *gate, const struct msg *msg, struct held_read head)
-{
-    size_t at = gate->held.len;
-    buf_append(&gate->held, &head, sizeof head);
-    msg_pack(&gate->held, msg);
-    head.len = (uint32_t)(gate->held.len - at - sizeof head);
-    memcpy(gate->held.ptr + at, &head, sizeof head);
-    gate->held_count++;
-}
-
 uint64_t gate_turn(struct gate *gate, uint64_t now)
 {
-    if (gate->held_count == 0)
-        return UINT64_MAX;
-    /* Reads that must wait longer are kept again, in the same order. */
-    struct buf held = gate->held;
-    gate->held = (struct buf){0};
-    gate->held_count = 0;
     uint64_t next = UINT64_MAX;
-    for (size_t at = 0; at < held.len;) {
-        struct held_read head;
-        memcpy(&head, held.ptr + at, sizeof head);
-        struct span frame = span_of(held.ptr + at + sizeof head, head.len);
-        at += sizeof head + head.len;
-        struct msg msg;
-        enum err err = msg_unpack(&frame, &msg);
-        ASSERT(err == ERR_OK);
-        struct demand demand = demand_of(&msg);
-        enum verdict verdict = judge_all(gate, &msg, &demand, &head, now);
-        if (verdict == VERDICT_ANSWER) {
-            gate->answer(gate->ctx, head.link, &msg);
-        } else if (verdict == VERDICT_WAIT) {
-            hold(gate, &msg, head);
-            next = min_u64(next, head.deadline_ns);
-        } else {
-            fail(gate, head.link, demand.req_id, verdict);
+    REQUEST_QUEUE_EACH (held_read, held, &gate->held) {
+        const struct msg *msg = &held->request.msg;
+        struct demand demand = demand_of(msg);
+        enum verdict verdict = judge_all(gate, msg, &demand, &held->wait, now);
+        if (verdict == VERDICT_WAIT) {
+            next = min_u64(next, held->wait.deadline_ns);
+            continue;
         }
+        if (verdict == VERDICT_ANSWER)
+            gate->answer(gate->ctx, held->request.link, msg);
+        else
+            fail(gate, held->request.link, demand.req_id, verdict);
+        request_queue_drop(&gate->held, &held->request);
     }
-    buf_release(&held);
     return next;
 }
 
 void gate_link_lost(struct gate *gate, uint32_t link)
 {
-    forget(gate, link, UINT64_MAX);
+    request_queue_drop_link(&gate->held, link);
 }
 
 void gate_unfollow(struct gate *gate, uint32_t link, uint64_t partition)
 {
-    forget(gate, link, partition);
-}
-
-/* All that this link waits for, or only its wishes to follow one partition. */
-static void forget(struct gate *gate, uint32_t link, uint64_t partition)
-{
-    struct buf *held = &gate->held;
-    size_t kept = 0;
-    for (size_t at = 0; at < held->len;) {
-        struct held_read head;
-        memcpy(&head, held->ptr + at, sizeof head);
-        size_t len = sizeof head + head.len;
-        struct span frame = span_of(held->ptr + at + sizeof head, head.len);
-        struct msg msg;
-        enum err err = msg_unpack(&frame, &msg);
-        ASSERT(err == ERR_OK);
-        bool drop = head.link == link &&
-                    (partition == UINT64_MAX ||
-                     (msg.tag == TAG_follow_req && msg.u.follow_req.partition == partition));
-        if (drop) {
-            gate->held_count--;
-        } else {
-            memmove(held->ptr + kept, held->ptr + at, len);
-            kept += len;
-        }
-        at += len;
+    REQUEST_QUEUE_EACH (queued_request, request, &gate->held) {
+        if (request->link == link && request->msg.tag == TAG_follow_req &&
+            request->msg.u.follow_req.partition == partition)
+            request_queue_drop(&gate->held, request);
     }
-    held->len = kept;
 }
 
 static void fail(struct gate *gate, uint32_t link, uint64_t req_id, enum verdict verdict)
@@ -383,7 +342,7 @@ static void fail(struct gate *gate, uint32_t link, uint64_t req_id, enum verdict
 
 void gate_release(struct gate *gate)
 {
-    buf_release(&gate->held);
+    request_queue_clear(&gate->held);
 }
 
 void gate_fail_not_leader(const struct gate *gate, uint32_t link, uint64_t req_id)

@@ -10,6 +10,7 @@
 #pragma once
 
 #include "bucketd/core/events/commit.h"
+#include "bucketd/core/events/request_queue.h"
 
 struct gate {
     struct env *env;
@@ -21,8 +22,7 @@ struct gate {
     void *ctx;
     void (*answer)(void *ctx, uint32_t link, const struct msg *msg); /* this read may be answered */
 
-    struct buf held; /* struct held_read, its packed message, and so on */
-    uint32_t held_count;
+    struct request_queue held; /* struct held_read */
 };
 
 /* Answers a read, keeps it until it may be answered, or fails it. */

@@ -5,10 +5,7 @@
  * others pass it meanwhile. So it keeps no decision, only events: it is decided anew each time. */
 #include "bucketd/core/events/events.h"
 
-#include <stdlib.h>
-
 #include "bucketd/core/events/skips.h"
-#include "common/assert.h"
 #include "common/partition_map.h"
 
 #define TASKS_MAX 8192u
@@ -20,11 +17,9 @@
 #define UNSENT_BYTES_MAX (8U << 20)
 
 struct group_task {
-    TAILQ_ENTRY(group_task) all;
+    struct queued_request request;
     struct events *events;
-    uint32_t link;
-    struct msg_group_req req; /* its views are into `packed` */
-    struct buf packed;
+    const struct msg_group_req *req; /* that of `request` */
     struct key key;
     struct known known;
     uint64_t watermark;  /* of a stream's partition, when `known` was begun */
@@ -77,28 +72,21 @@ void groups_on_request(struct events *events, uint32_t link, const struct msg_gr
                      events->config->bucket);
         return;
     }
-    if (events->groups.task_count >= TASKS_MAX) {
+    if (events->groups.tasks.count >= TASKS_MAX) {
         request_fail(events->env, link, req->req_id, ERR_BUSY,
                      "bucket %u: too many consumer group requests are queued",
                      events->config->bucket);
         return;
     }
-    struct group_task *task = calloc(1, sizeof *task);
-    ASSERT(task != NULL);
-    struct msg copy;
-    msg_pack_group_req(&task->packed, req);
-    struct span frame = buf_span(&task->packed);
-    enum err err = msg_unpack(&frame, &copy);
-    ASSERT(err == ERR_OK);
+    struct group_task *task =
+        request_queue_add(&events->groups.tasks, sizeof *task, link,
+                          &(struct msg){.tag = TAG_group_req, .u.group_req = *req});
     task->events = events;
-    task->link = link;
     task->wait = (struct pager_wait){.resume = on_paged, .ctx = task, .link = link};
-    task->req = copy.u.group_req;
-    task->key = key_parse(task->req.key, events->config->partition_count);
+    task->req = &task->request.msg.u.group_req;
+    task->key = key_parse(task->req->key, events->config->partition_count);
     if (events->groups.crowded)
         end_repeated(task);
-    TAILQ_INSERT_TAIL(&events->groups.tasks, task, all);
-    events->groups.task_count++;
     events->groups.arrived = task->waits = true;
 }
 
@@ -116,9 +104,7 @@ void groups_answer_count(struct events *events, uint32_t link, const struct msg_
 void groups_retry_waiting(struct events *events)
 {
     events->groups.arrived = events->groups.crowded = false;
-    for (struct group_task *task = TAILQ_FIRST(&events->groups.tasks), *next; task != NULL;
-         task = next) {
-        next = TAILQ_NEXT(task, all);
+    REQUEST_QUEUE_EACH (group_task, task, &events->groups.tasks) {
         if (task->waits)
             step(task);
     }
@@ -141,17 +127,14 @@ void groups_on_pass(struct events *events, const struct msg_group_pass *pass)
 /* Its request is sent again. If both gave events, those of one would reach nobody. */
 void groups_link_lost(struct events *events, uint32_t link)
 {
-    struct group_task *task;
-    TAILQ_FOREACH(task, &events->groups.tasks, all)
-    task->over |= task->link == link;
+    REQUEST_QUEUE_EACH (group_task, task, &events->groups.tasks)
+        task->over |= task->request.link == link;
     wakeups_on_link_lost(&events->groups.wakeups, link);
 }
 
 void groups_release(struct events *events)
 {
-    for (struct group_task *task = TAILQ_FIRST(&events->groups.tasks), *next; task != NULL;
-         task = next) {
-        next = TAILQ_NEXT(task, all);
+    REQUEST_QUEUE_EACH (group_task, task, &events->groups.tasks) {
         task_free(task);
     }
     wakeups_release(&events->groups.wakeups);
@@ -185,16 +168,14 @@ static bool is_valid(const struct events *events, const struct msg_group_req *re
  * request take longer still. */
 static void end_repeated(const struct group_task *repetition)
 {
-    const struct msg_group_req *req = &repetition->req;
-    struct group_task *task;
-    TAILQ_FOREACH(task, &repetition->events->groups.tasks, all)
-    {
-        if (task->over || task->link != repetition->link || task->req.token != req->token ||
-            task->req.op != req->op || !span_equal(task->req.key, req->key) ||
-            !span_equal(task->req.group, req->group))
+    const struct msg_group_req *req = repetition->req;
+    REQUEST_QUEUE_EACH (group_task, task, &repetition->events->groups.tasks) {
+        if (task == repetition || task->over || task->request.link != repetition->request.link || task->req->token != req->token ||
+            task->req->op != req->op || !span_equal(task->req->key, req->key) ||
+            !span_equal(task->req->group, req->group))
             continue;
         task->over = true;
-        request_fail(task->events->env, task->link, task->req.req_id, ERR_BUSY,
+        request_fail(task->events->env, task->request.link, task->req->req_id, ERR_BUSY,
                      "the request was repeated");
     }
 }
@@ -220,16 +201,13 @@ static void step(struct group_task *task)
 
 static void task_free(struct group_task *task)
 {
-    TAILQ_REMOVE(&task->events->groups.tasks, task, all);
-    task->events->groups.task_count--;
     task->events->groups.held_bytes -= task->held_bytes;
     task->events->groups.arrived |= task->held_bytes > 0 && task->events->groups.crowded;
-    buf_release(&task->packed);
     buf_release(&task->wishes);
     known_release(&task->known);
     buf_release(&task->lag.ends);
     pager_wait_release(&task->wait);
-    free(task);
+    request_queue_drop(&task->events->groups.tasks, &task->request);
 }
 
 /* --- events --- */
@@ -238,7 +216,7 @@ static void task_free(struct group_task *task)
 static bool has_stream_pages(struct group_task *task)
 {
     const struct key *key = &task->key;
-    const uint64_t op = task->req.op;
+    const uint64_t op = task->req->op;
     struct pager *pager = task->events->scans.pager;
     struct stream_ends ends;
     if (key->kind != KEY_STREAM || key->name.len == 0 || !raft_leads(task->events->raft) ||
@@ -261,13 +239,13 @@ static void on_paged(void *ctx)
 static bool may_read(const struct group_task *task)
 {
     return !task->spent && BUF_COUNT(struct known_event, &task->known.events) < LOOKED_MAX &&
-           task->known.records.len < task->req.bytes;
+           task->known.records.len < task->req->bytes;
 }
 
 static bool must_give_way(const struct group_task *task)
 {
     const struct events *events = task->events;
-    const struct buf *out = env_reply_to(events->env, task->link);
+    const struct buf *out = env_reply_to(events->env, task->request.link);
     const uint64_t unsent = events->groups.held_bytes + answers_waiting_bytes(&events->answers) +
                             (out != NULL ? out->len : 0);
     return task->held_bytes == 0 && unsent > UNSENT_BYTES_MAX;
@@ -295,7 +273,7 @@ static void read_wish(struct group_task *task)
     uint64_t count = min_u64(wish->count, LOOKED_MAX);
     /* Deleted events are passed over; those behind the pending ones may not be of the key. */
     uint64_t to = wish->is_new ? UINT64_MAX : wish->from.number + count - 1;
-    uint64_t bytes = filter.len > 0 ? SCAN_CHUNK_BYTES : task->req.bytes - task->known.records.len;
+    uint64_t bytes = filter.len > 0 ? SCAN_CHUNK_BYTES : task->req->bytes - task->known.records.len;
     const bool of_stream = task->key.kind == KEY_STREAM;
     const struct scan scan = {.partition = wish->from.partition,
                               .partition_key = of_stream ? &task->key.partition_key : NULL,
@@ -306,9 +284,9 @@ static void read_wish(struct group_task *task)
                               .bytes = bytes,
                               .omit = of_stream ? PART_STREAM : 0,
                               .filter = of_stream ? (struct span){0} : buf_span(&filter),
-                              .gentle = (task->req.flags & GROUP_GENTLE) != 0};
+                              .gentle = (task->req->flags & GROUP_GENTLE) != 0};
     task->reads = true;
-    query_scan(task->events, task->link, task->req.req_id, &scan, on_read, task);
+    query_scan(task->events, task->request.link, task->req->req_id, &scan, on_read, task);
     buf_release(&filter);
 }
 
@@ -317,7 +295,7 @@ static void take_events(struct group_task *task, const struct msg_events_reply *
 {
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished++;
     if (reply != NULL && reply->next <= wish->from.number && !wish->is_new) {
-        request_fail(task->events->env, task->link, task->req.req_id, ERR_READ,
+        request_fail(task->events->env, task->request.link, task->req->req_id, ERR_READ,
                      "a pending event isn't in the log; sierradb verify shows why");
         reply = NULL;
     }
@@ -361,21 +339,21 @@ static enum err decide(struct group_task *task)
     if (err != ERR_OK)
         return err;
     struct groups *groups = ledger_newest(events->groups.ledger, now_of(events));
-    if (task->req.op == GROUP_INFO && (task->req.flags & GROUP_ALL) != 0 &&
-        !lag_count(events, groups, task->req.key, &task->lag)) {
+    if (task->req->op == GROUP_INFO && (task->req->flags & GROUP_ALL) != 0 &&
+        !lag_count(events, groups, task->req->key, &task->lag)) {
         task->waits = true;
         return ERR_AGAIN;
     }
-    struct group *group = groups_find(groups, task->req.key, task->req.group);
+    struct group *group = groups_find(groups, task->req->key, task->req->group);
     decision_begin(decision);
     decision->groups = groups;
     decision->group = group;
-    decision->req = &task->req;
+    decision->req = task->req;
     decision->known = &task->known;
     decision->now_ns = now_of(events);
     err = ask_rules(task, groups, group);
     if (err != ERR_OK) {
-        request_fail(events->env, task->link, task->req.req_id, ERR_READ,
+        request_fail(events->env, task->request.link, task->req->req_id, ERR_READ,
                      "can't read the stream's length: stored data is corrupt");
         return err;
     }
@@ -391,11 +369,11 @@ static enum err check_leader(struct group_task *task)
     struct events *events = task->events;
     bool alone = raft_is_alone(events->raft);
     if (!raft_leads(events->raft)) {
-        gate_fail_not_leader(&events->gate, task->link, task->req.req_id);
+        gate_fail_not_leader(&events->gate, task->request.link, task->req->req_id);
         return ERR_NOT_LEADER;
     }
     if (ledger_newest(events->groups.ledger, now_of(events)) == NULL) {
-        request_fail(events->env, task->link, task->req.req_id, alone ? ERR_READ : ERR_LOADING,
+        request_fail(events->env, task->request.link, task->req->req_id, alone ? ERR_READ : ERR_LOADING,
                      "bucket %u can't load its consumer groups: a part of its log is corrupt; see "
                      "sierradb verify",
                      events->config->bucket);
@@ -421,7 +399,7 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
         [GROUP_CLAIM] = rules_claim,
         [GROUP_LIST] = rules_list,
     };
-    const struct msg_group_req *req = &task->req;
+    const struct msg_group_req *req = task->req;
     struct decision *decision = &task->events->groups.decision;
     if (req->op == GROUP_CREATE)
         return create(task, groups);
@@ -453,7 +431,7 @@ static enum err find_no_group(struct group_task *task, const struct groups *grou
     size_t first;
     struct stream_ends ends = {.next = 1};
     enum err err = ERR_OK;
-    if (task->key.kind == KEY_STREAM && groups_of_key(groups, task->req.key, &first) == 0)
+    if (task->key.kind == KEY_STREAM && groups_of_key(groups, task->req->key, &first) == 0)
         err = versions_ends(task->events, task->key.partition, &task->key.partition_key,
                             task->key.name, &ends);
     task->events->groups.decision.reply.outcome =
@@ -465,7 +443,7 @@ static enum err create(struct group_task *task, const struct groups *groups)
 {
     struct decision *decision = &task->events->groups.decision;
     enum err err = find_no_group(task, groups);
-    if (decision->reply.outcome == GROUP_NO_KEY && (task->req.flags & GROUP_MAKE_STREAM) == 0)
+    if (decision->reply.outcome == GROUP_NO_KEY && (task->req->flags & GROUP_MAKE_STREAM) == 0)
         return err;
     decision->reply.outcome = GROUP_DONE;
     if (err == ERR_OK)
@@ -477,7 +455,7 @@ static enum err create(struct group_task *task, const struct groups *groups)
 
 static enum err describe(struct group_task *task, const struct groups *groups)
 {
-    const struct msg_group_req *req = &task->req;
+    const struct msg_group_req *req = task->req;
     struct decision *decision = &task->events->groups.decision;
     size_t first = 0, count = groups_count(groups);
     if (req->key.len > 0)
@@ -497,7 +475,7 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
     struct events *events = task->events;
     const struct key *key = &task->key;
     struct buf *ends = &task->known.ends;
-    bool gives = task->req.op == GROUP_READ || task->req.op == GROUP_CLAIM;
+    bool gives = task->req->op == GROUP_READ || task->req->op == GROUP_CLAIM;
     if (gives && ends->len > 0)
         return ERR_OK;
     uint32_t partition, count = groups_partitions(groups, key, &partition);
@@ -526,7 +504,7 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     enum err err = decision->needs_entry ? joint_add(events, changes) : ERR_OK;
     task->waits = err == ERR_AGAIN;
     if (err != ERR_OK && err != ERR_AGAIN)
-        request_fail(events->env, task->link, task->req.req_id, err,
+        request_fail(events->env, task->request.link, task->req->req_id, err,
                      "%s, the consumer group is as it was%s", err_text(err),
                      err == ERR_FULL ? ": free space and try again" : "");
     if (err != ERR_OK)
@@ -534,8 +512,8 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     if (group != NULL) {
         decision_renew_leases(decision, group);
         decision_note_read(decision, group);
-        group->turn += task->req.op == GROUP_READ;
-        if (task->req.op == GROUP_MOVE) {
+        group->turn += task->req->op == GROUP_READ;
+        if (task->req->op == GROUP_MOVE) {
             lag_forget(group);
             wakeups_on_move(group);
         }
@@ -544,18 +522,18 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     }
     if (decision->needs_entry) {
         ledger_on_decided(events->groups.ledger, changes, decision->now_ns);
-    } else if (task->req.op == GROUP_DROP_CONSUMER && group != NULL && decision->consumer != NULL) {
-        groups_drop_asker(groups, group, group_find_consumer(group, task->req.consumer));
+    } else if (task->req->op == GROUP_DROP_CONSUMER && group != NULL && decision->consumer != NULL) {
+        groups_drop_asker(groups, group, group_find_consumer(group, task->req->consumer));
     } else {
         groups_look_on(groups, changes);
     }
-    if (task->req.op == GROUP_CREATE ||
-        (task->req.op == GROUP_READ && group != NULL && decision->found.len == 0))
+    if (task->req->op == GROUP_CREATE ||
+        (task->req->op == GROUP_READ && group != NULL && decision->found.len == 0))
         skips_open_for_group(&events->partitions, &task->key);
-    if (task->req.op == GROUP_READ && group != NULL && decision->reply.outcome != GROUP_TOO_MANY) {
-        wakeups_on_read(&events->groups.wakeups, group, task->link, decision, task->seen_idx,
+    if (task->req->op == GROUP_READ && group != NULL && decision->reply.outcome != GROUP_TOO_MANY) {
+        wakeups_on_read(&events->groups.wakeups, group, task->request.link, decision, task->seen_idx,
                         wal_commit_idx(events->wal));
-        decision->reply.will_wake = (task->req.flags & GROUP_WAKE) != 0;
+        decision->reply.will_wake = (task->req->flags & GROUP_WAKE) != 0;
     }
     answer(task, decision->needs_entry);
     return ERR_OK;
@@ -572,18 +550,18 @@ static void answer(struct group_task *task, bool wrote)
     uint32_t partition;
     (void)groups_partitions(groups, &task->key, &partition);
     seen->len = 0;
-    for (size_t i = 0; task->req.op == GROUP_READ && i < BUF_COUNT(uint64_t, &task->known.ends);
+    for (size_t i = 0; task->req->op == GROUP_READ && i < BUF_COUNT(uint64_t, &task->known.ends);
          i++, partition = partition_after(partition, groups->bucket_count)) {
         uint64_t end = BUF_ITEMS(uint64_t, &task->known.ends)[i];
         place_pack(seen, (struct group_place){
                              partition, task->key.kind == KEY_STREAM ? task->watermark : end});
     }
-    reply->req_id = task->req.req_id;
+    reply->req_id = task->req->req_id;
     reply->found = buf_span(&events->groups.decision.found);
     reply->seen = buf_span(seen);
     struct buf *out = wrote && PLANTED(events->config, PLANT_GROUP_ANSWERS_EARLY)
-                          ? env_reply_to(events->env, task->link)
-                          : answers_begin(&events->answers, task->link, reply->req_id, !wrote);
+                          ? env_reply_to(events->env, task->request.link)
+                          : answers_begin(&events->answers, task->request.link, reply->req_id, !wrote);
     if (out == NULL)
         return;
     msg_pack_group_reply(out, reply);

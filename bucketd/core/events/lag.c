@@ -138,7 +138,7 @@ static void on_scanned(void *ctx, const struct msg_events_reply *reply)
     struct own_scan *scan = &events->groups.counting;
     scan->runs = false;
     scan->failed = reply == NULL;
-    events->groups.arrived |= events->groups.task_count > 0;
+    events->groups.arrived |= events->groups.tasks.count > 0;
     const struct group *group = own_scan_group(events, scan);
     struct part *part = group != NULL ? group_find_part(group, scan->from.partition) : NULL;
     if (reply == NULL || part == NULL || uncounted_from(part) != scan->from.number)

@@ -26,14 +26,14 @@ struct ticket {
 };
 
 struct waiter {
+    struct queued_request request;
     struct hash_entry blocked; /* in line->blocked, if is_blocked */
-    TAILQ_ENTRY(waiter) in_all, in_ready;
+    TAILQ_ENTRY(waiter) in_ready;
     bool is_blocked, is_ready;
-    uint32_t link;
     uint32_t behind; /* tickets that have an earlier one */
     uint32_t ticket_count;
-    uint64_t bytes, joined_ns;
-    struct msg_append_req req; /* its views are into the bytes behind the tickets */
+    uint64_t joined_ns;
+    const struct msg_append_req *req; /* that of `request` */
     struct ticket tickets[];
 };
 
@@ -87,7 +87,7 @@ static bool must_wait(const struct obstacles *obstacles)
  * proposal doesn't show that, since it is as old as the wait. */
 static bool has_run_out(struct events *events, const struct waiter *waiter)
 {
-    const struct msg_append_req *req = &waiter->req;
+    const struct msg_append_req *req = waiter->req;
     const uint64_t waited_ms =
         (events->env->ops->now_ns(events->env) - waiter->joined_ns) / NS_PER_MS;
     return (req->flags & APPEND_PREPARES) != 0 && !stamps_is_late(events, req) &&
@@ -98,7 +98,6 @@ void line_init(struct events *events)
 {
     struct line *line = &events->transactions.line;
     events->transactions.seed = events->segments->config.hash_seed;
-    TAILQ_INIT(&line->all);
     TAILQ_INIT(&line->ready);
     line->deadline_min = UINT64_MAX;
 }
@@ -127,7 +126,7 @@ bool line_is_due(struct events *events)
 {
     const struct line *line = &events->transactions.line;
     return !TAILQ_EMPTY(&line->ready) ||
-           (line->count > 0 && stamps_high(events) >= line->deadline_min);
+           (line->all.count > 0 && stamps_high(events) >= line->deadline_min);
 }
 
 enum err line_go_on(struct events *events, line_server *serve)
@@ -135,7 +134,7 @@ enum err line_go_on(struct events *events, line_server *serve)
     struct line *line = &events->transactions.line;
     for (wake_late(events); !TAILQ_EMPTY(&line->ready); wake_late(events)) {
         struct waiter *waiter = TAILQ_FIRST(&line->ready);
-        const struct obstacles obstacles = find_obstacles(events, &waiter->req, waiter);
+        const struct obstacles obstacles = find_obstacles(events, waiter->req, waiter);
         if (must_wait(&obstacles)) {
             TAILQ_REMOVE(&line->ready, waiter, in_ready);
             waiter->is_ready = false;
@@ -143,13 +142,13 @@ enum err line_go_on(struct events *events, line_server *serve)
             continue;
         }
         if (obstacles.hold == NULL && obstacles.own == NULL && has_run_out(events, waiter)) {
-            request_fail(events->env, waiter->link, waiter->req.req_id, ERR_LATE, "%s",
+            request_fail(events->env, waiter->request.link, waiter->req->req_id, ERR_LATE, "%s",
                          err_text(ERR_LATE));
             leave(line, waiter);
             continue;
         }
         line->current = waiter;
-        const enum err err = serve(events, waiter->link, &waiter->req);
+        const enum err err = serve(events, waiter->request.link, waiter->req);
         line->current = NULL;
         if (err == ERR_AGAIN)
             return err;
@@ -162,7 +161,7 @@ void line_wake(struct line *line, const struct hold *hold)
 {
     struct hash_entry *entry;
     while ((entry = hash_index_first(&line->blocked, hold->idx)) != NULL)
-        wake(line, (struct waiter *)entry);
+        wake(line, (struct waiter *)((char *)entry - offsetof(struct waiter, blocked)));
 }
 
 void line_abort(struct events *events, const struct uuid *transaction_id)
@@ -173,10 +172,10 @@ void line_abort(struct events *events, const struct uuid *transaction_id)
     while (ticket != NULL) {
         struct waiter *waiter = ticket->waiter;
         ticket = ticket->earlier;
-        if ((waiter->req.flags & APPEND_PREPARES) == 0 ||
-            !uuid_equal(&waiter->req.transaction_id, transaction_id))
+        if ((waiter->req->flags & APPEND_PREPARES) == 0 ||
+            !uuid_equal(&waiter->req->transaction_id, transaction_id))
             continue;
-        request_fail(events->env, waiter->link, waiter->req.req_id, ERR_LATE,
+        request_fail(events->env, waiter->request.link, waiter->req->req_id, ERR_LATE,
                      "the transaction was aborted while it waited");
         leave(line, waiter);
     }
@@ -184,22 +183,20 @@ void line_abort(struct events *events, const struct uuid *transaction_id)
 
 bool line_link_lost(struct line *line, uint32_t link)
 {
-    const uint64_t count = line->count;
-    for (struct waiter *waiter = TAILQ_FIRST(&line->all), *next; waiter != NULL; waiter = next) {
-        next = TAILQ_NEXT(waiter, in_all);
-        if (waiter->link == link)
+    const uint64_t count = line->all.count;
+    REQUEST_QUEUE_EACH (waiter, waiter, &line->all) {
+        if (waiter->request.link == link)
             leave(line, waiter);
     }
-    return line->count < count;
+    return line->all.count < count;
 }
 
 void line_clear(struct events *events, bool answers)
 {
     struct line *line = &events->transactions.line;
-    for (struct waiter *waiter = TAILQ_FIRST(&line->all), *next; waiter != NULL; waiter = next) {
-        next = TAILQ_NEXT(waiter, in_all);
+    REQUEST_QUEUE_EACH (waiter, waiter, &line->all) {
         if (answers)
-            gate_fail_not_leader(&events->gate, waiter->link, waiter->req.req_id);
+            gate_fail_not_leader(&events->gate, waiter->request.link, waiter->req->req_id);
         leave(line, waiter);
     }
     events->transactions.led_ns = 0;
@@ -221,7 +218,7 @@ static struct obstacles find_obstacles(struct events *events, const struct msg_a
     found.commits_own = found.own != NULL && (req->flags & APPEND_PREPARES) == 0;
     if (waiter != NULL)
         found.is_behind = waiter->behind > 0;
-    else if (line->count > 0 && writer_hash(events, req, &writer))
+    else if (line->all.count > 0 && writer_hash(events, req, &writer))
         found.is_behind = hash_index_first(&line->last, writer) != NULL;
     (void)claims_each(events, req, look_at, &found);
     found.is_behind &= found.own == NULL;
@@ -240,7 +237,7 @@ static bool look_at(void *ctx, const struct claim *claim)
     struct obstacles *found = ctx;
     const struct events *events = found->events;
     const struct line *line = &events->transactions.line;
-    if (found->is_new && !found->is_behind && line->count > 0 && !claim->is_shared)
+    if (found->is_new && !found->is_behind && line->all.count > 0 && !claim->is_shared)
         found->is_behind = hash_index_first(&line->last, claims_hash(events, claim)) != NULL;
     const struct hold *hold = claims_holder(events, claim);
     if (hold == NULL || hold == found->own || hold == found->hold)
@@ -271,43 +268,30 @@ static void join(struct events *events, uint32_t link, const struct msg_append_r
 {
     struct line *line = &events->transactions.line;
     struct gathering gathering = {.events = events};
-    struct buf packed = {0};
     uint64_t writer = 0;
     (void)claims_each(events, req, gather, &gathering);
     if (writer_hash(events, req, &writer))
         BUF_PUSH(uint64_t, &gathering.hashes, writer);
     if (req->deadline != 0)
         BUF_PUSH(uint64_t, &gathering.hashes, transaction_hash(events, &req->transaction_id));
-    msg_pack_append_req(&packed, req);
     const size_t count = BUF_COUNT(uint64_t, &gathering.hashes);
     const size_t size = sizeof(struct waiter) + count * sizeof(struct ticket);
-    if (line->count > 0 && line->bytes + size + packed.len > LINE_BYTES_MAX) {
+    struct waiter *waiter = request_queue_add(
+        &line->all, size, link, &(struct msg){.tag = TAG_append_req, .u.append_req = *req});
+    if (line->all.count > 1 && line->all.bytes > LINE_BYTES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_HELD,
                      "bucket %u: too many requests wait for keys that transactions hold",
                      events->config->bucket);
-        buf_release(&packed);
+        request_queue_drop(&line->all, &waiter->request);
         buf_release(&gathering.hashes);
         return;
     }
-    struct waiter *waiter = calloc(1, size + packed.len);
-    ASSERT(waiter != NULL);
-    struct span frame =
-        span_of(memcpy(waiter->tickets + count, packed.ptr, packed.len), packed.len);
-    struct msg copy;
-    const enum err err = msg_unpack(&frame, &copy);
-    ASSERT(err == ERR_OK);
-    waiter->link = link;
     waiter->joined_ns = events->env->ops->now_ns(events->env);
-    waiter->bytes = size + packed.len;
-    waiter->req = copy.u.append_req;
-    buf_release(&packed);
+    waiter->req = &waiter->request.msg.u.append_req;
     for (size_t i = 0; i < count; i++)
         take_ticket(line, waiter, BUF_ITEMS(uint64_t, &gathering.hashes)[i]);
     buf_release(&gathering.hashes);
-    TAILQ_INSERT_TAIL(&line->all, waiter, in_all);
-    line->count++;
     line->waits++;
-    line->bytes += waiter->bytes;
     if (req->deadline != 0)
         line->deadline_min = min_u64(line->deadline_min, req->deadline);
     rest(line, waiter, obstacles);
@@ -364,15 +348,14 @@ static void rest(struct line *line, struct waiter *waiter, const struct obstacle
 static void wake_late(struct events *events)
 {
     struct line *line = &events->transactions.line;
-    if (line->count == 0 || stamps_high(events) < line->deadline_min)
+    if (line->all.count == 0 || stamps_high(events) < line->deadline_min)
         return;
     const uint64_t high = stamps_high(events);
     line->deadline_min = UINT64_MAX;
-    for (struct waiter *waiter = TAILQ_FIRST(&line->all); waiter != NULL;
-         waiter = TAILQ_NEXT(waiter, in_all)) {
-        if (waiter->req.deadline > high)
-            line->deadline_min = min_u64(line->deadline_min, waiter->req.deadline);
-        else if (waiter->req.deadline != 0)
+    REQUEST_QUEUE_EACH (waiter, waiter, &line->all) {
+        if (waiter->req->deadline > high)
+            line->deadline_min = min_u64(line->deadline_min, waiter->req->deadline);
+        else if (waiter->req->deadline != 0)
             wake(line, waiter);
     }
 }
@@ -403,15 +386,12 @@ static void leave(struct line *line, struct waiter *waiter)
         if (later->earlier != NULL)
             continue;
         /* Also one that is still behind others: its transaction may be a holder now. */
-        if (--later->waiter->behind == 0 || later->waiter->req.deadline != 0)
+        if (--later->waiter->behind == 0 || later->waiter->req->deadline != 0)
             wake(line, later->waiter);
     }
     if (waiter->is_blocked)
         hash_index_remove(&line->blocked, &waiter->blocked);
     if (waiter->is_ready)
         TAILQ_REMOVE(&line->ready, waiter, in_ready);
-    TAILQ_REMOVE(&line->all, waiter, in_all);
-    line->count--;
-    line->bytes -= waiter->bytes;
-    free(waiter);
+    request_queue_drop(&line->all, &waiter->request);
 }

@@ -21,21 +21,21 @@ static void answer(struct events *events, const struct errand *errand, bool held
 
 static struct msg_append_req part_of(const struct errand *errand, const struct hold *hold)
 {
-    return (struct msg_append_req){.req_id = errand->req_id,
+    return (struct msg_append_req){.req_id = queued_request_id(&errand->request),
                                    .transaction_id = hold->prepare.transaction_id,
-                                   .proposal = errand->settle.proposal,
+                                   .proposal = errand->request.msg.u.settle_req.proposal,
                                    .events_in_all = hold->prepare.events_in_all};
 }
 
 enum err settle_step(struct events *events, struct errand *errand)
 {
-    const struct msg_settle_req *req = &errand->settle;
+    const struct msg_settle_req *req = &errand->request.msg.u.settle_req;
     const struct hold *hold = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
     if (hold == NULL && events->holds->incomplete &&
-        !store_knows_holds(events, errand->link, errand->req_id))
+        !store_knows_holds(events, errand->request.link, queued_request_id(&errand->request)))
         return ERR_OK;
     if (raft_is_damaged(events->raft)) {
-        store_fail_damaged(events, errand->link, errand->req_id);
+        store_fail_damaged(events, errand->request.link, queued_request_id(&errand->request));
         return ERR_OK;
     }
     if (!req->commit)
@@ -197,21 +197,21 @@ static void fail(struct events *events, const struct errand *errand, enum err er
         why = "it is committed, and some of its events are stored";
     else if (err == ERR_MAXSIZE)
         why = "a part is larger than a segment now; raise segment.size_bytes";
-    uuid_format(&errand->settle.transaction_id, id);
+    uuid_format(&errand->request.msg.u.settle_req.transaction_id, id);
     events->transactions.own_from_idx = 0;
     log_error(events->env->log, "transaction.not_settled", "transaction=%s reason=\"%s\"", id, why);
-    request_fail(events->env, errand->link, errand->req_id, err,
+    request_fail(events->env, errand->request.link, queued_request_id(&errand->request), err,
                  "bucket %u can't %s transaction %s: %s", events->config->bucket,
-                 errand->settle.commit ? "commit" : "abort", id, why);
+                 errand->request.msg.u.settle_req.commit ? "commit" : "abort", id, why);
 }
 
 /* Only the newest leader knows that there is no hold. */
 static void answer(struct events *events, const struct errand *errand, bool held)
 {
-    struct buf *out = answers_begin(&events->answers, errand->link, errand->req_id, !held);
+    struct buf *out = answers_begin(&events->answers, errand->request.link, queued_request_id(&errand->request), !held);
     if (out == NULL)
         return;
-    msg_pack_settle_reply(out, &(struct msg_settle_reply){.req_id = errand->req_id,
+    msg_pack_settle_reply(out, &(struct msg_settle_reply){.req_id = queued_request_id(&errand->request),
                                                           .held = held,
                                                           .parts = buf_span(&errand->parts)});
     answers_end(&events->answers);

@@ -4,7 +4,7 @@
 void transactions_on_request(struct events *events, uint32_t link, const struct msg *msg)
 {
     errands_add(events, link, msg);
-    if (events->transactions.errand_count > 0)
+    if (errand_count(&events->transactions) > 0)
         append_retry_waiting(events);
 }
 
@@ -29,7 +29,7 @@ uint64_t transactions_turn(struct events *events, uint64_t now_ns)
 void transactions_link_lost(struct events *events, uint32_t link)
 {
     if (line_link_lost(&events->transactions.line, link))
-        append_drop_waiting(events, link);
+        request_queue_drop_link(&events->waiting, link);
     if (events->transactions.netd_link == link)
         events->transactions.netd_link = PAGER_NO_LINK;
 }

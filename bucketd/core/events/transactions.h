@@ -12,6 +12,7 @@
  *   transactions.c  requests, time and lost links */
 #pragma once
 
+#include "bucketd/core/events/request_queue.h"
 #include "bucketd/core/holds/holds.h"
 
 /* Of prepared parts in a bucket, unless one prepare is larger; and the same for the line. */
@@ -40,34 +41,25 @@ struct claim {
 TAILQ_HEAD(waiter_list, waiter);
 
 struct line {
-    struct waiter_list all, ready; /* ready: what they have waited for is gone */
+    struct request_queue all;      /* struct waiter */
+    struct waiter_list ready;      /* what they have waited for is gone */
     struct hash_index last;        /* of each claim: the last ticket in its queue */
     struct hash_index blocked;     /* by a hold's idx: waiters with nobody before them */
     struct waiter *current;        /* the one that is being served */
-    uint64_t count, bytes;
     uint64_t deadline_min; /* no waiter has an earlier one */
     uint64_t waits;        /* requests that have ever joined */
 };
 
 /* A settle_req or an outcome_req that isn't answered yet. */
 struct errand {
-    STAILQ_ENTRY(errand) in_queue;
-    uint32_t link;
-    uint64_t req_id;
-    union {
-        struct msg_settle_req settle;
-        struct msg_outcome_req outcome;
-    };
+    struct queued_request request;
     size_t done_bytes; /* of the hold's keys */
     struct buf parts;  /* settled_part: of these keys */
 };
 
-STAILQ_HEAD(errand_queue, errand);
-
 struct transactions {
     struct line line;
-    struct errand_queue settlements, questions;
-    uint32_t errand_count;
+    struct request_queue settlements, questions; /* struct errand */
     bool stalled;      /* one of these waits for the log or the disk, and new appends behind it */
     uint64_t retry_ns; /* of a settlement that has met a full disk; 0: none has */
     /* Prepares from this idx on are this leader's, and only the settlement at work can have stored
@@ -92,16 +84,19 @@ static inline uint64_t hold_stuck_ns(const struct transactions *transactions,
 /* --- transactions.c --- */
 /* A settle_req or an outcome_req. */
 void transactions_on_request(struct events *events, uint32_t link, const struct msg *msg);
+static inline uint64_t errand_count(const struct transactions *transactions)
+{
+    return transactions->settlements.count + transactions->questions.count;
+}
 static inline bool transactions_have_work(const struct transactions *transactions)
 {
-    return transactions->errand_count > 0 || transactions->line.count > 0 || transactions->stalled;
+    return errand_count(transactions) > 0 || transactions->line.all.count > 0 || transactions->stalled;
 }
 /* Needed while there are holds, or work. Returns the next wanted time. */
 uint64_t transactions_turn(struct events *events, uint64_t now_ns);
 void transactions_link_lost(struct events *events, uint32_t link);
 
 /* --- errands.c --- */
-void errands_init(struct events *events);
 /* Queues a settle_req or an outcome_req, or fails it. */
 void errands_add(struct events *events, uint32_t link, const struct msg *msg);
 /* ERR_AGAIN: one waits for the log or the disk, and append_retry_waiting will follow. */
