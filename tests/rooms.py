@@ -6,7 +6,7 @@ import collections
 import os
 import re
 
-# Folder -> whose headers it may include: folders, or single headers. Its own it always may; those of common and
+# Folder or file -> whose headers it may include: folders, or single headers. Its own it always may; those of common and
 # proto all may but common itself.
 ROOMS = {
     "common": "",
@@ -54,7 +54,13 @@ ROOMS = {
     "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
                            " bucketd/core/scan bucketd/core/deletion bucketd/core/index bucketd/core/log"
                            " bucketd/core/derived bucketd/core/holds",
-    "bucketd/core": "bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
+    "bucketd/core/search": "bucketd/core/events/events.h bucketd/core/index bucketd/core/log bucketd/core/scan",
+    "bucketd/core/consumers": "bucketd/core/events/events.h bucketd/core/events/skips.h bucketd/core/groups",
+    "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/log",
+    "bucketd/core/transactions": "bucketd/core/write/write.h bucketd/core/log",
+    # It keeps its place among the events, but drives the folders that build on them.
+    "bucketd/core/events/append.h": "bucketd/core/transactions/transactions.h",
+    "bucketd/core": "bucketd/core/search bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
                     " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds",
     "bucketd": "bucketd/core",
 
@@ -75,7 +81,7 @@ ROOMS = {
 def is_allowed(name, include):
     folder, target = os.path.dirname(name), os.path.dirname(include)
     everybodys = ["common"] if folder == "common" else ["common", "proto"]
-    return target == folder or {target, include} & {*everybodys, *ROOMS[folder].split()}
+    return target == folder or {target, include} & {*everybodys, *ROOMS.get(name, ROOMS[folder]).split()}
 
 
 def functions_of(code):

@@ -29,6 +29,7 @@ static void fill_defaults(struct bucket_config *config);
 static struct wal *new_wal(struct bucket *bucket);
 static void init_derived(struct bucket *bucket);
 static void init_events(struct bucket *bucket);
+static void init_appends(struct bucket *bucket);
 static void init_groups(struct bucket *bucket);
 static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *recovery);
 static void wal_on_begin(void *ctx, uint64_t segment, const struct wal_point *before);
@@ -100,6 +101,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
     init_derived(bucket);
     init_events(bucket);
     init_groups(bucket);
+    init_appends(bucket);
     deleting_init(bucket);
     return bucket;
 }
@@ -166,7 +168,7 @@ static void init_events(struct bucket *bucket)
                        .config = &bucket->wal_config,
                        .raft = raft,
                        .derived = &bucket->derived,
-                       .wakeups = &events->groups.wakeups,
+                       .wakeups = &bucket->consumers.wakeups,
                        .salt = bucket->salt,
                        .bucket = config->bucket,
                        .bucket_count = config->bucket_count,
@@ -182,9 +184,6 @@ static void init_events(struct bucket *bucket)
                  .ctx = bucket,
                  .answer = dispatch_read},
         .answers = {.env = env, .log = wal, .raft = raft},
-        .event_bytes_max = config->event_bytes_max,
-        .transaction_bytes_max = config->transaction_bytes_max,
-        .uncommitted_bytes_max = config->uncommitted_bytes_max,
         .condition_budget = MATCH_BUDGET_USUAL,
     };
     if (config->condition_cost != 0)
@@ -194,15 +193,32 @@ static void init_events(struct bucket *bucket)
     events->partitions.list = calloc(events->partitions.count, sizeof *events->partitions.list);
     ASSERT(events->partitions.list != NULL);
     TAILQ_INIT(&events->scans.pace.resting);
-    append_init(events);
+    search_init(&bucket->searches, events);
+}
+
+static void init_appends(struct bucket *bucket)
+{
+    const struct bucket_config *config = &bucket->config;
+    bucket->writer = (struct writer){.events = &bucket->events,
+                                     .consumers = &bucket->consumers,
+                                     .event_bytes_max = config->event_bytes_max,
+                                     .transaction_bytes_max = config->transaction_bytes_max};
+    bucket->transactions =
+        (struct transactions){.events = &bucket->events, .writer = &bucket->writer};
+    bucket->appends = (struct appends){.events = &bucket->events,
+                                       .writer = &bucket->writer,
+                                       .transactions = &bucket->transactions,
+                                       .uncommitted_bytes_max = config->uncommitted_bytes_max};
+    append_init(&bucket->appends);
 }
 
 static void init_groups(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;
-    struct group_requests *groups = &bucket->events.groups;
+    struct consumers *groups = &bucket->consumers;
     ledger_init(&bucket->ledger, bucket->env, bucket->wal, config->may_have_groups);
     bucket->ledger.hash_seed = bucket->hash_seed;
+    groups->events = &bucket->events;
     groups->ledger = &bucket->ledger;
     groups->settings = (struct group_settings){.lease_ns = config->lease_ns,
                                                .deliveries_max = config->deliveries_max,
@@ -248,10 +264,10 @@ void bucket_free(struct bucket *bucket)
     env_detach(bucket->env);
     query_release(&bucket->events);
     streams_release(&bucket->events);
-    search_release(&bucket->events);
-    pager_wait_release(&bucket->events.expiry.wait);
-    append_release(&bucket->events);
-    groups_release(&bucket->events);
+    search_release(&bucket->searches);
+    pager_wait_release(&bucket->writer.expiry.wait);
+    append_release(&bucket->appends);
+    groups_release(&bucket->consumers);
     ledger_release(&bucket->ledger);
     timers_release(&bucket->timers);
     holds_release(&bucket->holds);
@@ -356,13 +372,13 @@ static uint64_t work(struct bucket *bucket)
         pager_turn(&bucket->pager);
     if (segments_are_full(&bucket->segments))
         segments_trim(&bucket->segments, NULL);
-    if (bucket->events.groups.arrived || bucket->events.groups.crowded)
-        groups_retry_waiting(&bucket->events);
+    if (bucket->consumers.arrived || bucket->consumers.crowded)
+        groups_retry_waiting(&bucket->consumers);
     if (!TAILQ_EMPTY(&bucket->events.scans.pace.resting))
         next = pace_turn(&bucket->events.scans);
-    if ((!holds_none(&bucket->holds) || transactions_have_work(&bucket->events.transactions)) &&
+    if ((!holds_none(&bucket->holds) || transactions_have_work(&bucket->transactions)) &&
         !bucket->stopping)
-        next = min_u64(next, transactions_turn(&bucket->events, env->ops->now_ns(env)));
+        next = min_u64(next, transactions_turn(&bucket->appends, env->ops->now_ns(env)));
     if (bucket->copy == COPY_RELEASED && bucket_idle(bucket))
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)
@@ -386,10 +402,10 @@ static uint64_t work(struct bucket *bucket)
     if (bucket->segments.count > 1 || bucket->reclaim.phase == RECLAIM_RUNS ||
         bucket->upkeep.owes_room)
         next = min_u64(next, merging_turn(bucket, env->ops->now_ns(env)));
-    if (bucket->events.searches != NULL && !bucket->stopping)
-        next = min_u64(next, search_turn(&bucket->events));
+    if (bucket->searches.count > 0 && !bucket->stopping)
+        next = min_u64(next, search_turn(&bucket->searches));
     if (bucket->ledger.has_newest && !bucket->stopping)
-        next = min_u64(next, groups_turn(&bucket->events));
+        next = min_u64(next, groups_turn(&bucket->consumers));
     if (timers_are_set(&bucket->timers))
         next = min_u64(next, timers_fire(&bucket->timers, env->ops->now_ns(env)));
     if (wal_pending(bucket->wal)) {
@@ -473,7 +489,7 @@ bool bucket_idle(const struct bucket *bucket)
 {
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
     bool requests_wait = pager_busy(&bucket->pager) || bucket->events.queries_len > 0 ||
-                         bucket->events.waiting.count > 0;
+                         bucket->appends.waiting.count > 0;
     return written && !requests_wait && !env_has_jobs(bucket->env) &&
            !raft_busy(bucket->raft);
 }
@@ -543,7 +559,7 @@ static void wal_on_durable(void *ctx, uint64_t last_idx, struct lsn at, struct s
     else if (last_idx > wal_commit_idx(bucket->wal))
         replica_commit(bucket, bucket->flushed_ns, last_idx, at, written);
     segments_seal(&bucket->segments, at.segment);
-    append_retry_waiting(&bucket->events);
+    append_retry_waiting(&bucket->appends);
 }
 
 static void wal_on_roll(void *ctx, uint64_t new_segment)
@@ -558,7 +574,7 @@ static void on_room(void *ctx)
 {
     struct bucket *bucket = ctx;
     raft_on_room(bucket->raft);
-    append_retry_waiting(&bucket->events);
+    append_retry_waiting(&bucket->appends);
 }
 
 /* Recovery asks before there is any segment. */

@@ -2,11 +2,12 @@
 #pragma once
 
 #include "bucketd/core/bucket.h"
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/events/append.h"
 #include "bucketd/core/repair/lend.h"
 #include "bucketd/core/repair/reclaim.h"
 #include "bucketd/core/repair/repair.h"
 #include "bucketd/core/repair/scrub.h"
+#include "bucketd/core/search/search.h"
 #include "bucketd/core/stalls.h"
 
 /* Transactions that this replica has taken as leader and that aren't committed yet: those of a turn
@@ -42,6 +43,11 @@ struct bucket {
     struct derived derived; /* passes the log's changes on to those above */
     struct raft *raft;
     struct events events;
+    struct searches searches;
+    struct consumers consumers;
+    struct writer writer;
+    struct transactions transactions;
+    struct appends appends;
     struct repairer *repairer; /* NULL: alone */
     struct lender *lender;
     struct scrub scrub;

@@ -53,7 +53,7 @@ void deleting_open(struct bucket *bucket)
     struct env *env = bucket->env;
     deletions->possible |=
         erased_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
-    expiry_init(&bucket->events, env->ops->now_ns(env));
+    expiry_init(&bucket->writer, env->ops->now_ns(env));
     if (!deletions->possible)
         return;
     /* It may hold erased content. If it stays, the next round removes it. */
@@ -71,7 +71,7 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
     const bool repairs = repair_waits(bucket);
     const uint64_t reload_ns = reload(bucket, now);
     const uint64_t next =
-        min_u64(expiry_turn(&bucket->events, now),
+        min_u64(expiry_turn(&bucket->writer, now),
                 reclaim_turn(&bucket->reclaim, now, repairs || raft_is_damaged(bucket->raft)));
     if (bucket->segments.sealing <= SEALING_MAX)
         wal_go_on_leaving(bucket->wal);

@@ -12,14 +12,14 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
         return;
     switch ((int)msg->tag) {
     case TAG_append_req:
-        append_on_request(&bucket->events, link, msg);
+        append_on_request(&bucket->appends, link, msg);
         break;
     case TAG_close_req:
-        append_on_close(&bucket->events, link, msg);
+        append_on_close(&bucket->appends, link, msg);
         break;
     case TAG_settle_req:
     case TAG_outcome_req:
-        transactions_on_request(&bucket->events, link, msg);
+        transactions_on_request(&bucket->appends, link, msg);
         break;
     case TAG_holds_req:
         overdue_list(&bucket->events, link, &msg->u.holds_req);
@@ -39,10 +39,10 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
         if (msg->u.group_req.op == GROUP_COUNT)
             gate_on_request(&bucket->events.gate, link, msg);
         else
-            groups_on_request(&bucket->events, link, &msg->u.group_req);
+            groups_on_request(&bucket->consumers, link, &msg->u.group_req);
         break;
     case TAG_group_pass:
-        groups_on_pass(&bucket->events, &msg->u.group_pass);
+        groups_on_pass(&bucket->consumers, &msg->u.group_pass);
         break;
     case TAG_shown:
         bucket->events.counts.reads += msg->u.shown.count;
@@ -70,11 +70,11 @@ void dispatch_read(void *ctx, uint32_t link, const struct msg *msg)
     if (msg->tag == TAG_follow_req)
         follow(bucket, link, &msg->u.follow_req);
     else if (msg->tag == TAG_group_req)
-        groups_answer_count(&bucket->events, link, &msg->u.group_req);
+        groups_answer_count(&bucket->consumers, link, &msg->u.group_req);
     else if (msg->tag == TAG_streams_req)
         streams_on_request(&bucket->events, link, &msg->u.streams_req);
     else if (msg->tag == TAG_find_req)
-        search_on_request(&bucket->events, link, &msg->u.find_req);
+        search_on_request(&bucket->searches, link, &msg->u.find_req);
     else
         query_on_message(&bucket->events, link, msg);
 }
@@ -113,13 +113,13 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
 void bucket_on_link_up(struct bucket *bucket, uint32_t link)
 {
     env_tell_reached(bucket->env, link);
-    bucket->events.transactions.netd_link = link;
+    bucket->transactions.netd_link = link;
 }
 
 void bucket_on_link_lost(struct bucket *bucket, uint32_t link)
 {
     gate_link_lost(&bucket->events.gate, link);
     commit_link_lost(&bucket->events.partitions, link);
-    groups_link_lost(&bucket->events, link);
-    transactions_link_lost(&bucket->events, link);
+    groups_link_lost(&bucket->consumers, link);
+    transactions_link_lost(&bucket->appends, link);
 }

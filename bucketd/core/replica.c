@@ -97,13 +97,13 @@ static void on_committed(void *ctx, uint64_t idx)
     struct bucket *bucket = ctx;
     replica_commit(bucket, bucket->env->ops->now_ns(bucket->env), idx, (struct lsn){0},
                    (struct span){0});
-    append_retry_waiting(&bucket->events); /* a full segment may be left now */
+    append_retry_waiting(&bucket->appends); /* a full segment may be left now */
 }
 
 static void on_resumed(void *ctx)
 {
     struct bucket *bucket = ctx;
-    append_retry_waiting(&bucket->events);
+    append_retry_waiting(&bucket->appends);
 }
 
 /* All that waits is answered now. Clients send it again, with the same event ids, to the new
@@ -115,7 +115,7 @@ static void on_deposed(void *ctx)
     replica_show_level(bucket);
     derived_on_deposed(&bucket->derived);
     answers_fail(&bucket->events.answers);
-    append_fail_waiting(&bucket->events);
+    append_fail_waiting(&bucket->appends);
     (void)gate_turn(&bucket->events.gate,
                     bucket->env->ops->now_ns(bucket->env)); /* strong ones fail */
     order_forget(&bucket->events.order);

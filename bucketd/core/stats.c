@@ -48,8 +48,8 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->scrub_damaged = bucket->scrub.counts.damaged;
     ret_stats->holds = bucket->events.holds->count;
     ret_stats->oldest_hold_ms = overdue_oldest_ms(&bucket->events);
-    ret_stats->hold_waits = bucket->events.transactions.line.waits;
-    ret_stats->hold_waiters = bucket->events.transactions.line.all.count;
+    ret_stats->hold_waits = bucket->transactions.line.waits;
+    ret_stats->hold_waiters = bucket->transactions.line.all.count;
     uint64_t since_ms = bucket->deletions.since_ms;
     ret_stats->erasures_waiting = erasures_count(&bucket->deletions.waiting);
     ret_stats->rewritten_segments = bucket->reclaim.segments;
@@ -63,7 +63,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
 
 void bucket_get_groups(struct bucket *bucket, size_t count, struct buf *out)
 {
-    figures_of_oldest(&bucket->events, count, out);
+    group_metrics_of_oldest(&bucket->consumers, count, out);
 }
 
 void stats_on_pending(struct bucket *bucket, uint64_t now)

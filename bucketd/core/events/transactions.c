@@ -1,24 +1,24 @@
 /* What the bucket tells the leader's part in transactions: requests, time, and lost links. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/events/append.h"
 
-void transactions_on_request(struct events *events, uint32_t link, const struct msg *msg)
+void transactions_on_request(struct appends *appends, uint32_t link, const struct msg *msg)
 {
-    errands_add(events, link, msg);
-    if (errand_count(&events->transactions) > 0)
-        append_retry_waiting(events);
+    settlements_add(appends->transactions, link, msg);
+    if (errand_count(appends->transactions) > 0)
+        append_retry_waiting(appends);
 }
 
-uint64_t transactions_turn(struct events *events, uint64_t now_ns)
+uint64_t transactions_turn(struct appends *appends, uint64_t now_ns)
 {
-    struct transactions *transactions = &events->transactions;
-    if (!raft_leads(events->raft))
+    struct transactions *transactions = appends->transactions;
+    if (!raft_leads(appends->events->raft))
         return UINT64_MAX;
     const bool retries = transactions->retry_ns != 0 && now_ns >= transactions->retry_ns;
-    const uint64_t next_ns = overdue_turn(events, now_ns);
+    const uint64_t next_ns = overdue_turn(appends->transactions, now_ns);
     if (retries)
         transactions->retry_ns = 0;
-    if (retries || (!transactions->stalled && line_is_due(events)))
-        append_retry_waiting(events);
+    if (retries || (!transactions->stalled && waiters_are_due(appends->transactions)))
+        append_retry_waiting(appends);
     /* The line may have written prepares. */
     const uint64_t look_ns = min_u64(next_ns, transactions->look_ns);
     return transactions->retry_ns != 0 ? min_u64(look_ns, transactions->retry_ns) : look_ns;
@@ -26,10 +26,10 @@ uint64_t transactions_turn(struct events *events, uint64_t now_ns)
 
 /* Errands go on: they are right whoever has asked. Queued appends would overtake those that the
  * line has dropped. */
-void transactions_link_lost(struct events *events, uint32_t link)
+void transactions_link_lost(struct appends *appends, uint32_t link)
 {
-    if (line_link_lost(&events->transactions.line, link))
-        request_queue_drop_link(&events->waiting, link);
-    if (events->transactions.netd_link == link)
-        events->transactions.netd_link = PAGER_NO_LINK;
+    if (waiters_link_lost(&appends->transactions->line, link))
+        request_queue_drop_link(&appends->waiting, link);
+    if (appends->transactions->netd_link == link)
+        appends->transactions->netd_link = PAGER_NO_LINK;
 }

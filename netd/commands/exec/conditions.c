@@ -1,5 +1,5 @@
 /* EUNLESS: a condition of the transaction that it is queued in. The leader of its key checks it
- * (bucketd/core/events/conditions.c). */
+ * (bucketd/core/write/conditions.c). */
 #include "netd/commands/append.h"
 #include "netd/commands/args/query.h"
 #include "netd/commands/exec/exec.h"

@@ -253,7 +253,7 @@ void oracle_holds_step(struct oracle *oracle, uint32_t node, uint64_t idx)
     const struct holds *holds = &cluster_bucket(oracle->cluster, node)->holds;
     struct oracle_entry *entry = &oracle->log[idx];
     uint64_t hash = 1;
-    if (cluster_bucket(oracle->cluster, node)->events.transactions.stalled)
+    if (cluster_bucket(oracle->cluster, node)->transactions.stalled)
         oracle->cross.backlog_ns = oracle_now(oracle);
     if (holds->lost) {
         if (!oracle->nodes[node].was_damaged && !oracle->cluster->nodes[node].node.read_errors_seen)

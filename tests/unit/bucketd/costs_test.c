@@ -27,7 +27,7 @@ START_TEST(waiting_appends_hold_what_waits)
             ck_assert_int_eq(msg.tag, TAG_append_reply);
         }
         run->out.len = 0;
-        ck_assert_uint_le(run->bucket->events.waiting.bytes, 2 * IN_FLIGHT * (PAYLOAD + 1024));
+        ck_assert_uint_le(run->bucket->appends.waiting.bytes, 2 * IN_FLIGHT * (PAYLOAD + 1024));
     }
     ck_assert_uint_gt(answered, 3 * IN_FLIGHT);
     bucket_run_free(run);

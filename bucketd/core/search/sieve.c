@@ -1,5 +1,5 @@
 /* Compares events with what a search wants, and keeps or counts those that pass. */
-#include "bucketd/core/events/sieve.h"
+#include "bucketd/core/search/sieve.h"
 
 #include <stdlib.h>
 #include <xxhash.h>

@@ -8,7 +8,7 @@
  *
  * A trim can't be undone, so a time that is in doubt isn't used, and the events stay longer.
  */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
 
@@ -26,23 +26,24 @@
 #define STEP_STREAMS 256U
 #define REST_NS      (2 * NS_PER_MS)
 
-static bool look(struct events *events, uint64_t now);
+static bool look(struct writer *writer, uint64_t now);
 static uint64_t begun_ms(struct events *events, uint64_t segment);
-static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms);
-static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t *ret_ended_ms);
-static uint64_t logged_ms(struct events *events, uint64_t segment);
-static uint64_t received_ms(struct events *events, uint64_t segment, enum segment_edge edge);
-static uint64_t stamped_ms(struct events *events, uint64_t segment);
-static uint64_t proven_ms(struct events *events);
-static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age_ms);
-static enum err step(struct events *events);
-static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists);
-static bool passes_over(struct events *events, const struct stream_cursor *cursor);
-static enum err store(struct events *events, uint32_t partition, struct span deletes);
+static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms);
+static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t *ret_ended_ms);
+static uint64_t logged_ms(struct writer *writer, uint64_t segment);
+static uint64_t received_ms(struct writer *writer, uint64_t segment, enum segment_edge edge);
+static uint64_t stamped_ms(struct writer *writer, uint64_t segment);
+static uint64_t proven_ms(struct writer *writer);
+static bool was_sealed_for(struct writer *writer, uint64_t segment, uint64_t age_ms);
+static enum err step(struct writer *writer);
+static enum err gather(struct writer *writer, struct stream_cursor *cursor, struct buf *lists);
+static bool passes_over(struct writer *writer, const struct stream_cursor *cursor);
+static enum err store(struct writer *writer, uint32_t partition, struct span deletes);
 
-void expiry_init(struct events *events, uint64_t now)
+void expiry_init(struct writer *writer, uint64_t now)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     const struct retention_rules *rules = events->rules;
     *expiry = (struct expiry){
         .shortest_ms = UINT64_MAX, .rule = rules->count, .wait.link = PAGER_NO_LINK};
@@ -61,9 +62,10 @@ void expiry_init(struct events *events, uint64_t now)
     expiry->next_ns = now + expiry->every_ns;
 }
 
-uint64_t expiry_turn(struct events *events, uint64_t now)
+uint64_t expiry_turn(struct writer *writer, uint64_t now)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     const struct retention_rules *rules = events->rules;
     if (expiry->wait.pending)
         return UINT64_MAX;
@@ -76,7 +78,7 @@ uint64_t expiry_turn(struct events *events, uint64_t now)
         expiry->term = wal_term(events->wal);
         expiry->rule = rules->count;
     }
-    if (expiry->rule == rules->count && look(events, now) && raft_leads(events->raft)) {
+    if (expiry->rule == rules->count && look(writer, now) && raft_leads(events->raft)) {
         for (uint32_t i = 0; i < rules->count; i++) {
             if (expiry->held_in[i] != 0)
                 expiry->done_below[i] = expiry->held_in[i] - 1;
@@ -86,7 +88,7 @@ uint64_t expiry_turn(struct events *events, uint64_t now)
         expiry->old_below = 0;
         expiry->walks = false;
     }
-    const enum err err = expiry->rule < rules->count ? step(events) : ERR_OK;
+    const enum err err = expiry->rule < rules->count ? step(writer) : ERR_OK;
     if (err != ERR_OK && err != ERR_AGAIN) {
         log_warn(events->env->log, "deletion.rule_waits", "segment=%" PRIu64 " error=%s",
                  expiry->cursor.segment, err_name(err));
@@ -99,9 +101,10 @@ uint64_t expiry_turn(struct events *events, uint64_t now)
 }
 
 /* At the clock, and at the age of the newest segment. False: no rule may be applied now. */
-static bool look(struct events *events, uint64_t now)
+static bool look(struct writer *writer, uint64_t now)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
     const uint64_t due_ms = expiry->looked_ms + (now - expiry->looked_ns) / NS_PER_MS;
     expiry->looked_ns = now;
@@ -130,16 +133,17 @@ static uint64_t begun_ms(struct events *events, uint64_t segment)
     return wal_header_peek(events->env->disk, &salt, &header) == ERR_OK ? header.begun_ms : 0;
 }
 
-static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
+static bool is_older(struct writer *writer, uint64_t segment, uint64_t age_ms)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     uint64_t ended = 0;
     if (segment < expiry->old_below)
         return true;
     if (segment >= wal_durable(events->wal).segment)
         return false;
-    uint64_t later = dating_segment(events, segment, &ended);
-    const uint64_t logged = logged_ms(events, segment);
+    uint64_t later = dating_segment(writer, segment, &ended);
+    const uint64_t logged = logged_ms(writer, segment);
     if (logged != 0 && (later == 0 || logged < ended)) {
         later = segment + 1;
         ended = logged;
@@ -152,14 +156,14 @@ static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
                  segment);
     }
     if (later == 0)
-        return was_sealed_for(events, segment, age_ms);
+        return was_sealed_for(writer, segment, age_ms);
     /* A clock that has gone back a little leaves the headers in order, but not the events. */
     if (ended + age_ms <= expiry->looked_ms)
         ended = max_u64(
-            ended, max_u64(stamped_ms(events, segment), received_ms(events, segment, EDGE_LAST)));
+            ended, max_u64(stamped_ms(writer, segment), received_ms(writer, segment, EDGE_LAST)));
     if (ended + age_ms > expiry->looked_ms)
         return false;
-    if (ended + age_ms > proven_ms(events)) {
+    if (ended + age_ms > proven_ms(writer)) {
         if (!expiry->told_unproven)
             log_info(events->env->log, "deletion.clock_unproven",
                      "effect=\"old events are kept until a day after the start\"");
@@ -173,9 +177,10 @@ static bool is_older(struct events *events, uint64_t segment, uint64_t age_ms)
 /* The first later segment whose beginning tells by when this one had ended; 0: none does. A time
  * before this one's own, or in the future, is that of a wrong clock. Headers of version 0.1.0 have
  * none: there the event before them tells. */
-static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t *ret_ended_ms)
+static uint64_t dating_segment(struct writer *writer, uint64_t segment, uint64_t *ret_ended_ms)
 {
-    const uint64_t now_ms = events->expiry.looked_ms, own = begun_ms(events, segment);
+    struct events *events = writer->events;
+    const uint64_t now_ms = writer->expiry.looked_ms, own = begun_ms(events, segment);
     const uint64_t earliest = max_u64(CLOCK_MS_MIN, own <= now_ms ? own : 0);
     for (uint64_t later = segment + 1; later <= wal_durable(events->wal).segment; later++) {
         struct segment_header header;
@@ -183,7 +188,7 @@ static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t
         if (wal_header_peek(events->env->disk, &salt, &header) != ERR_OK)
             continue;
         const uint64_t time =
-            header.begun_ms != 0 ? header.begun_ms : stamped_ms(events, later - 1);
+            header.begun_ms != 0 ? header.begun_ms : stamped_ms(writer, later - 1);
         if (time >= earliest && time <= now_ms) {
             *ret_ended_ms = time;
             return later;
@@ -195,13 +200,14 @@ static uint64_t dating_segment(struct events *events, uint64_t segment, uint64_t
 /* By when the positions say that a segment's events were stored; 0: they don't. Events that are
  * older than their file came from another replica, and the last of them tells. Without other
  * replicas they are those of a clock that had gone back. */
-static uint64_t logged_ms(struct events *events, uint64_t segment)
+static uint64_t logged_ms(struct writer *writer, uint64_t segment)
 {
+    struct events *events = writer->events;
     const uint64_t own = begun_ms(events, segment);
-    const uint64_t next = received_ms(events, segment + 1, EDGE_FIRST);
+    const uint64_t next = received_ms(writer, segment + 1, EDGE_FIRST);
     if (raft_is_alone(events->raft))
-        return next >= own || own > events->expiry.looked_ms ? next : 0;
-    const uint64_t last = received_ms(events, segment, EDGE_LAST);
+        return next >= own || own > writer->expiry.looked_ms ? next : 0;
+    const uint64_t last = received_ms(writer, segment, EDGE_LAST);
     return last != 0 && last + JUMP_MS_MAX < own ? last : next;
 }
 
@@ -210,9 +216,10 @@ static uint64_t logged_ms(struct events *events, uint64_t segment)
  * While the clock is behind, positions creep on from where they were, and look like times. So the
  * event's timestamp or id, which netd takes from its clock, must not be behind its position. Either
  * may be ahead of it: the position of a bucket's own event is just the next one that is free. */
-static uint64_t received_ms(struct events *events, uint64_t segment, enum segment_edge edge)
+static uint64_t received_ms(struct writer *writer, uint64_t segment, enum segment_edge edge)
 {
-    const uint64_t now_ms = events->expiry.looked_ms;
+    struct events *events = writer->events;
+    const uint64_t now_ms = writer->expiry.looked_ms;
     struct event_view event;
     if (reader_read_edge(&events->scans, &events->append.reader, segment, edge, &event) != ERR_OK)
         return 0;
@@ -227,22 +234,24 @@ static uint64_t received_ms(struct events *events, uint64_t segment, enum segmen
 
 /* When a sealed segment's last event was appended. 0: it can't be read, or has a time that isn't
  * the one in its id, so that a client has chosen one of them. */
-static uint64_t stamped_ms(struct events *events, uint64_t segment)
+static uint64_t stamped_ms(struct writer *writer, uint64_t segment)
 {
+    struct events *events = writer->events;
     struct event_view event;
     const enum err err =
         reader_read_edge(&events->scans, &events->append.reader, segment, EDGE_LAST, &event);
     if (err != ERR_OK || event.timestamp_ms != event_id_time(&event.event_id))
         return 0;
-    return event.timestamp_ms <= events->expiry.looked_ms ? event.timestamp_ms : 0;
+    return event.timestamp_ms <= writer->expiry.looked_ms ? event.timestamp_ms : 0;
 }
 
 /* A time that has surely come. The clock may have jumped just before this process began, so for a
  * day it isn't believed. Meanwhile a header stands in that has been on the disk for a day: a node
  * that restarts often trims all the same. */
-static uint64_t proven_ms(struct events *events)
+static uint64_t proven_ms(struct writer *writer)
 {
-    const struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    const struct expiry *expiry = &writer->expiry;
     const uint64_t day_ns = 24 * expiry->every_ns, newest = wal_durable(events->wal).segment;
     const uint64_t running_ns = expiry->looked_ns - expiry->started_ns;
     if (running_ns >= day_ns)
@@ -256,9 +265,10 @@ static uint64_t proven_ms(struct events *events)
 }
 
 /* Needs no clock: this process has seen it sealed for so long. */
-static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age_ms)
+static bool was_sealed_for(struct writer *writer, uint64_t segment, uint64_t age_ms)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     if (segment >= expiry->sealed_below) {
         expiry->sealed_below = wal_durable(events->wal).segment;
         expiry->sealed_ns = events->env->ops->now_ns(events->env);
@@ -267,13 +277,14 @@ static bool was_sealed_for(struct events *events, uint64_t segment, uint64_t age
 }
 
 /* ERR_AGAIN: the log takes nothing now, or pages must come from the disk. */
-static enum err step(struct events *events)
+static enum err step(struct writer *writer)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     const uint64_t age_ms = events->rules->list[expiry->rule].age_ms;
     uint64_t *segment = &expiry->done_below[expiry->rule];
     if (!expiry->walks) {
-        expiry->walks = age_ms > 0 && is_older(events, *segment, age_ms);
+        expiry->walks = age_ms > 0 && is_older(writer, *segment, age_ms);
         expiry->cursor = (struct stream_cursor){.segment = *segment};
         expiry->rule += !expiry->walks;
         if (!expiry->walks)
@@ -287,12 +298,12 @@ static enum err step(struct events *events)
     ASSERT(lists != NULL);
     struct stream_cursor cursor = expiry->cursor;
     pager_enter(events->scans.pager, &expiry->wait);
-    const enum err gathered = gather(events, &cursor, lists);
+    const enum err gathered = gather(writer, &cursor, lists);
     pager_leave(events->scans.pager, gathered == ERR_AGAIN);
     enum err err = gathered == ERR_NOTFOUND ? ERR_OK : gathered;
     for (uint32_t slot = 0; slot < slots; slot++) {
         if (err == ERR_OK && lists[slot].len > 0)
-            err = store(events,
+            err = store(writer,
                         partition_at(events->config->bucket, slot, events->config->bucket_count),
                         buf_span(&lists[slot]));
         buf_release(&lists[slot]);
@@ -308,9 +319,10 @@ static enum err step(struct events *events)
 
 /* Adds the deletions of the next streams to the lists of their partitions. ERR_NOTFOUND: these were
  * the segment's last ones. */
-static enum err gather(struct events *events, struct stream_cursor *cursor, struct buf *lists)
+static enum err gather(struct writer *writer, struct stream_cursor *cursor, struct buf *lists)
 {
-    const struct retention_rule *rule = &events->rules->list[events->expiry.rule];
+    struct events *events = writer->events;
+    const struct retention_rule *rule = &events->rules->list[writer->expiry.rule];
     /* Its description may take seven times as many, and a segment must hold both. */
     const uint64_t bytes_max = wal_entry_max(events->wal) / 16;
     struct pager *pager = events->scans.pager;
@@ -333,7 +345,7 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
         if (err != ERR_OK)
             return err;
         const uint64_t first = cursor->stream.first_version + cursor->stream.count;
-        if (first <= ends.first || first > ends.next || passes_over(events, cursor))
+        if (first <= ends.first || first > ends.next || passes_over(writer, cursor))
             continue;
         struct buf *list = &lists[slot_of(cursor->partition, events->config->bucket_count)];
         bytes -= list->len;
@@ -349,9 +361,10 @@ static enum err gather(struct events *events, struct stream_cursor *cursor, stru
 }
 
 /* A transaction relies on what it holds. The next look comes back to this segment. */
-static bool passes_over(struct events *events, const struct stream_cursor *cursor)
+static bool passes_over(struct writer *writer, const struct stream_cursor *cursor)
 {
-    struct expiry *expiry = &events->expiry;
+    struct events *events = writer->events;
+    struct expiry *expiry = &writer->expiry;
     const struct uuid own = deletions_key(cursor->partition);
     const bool held = events->holds->lost || holds_of_key(events->holds, &own) != NULL ||
                       holds_of_key(events->holds, &cursor->stream.partition_key) != NULL;
@@ -362,9 +375,10 @@ static bool passes_over(struct events *events, const struct stream_cursor *curso
     return true;
 }
 
-static enum err store(struct events *events, uint32_t partition, struct span deletes)
+static enum err store(struct writer *writer, uint32_t partition, struct span deletes)
 {
-    const struct retention_rule *rule = &events->rules->list[events->expiry.rule];
+    struct events *events = writer->events;
+    const struct retention_rule *rule = &events->rules->list[writer->expiry.rule];
     const struct uuid key = deletions_key(partition);
     const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
     struct buf text = {0}, payload = {0};
@@ -381,7 +395,7 @@ static enum err store(struct events *events, uint32_t partition, struct span del
                               .name = span_str(DELETION_NAME_TRIMMED),
                               .payload = buf_span(&payload)};
     deletes_describe(events, deletes, &event);
-    const enum err err = store_own(events, partition, &key, &event);
+    const enum err err = store_own(writer, partition, &key, &event);
     buf_release(&text);
     buf_release(&payload);
     return err;

@@ -3,7 +3,7 @@
  *
  * A request is a task until it is answered. It may wait for the disk, or for room in the log, and
  * others pass it meanwhile. So it keeps no decision, only events: it is decided anew each time. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/consumers/consumers.h"
 
 #include "bucketd/core/events/skips.h"
 #include "common/partition_map.h"
@@ -18,7 +18,7 @@
 
 struct group_task {
     struct queued_request request;
-    struct events *events;
+    struct consumers *consumers;
     const struct msg_group_req *req; /* that of `request` */
     struct key key;
     struct known known;
@@ -39,7 +39,7 @@ struct group_task {
     bool over;     /* it has failed, or its link is gone */
 };
 
-static bool is_valid(const struct events *events, const struct msg_group_req *req);
+static bool is_valid(const struct consumers *consumers, const struct msg_group_req *req);
 static void end_repeated(const struct group_task *repetition);
 static void step(struct group_task *task);
 static void task_free(struct group_task *task);
@@ -64,96 +64,98 @@ static uint64_t now_of(const struct events *events)
     return events->env->ops->now_ns(events->env);
 }
 
-void groups_on_request(struct events *events, uint32_t link, const struct msg_group_req *req)
+void groups_on_request(struct consumers *consumers, uint32_t link, const struct msg_group_req *req)
 {
-    if (!is_valid(events, req)) {
+    struct events *events = consumers->events;
+    if (!is_valid(consumers, req)) {
         request_fail(events->env, link, req->req_id, ERR_INVALID,
                      "bucket %u can't read this request about a consumer group",
                      events->config->bucket);
         return;
     }
-    if (events->groups.tasks.count >= TASKS_MAX) {
+    if (consumers->tasks.count >= TASKS_MAX) {
         request_fail(events->env, link, req->req_id, ERR_BUSY,
                      "bucket %u: too many consumer group requests are queued",
                      events->config->bucket);
         return;
     }
     struct group_task *task =
-        request_queue_add(&events->groups.tasks, sizeof *task, link,
+        request_queue_add(&consumers->tasks, sizeof *task, link,
                           &(struct msg){.tag = TAG_group_req, .u.group_req = *req});
-    task->events = events;
+    task->consumers = consumers;
     task->wait = (struct pager_wait){.resume = on_paged, .ctx = task, .link = link};
     task->req = &task->request.msg.u.group_req;
     task->key = key_parse(task->req->key, events->config->partition_count);
-    if (events->groups.crowded)
+    if (consumers->crowded)
         end_repeated(task);
-    events->groups.arrived = task->waits = true;
+    consumers->arrived = task->waits = true;
 }
 
-void groups_answer_count(struct events *events, uint32_t link, const struct msg_group_req *req)
+void groups_answer_count(struct consumers *consumers, uint32_t link,
+                         const struct msg_group_req *req)
 {
     size_t first;
     struct msg_group_reply reply = {
         .req_id = req->req_id,
-        .count = groups_of_key(&events->groups.ledger->committed, req->key, &first)};
-    struct buf *out = env_reply_to(events->env, link);
+        .count = groups_of_key(&consumers->ledger->committed, req->key, &first)};
+    struct buf *out = env_reply_to(consumers->events->env, link);
     if (out != NULL)
         msg_pack_group_reply(out, &reply);
 }
 
-void groups_retry_waiting(struct events *events)
+void groups_retry_waiting(struct consumers *consumers)
 {
-    events->groups.arrived = events->groups.crowded = false;
-    REQUEST_QUEUE_EACH (group_task, task, &events->groups.tasks) {
+    consumers->arrived = consumers->crowded = false;
+    REQUEST_QUEUE_EACH (group_task, task, &consumers->tasks) {
         if (task->waits)
             step(task);
     }
-    joint_write(events);
+    group_batch_write(consumers);
 }
 
-uint64_t groups_turn(struct events *events)
+uint64_t groups_turn(struct consumers *consumers)
 {
-    const uint64_t next_ns = parked_turn(events);
-    return events->groups.arrived ? now_of(events) : next_ns;
+    const uint64_t next_ns = parked_turn(consumers);
+    return consumers->arrived ? now_of(consumers->events) : next_ns;
 }
 
-void groups_on_pass(struct events *events, const struct msg_group_pass *pass)
+void groups_on_pass(struct consumers *consumers, const struct msg_group_pass *pass)
 {
-    const struct group *group = groups_find(&events->groups.ledger->newest, pass->key, pass->group);
+    const struct group *group = groups_find(&consumers->ledger->newest, pass->key, pass->group);
     if (group != NULL)
         wakeups_on_pass(group);
 }
 
 /* Its request is sent again. If both gave events, those of one would reach nobody. */
-void groups_link_lost(struct events *events, uint32_t link)
+void groups_link_lost(struct consumers *consumers, uint32_t link)
 {
-    REQUEST_QUEUE_EACH (group_task, task, &events->groups.tasks)
+    REQUEST_QUEUE_EACH (group_task, task, &consumers->tasks)
         task->over |= task->request.link == link;
-    wakeups_on_link_lost(&events->groups.wakeups, link);
+    wakeups_on_link_lost(&consumers->wakeups, link);
 }
 
-void groups_release(struct events *events)
+void groups_release(struct consumers *consumers)
 {
-    REQUEST_QUEUE_EACH (group_task, task, &events->groups.tasks) {
+    REQUEST_QUEUE_EACH (group_task, task, &consumers->tasks) {
         task_free(task);
     }
-    wakeups_release(&events->groups.wakeups);
-    decision_release(&events->groups.decision);
-    buf_release(&events->groups.joint.bytes);
-    buf_release(&events->groups.seen);
+    wakeups_release(&consumers->wakeups);
+    decision_release(&consumers->decision);
+    buf_release(&consumers->batch.bytes);
+    buf_release(&consumers->seen);
 }
 
 /* What comes from netd is trusted no more than it must be. */
-static bool is_valid(const struct events *events, const struct msg_group_req *req)
+static bool is_valid(const struct consumers *consumers, const struct msg_group_req *req)
 {
-    struct key key = key_parse(req->key, events->config->partition_count);
+    struct key key = key_parse(req->key, consumers->events->config->partition_count);
     struct span places = req->places;
     struct group_place place;
     uint32_t first, count = 0;
     while (place_next(&places, &place))
         count++;
     bool names_key =
-        groups_partitions(&events->groups.ledger->committed, &key, &first) > 0 &&
+        groups_partitions(&consumers->ledger->committed, &key, &first) > 0 &&
         key.name.len <= (key_is_category(&key) ? CATEGORY_LEN_MAX : STREAM_ID_LEN_MAX) &&
         (key.kind != KEY_STREAM || key.name.len > 0);
     bool gives = req->op == GROUP_READ || req->op == GROUP_CLAIM;
@@ -169,13 +171,13 @@ static bool is_valid(const struct events *events, const struct msg_group_req *re
 static void end_repeated(const struct group_task *repetition)
 {
     const struct msg_group_req *req = repetition->req;
-    REQUEST_QUEUE_EACH (group_task, task, &repetition->events->groups.tasks) {
-        if (task == repetition || task->over || task->request.link != repetition->request.link || task->req->token != req->token ||
-            task->req->op != req->op || !span_equal(task->req->key, req->key) ||
-            !span_equal(task->req->group, req->group))
+    REQUEST_QUEUE_EACH (group_task, task, &repetition->consumers->tasks) {
+        if (task == repetition || task->over || task->request.link != repetition->request.link ||
+            task->req->token != req->token || task->req->op != req->op ||
+            !span_equal(task->req->key, req->key) || !span_equal(task->req->group, req->group))
             continue;
         task->over = true;
-        request_fail(task->events->env, task->request.link, task->req->req_id, ERR_BUSY,
+        request_fail(task->consumers->events->env, task->request.link, task->req->req_id, ERR_BUSY,
                      "the request was repeated");
     }
 }
@@ -201,13 +203,13 @@ static void step(struct group_task *task)
 
 static void task_free(struct group_task *task)
 {
-    task->events->groups.held_bytes -= task->held_bytes;
-    task->events->groups.arrived |= task->held_bytes > 0 && task->events->groups.crowded;
+    task->consumers->held_bytes -= task->held_bytes;
+    task->consumers->arrived |= task->held_bytes > 0 && task->consumers->crowded;
     buf_release(&task->wishes);
     known_release(&task->known);
     buf_release(&task->lag.ends);
     pager_wait_release(&task->wait);
-    request_queue_drop(&task->events->groups.tasks, &task->request);
+    request_queue_drop(&task->consumers->tasks, &task->request);
 }
 
 /* --- events --- */
@@ -217,14 +219,15 @@ static bool has_stream_pages(struct group_task *task)
 {
     const struct key *key = &task->key;
     const uint64_t op = task->req->op;
-    struct pager *pager = task->events->scans.pager;
+    struct pager *pager = task->consumers->events->scans.pager;
     struct stream_ends ends;
-    if (key->kind != KEY_STREAM || key->name.len == 0 || !raft_leads(task->events->raft) ||
+    if (key->kind != KEY_STREAM || key->name.len == 0 ||
+        !raft_leads(task->consumers->events->raft) ||
         (op != GROUP_CREATE && op != GROUP_MOVE && op != GROUP_INFO))
         return true;
     pager_enter(pager, &task->wait);
-    task->reads = versions_ends(task->events, key->partition, &key->partition_key, key->name,
-                                &ends) == ERR_AGAIN;
+    task->reads = versions_ends(task->consumers->events, key->partition, &key->partition_key,
+                                key->name, &ends) == ERR_AGAIN;
     pager_leave(pager, task->reads);
     return !task->reads;
 }
@@ -233,7 +236,7 @@ static void on_paged(void *ctx)
 {
     struct group_task *task = ctx;
     task->reads = false;
-    task->events->groups.arrived = task->waits = true;
+    task->consumers->arrived = task->waits = true;
 }
 
 static bool may_read(const struct group_task *task)
@@ -244,9 +247,10 @@ static bool may_read(const struct group_task *task)
 
 static bool must_give_way(const struct group_task *task)
 {
-    const struct events *events = task->events;
+    const struct consumers *consumers = task->consumers;
+    struct events *events = consumers->events;
     const struct buf *out = env_reply_to(events->env, task->request.link);
-    const uint64_t unsent = events->groups.held_bytes + answers_waiting_bytes(&events->answers) +
+    const uint64_t unsent = consumers->held_bytes + answers_waiting_bytes(&events->answers) +
                             (out != NULL ? out->len : 0);
     return task->held_bytes == 0 && unsent > UNSENT_BYTES_MAX;
 }
@@ -256,16 +260,16 @@ static void hold(struct group_task *task, uint64_t bytes)
 {
     const uint64_t more = bytes - min_u64(bytes, task->held_bytes);
     task->held_bytes += more;
-    task->events->groups.held_bytes += more;
+    task->consumers->held_bytes += more;
 }
 
 static void read_wish(struct group_task *task)
 {
     if (must_give_way(task)) {
-        task->events->groups.crowded = task->waits = true;
+        task->consumers->crowded = task->waits = true;
         return;
     }
-    hold(task, task->events->groups.expected_bytes);
+    hold(task, task->consumers->expected_bytes);
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished;
     struct buf filter = {0};
     if (wish->is_new)
@@ -286,7 +290,8 @@ static void read_wish(struct group_task *task)
                               .filter = of_stream ? (struct span){0} : buf_span(&filter),
                               .gentle = (task->req->flags & GROUP_GENTLE) != 0};
     task->reads = true;
-    query_scan(task->events, task->request.link, task->req->req_id, &scan, on_read, task);
+    query_scan(task->consumers->events, task->request.link, task->req->req_id, &scan, on_read,
+               task);
     buf_release(&filter);
 }
 
@@ -295,7 +300,7 @@ static void take_events(struct group_task *task, const struct msg_events_reply *
 {
     const struct wish *wish = BUF_ITEMS(struct wish, &task->wishes) + task->wished++;
     if (reply != NULL && reply->next <= wish->from.number && !wish->is_new) {
-        request_fail(task->events->env, task->request.link, task->req->req_id, ERR_READ,
+        request_fail(task->consumers->events->env, task->request.link, task->req->req_id, ERR_READ,
                      "a pending event isn't in the log; sierradb verify shows why");
         reply = NULL;
     }
@@ -314,18 +319,17 @@ static void take_events(struct group_task *task, const struct msg_events_reply *
 static void on_read(void *ctx, const struct msg_events_reply *reply)
 {
     struct group_task *task = ctx;
-    struct group_requests *groups = &task->events->groups;
+    struct consumers *consumers = task->consumers;
     const bool is_large = reply != NULL && reply->events.len > QUERY_USUAL_BYTES_MAX;
     task->reads = false;
-    if (is_large || !groups->crowded)
-        groups->expected_bytes = is_large ? reply->events.len : 0;
+    if (is_large || !consumers->crowded)
+        consumers->expected_bytes = is_large ? reply->events.len : 0;
     if (!is_large || !must_give_way(task))
         take_events(task, reply);
     if (task->stepping)
         return;
-    struct events *events = task->events;
     step(task);
-    joint_write(events);
+    group_batch_write(consumers);
 }
 
 /* --- decisions --- */
@@ -333,14 +337,15 @@ static void on_read(void *ctx, const struct msg_events_reply *reply)
 /* ERR_AGAIN: the task has wishes, or waits. Otherwise it is answered. */
 static enum err decide(struct group_task *task)
 {
-    struct events *events = task->events;
-    struct decision *decision = &events->groups.decision;
+    struct consumers *consumers = task->consumers;
+    struct events *events = consumers->events;
+    struct decision *decision = &consumers->decision;
     enum err err = check_leader(task);
     if (err != ERR_OK)
         return err;
-    struct groups *groups = ledger_newest(events->groups.ledger, now_of(events));
+    struct groups *groups = ledger_newest(consumers->ledger, now_of(events));
     if (task->req->op == GROUP_INFO && (task->req->flags & GROUP_ALL) != 0 &&
-        !lag_count(events, groups, task->req->key, &task->lag)) {
+        !lag_count(consumers, groups, task->req->key, &task->lag)) {
         task->waits = true;
         return ERR_AGAIN;
     }
@@ -366,14 +371,16 @@ static enum err decide(struct group_task *task)
 
 static enum err check_leader(struct group_task *task)
 {
-    struct events *events = task->events;
+    struct consumers *consumers = task->consumers;
+    struct events *events = consumers->events;
     bool alone = raft_is_alone(events->raft);
     if (!raft_leads(events->raft)) {
         gate_fail_not_leader(&events->gate, task->request.link, task->req->req_id);
         return ERR_NOT_LEADER;
     }
-    if (ledger_newest(events->groups.ledger, now_of(events)) == NULL) {
-        request_fail(events->env, task->request.link, task->req->req_id, alone ? ERR_READ : ERR_LOADING,
+    if (ledger_newest(consumers->ledger, now_of(events)) == NULL) {
+        request_fail(events->env, task->request.link, task->req->req_id,
+                     alone ? ERR_READ : ERR_LOADING,
                      "bucket %u can't load its consumer groups: a part of its log is corrupt; see "
                      "sierradb verify",
                      events->config->bucket);
@@ -381,7 +388,7 @@ static enum err check_leader(struct group_task *task)
             raft_transfer(events->raft, UINT32_MAX);
         return ERR_READ;
     }
-    task->waits = !groups_may_decide(events);
+    task->waits = !groups_may_decide(consumers);
     return task->waits ? ERR_AGAIN : ERR_OK;
 }
 
@@ -400,7 +407,7 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
         [GROUP_LIST] = rules_list,
     };
     const struct msg_group_req *req = task->req;
-    struct decision *decision = &task->events->groups.decision;
+    struct decision *decision = &task->consumers->decision;
     if (req->op == GROUP_CREATE)
         return create(task, groups);
     if (rules[req->op] == NULL)
@@ -432,16 +439,16 @@ static enum err find_no_group(struct group_task *task, const struct groups *grou
     struct stream_ends ends = {.next = 1};
     enum err err = ERR_OK;
     if (task->key.kind == KEY_STREAM && groups_of_key(groups, task->req->key, &first) == 0)
-        err = versions_ends(task->events, task->key.partition, &task->key.partition_key,
+        err = versions_ends(task->consumers->events, task->key.partition, &task->key.partition_key,
                             task->key.name, &ends);
-    task->events->groups.decision.reply.outcome =
+    task->consumers->decision.reply.outcome =
         ends.first < ends.next ? GROUP_NO_GROUP : GROUP_NO_KEY;
     return err;
 }
 
 static enum err create(struct group_task *task, const struct groups *groups)
 {
-    struct decision *decision = &task->events->groups.decision;
+    struct decision *decision = &task->consumers->decision;
     enum err err = find_no_group(task, groups);
     if (decision->reply.outcome == GROUP_NO_KEY && (task->req->flags & GROUP_MAKE_STREAM) == 0)
         return err;
@@ -456,14 +463,14 @@ static enum err create(struct group_task *task, const struct groups *groups)
 static enum err describe(struct group_task *task, const struct groups *groups)
 {
     const struct msg_group_req *req = task->req;
-    struct decision *decision = &task->events->groups.decision;
+    struct decision *decision = &task->consumers->decision;
     size_t first = 0, count = groups_count(groups);
     if (req->key.len > 0)
         count = groups_of_key(groups, req->key, &first);
     for (size_t i = first; i < first + count; i++) {
         const struct group *group = groups_at(groups, i);
         if ((req->flags & GROUP_ALL) != 0 || group == decision->group)
-            figures_describe(task->events, group, &task->lag, &decision->found);
+            group_metrics_describe(task->consumers, group, &task->lag, &decision->found);
     }
     return decision->found.len > 0 || req->key.len == 0 ? ERR_OK : find_no_group(task, groups);
 }
@@ -472,7 +479,8 @@ static enum err describe(struct group_task *task, const struct groups *groups)
  * stream is found by reading. A group that begins at the end begins behind all that the log has. */
 static enum err find_ends(struct group_task *task, const struct groups *groups)
 {
-    struct events *events = task->events;
+    struct consumers *consumers = task->consumers;
+    struct events *events = consumers->events;
     const struct key *key = &task->key;
     struct buf *ends = &task->known.ends;
     bool gives = task->req->op == GROUP_READ || task->req->op == GROUP_CLAIM;
@@ -498,10 +506,11 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
 
 static enum err carry_out(struct group_task *task, struct groups *groups, struct group *group)
 {
-    struct events *events = task->events;
-    struct decision *decision = &events->groups.decision;
+    struct consumers *consumers = task->consumers;
+    struct events *events = consumers->events;
+    struct decision *decision = &consumers->decision;
     struct span changes = buf_span(&decision->changes.bytes);
-    enum err err = decision->needs_entry ? joint_add(events, changes) : ERR_OK;
+    enum err err = decision->needs_entry ? group_batch_add(consumers, changes) : ERR_OK;
     task->waits = err == ERR_AGAIN;
     if (err != ERR_OK && err != ERR_AGAIN)
         request_fail(events->env, task->request.link, task->req->req_id, err,
@@ -518,11 +527,12 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
             wakeups_on_move(group);
         }
         if (decision->is_limited)
-            figures_warn(events, groups, group);
+            group_metrics_warn(events, groups, group);
     }
     if (decision->needs_entry) {
-        ledger_on_decided(events->groups.ledger, changes, decision->now_ns);
-    } else if (task->req->op == GROUP_DROP_CONSUMER && group != NULL && decision->consumer != NULL) {
+        ledger_on_decided(consumers->ledger, changes, decision->now_ns);
+    } else if (task->req->op == GROUP_DROP_CONSUMER && group != NULL &&
+               decision->consumer != NULL) {
         groups_drop_asker(groups, group, group_find_consumer(group, task->req->consumer));
     } else {
         groups_look_on(groups, changes);
@@ -531,7 +541,7 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
         (task->req->op == GROUP_READ && group != NULL && decision->found.len == 0))
         skips_open_for_group(&events->partitions, &task->key);
     if (task->req->op == GROUP_READ && group != NULL && decision->reply.outcome != GROUP_TOO_MANY) {
-        wakeups_on_read(&events->groups.wakeups, group, task->request.link, decision, task->seen_idx,
+        wakeups_on_read(&consumers->wakeups, group, task->request.link, decision, task->seen_idx,
                         wal_commit_idx(events->wal));
         decision->reply.will_wake = (task->req->flags & GROUP_WAKE) != 0;
     }
@@ -543,10 +553,11 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
  * netds of version 0.3.0, which follow the partitions. */
 static void answer(struct group_task *task, bool wrote)
 {
-    struct events *events = task->events;
-    const struct groups *groups = events->groups.decision.groups;
-    struct msg_group_reply *reply = &events->groups.decision.reply;
-    struct buf *seen = &events->groups.seen;
+    struct consumers *consumers = task->consumers;
+    struct events *events = consumers->events;
+    const struct groups *groups = consumers->decision.groups;
+    struct msg_group_reply *reply = &consumers->decision.reply;
+    struct buf *seen = &consumers->seen;
     uint32_t partition;
     (void)groups_partitions(groups, &task->key, &partition);
     seen->len = 0;
@@ -557,11 +568,12 @@ static void answer(struct group_task *task, bool wrote)
                              partition, task->key.kind == KEY_STREAM ? task->watermark : end});
     }
     reply->req_id = task->req->req_id;
-    reply->found = buf_span(&events->groups.decision.found);
+    reply->found = buf_span(&consumers->decision.found);
     reply->seen = buf_span(seen);
-    struct buf *out = wrote && PLANTED(events->config, PLANT_GROUP_ANSWERS_EARLY)
-                          ? env_reply_to(events->env, task->request.link)
-                          : answers_begin(&events->answers, task->request.link, reply->req_id, !wrote);
+    struct buf *out =
+        wrote && PLANTED(events->config, PLANT_GROUP_ANSWERS_EARLY)
+            ? env_reply_to(events->env, task->request.link)
+            : answers_begin(&events->answers, task->request.link, reply->req_id, !wrote);
     if (out == NULL)
         return;
     msg_pack_group_reply(out, reply);

@@ -1,7 +1,7 @@
 /* A transaction is committed if its commit event is in the log of the commit key's bucket. If it
  * isn't, the leader closes the deadline in the same step, so that no copy of the commit that is
  * still on its way can be stored. So an abort needs no record, and no clock. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
 #include "bucketd/core/log/event.h"
 
@@ -24,7 +24,8 @@ enum err outcome_step(struct events *events, const struct errand *errand)
     if (err == ERR_AGAIN)
         return err;
     if (err != ERR_OK) {
-        request_fail(events->env, errand->request.link, queued_request_id(&errand->request), err == ERR_FULL ? err : ERR_READ,
+        request_fail(events->env, errand->request.link, queued_request_id(&errand->request),
+                     err == ERR_FULL ? err : ERR_READ,
                      "bucket %u can't decide whether a transaction is committed: %s",
                      events->config->bucket,
                      err == ERR_FULL ? "disk full, free space and try again"
@@ -33,7 +34,8 @@ enum err outcome_step(struct events *events, const struct errand *errand)
     }
     struct buf *out = PLANTED(events->config, PLANT_PROMISE_DURABLE)
                           ? env_reply_to(events->env, errand->request.link)
-                          : answers_begin(&events->answers, errand->request.link, queued_request_id(&errand->request), false);
+                          : answers_begin(&events->answers, errand->request.link,
+                                          queued_request_id(&errand->request), false);
     if (out != NULL)
         msg_pack_outcome_reply(out, &reply);
     answers_end(&events->answers);

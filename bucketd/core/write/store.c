@@ -1,5 +1,5 @@
 /* Puts checked events into the log: those of appends, of committed parts, and the bucket's own. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/write/write.h"
 
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint64_t bound, uint64_t later)
@@ -51,8 +51,9 @@ bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id)
     return false;
 }
 
-uint64_t store_events(struct events *events, const struct msg_append_req *req)
+uint64_t store_events(struct writer *writer, const struct msg_append_req *req)
 {
+    struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
     uint32_t partition = (uint32_t)req->partition, count = (uint32_t)req->count;
     uint64_t first_seq = wal_next_seq(events->wal, partition);
@@ -65,10 +66,10 @@ uint64_t store_events(struct events *events, const struct msg_append_req *req)
                         scratch->positions);
     struct span acks = scratch->events[0].acks;
     if (acks.len > 0)
-        ledger_on_decided(events->groups.ledger, acks, events->groups.decision.now_ns);
+        ledger_on_decided(writer->consumers->ledger, acks, writer->consumers->decision.now_ns);
     if (scratch->deletes_or_trims) {
         derived_on_written(events->derived);
-        parked_on_stored(events, partition, &req->partition_key, scratch->events, count);
+        parked_on_stored(writer->consumers, partition, &req->partition_key, scratch->events, count);
     } else {
         derived_on_tx(events->derived, &(struct derived_tx){.partition = partition,
                                                             .count = count,
@@ -81,9 +82,10 @@ uint64_t store_events(struct events *events, const struct msg_append_req *req)
     return first_seq;
 }
 
-enum err store_own(struct events *events, uint32_t partition, const struct uuid *key,
+enum err store_own(struct writer *writer, uint32_t partition, const struct uuid *key,
                    struct wal_event *event)
 {
+    struct events *events = writer->events;
     uint32_t i, position;
     struct index_stream found = {.partition_key = *key};
     enum err err = runs_find_stream(events->scans.runs, partition, event->stream, &i, &found, NULL);
@@ -97,7 +99,7 @@ enum err store_own(struct events *events, uint32_t partition, const struct uuid 
     stamps_give(events, 0, event, 1);
     (void)wal_append_tx(events->wal, partition, key, &event->event_id, event, 1, &position);
     derived_on_written(events->derived);
-    parked_on_stored(events, partition, key, event, 1);
+    parked_on_stored(writer->consumers, partition, key, event, 1);
     return ERR_OK;
 }
 

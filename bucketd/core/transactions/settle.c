@@ -5,18 +5,20 @@
  * A committed part is never refused. Other entries leave room for it. It waits if that is too
  * little, and where it can't be stored at all the hold stays, and the settlement is asked for
  * again. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
-static enum err commit(struct events *events, struct errand *errand, const struct hold *hold);
-static enum err store_part(struct events *events, struct errand *errand, const struct hold *hold,
-                           const struct msg_append_req *part);
-static enum err find_part(struct events *events, const struct hold *hold,
+static enum err commit(struct transactions *transactions, struct errand *errand,
+                       const struct hold *hold);
+static enum err store_part(struct transactions *transactions, struct errand *errand,
+                           const struct hold *hold, const struct msg_append_req *part);
+static enum err find_part(struct transactions *transactions, const struct hold *hold,
                           const struct msg_append_req *part, struct duplicate *found);
 static bool is_damage_older(struct events *events, const struct hold *hold);
-static enum err abort_hold(struct events *events, const struct errand *errand,
+static enum err abort_hold(struct transactions *transactions, const struct errand *errand,
                            const struct hold *hold);
-static enum err end_hold(struct events *events, const struct hold *hold, bool committed);
-static void fail(struct events *events, const struct errand *errand, enum err err);
+static enum err end_hold(struct transactions *transactions, const struct hold *hold,
+                         bool committed);
+static void fail(struct transactions *transactions, const struct errand *errand, enum err err);
 static void answer(struct events *events, const struct errand *errand, bool held);
 
 static struct msg_append_req part_of(const struct errand *errand, const struct hold *hold)
@@ -27,8 +29,9 @@ static struct msg_append_req part_of(const struct errand *errand, const struct h
                                    .events_in_all = hold->prepare.events_in_all};
 }
 
-enum err settle_step(struct events *events, struct errand *errand)
+enum err settle_step(struct transactions *transactions, struct errand *errand)
 {
+    struct events *events = transactions->events;
     const struct msg_settle_req *req = &errand->request.msg.u.settle_req;
     const struct hold *hold = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
     if (hold == NULL && events->holds->incomplete &&
@@ -39,30 +42,33 @@ enum err settle_step(struct events *events, struct errand *errand)
         return ERR_OK;
     }
     if (!req->commit)
-        line_abort(events, &req->transaction_id);
+        waiters_abort(transactions, &req->transaction_id);
     enum err err = ERR_OK;
     if (hold != NULL)
-        err = req->commit ? commit(events, errand, hold) : abort_hold(events, errand, hold);
+        err = req->commit ? commit(transactions, errand, hold)
+                          : abort_hold(transactions, errand, hold);
     if (err == ERR_AGAIN || err == ERR_FULL)
         return err;
     if (err == ERR_OK)
         answer(events, errand, hold != NULL);
     else
-        fail(events, errand, err);
+        fail(transactions, errand, err);
     return ERR_OK;
 }
 
-static enum err commit(struct events *events, struct errand *errand, const struct hold *hold)
+static enum err commit(struct transactions *transactions, struct errand *errand,
+                       const struct hold *hold)
 {
+    struct events *events = transactions->events;
     const bool ends_first = PLANTED(events->config, PLANT_SETTLED_LAST);
     const struct span all = hold->prepare.keys;
     struct span keys = all;
     struct msg_append_req part = part_of(errand, hold);
-    enum err err = ends_first ? end_hold(events, hold, true) : ERR_OK;
+    enum err err = ends_first ? end_hold(transactions, hold, true) : ERR_OK;
     if (errand->done_bytes > 0)
         keys = span_of(all.ptr + errand->done_bytes, all.len - errand->done_bytes);
     while (err == ERR_OK && checks_next_key(events, &keys, &part)) {
-        err = part.count > 0 ? store_part(events, errand, hold, &part) : ERR_OK;
+        err = part.count > 0 ? store_part(transactions, errand, hold, &part) : ERR_OK;
         if (err == ERR_OK)
             errand->done_bytes = all.len - keys.len;
     }
@@ -73,29 +79,31 @@ static enum err commit(struct events *events, struct errand *errand, const struc
     if (err == ERR_OK && !hold->has_parts && hold->prepare.acks.len > 0 &&
         part.proposal >= POSITION_FLOOR)
         err = stamps_promise(events, part.proposal);
-    return err == ERR_OK && !ends_first ? end_hold(events, hold, true) : err;
+    return err == ERR_OK && !ends_first ? end_hold(transactions, hold, true) : err;
 }
 
-static enum err store_part(struct events *events, struct errand *errand, const struct hold *hold,
-                           const struct msg_append_req *part)
+static enum err store_part(struct transactions *transactions, struct errand *errand,
+                           const struct hold *hold, const struct msg_append_req *part)
 {
+    struct events *events = transactions->events;
     const bool limits = PLANTED(events->config, PLANT_LIMIT_AT_SETTLE);
     const uint32_t count = (uint32_t)part->count;
     struct duplicate found;
     if (!events_may_write(events))
         return ERR_AGAIN;
     append_enter(events);
-    enum err err = find_part(events, hold, part, &found);
+    enum err err = find_part(transactions, hold, part, &found);
     if (err == ERR_NOTFOUND && !versions_give(events, PAGER_NO_LINK, part))
         err = ERR_READ;
     if (!append_leave(events))
         return ERR_AGAIN;
     if (err == ERR_NOTFOUND) {
         err = events_find_room_but(events, wal_entry_bound(events->append.events, count), 0);
-        if (limits && (err != ERR_OK || events->append.bytes > events->event_bytes_max))
+        if (limits &&
+            (err != ERR_OK || events->append.bytes > transactions->writer->event_bytes_max))
             return ERR_OK;
         if (err == ERR_OK)
-            found.first_seq = store_events(events, part);
+            found.first_seq = store_events(transactions->writer, part);
     }
     if (err != ERR_OK)
         return err == ERR_EXISTS ? ERR_READ : err;
@@ -109,10 +117,11 @@ static enum err store_part(struct events *events, struct errand *errand, const s
 }
 
 /* Unpacks it, with the limits of its prepare's day; then as duplicates_find. */
-static enum err find_part(struct events *events, const struct hold *hold,
+static enum err find_part(struct transactions *transactions, const struct hold *hold,
                           const struct msg_append_req *part, struct duplicate *found)
 {
-    const uint64_t own_from_idx = events->transactions.own_from_idx;
+    struct events *events = transactions->events;
+    const uint64_t own_from_idx = transactions->own_from_idx;
     if (commit_partition(&events->partitions, part->partition) == NULL ||
         checks_unpack(events, part, UINT64_MAX) != NULL)
         return ERR_READ;
@@ -148,29 +157,32 @@ static bool is_damage_older(struct events *events, const struct hold *hold)
 
 /* ERR_EXISTS: an earlier settlement has begun to store the parts. Only an operator asks for that.
  */
-static enum err abort_hold(struct events *events, const struct errand *errand,
+static enum err abort_hold(struct transactions *transactions, const struct errand *errand,
                            const struct hold *hold)
 {
+    struct events *events = transactions->events;
     struct msg_append_req part = part_of(errand, hold);
     struct span keys = hold->prepare.keys;
     struct duplicate found;
     while (part.count == 0 && checks_next_key(events, &keys, &part))
         continue;
     append_enter(events);
-    const bool is_stored = part.count > 0 && find_part(events, hold, &part, &found) == ERR_OK;
+    const bool is_stored = part.count > 0 && find_part(transactions, hold, &part, &found) == ERR_OK;
     if (!append_leave(events))
         return ERR_AGAIN;
-    return is_stored ? ERR_EXISTS : end_hold(events, hold, false);
+    return is_stored ? ERR_EXISTS : end_hold(transactions, hold, false);
 }
 
-static enum err end_hold(struct events *events, const struct hold *hold, bool committed)
+static enum err end_hold(struct transactions *transactions, const struct hold *hold, bool committed)
 {
+    struct events *events = transactions->events;
     struct settled settled = {.transaction_id = hold->prepare.transaction_id,
                               .committed = committed};
     struct wal_entry entry;
     /* A single replica that has lost its groups has nothing to acknowledge. */
     if (committed && hold->prepare.acks.len > 0 &&
-        acks_settle(events, hold->prepare.acks, &settled.changes) != ERR_OK &&
+        acks_settle(transactions->writer->consumers, hold->prepare.acks, &settled.changes) !=
+            ERR_OK &&
         !raft_is_alone(events->raft)) {
         raft_transfer(events->raft, UINT32_MAX);
         return ERR_READ;
@@ -181,16 +193,18 @@ static enum err end_hold(struct events *events, const struct hold *hold, bool co
             : ERR_AGAIN;
     if (err != ERR_OK)
         return err;
-    line_wake(&events->transactions.line, hold);
+    waiters_wake(&transactions->line, hold);
     if (settled.changes.len > 0)
-        ledger_on_decided(events->groups.ledger, settled.changes, events->groups.decision.now_ns);
+        ledger_on_decided(transactions->writer->consumers->ledger, settled.changes,
+                          transactions->writer->consumers->decision.now_ns);
     (void)wal_append_settled(events->wal, &settled, &entry);
     derived_on_entry(events->derived, &entry);
     return ERR_OK;
 }
 
-static void fail(struct events *events, const struct errand *errand, enum err err)
+static void fail(struct transactions *transactions, const struct errand *errand, enum err err)
 {
+    struct events *events = transactions->events;
     char id[UUID_TEXT_LEN + 1] = {0};
     const char *why = "stored data is corrupt; see sierradb verify";
     if (err == ERR_EXISTS)
@@ -198,7 +212,7 @@ static void fail(struct events *events, const struct errand *errand, enum err er
     else if (err == ERR_MAXSIZE)
         why = "a part is larger than a segment now; raise segment.size_bytes";
     uuid_format(&errand->request.msg.u.settle_req.transaction_id, id);
-    events->transactions.own_from_idx = 0;
+    transactions->own_from_idx = 0;
     log_error(events->env->log, "transaction.not_settled", "transaction=%s reason=\"%s\"", id, why);
     request_fail(events->env, errand->request.link, queued_request_id(&errand->request), err,
                  "bucket %u can't %s transaction %s: %s", events->config->bucket,
@@ -208,11 +222,13 @@ static void fail(struct events *events, const struct errand *errand, enum err er
 /* Only the newest leader knows that there is no hold. */
 static void answer(struct events *events, const struct errand *errand, bool held)
 {
-    struct buf *out = answers_begin(&events->answers, errand->request.link, queued_request_id(&errand->request), !held);
+    struct buf *out = answers_begin(&events->answers, errand->request.link,
+                                    queued_request_id(&errand->request), !held);
     if (out == NULL)
         return;
-    msg_pack_settle_reply(out, &(struct msg_settle_reply){.req_id = queued_request_id(&errand->request),
-                                                          .held = held,
-                                                          .parts = buf_span(&errand->parts)});
+    msg_pack_settle_reply(out,
+                          &(struct msg_settle_reply){.req_id = queued_request_id(&errand->request),
+                                                     .held = held,
+                                                     .parts = buf_span(&errand->parts)});
     answers_end(&events->answers);
 }

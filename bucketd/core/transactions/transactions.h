@@ -4,16 +4,14 @@
  *
  *   prepare.c       checks a transaction's keys, and holds them
  *   claims.c        what a request needs, and who holds that
- *   line.c          requests that wait for a hold
+ *   waiters.c       requests that wait for a hold
  *   settle.c        stores the parts, and ends the hold
  *   outcome.c       whether a transaction is committed
  *   overdue.c       holds that last too long; the list of holds
- *   errands.c       the queues of settlements and of questions for an outcome
- *   transactions.c  requests, time and lost links */
+ *   settlements.c   the queues of settlements and of questions for an outcome */
 #pragma once
 
-#include "bucketd/core/events/request_queue.h"
-#include "bucketd/core/holds/holds.h"
+#include "bucketd/core/write/write.h"
 
 /* Of prepared parts in a bucket, unless one prepare is larger; and the same for the line. */
 #define HELD_BYTES_MAX (16ULL << 20)
@@ -22,8 +20,6 @@
 #define STUCK_AFTER_NS (5000 * NS_PER_MS)
 /* A new leader may have known a hold for long, but nobody has tried to settle it there. */
 #define NEW_LEADER_NS (1000 * NS_PER_MS)
-
-struct events;
 
 enum claim_kind { CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_PLACE };
 
@@ -41,13 +37,13 @@ struct claim {
 TAILQ_HEAD(waiter_list, waiter);
 
 struct line {
-    struct request_queue all;      /* struct waiter */
-    struct waiter_list ready;      /* what they have waited for is gone */
-    struct hash_index last;        /* of each claim: the last ticket in its queue */
-    struct hash_index blocked;     /* by a hold's idx: waiters with nobody before them */
-    struct waiter *current;        /* the one that is being served */
-    uint64_t deadline_min; /* no waiter has an earlier one */
-    uint64_t waits;        /* requests that have ever joined */
+    struct request_queue all;  /* struct waiter */
+    struct waiter_list ready;  /* what they have waited for is gone */
+    struct hash_index last;    /* of each claim: the last ticket in its queue */
+    struct hash_index blocked; /* by a hold's idx: waiters with nobody before them */
+    struct waiter *current;    /* the one that is being served */
+    uint64_t deadline_min;     /* no waiter has an earlier one */
+    uint64_t waits;            /* requests that have ever joined */
 };
 
 /* A settle_req or an outcome_req that isn't answered yet. */
@@ -58,6 +54,8 @@ struct errand {
 };
 
 struct transactions {
+    struct events *events;
+    struct writer *writer;
     struct line line;
     struct request_queue settlements, questions; /* struct errand */
     bool stalled;      /* one of these waits for the log or the disk, and new appends behind it */
@@ -81,34 +79,38 @@ static inline uint64_t hold_stuck_ns(const struct transactions *transactions,
     return max_u64(hold_due_ns(hold) + STUCK_AFTER_NS, transactions->led_ns + NEW_LEADER_NS);
 }
 
-/* --- transactions.c --- */
-/* A settle_req or an outcome_req. */
-void transactions_on_request(struct events *events, uint32_t link, const struct msg *msg);
 static inline uint64_t errand_count(const struct transactions *transactions)
 {
     return transactions->settlements.count + transactions->questions.count;
 }
+
 static inline bool transactions_have_work(const struct transactions *transactions)
 {
-    return errand_count(transactions) > 0 || transactions->line.all.count > 0 || transactions->stalled;
+    return errand_count(transactions) > 0 || transactions->line.all.count > 0 ||
+           transactions->stalled;
 }
-/* Needed while there are holds, or work. Returns the next wanted time. */
-uint64_t transactions_turn(struct events *events, uint64_t now_ns);
-void transactions_link_lost(struct events *events, uint32_t link);
 
-/* --- errands.c --- */
+/* False: waiters_admit would admit any request. */
+static inline bool waiters_are_possible(const struct transactions *transactions)
+{
+    const struct holds *holds = transactions->events->holds;
+    return !holds_none(holds) || holds->lost || transactions->line.all.count > 0;
+}
+
+/* --- settlements.c --- */
 /* Queues a settle_req or an outcome_req, or fails it. */
-void errands_add(struct events *events, uint32_t link, const struct msg *msg);
+void settlements_add(struct transactions *transactions, uint32_t link, const struct msg *msg);
 /* ERR_AGAIN: one waits for the log or the disk, and append_retry_waiting will follow. */
-enum err errands_go_on(struct events *events) MUST_CHECK;
+enum err settlements_go_on(struct transactions *transactions) MUST_CHECK;
 /* This replica doesn't lead any more. answers: the requests are told to ask the new leader. */
-void errands_clear(struct events *events, bool answers);
+void settlements_clear(struct transactions *transactions, bool answers);
 
 /* --- prepare.c --- */
 /* Between append_enter and append_leave. False: the request is answered, or waits. */
-bool prepare_check(struct events *events, uint32_t link, const struct msg_append_req *req);
+bool prepare_check(struct transactions *transactions, uint32_t link,
+                   const struct msg_append_req *req);
 /* Answers the request, or returns ERR_AGAIN. */
-enum err prepare_store(struct events *events, uint32_t link,
+enum err prepare_store(struct transactions *transactions, uint32_t link,
                        const struct msg_append_req *req) MUST_CHECK;
 
 /* --- claims.c --- */
@@ -116,42 +118,44 @@ enum err prepare_store(struct events *events, uint32_t link,
  * false in that case. */
 bool claims_each(const struct events *events, const struct msg_append_req *req,
                  bool (*each)(void *ctx, const struct claim *claim), void *ctx);
-uint64_t claims_hash(const struct events *events, const struct claim *claim);
+uint64_t claims_hash(const struct transactions *transactions, const struct claim *claim);
 /* NULL: nobody holds it. */
 const struct hold *claims_holder(const struct events *events, const struct claim *claim);
 /* What a transaction claims twice, in this request or with its own hold; NULL: nothing. */
-const char *claims_problem(const struct events *events, const struct msg_append_req *req);
+const char *claims_problem(const struct transactions *transactions,
+                           const struct msg_append_req *req);
 
-/* --- line.c --- */
+/* --- waiters.c --- */
 /* Answers a request, or returns ERR_AGAIN. */
-typedef enum err line_server(struct events *events, uint32_t link,
-                             const struct msg_append_req *req);
-void line_init(struct events *events);
+typedef enum err waiter_server(void *ctx, uint32_t link, const struct msg_append_req *req);
+void waiters_init(struct transactions *transactions);
 /* False: the request has joined the line, or is failed. */
-bool line_admits(struct events *events, uint32_t link, const struct msg_append_req *req);
-/* line_go_on has something to do. */
-bool line_is_due(struct events *events);
+bool waiters_admit(struct transactions *transactions, uint32_t link,
+                   const struct msg_append_req *req);
+/* waiters_go_on has something to do. */
+bool waiters_are_due(struct transactions *transactions);
 /* Serves those that needn't wait any more. ERR_AGAIN: as of `serve`. */
-enum err line_go_on(struct events *events, line_server *serve) MUST_CHECK;
+enum err waiters_go_on(struct transactions *transactions, waiter_server *serve,
+                       void *ctx) MUST_CHECK;
 /* This hold has ended, or is stuck. */
-void line_wake(struct line *line, const struct hold *hold);
+void waiters_wake(struct line *line, const struct hold *hold);
 /* Fails the prepares of a transaction that is aborted. */
-void line_abort(struct events *events, const struct uuid *transaction_id);
+void waiters_abort(struct transactions *transactions, const struct uuid *transaction_id);
 /* Drops the requests of a link. False: it had none. */
-bool line_link_lost(struct line *line, uint32_t link);
-/* As errands_clear. */
-void line_clear(struct events *events, bool answers);
+bool waiters_link_lost(struct line *line, uint32_t link);
+/* As settlements_clear. */
+void waiters_clear(struct transactions *transactions, bool answers);
 
 /* --- settle.c, outcome.c: ERR_OK: the errand is answered; ERR_AGAIN --- */
 /* Also ERR_FULL: it must be tried again later. */
-enum err settle_step(struct events *events, struct errand *errand) MUST_CHECK;
+enum err settle_step(struct transactions *transactions, struct errand *errand) MUST_CHECK;
 enum err outcome_step(struct events *events, const struct errand *errand) MUST_CHECK;
 
 /* --- overdue.c --- */
 /* The leader has just written this hold's prepare. */
 void overdue_note(struct transactions *transactions, const struct hold *hold);
 /* Leading. Returns the next wanted time. */
-uint64_t overdue_turn(struct events *events, uint64_t now_ns);
+uint64_t overdue_turn(struct transactions *transactions, uint64_t now_ns);
 void overdue_list(struct events *events, uint32_t link, const struct msg_holds_req *req);
 /* For how long this replica has known its oldest hold; 0: it has none. */
 uint64_t overdue_oldest_ms(const struct events *events);

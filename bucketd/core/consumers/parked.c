@@ -3,7 +3,7 @@
  * whenever events of its partition key are deleted. A new leader looks at all of them once.
  *
  * Events that a consumer holds are left alone: its XACK still counts. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/consumers/consumers.h"
 
 #include "common/stream_name.h"
 
@@ -12,16 +12,16 @@
 /* The log had no room for an acknowledgement. */
 #define RETRY_NS (100 * NS_PER_MS)
 
-static void check(struct events *events, const struct chain *chain);
+static void check(struct consumers *consumers, const struct chain *chain);
 static void on_read(void *ctx, const struct msg_events_reply *reply);
-static bool is_deleted(struct events *events, const struct msg_events_reply *reply);
-static void acknowledge(struct events *events, const struct group *group,
+static bool is_deleted(struct consumers *consumers, const struct msg_events_reply *reply);
+static void acknowledge(struct consumers *consumers, const struct group *group,
                         const struct pending *event);
 
-void parked_on_stored(struct events *events, uint32_t partition, const struct uuid *key,
+void parked_on_stored(struct consumers *consumers, uint32_t partition, const struct uuid *key,
                       const struct wal_event *stored, uint32_t count)
 {
-    struct groups *groups = &events->groups.ledger->newest;
+    struct groups *groups = &consumers->ledger->newest;
     bool trims = false;
     for (uint32_t i = 0; groups->pending > 0 && i < count; i++) {
         struct span list = stored[i].deletes;
@@ -34,28 +34,28 @@ void parked_on_stored(struct events *events, uint32_t partition, const struct uu
         chains_on_deletion(groups, partition, tag_of(key));
 }
 
-uint64_t parked_turn(struct events *events)
+uint64_t parked_turn(struct consumers *consumers)
 {
-    struct group_requests *requests = &events->groups;
-    struct groups *groups = &requests->ledger->newest;
+    struct events *events = consumers->events;
+    struct groups *groups = &consumers->ledger->newest;
     if (TAILQ_EMPTY(&groups->suspects) || !events->deletions->possible)
         return UINT64_MAX;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
-    for (uint32_t i = 0; i < CHECKS_MAX && now_ns >= requests->check_at_ns; i++) {
-        if (requests->checking.runs || !groups_may_decide(events))
+    for (uint32_t i = 0; i < CHECKS_MAX && now_ns >= consumers->check_at_ns; i++) {
+        if (consumers->checking.runs || !groups_may_decide(consumers))
             return UINT64_MAX;
         const struct chain *chain = chains_take_suspect(groups);
         if (chain == NULL)
             return UINT64_MAX;
-        check(events, chain);
+        check(consumers, chain);
     }
-    return max_u64(now_ns, requests->check_at_ns);
+    return max_u64(now_ns, consumers->check_at_ns);
 }
 
-static void check(struct events *events, const struct chain *chain)
+static void check(struct consumers *consumers, const struct chain *chain)
 {
     const struct group_place place = {chain->part->partition, chain->first};
-    events->groups.checking = (struct own_scan){
+    consumers->checking = (struct own_scan){
         .runs = true, .group = chain->group->number, .token = chain->group->token, .from = place};
     const struct scan scan = {.partition = place.partition,
                               .from = place.number,
@@ -63,26 +63,27 @@ static void check(struct events *events, const struct chain *chain)
                               .count = 1,
                               .bytes = SCAN_CHUNK_BYTES,
                               .omit = PART_METADATA | PART_PAYLOAD | PART_TAGS};
-    query_scan(events, PAGER_NO_LINK, 0, &scan, on_read, events);
+    query_scan(consumers->events, PAGER_NO_LINK, 0, &scan, on_read, consumers);
 }
 
 /* An event that can't be read stays parked. */
 static void on_read(void *ctx, const struct msg_events_reply *reply)
 {
-    struct events *events = ctx;
-    struct own_scan *scan = &events->groups.checking;
+    struct consumers *consumers = ctx;
+    struct own_scan *scan = &consumers->checking;
     scan->runs = false;
-    const struct group *group = own_scan_group(events, scan);
+    const struct group *group = own_scan_group(consumers, scan);
     const struct pending *event = group != NULL ? group_find_pending(group, scan->from) : NULL;
     if (reply != NULL && event != NULL && event->holding.holder == HOLDER_PARKED &&
-        is_deleted(events, reply))
-        acknowledge(events, group, event);
+        is_deleted(consumers, reply))
+        acknowledge(consumers, group, event);
 }
 
 /* Also by a deletion that isn't committed yet: the acknowledgement follows it in the log. */
-static bool is_deleted(struct events *events, const struct msg_events_reply *reply)
+static bool is_deleted(struct consumers *consumers, const struct msg_events_reply *reply)
 {
-    const struct group_place place = events->groups.checking.from;
+    struct events *events = consumers->events;
+    const struct group_place place = consumers->checking.from;
     struct span list = reply->events;
     struct rec_stored_event record;
     if (rec_next_stored_event(&list, &record) != ERR_OK)
@@ -94,21 +95,22 @@ static bool is_deleted(struct events *events, const struct msg_events_reply *rep
             record.version < ends.first);
 }
 
-static void acknowledge(struct events *events, const struct group *group,
+static void acknowledge(struct consumers *consumers, const struct group *group,
                         const struct pending *event)
 {
-    struct group_requests *requests = &events->groups;
-    const struct group_place place = requests->checking.from;
+    struct events *events = consumers->events;
+    const struct group_place place = consumers->checking.from;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     struct changes done = {0};
     changes_add(&done,
                 &(struct change){.kind = CHANGE_DONE, .group = group->number, .place = place});
-    if (groups_may_decide(events) && joint_add(events, buf_span(&done.bytes)) == ERR_OK) {
-        ledger_on_decided(requests->ledger, buf_span(&done.bytes), now_ns);
-        joint_write(events);
+    if (groups_may_decide(consumers) &&
+        group_batch_add(consumers, buf_span(&done.bytes)) == ERR_OK) {
+        ledger_on_decided(consumers->ledger, buf_span(&done.bytes), now_ns);
+        group_batch_write(consumers);
     } else {
-        chains_on_deletion(&requests->ledger->newest, place.partition, event->tag);
-        requests->check_at_ns = now_ns + RETRY_NS;
+        chains_on_deletion(&consumers->ledger->newest, place.partition, event->tag);
+        consumers->check_at_ns = now_ns + RETRY_NS;
     }
     buf_release(&done.bytes);
 }

@@ -11,7 +11,7 @@
  * A holder's commit never waits. Its prepare had none of its events, so another transaction may
  * hold a stream's name that it needs, and wait for one of its keys. It fails instead of
  * deadlocking. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
 #include <xxhash.h>
@@ -39,7 +39,7 @@ struct waiter {
 
 /* What stands in a request's way. */
 struct obstacles {
-    const struct events *events;
+    const struct transactions *transactions;
     const struct hold *own;
     const struct hold *hold; /* a stuck one, if there is any */
     bool is_new, is_behind;
@@ -47,39 +47,42 @@ struct obstacles {
 };
 
 struct gathering {
-    const struct events *events;
+    const struct transactions *transactions;
     struct buf hashes; /* uint64_t */
 };
 
-static struct obstacles find_obstacles(struct events *events, const struct msg_append_req *req,
+static struct obstacles find_obstacles(struct transactions *transactions,
+                                       const struct msg_append_req *req,
                                        const struct waiter *waiter);
 static bool is_planted_pass(const struct events *events, const struct msg_append_req *req);
 static bool look_at(void *ctx, const struct claim *claim);
-static bool writer_hash(const struct events *events, const struct msg_append_req *req,
+static bool writer_hash(const struct transactions *transactions, const struct msg_append_req *req,
                         uint64_t *ret_hash);
-static uint64_t transaction_hash(const struct events *events, const struct uuid *transaction_id);
-static void join(struct events *events, uint32_t link, const struct msg_append_req *req,
+static uint64_t transaction_hash(const struct transactions *transactions,
+                                 const struct uuid *transaction_id);
+static void join(struct transactions *transactions, uint32_t link, const struct msg_append_req *req,
                  const struct obstacles *obstacles);
 static void fail_stuck(const struct events *events, uint32_t link, uint64_t req_id,
                        const struct hold *hold);
 static bool gather(void *ctx, const struct claim *claim);
 static void take_ticket(struct line *line, struct waiter *waiter, uint64_t hash);
 static void rest(struct line *line, struct waiter *waiter, const struct obstacles *obstacles);
-static void wake_late(struct events *events);
+static void wake_late(struct transactions *transactions);
 static void wake(struct line *line, struct waiter *waiter);
 static void leave(struct line *line, struct waiter *waiter);
 
 /* It is overdue for so long that requests fail instead of waiting for it. */
-static bool is_stuck(const struct events *events, const struct hold *hold)
+static bool is_stuck(const struct transactions *transactions, const struct hold *hold)
 {
-    return events->transactions.led_ns != 0 &&
-           events->env->ops->now_ns(events->env) >= hold_stuck_ns(&events->transactions, hold);
+    const struct events *events = transactions->events;
+    return transactions->led_ns != 0 &&
+           events->env->ops->now_ns(events->env) >= hold_stuck_ns(transactions, hold);
 }
 
 static bool must_wait(const struct obstacles *obstacles)
 {
     if (obstacles->hold != NULL)
-        return !obstacles->commits_own && !is_stuck(obstacles->events, obstacles->hold);
+        return !obstacles->commits_own && !is_stuck(obstacles->transactions, obstacles->hold);
     return obstacles->is_behind;
 }
 
@@ -94,47 +97,50 @@ static bool has_run_out(struct events *events, const struct waiter *waiter)
            req->proposal + (waited_ms + req->allowance_ms / 4) * POSITIONS_PER_MS > req->deadline;
 }
 
-void line_init(struct events *events)
+void waiters_init(struct transactions *transactions)
 {
-    struct line *line = &events->transactions.line;
-    events->transactions.seed = events->segments->config.hash_seed;
+    struct line *line = &transactions->line;
+    transactions->seed = transactions->events->segments->config.hash_seed;
     TAILQ_INIT(&line->ready);
     line->deadline_min = UINT64_MAX;
 }
 
-bool line_admits(struct events *events, uint32_t link, const struct msg_append_req *req)
+bool waiters_admit(struct transactions *transactions, uint32_t link,
+                   const struct msg_append_req *req)
 {
+    struct events *events = transactions->events;
     if (!store_knows_holds(events, link, req->req_id))
         return false;
-    const struct waiter *waiter = events->transactions.line.current;
-    const struct obstacles obstacles = find_obstacles(events, req, waiter);
+    const struct waiter *waiter = transactions->line.current;
+    const struct obstacles obstacles = find_obstacles(transactions, req, waiter);
     if (waiter == NULL && must_wait(&obstacles)) {
-        join(events, link, req, &obstacles);
+        join(transactions, link, req, &obstacles);
         return false;
     }
     if (obstacles.hold != NULL) {
         fail_stuck(events, link, req->req_id, obstacles.hold);
         return false;
     }
-    const char *problem = obstacles.own != NULL ? claims_problem(events, req) : NULL;
+    const char *problem = obstacles.own != NULL ? claims_problem(transactions, req) : NULL;
     if (problem != NULL)
         request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
     return problem == NULL;
 }
 
-bool line_is_due(struct events *events)
+bool waiters_are_due(struct transactions *transactions)
 {
-    const struct line *line = &events->transactions.line;
+    const struct line *line = &transactions->line;
     return !TAILQ_EMPTY(&line->ready) ||
-           (line->all.count > 0 && stamps_high(events) >= line->deadline_min);
+           (line->all.count > 0 && stamps_high(transactions->events) >= line->deadline_min);
 }
 
-enum err line_go_on(struct events *events, line_server *serve)
+enum err waiters_go_on(struct transactions *transactions, waiter_server *serve, void *ctx)
 {
-    struct line *line = &events->transactions.line;
-    for (wake_late(events); !TAILQ_EMPTY(&line->ready); wake_late(events)) {
+    struct events *events = transactions->events;
+    struct line *line = &transactions->line;
+    for (wake_late(transactions); !TAILQ_EMPTY(&line->ready); wake_late(transactions)) {
         struct waiter *waiter = TAILQ_FIRST(&line->ready);
-        const struct obstacles obstacles = find_obstacles(events, waiter->req, waiter);
+        const struct obstacles obstacles = find_obstacles(transactions, waiter->req, waiter);
         if (must_wait(&obstacles)) {
             TAILQ_REMOVE(&line->ready, waiter, in_ready);
             waiter->is_ready = false;
@@ -148,7 +154,7 @@ enum err line_go_on(struct events *events, line_server *serve)
             continue;
         }
         line->current = waiter;
-        const enum err err = serve(events, waiter->request.link, waiter->req);
+        const enum err err = serve(ctx, waiter->request.link, waiter->req);
         line->current = NULL;
         if (err == ERR_AGAIN)
             return err;
@@ -157,17 +163,17 @@ enum err line_go_on(struct events *events, line_server *serve)
     return ERR_OK;
 }
 
-void line_wake(struct line *line, const struct hold *hold)
+void waiters_wake(struct line *line, const struct hold *hold)
 {
     struct hash_entry *entry;
     while ((entry = hash_index_first(&line->blocked, hold->idx)) != NULL)
         wake(line, (struct waiter *)((char *)entry - offsetof(struct waiter, blocked)));
 }
 
-void line_abort(struct events *events, const struct uuid *transaction_id)
+void waiters_abort(struct transactions *transactions, const struct uuid *transaction_id)
 {
-    struct line *line = &events->transactions.line;
-    const uint64_t hash = transaction_hash(events, transaction_id);
+    struct line *line = &transactions->line;
+    const uint64_t hash = transaction_hash(transactions, transaction_id);
     const struct ticket *ticket = (struct ticket *)hash_index_first(&line->last, hash);
     while (ticket != NULL) {
         struct waiter *waiter = ticket->waiter;
@@ -175,13 +181,13 @@ void line_abort(struct events *events, const struct uuid *transaction_id)
         if ((waiter->req->flags & APPEND_PREPARES) == 0 ||
             !uuid_equal(&waiter->req->transaction_id, transaction_id))
             continue;
-        request_fail(events->env, waiter->request.link, waiter->req->req_id, ERR_LATE,
+        request_fail(transactions->events->env, waiter->request.link, waiter->req->req_id, ERR_LATE,
                      "the transaction was aborted while it waited");
         leave(line, waiter);
     }
 }
 
-bool line_link_lost(struct line *line, uint32_t link)
+bool waiters_link_lost(struct line *line, uint32_t link)
 {
     const uint64_t count = line->all.count;
     REQUEST_QUEUE_EACH (waiter, waiter, &line->all) {
@@ -191,23 +197,26 @@ bool line_link_lost(struct line *line, uint32_t link)
     return line->all.count < count;
 }
 
-void line_clear(struct events *events, bool answers)
+void waiters_clear(struct transactions *transactions, bool answers)
 {
-    struct line *line = &events->transactions.line;
+    struct line *line = &transactions->line;
     REQUEST_QUEUE_EACH (waiter, waiter, &line->all) {
         if (answers)
-            gate_fail_not_leader(&events->gate, waiter->request.link, waiter->req->req_id);
+            gate_fail_not_leader(&transactions->events->gate, waiter->request.link,
+                                 waiter->req->req_id);
         leave(line, waiter);
     }
-    events->transactions.led_ns = 0;
+    transactions->led_ns = 0;
 }
 
 /* waiter NULL: the request isn't in the line. */
-static struct obstacles find_obstacles(struct events *events, const struct msg_append_req *req,
+static struct obstacles find_obstacles(struct transactions *transactions,
+                                       const struct msg_append_req *req,
                                        const struct waiter *waiter)
 {
-    const struct line *line = &events->transactions.line;
-    struct obstacles found = {.events = events, .is_new = waiter == NULL};
+    struct events *events = transactions->events;
+    const struct line *line = &transactions->line;
+    struct obstacles found = {.transactions = transactions, .is_new = waiter == NULL};
     uint64_t writer = 0;
     if (is_planted_pass(events, req) ||
         (stamps_is_late(events, req) && !PLANTED(events->config, PLANT_LATE_NEVER_WAITS)))
@@ -218,7 +227,7 @@ static struct obstacles find_obstacles(struct events *events, const struct msg_a
     found.commits_own = found.own != NULL && (req->flags & APPEND_PREPARES) == 0;
     if (waiter != NULL)
         found.is_behind = waiter->behind > 0;
-    else if (line->all.count > 0 && writer_hash(events, req, &writer))
+    else if (line->all.count > 0 && writer_hash(transactions, req, &writer))
         found.is_behind = hash_index_first(&line->last, writer) != NULL;
     (void)claims_each(events, req, look_at, &found);
     found.is_behind &= found.own == NULL;
@@ -235,45 +244,47 @@ static bool is_planted_pass(const struct events *events, const struct msg_append
 static bool look_at(void *ctx, const struct claim *claim)
 {
     struct obstacles *found = ctx;
-    const struct events *events = found->events;
-    const struct line *line = &events->transactions.line;
+    const struct transactions *transactions = found->transactions;
+    const struct line *line = &transactions->line;
     if (found->is_new && !found->is_behind && line->all.count > 0 && !claim->is_shared)
-        found->is_behind = hash_index_first(&line->last, claims_hash(events, claim)) != NULL;
-    const struct hold *hold = claims_holder(events, claim);
+        found->is_behind = hash_index_first(&line->last, claims_hash(transactions, claim)) != NULL;
+    const struct hold *hold = claims_holder(transactions->events, claim);
     if (hold == NULL || hold == found->own || hold == found->hold)
         return true;
     found->hold = hold;
-    return !is_stuck(events, hold);
+    return !is_stuck(transactions, hold);
 }
 
 /* False: the request names no connection. */
-static bool writer_hash(const struct events *events, const struct msg_append_req *req,
+static bool writer_hash(const struct transactions *transactions, const struct msg_append_req *req,
                         uint64_t *ret_hash)
 {
     const uint64_t names[] = {req->origin, req->connection};
-    if (req->connection == 0 || PLANTED(events->config, PLANT_SAME_WRITER))
+    if (req->connection == 0 || PLANTED(transactions->events->config, PLANT_SAME_WRITER))
         return false;
-    *ret_hash = XXH3_64bits_withSeed(names, sizeof names, events->transactions.seed - 1);
+    *ret_hash = XXH3_64bits_withSeed(names, sizeof names, transactions->seed - 1);
     return true;
 }
 
-static uint64_t transaction_hash(const struct events *events, const struct uuid *transaction_id)
+static uint64_t transaction_hash(const struct transactions *transactions,
+                                 const struct uuid *transaction_id)
 {
     return XXH3_64bits_withSeed(transaction_id->bytes, sizeof transaction_id->bytes,
-                                events->transactions.seed - 2);
+                                transactions->seed - 2);
 }
 
-static void join(struct events *events, uint32_t link, const struct msg_append_req *req,
+static void join(struct transactions *transactions, uint32_t link, const struct msg_append_req *req,
                  const struct obstacles *obstacles)
 {
-    struct line *line = &events->transactions.line;
-    struct gathering gathering = {.events = events};
+    struct events *events = transactions->events;
+    struct line *line = &transactions->line;
+    struct gathering gathering = {.transactions = transactions};
     uint64_t writer = 0;
     (void)claims_each(events, req, gather, &gathering);
-    if (writer_hash(events, req, &writer))
+    if (writer_hash(transactions, req, &writer))
         BUF_PUSH(uint64_t, &gathering.hashes, writer);
     if (req->deadline != 0)
-        BUF_PUSH(uint64_t, &gathering.hashes, transaction_hash(events, &req->transaction_id));
+        BUF_PUSH(uint64_t, &gathering.hashes, transaction_hash(transactions, &req->transaction_id));
     const size_t count = BUF_COUNT(uint64_t, &gathering.hashes);
     const size_t size = sizeof(struct waiter) + count * sizeof(struct ticket);
     struct waiter *waiter = request_queue_add(
@@ -318,7 +329,7 @@ static bool gather(void *ctx, const struct claim *claim)
 {
     struct gathering *gathering = ctx;
     if (!claim->is_shared)
-        BUF_PUSH(uint64_t, &gathering->hashes, claims_hash(gathering->events, claim));
+        BUF_PUSH(uint64_t, &gathering->hashes, claims_hash(gathering->transactions, claim));
     return true;
 }
 
@@ -345,9 +356,10 @@ static void rest(struct line *line, struct waiter *waiter, const struct obstacle
         hash_index_add(&line->blocked, &waiter->blocked, obstacles->hold->idx);
 }
 
-static void wake_late(struct events *events)
+static void wake_late(struct transactions *transactions)
 {
-    struct line *line = &events->transactions.line;
+    struct events *events = transactions->events;
+    struct line *line = &transactions->line;
     if (line->all.count == 0 || stamps_high(events) < line->deadline_min)
         return;
     const uint64_t high = stamps_high(events);

@@ -1,12 +1,14 @@
 /* The first phase: each key is checked as an append of that key alone would be. Then one
  * ENTRY_PREPARE holds them all, or nothing is written. Whatever could keep a part from being stored
  * is checked here, since a committed part can't be refused. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
 static const char *request_problem(const struct msg_append_req *req);
-static bool are_keys_new(struct events *events, uint32_t link, const struct msg_append_req *req);
-static bool is_key_valid(struct events *events, uint32_t link, const struct msg_append_req *part);
-static bool do_conditions_hold(struct events *events, uint32_t link,
+static bool are_keys_new(struct transactions *transactions, uint32_t link,
+                         const struct msg_append_req *req);
+static bool is_key_valid(struct transactions *transactions, uint32_t link,
+                         const struct msg_append_req *part);
+static bool do_conditions_hold(struct transactions *transactions, uint32_t link,
                                const struct msg_append_req *req);
 static void answer(struct events *events, uint32_t link, const struct msg_prepare_reply *reply);
 
@@ -21,8 +23,10 @@ static struct msg_append_req part_of(const struct msg_append_req *req)
                                    .events_in_all = req->events_in_all};
 }
 
-bool prepare_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+bool prepare_check(struct transactions *transactions, uint32_t link,
+                   const struct msg_append_req *req)
 {
+    struct events *events = transactions->events;
     const char *problem = request_problem(req);
     const struct hold *own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
     if (problem == NULL && own != NULL && !PLANTED(events->config, PLANT_OWN_HOLD)) {
@@ -31,21 +35,22 @@ bool prepare_check(struct events *events, uint32_t link, const struct msg_append
             &(struct msg_prepare_reply){.req_id = req->req_id, .position = own->prepare.position});
         return false;
     }
-    if (problem == NULL && !are_keys_new(events, link, req))
+    if (problem == NULL && !are_keys_new(transactions, link, req))
         return false;
     if (problem == NULL)
-        problem = claims_problem(events, req);
+        problem = claims_problem(transactions, req);
     if (problem != NULL) {
         request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
         return false;
     }
-    return (!line_is_needed(events) || line_admits(events, link, req)) &&
-           checks_deadline(events, link, req) && do_conditions_hold(events, link, req);
+    return (!waiters_are_possible(transactions) || waiters_admit(transactions, link, req)) &&
+           checks_deadline(events, link, req) && do_conditions_hold(transactions, link, req);
 }
 
-enum err prepare_store(struct events *events, uint32_t link, const struct msg_append_req *req)
+enum err prepare_store(struct transactions *transactions, uint32_t link,
+                       const struct msg_append_req *req)
 {
-    struct transactions *transactions = &events->transactions;
+    struct events *events = transactions->events;
     struct prepare prepare = {.transaction_id = req->transaction_id,
                               .commit_event = req->commit_event,
                               .deadline = req->deadline,
@@ -95,13 +100,15 @@ static const char *request_problem(const struct msg_append_req *req)
 }
 
 /* Validates them, and looks for duplicates. */
-static bool are_keys_new(struct events *events, uint32_t link, const struct msg_append_req *req)
+static bool are_keys_new(struct transactions *transactions, uint32_t link,
+                         const struct msg_append_req *req)
 {
+    struct events *events = transactions->events;
     struct msg_append_req part = part_of(req);
     struct span keys = req->keys;
     uint64_t bytes = 0;
     for (; checks_next_key(events, &keys, &part); events->append.key++) {
-        if (!is_key_valid(events, link, &part))
+        if (!is_key_valid(transactions, link, &part))
             return false;
         if (part.count == 0)
             continue;
@@ -121,32 +128,35 @@ static bool are_keys_new(struct events *events, uint32_t link, const struct msg_
     }
     events->append.key = 0;
     if (keys.len == 0)
-        return checks_size(events, link, req->req_id, bytes);
+        return checks_size(transactions->writer, link, req->req_id, bytes);
     request_fail(events->env, link, req->req_id, ERR_INVALID, "the list of keys is malformed");
     return false;
 }
 
-static bool is_key_valid(struct events *events, uint32_t link, const struct msg_append_req *part)
+static bool is_key_valid(struct transactions *transactions, uint32_t link,
+                         const struct msg_append_req *part)
 {
     if (part->count > 0 || part->events.len + part->deletes.len > 0)
-        return checks_validate(events, link, part);
-    return query_partition(events, link, part->req_id, part->partition) != NULL;
+        return checks_validate(transactions->writer, link, part);
+    return query_partition(transactions->events, link, part->req_id, part->partition) != NULL;
 }
 
-static bool do_conditions_hold(struct events *events, uint32_t link,
+static bool do_conditions_hold(struct transactions *transactions, uint32_t link,
                                const struct msg_append_req *req)
 {
+    struct events *events = transactions->events;
     struct msg_append_req part = part_of(req);
     struct span keys = req->keys;
     for (; checks_next_key(events, &keys, &part); events->append.key++) {
-        if (!is_key_valid(events, link, &part) || !checks_conditions(events, link, &part))
+        if (!is_key_valid(transactions, link, &part) ||
+            !checks_conditions(transactions->writer, link, &part))
             return false;
         /* Events take more room in their own entry than in the prepare. */
         const uint64_t bound = wal_entry_bound(events->append.events, (uint32_t)part.count);
         if (!store_fits_segment(events, link, req->req_id, bound))
             return false;
     }
-    return req->acks.len == 0 || acks_check(events, link, req);
+    return req->acks.len == 0 || acks_check(transactions->writer->consumers, link, req);
 }
 
 static void answer(struct events *events, uint32_t link, const struct msg_prepare_reply *reply)

@@ -1,6 +1,6 @@
 /* XDEL, DEL and XTRIM on the leader: what they ask is resolved against the end of the log, and
  * becomes a part of their event in `$deletions` (proto/deletion.h). */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
 
@@ -17,7 +17,7 @@ static enum err resolve(struct events *events, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion);
 static enum err pick_versions(struct events *events, uint32_t partition, struct span asked,
                               struct deletion *deletion);
-static struct span acknowledge(struct events *events, uint32_t partition,
+static struct span acknowledge(struct writer *writer, uint32_t partition,
                                const struct deletion *deletion);
 static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
                           const struct pending *pending, const struct deletion *deletion);
@@ -58,8 +58,9 @@ static bool ask_is_valid(const struct msg_append_req *req, const struct rec_dele
            !is_deletions(&ask->partition_key, ask->stream);
 }
 
-bool deletes_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
+    struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
     const uint32_t partition = (uint32_t)req->partition;
     struct span list = req->deletes;
@@ -93,7 +94,7 @@ bool deletes_check(struct events *events, uint32_t link, const struct msg_append
     scratch->deleted = deletion.count;
     scratch->deletes.len = 0;
     deletion_write(&scratch->deletes, &deletion);
-    scratch->events[0].acks = acknowledge(events, partition, &deletion);
+    scratch->events[0].acks = acknowledge(writer, partition, &deletion);
     if (scratch->waits)
         return false;
     deletes_describe(events, buf_span(&scratch->deletes), &scratch->events[0]);
@@ -153,14 +154,15 @@ static enum err pick_versions(struct events *events, uint32_t partition, struct 
 /* --- consumer groups --- */
 
 /* Its events count as acknowledged. A parked one would else hold up its stream for ever. */
-static struct span acknowledge(struct events *events, uint32_t partition,
+static struct span acknowledge(struct writer *writer, uint32_t partition,
                                const struct deletion *deletion)
 {
-    struct decision *decision = &events->groups.decision;
+    struct events *events = writer->events;
+    struct decision *decision = &writer->consumers->decision;
     const uint32_t tag = tag_of(&deletion->partition_key);
     decision_begin(decision);
     decision->now_ns = events->env->ops->now_ns(events->env);
-    const struct groups *groups = ledger_newest(events->groups.ledger, decision->now_ns);
+    const struct groups *groups = ledger_newest(writer->consumers->ledger, decision->now_ns);
     uint32_t looked = 0;
     for (const struct chain *chain = groups != NULL ? chains_first(groups, partition, tag) : NULL;
          chain != NULL; chain = chains_next(chain)) {

@@ -1,6 +1,6 @@
 /* What one partition key's events must be, and what they may demand. An append and a key of a
  * prepare are checked alike. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/write/write.h"
 
 #include <stdlib.h>
 
@@ -16,19 +16,20 @@ static int compare_ids(const void *a, const void *b);
 static void reserve_scratch(struct append_scratch *scratch, uint32_t count);
 
 /* What comes from netd is trusted no more than it must be. */
-bool checks_validate(struct events *events, uint32_t link, const struct msg_append_req *req)
+bool checks_validate(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
+    struct events *events = writer->events;
     if (query_partition(events, link, req->req_id, req->partition) == NULL)
         return false;
     /* What is looked up may have been stored under other limits. */
     const bool looks_up = (req->flags & APPEND_LOOKS_UP) != 0;
     const char *problem =
-        checks_unpack(events, req, looks_up ? UINT64_MAX : events->event_bytes_max);
+        checks_unpack(events, req, looks_up ? UINT64_MAX : writer->event_bytes_max);
     if (problem != NULL) {
         request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
         return false;
     }
-    return looks_up || checks_size(events, link, req->req_id, events->append.bytes);
+    return looks_up || checks_size(writer, link, req->req_id, events->append.bytes);
 }
 
 const char *checks_unpack(struct events *events, const struct msg_append_req *req,
@@ -72,28 +73,29 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
     return deletes ? deletes_problem(req, scratch->records) : NULL;
 }
 
-bool checks_size(struct events *events, uint32_t link, uint64_t req_id, uint64_t bytes)
+bool checks_size(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t bytes)
 {
-    if (bytes <= events->transaction_bytes_max)
+    if (bytes <= writer->transaction_bytes_max)
         return true;
-    request_fail(events->env, link, req_id, ERR_MAXSIZE,
+    request_fail(writer->events->env, link, req_id, ERR_MAXSIZE,
                  "the transaction has %lu bytes, the limit is %lu (append.max_transaction_bytes)",
-                 bytes, events->transaction_bytes_max);
+                 bytes, writer->transaction_bytes_max);
     return false;
 }
 
-bool checks_conditions(struct events *events, uint32_t link, const struct msg_append_req *req)
+bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
+    struct events *events = writer->events;
     if (req->guards.len > 0 && !versions_check_guards(events, link, req))
         return false;
     if (req->conditions.len > 0 && !conditions_check(events, link, req))
         return false;
     if (req->count == 0)
         return true;
-    if (req->acks.len > 0 && !acks_check(events, link, req))
+    if (req->acks.len > 0 && !acks_check(writer->consumers, link, req))
         return false;
     return versions_check(events, link, req) &&
-           ((req->flags & APPEND_DELETES) == 0 || deletes_check(events, link, req));
+           ((req->flags & APPEND_DELETES) == 0 || deletes_check(writer, link, req));
 }
 
 bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req)

@@ -1,24 +1,26 @@
 /* XACK beside appends: a condition of the transaction, and a part of its entry, or of the
  * ENTRY_SETTLED of its prepare. So an event takes effect once, however many consumers have worked
  * on it. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/consumers/consumers.h"
 
-static struct groups *begin(struct events *events);
-static enum err check_group(struct events *events, const struct msg_append_req *req,
+static struct groups *begin(struct consumers *consumers);
+static enum err check_group(struct consumers *consumers, const struct msg_append_req *req,
                             const struct rec_group_acks *acks, struct groups *groups);
 static void refuse(struct events *events, uint32_t link, uint64_t req_id, enum err err,
                    const struct rec_group_acks *acks);
 
-bool acks_check(struct events *events, uint32_t link, const struct msg_append_req *req)
+bool acks_check(struct consumers *consumers, uint32_t link, const struct msg_append_req *req)
 {
-    struct decision *decision = &events->groups.decision;
+    struct events *events = consumers->events;
+    struct decision *decision = &consumers->decision;
     struct span list = req->acks;
     struct rec_group_acks acks = {0};
-    struct groups *groups = begin(events);
+    struct groups *groups = begin(consumers);
     enum err err = groups != NULL ? ERR_OK : ERR_READ;
     while (err == ERR_OK && list.len > 0)
-        err = rec_next_group_acks(&list, &acks) == ERR_OK ? check_group(events, req, &acks, groups)
-                                                          : ERR_INVALID;
+        err = rec_next_group_acks(&list, &acks) == ERR_OK
+                  ? check_group(consumers, req, &acks, groups)
+                  : ERR_INVALID;
     if (err != ERR_OK)
         refuse(events, link, req->req_id, err, &acks);
     if ((req->flags & APPEND_PREPARES) == 0)
@@ -26,11 +28,11 @@ bool acks_check(struct events *events, uint32_t link, const struct msg_append_re
     return err == ERR_OK;
 }
 
-enum err acks_settle(struct events *events, struct span list, struct span *ret_changes)
+enum err acks_settle(struct consumers *consumers, struct span list, struct span *ret_changes)
 {
-    struct decision *decision = &events->groups.decision;
+    struct decision *decision = &consumers->decision;
     struct rec_group_acks acks;
-    decision->groups = begin(events);
+    decision->groups = begin(consumers);
     if (decision->groups == NULL)
         return ERR_READ;
     while (rec_next_group_acks(&list, &acks) == ERR_OK) {
@@ -46,18 +48,19 @@ enum err acks_settle(struct events *events, struct span list, struct span *ret_c
 }
 
 /* NULL: the groups are lost. */
-static struct groups *begin(struct events *events)
+static struct groups *begin(struct consumers *consumers)
 {
-    struct decision *decision = &events->groups.decision;
+    struct events *events = consumers->events;
+    struct decision *decision = &consumers->decision;
     decision_begin(decision);
     decision->now_ns = events->env->ops->now_ns(events->env);
-    return ledger_newest(events->groups.ledger, decision->now_ns);
+    return ledger_newest(consumers->ledger, decision->now_ns);
 }
 
-static enum err check_group(struct events *events, const struct msg_append_req *req,
+static enum err check_group(struct consumers *consumers, const struct msg_append_req *req,
                             const struct rec_group_acks *acks, struct groups *groups)
 {
-    struct decision *decision = &events->groups.decision;
+    struct decision *decision = &consumers->decision;
     struct group *group = groups_find(groups, acks->key, acks->group);
     if (group == NULL)
         return ERR_NOGROUP;

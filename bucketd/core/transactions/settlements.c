@@ -1,17 +1,17 @@
 /* Settlements and questions for an outcome, from their arrival to their answer. Each kind has its
  * queue, so that a settlement that waits on a full disk holds up no question. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
 #define ERRANDS_MAX   65536U
 #define FULL_RETRY_NS (100 * NS_PER_MS)
 
 static bool is_valid(const struct events *events, const struct msg *msg);
-static enum err serve(struct events *events, struct request_queue *queue);
+static enum err serve(struct transactions *transactions, struct request_queue *queue);
 static void drop(struct request_queue *queue, struct errand *errand);
 
-void errands_add(struct events *events, uint32_t link, const struct msg *msg)
+void settlements_add(struct transactions *transactions, uint32_t link, const struct msg *msg)
 {
-    struct transactions *transactions = &events->transactions;
+    struct events *events = transactions->events;
     const bool settles = msg->tag == TAG_settle_req;
     const uint64_t req_id = settles ? msg->u.settle_req.req_id : msg->u.outcome_req.req_id;
     if (!raft_leads(events->raft)) {
@@ -33,26 +33,25 @@ void errands_add(struct events *events, uint32_t link, const struct msg *msg)
                             sizeof(struct errand), link, msg);
 }
 
-enum err errands_go_on(struct events *events)
+enum err settlements_go_on(struct transactions *transactions)
 {
-    struct transactions *transactions = &events->transactions;
-    const enum err err = serve(events, &transactions->settlements);
+    struct events *events = transactions->events;
+    const enum err err = serve(transactions, &transactions->settlements);
     if (err != ERR_FULL)
         transactions->retry_ns = 0;
     else if (transactions->retry_ns == 0)
         transactions->retry_ns = events->env->ops->now_ns(events->env) + FULL_RETRY_NS;
-    return err == ERR_AGAIN ? err : serve(events, &transactions->questions);
+    return err == ERR_AGAIN ? err : serve(transactions, &transactions->questions);
 }
 
-void errands_clear(struct events *events, bool answers)
+void settlements_clear(struct transactions *transactions, bool answers)
 {
-    struct transactions *transactions = &events->transactions;
     struct request_queue *queues[] = {&transactions->settlements, &transactions->questions};
     transactions->retry_ns = transactions->own_from_idx = 0;
     for (size_t i = 0; i < 2; i++) {
         REQUEST_QUEUE_EACH (errand, errand, queues[i]) {
             if (answers)
-                gate_fail_not_leader(&events->gate, errand->request.link,
+                gate_fail_not_leader(&transactions->events->gate, errand->request.link,
                                      queued_request_id(&errand->request));
             drop(queues[i], errand);
         }
@@ -69,14 +68,14 @@ static bool is_valid(const struct events *events, const struct msg *msg)
            commit_partition(&events->partitions, partition) != NULL;
 }
 
-static enum err serve(struct events *events, struct request_queue *queue)
+static enum err serve(struct transactions *transactions, struct request_queue *queue)
 {
-    struct transactions *transactions = &events->transactions;
+    struct events *events = transactions->events;
     while (queue->count > 0) {
         if (!events_may_write(events) || events->append.reader.wait.pending)
             return ERR_AGAIN;
         struct errand *errand = request_queue_first(queue);
-        const enum err err = queue == &transactions->settlements ? settle_step(events, errand)
+        const enum err err = queue == &transactions->settlements ? settle_step(transactions, errand)
                                                                  : outcome_step(events, errand);
         if (err != ERR_OK)
             return err;

@@ -5,12 +5,12 @@
  *
  * Between requests a search stands at an event, not at an offset: replicas have the same events in
  * the same order, but in other places of other files. So it can go on at any replica. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/search/search.h"
 
 #include <stdlib.h>
 #include <sys/queue.h>
 
-#include "bucketd/core/events/sieve.h"
+#include "bucketd/core/search/sieve.h"
 #include "bucketd/core/scan/backwards.h"
 #include "bucketd/core/scan/partition.h"
 #include "common/assert.h"
@@ -30,14 +30,6 @@ struct search {
     uint32_t layout; /* see struct scans */
     uint64_t at;     /* as in a backwards_source */
     struct sieve sieve;
-};
-
-struct searches {
-    struct events *events;
-    TAILQ_HEAD(, search) list; /* the first one has the reader */
-    uint32_t count;
-    struct reader reader;
-    bool is_in_chunk;
 };
 
 static bool is_valid(struct events *events, struct search *search, const struct msg_find_req *req);
@@ -66,18 +58,17 @@ static bool is_waiting(const struct searches *searches)
     return searches->reader.wait.pending || searches->reader.resting;
 }
 
-void search_on_request(struct events *events, uint32_t link, const struct msg_find_req *req)
+void search_init(struct searches *searches, struct events *events)
 {
-    if (events->searches == NULL) {
-        events->searches = calloc(1, sizeof *events->searches);
-        ASSERT(events->searches != NULL);
-        events->searches->events = events;
-        events->searches->reader.source = source_of_segment(0);
-        events->searches->reader.wait =
-            (struct pager_wait){.resume = resume, .link = PAGER_NO_LINK};
-        TAILQ_INIT(&events->searches->list);
-    }
-    struct searches *searches = events->searches;
+    *searches = (struct searches){.events = events};
+    searches->reader.source = source_of_segment(0);
+    searches->reader.wait = (struct pager_wait){.resume = resume, .link = PAGER_NO_LINK};
+    TAILQ_INIT(&searches->list);
+}
+
+void search_on_request(struct searches *searches, uint32_t link, const struct msg_find_req *req)
+{
+    struct events *events = searches->events;
     if (searches->count >= SEARCHES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_BUSY, "bucket %u: too many searches wait",
                      events->config->bucket);
@@ -109,9 +100,8 @@ static bool is_valid(struct events *events, struct search *search, const struct 
     return false;
 }
 
-uint64_t search_turn(struct events *events)
+uint64_t search_turn(struct searches *searches)
 {
-    struct searches *searches = events->searches;
     if (searches->count > 0 && !is_waiting(searches))
         take_turn(searches, TAILQ_FIRST(&searches->list));
     if (searches->reader.resting)
@@ -119,17 +109,13 @@ uint64_t search_turn(struct events *events)
     return searches->count > 0 && !is_waiting(searches) ? 0 : UINT64_MAX;
 }
 
-void search_release(struct events *events)
+void search_release(struct searches *searches)
 {
-    struct searches *searches = events->searches;
-    if (searches == NULL)
-        return;
     for (struct search *search = TAILQ_FIRST(&searches->list), *next; search; search = next) {
         next = TAILQ_NEXT(search, in_turn);
         search_end(searches, search);
     }
     reader_release_memory(&searches->reader);
-    free(searches);
 }
 
 static void take_turn(struct searches *searches, struct search *search)

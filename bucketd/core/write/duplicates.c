@@ -1,6 +1,6 @@
 /* Whether a request's events are stored already. They are looked up by their ids before any
  * condition is checked, so a repeated request gets its first answer, whatever came since. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/write/write.h"
 
 #include "bucketd/core/log/event.h"
 #include "common/stream_name.h"

@@ -1,7 +1,7 @@
 /* The age of holds. The netd that has prepared a transaction may be gone, so the leader tells its
  * own netd of each hold that outlasts its allowance. That one asks for the outcome, and settles.
  * Where even that fails, because the deciding bucket is away, nobody is kept waiting for long. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
 #define TELL_EVERY_NS (1000 * NS_PER_MS)
 /* Many holds are looked at together. */
@@ -9,7 +9,7 @@
 #define LISTED_MAX         10000U
 #define LISTED_STREAMS_MAX 8U
 
-static void tell(struct events *events, const struct hold *hold);
+static void tell(struct transactions *transactions, const struct hold *hold);
 static void list_streams(const struct hold *hold, struct buf *out);
 
 static uint64_t age_ms(const struct events *events, const struct hold *hold)
@@ -22,9 +22,8 @@ void overdue_note(struct transactions *transactions, const struct hold *hold)
     transactions->look_ns = min_u64(transactions->look_ns, hold_due_ns(hold));
 }
 
-uint64_t overdue_turn(struct events *events, uint64_t now_ns)
+uint64_t overdue_turn(struct transactions *transactions, uint64_t now_ns)
 {
-    struct transactions *transactions = &events->transactions;
     if (transactions->led_ns == 0) {
         transactions->led_ns = max_u64(now_ns, 1);
         transactions->look_ns = now_ns;
@@ -33,16 +32,16 @@ uint64_t overdue_turn(struct events *events, uint64_t now_ns)
         return transactions->look_ns;
     uint64_t next_ns = UINT64_MAX;
     for (struct hold *hold = NULL;
-         (hold = holds_next(events->holds, HOLDS_NEWEST, hold)) != NULL;) {
+         (hold = holds_next(transactions->events->holds, HOLDS_NEWEST, hold)) != NULL;) {
         uint64_t tell_ns = hold->told_ns == 0 ? hold_due_ns(hold) : hold->told_ns + TELL_EVERY_NS;
         if (now_ns >= tell_ns) {
-            tell(events, hold);
+            tell(transactions, hold);
             hold->told_ns = max_u64(now_ns, 1);
             tell_ns = now_ns + TELL_EVERY_NS;
         }
         next_ns = min_u64(next_ns, tell_ns);
         if (now_ns >= hold_stuck_ns(transactions, hold))
-            line_wake(&transactions->line, hold);
+            waiters_wake(&transactions->line, hold);
         else
             next_ns = min_u64(next_ns, hold_stuck_ns(transactions, hold));
     }
@@ -85,9 +84,10 @@ uint64_t overdue_oldest_ms(const struct events *events)
     return hold != NULL ? age_ms(events, hold) : 0;
 }
 
-static void tell(struct events *events, const struct hold *hold)
+static void tell(struct transactions *transactions, const struct hold *hold)
 {
-    const uint32_t link = events->transactions.netd_link;
+    struct events *events = transactions->events;
+    const uint32_t link = transactions->netd_link;
     if (link == PAGER_NO_LINK || PLANTED(events->config, PLANT_OVERDUE))
         return;
     struct buf *out = env_reply_to(events->env, link);

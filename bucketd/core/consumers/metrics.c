@@ -1,5 +1,5 @@
 /* How far consumer groups are: what the groups know themselves, and how many events there are. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/consumers/consumers.h"
 
 #include <stdlib.h>
 
@@ -12,44 +12,46 @@ struct aged {
     size_t i;           /* for groups_at */
 };
 
-static void describe(struct events *events, const struct group *group,
+static void describe(struct consumers *consumers, const struct group *group,
                      const struct lag_count *count, bool with_consumers, struct buf *out);
 static int compare_aged(const void *a, const void *b);
 
-static bool is_full(const struct events *events, const struct group *group)
+static bool is_full(const struct consumers *consumers, const struct group *group)
 {
-    return rules_is_full(&events->groups.settings, &events->groups.ledger->newest, group);
+    return rules_is_full(&consumers->settings, &consumers->ledger->newest, group);
 }
 
-void figures_describe(struct events *events, const struct group *group,
-                      const struct lag_count *count, struct buf *out)
+void group_metrics_describe(struct consumers *consumers, const struct group *group,
+                            const struct lag_count *count, struct buf *out)
 {
-    describe(events, group, count, true, out);
+    describe(consumers, group, count, true, out);
 }
 
 /* The supervisor asks every second, and needs no consumers: there may be 100,000. */
-void figures_of_oldest(struct events *events, size_t count, struct buf *out)
+void group_metrics_of_oldest(struct consumers *consumers, size_t count, struct buf *out)
 {
+    struct events *events = consumers->events;
     if (!raft_leads(events->raft))
         return;
     const struct groups *groups =
-        ledger_newest(events->groups.ledger, events->env->ops->now_ns(events->env));
+        ledger_newest(consumers->ledger, events->env->ops->now_ns(events->env));
     size_t all = groups != NULL ? groups_count(groups) : 0;
     if (all == 0)
         return;
-    lag_count_some(events, groups);
+    lag_count_some(consumers, groups);
     struct aged *aged = calloc(all, sizeof *aged);
     ASSERT(aged != NULL);
     for (size_t i = 0; i < all; i++)
         aged[i] = (struct aged){
-            is_full(events, groups_at(groups, i)) ? 0 : rules_oldest_ns(groups_at(groups, i)), i};
+            is_full(consumers, groups_at(groups, i)) ? 0 : rules_oldest_ns(groups_at(groups, i)),
+            i};
     qsort(aged, all, sizeof *aged, compare_aged);
     for (size_t i = 0; i < min_u64(all, count); i++)
-        describe(events, groups_at(groups, aged[i].i), &(struct lag_count){0}, false, out);
+        describe(consumers, groups_at(groups, aged[i].i), &(struct lag_count){0}, false, out);
     free(aged);
 }
 
-void figures_warn(struct events *events, const struct groups *groups, struct group *group)
+void group_metrics_warn(struct events *events, const struct groups *groups, struct group *group)
 {
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     if (now_ns < group->warn_at_ns)
@@ -68,9 +70,10 @@ void figures_warn(struct events *events, const struct groups *groups, struct gro
 }
 
 /* Where a stream's length can't be read, its group shows no lag: reading it tells why. */
-static void describe(struct events *events, const struct group *group,
+static void describe(struct consumers *consumers, const struct group *group,
                      const struct lag_count *count, bool with_consumers, struct buf *out)
 {
+    struct events *events = consumers->events;
     const struct key *key = &group->key;
     uint64_t unread = 0;
     for (uint32_t i = 0; i < group->part_count; i++) {
@@ -86,7 +89,7 @@ static void describe(struct events *events, const struct group *group,
                       ? lag_of(part, ends.next)
                       : ends.next - min_u64(ends.next, max_u64(ends.first, part->next));
     }
-    rules_describe(group, unread, is_full(events, group), with_consumers,
+    rules_describe(group, unread, is_full(consumers, group), with_consumers,
                    events->env->ops->now_ns(events->env), out);
 }
 

@@ -1,7 +1,7 @@
 /* What a request needs for itself: its keys, the names of the streams that it writes, the event ids
  * that a client has chosen, and the pending events that it acknowledges. A prepare holds all these,
  * so that nothing can make its parts unfit to be stored. */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
 #include <xxhash.h>
@@ -19,7 +19,7 @@ struct sighting {
 };
 
 struct census {
-    const struct events *events;
+    const struct transactions *transactions;
     const struct hold *own;
     struct buf sightings;
     enum claim_kind last;
@@ -53,9 +53,9 @@ bool claims_each(const struct events *events, const struct msg_append_req *req,
     return of_acks(&visit, req->acks);
 }
 
-uint64_t claims_hash(const struct events *events, const struct claim *claim)
+uint64_t claims_hash(const struct transactions *transactions, const struct claim *claim)
 {
-    const uint64_t seed = events->transactions.seed + claim->kind;
+    const uint64_t seed = transactions->seed + claim->kind;
     if (claim->kind == CLAIM_KEY || claim->kind == CLAIM_EVENT)
         return XXH3_64bits_withSeed(claim->id.bytes, sizeof claim->id.bytes, seed);
     const uint64_t numbers[] = {claim->place.partition, claim->place.number};
@@ -85,15 +85,17 @@ const struct hold *claims_holder(const struct events *events, const struct claim
     return hold != NULL && is_planted_free(events, claim, hold) ? NULL : hold;
 }
 
-const char *claims_problem(const struct events *events, const struct msg_append_req *req)
+const char *claims_problem(const struct transactions *transactions,
+                           const struct msg_append_req *req)
 {
+    const struct events *events = transactions->events;
     static const char *const problems[] = {
         [CLAIM_KEY] = "a partition key occurs twice in the prepare",
         [CLAIM_STREAM] = "partition key must be the same for all events in a stream",
         [CLAIM_EVENT] = "an event id occurs twice in the transaction",
         [CLAIM_PLACE] = "an event is acknowledged twice in the transaction",
     };
-    struct census census = {.events = events};
+    struct census census = {.transactions = transactions};
     if ((req->flags & APPEND_PREPARES) == 0) {
         census.own = holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id);
         const bool fine = census.own == NULL || claims_each(events, req, is_not_own, &census);
@@ -183,14 +185,16 @@ static bool is_not_own(void *ctx, const struct claim *claim)
 {
     struct census *census = ctx;
     census->last = claim->kind;
-    return claim->kind == CLAIM_KEY || claims_holder(census->events, claim) != census->own;
+    return claim->kind == CLAIM_KEY ||
+           claims_holder(census->transactions->events, claim) != census->own;
 }
 
 static bool note(void *ctx, const struct claim *claim)
 {
     struct census *census = ctx;
-    const struct sighting sighting = {
-        .hash = claims_hash(census->events, claim), .owner = claim->key_index, .kind = claim->kind};
+    const struct sighting sighting = {.hash = claims_hash(census->transactions, claim),
+                                      .owner = claim->key_index,
+                                      .kind = claim->kind};
     BUF_PUSH(struct sighting, &census->sightings, sighting);
     return true;
 }

@@ -4,7 +4,7 @@
  *
  * The bucket runs one scan for this at a time, whoever asks, and other work goes on between them.
  */
-#include "bucketd/core/events/events.h"
+#include "bucketd/core/consumers/consumers.h"
 
 /* A request counts for so long; what is left then makes its lag an upper bound. The console asks
  * about all groups every few seconds. */
@@ -13,11 +13,11 @@
 /* Short scans that follow each other without a pause. */
 #define SCANS_MAX 16U
 
-static void begin(struct events *events, struct lag_count *count, uint64_t until_ns);
-static bool go_on(struct events *events, const struct groups *groups, struct span key,
+static void begin(struct consumers *consumers, struct lag_count *count, uint64_t until_ns);
+static bool go_on(struct consumers *consumers, const struct groups *groups, struct span key,
                   struct lag_count *count);
 static const struct part *find_uncounted(const struct group *group, const uint64_t *ends);
-static void scan(struct events *events, const struct group *group, const struct part *part,
+static void scan(struct consumers *consumers, const struct group *group, const struct part *part,
                  uint64_t end);
 static void on_scanned(void *ctx, const struct msg_events_reply *reply);
 
@@ -32,23 +32,24 @@ static uint64_t counted_of(const struct part *part)
     return min_u64(part->counted, uncounted_from(part) - part->next);
 }
 
-bool lag_count(struct events *events, const struct groups *groups, struct span key,
+bool lag_count(struct consumers *consumers, const struct groups *groups, struct span key,
                struct lag_count *count)
 {
+    struct events *events = consumers->events;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     if (count->ends.len == 0)
-        begin(events, count, now_ns + (key.len > 0 ? KEY_NS : ALL_NS));
-    if (now_ns >= count->until_ns || go_on(events, groups, key, count))
+        begin(consumers, count, now_ns + (key.len > 0 ? KEY_NS : ALL_NS));
+    if (now_ns >= count->until_ns || go_on(consumers, groups, key, count))
         return true;
-    events->groups.arrived |= !events->groups.counting.runs;
+    consumers->arrived |= !consumers->counting.runs;
     return false;
 }
 
-void lag_count_some(struct events *events, const struct groups *groups)
+void lag_count_some(struct consumers *consumers, const struct groups *groups)
 {
     struct lag_count count = {0};
-    begin(events, &count, 0);
-    (void)go_on(events, groups, (struct span){0}, &count);
+    begin(consumers, &count, 0);
+    (void)go_on(consumers, groups, (struct span){0}, &count);
     buf_release(&count.ends);
 }
 
@@ -63,20 +64,21 @@ void lag_forget(struct group *group)
         group->parts[i].counted = group->parts[i].counted_end = 0;
 }
 
-static void begin(struct events *events, struct lag_count *count, uint64_t until_ns)
+static void begin(struct consumers *consumers, struct lag_count *count, uint64_t until_ns)
 {
+    struct events *events = consumers->events;
     for (uint32_t slot = 0; slot < events->partitions.count; slot++)
         BUF_PUSH(uint64_t, &count->ends, events->partitions.list[slot].watermark);
     count->until_ns = until_ns;
-    count->first = events->groups.counted_next;
+    count->first = consumers->counted_next;
 }
 
 /* True: all are counted. Each request begins behind the group that was last worked on, so that one
  * with much to count doesn't keep the others from it. */
-static bool go_on(struct events *events, const struct groups *groups, struct span key,
+static bool go_on(struct consumers *consumers, const struct groups *groups, struct span key,
                   struct lag_count *count)
 {
-    const struct own_scan *last = &events->groups.counting;
+    const struct own_scan *last = &consumers->counting;
     const uint64_t *ends = BUF_ITEMS(uint64_t, &count->ends);
     size_t first = 0;
     const size_t all = key.len > 0 ? groups_of_key(groups, key, &first) : groups_count(groups);
@@ -86,14 +88,14 @@ static bool go_on(struct events *events, const struct groups *groups, struct spa
         const struct part *part = find_uncounted(group, ends);
         /* Reading the group tells why a scan has failed. */
         if (part == NULL || (last->failed && last->group == group->number)) {
-            events->groups.counting.failed &= part == NULL;
+            consumers->counting.failed &= part == NULL;
             count->done++;
             continue;
         }
         if (last->runs || scans++ == SCANS_MAX)
             return false;
-        events->groups.counted_next = i + 1;
-        scan(events, group, part, ends[part - group->parts]);
+        consumers->counted_next = i + 1;
+        scan(consumers, group, part, ends[part - group->parts]);
         if (last->runs || (!last->failed && uncounted_from(part) < last->end))
             return false;
     }
@@ -110,16 +112,16 @@ static const struct part *find_uncounted(const struct group *group, const uint64
     return NULL;
 }
 
-static void scan(struct events *events, const struct group *group, const struct part *part,
+static void scan(struct consumers *consumers, const struct group *group, const struct part *part,
                  uint64_t end)
 {
     struct buf filter = {0};
     key_pack_filter(&group->key, &filter);
-    events->groups.counting = (struct own_scan){.runs = true,
-                                                .group = group->number,
-                                                .token = group->token,
-                                                .from = {part->partition, uncounted_from(part)},
-                                                .end = end};
+    consumers->counting = (struct own_scan){.runs = true,
+                                            .group = group->number,
+                                            .token = group->token,
+                                            .from = {part->partition, uncounted_from(part)},
+                                            .end = end};
     const struct scan chunk = {.partition = part->partition,
                                .from = uncounted_from(part),
                                .to = end - 1,
@@ -127,19 +129,19 @@ static void scan(struct events *events, const struct group *group, const struct 
                                .bytes = SCAN_CHUNK_BYTES,
                                .omit = PART_STREAM | PART_METADATA | PART_PAYLOAD | PART_TAGS,
                                .filter = buf_span(&filter)};
-    query_scan(events, PAGER_NO_LINK, 0, &chunk, on_scanned, events);
+    query_scan(consumers->events, PAGER_NO_LINK, 0, &chunk, on_scanned, consumers);
     buf_release(&filter);
 }
 
 /* Where the group has moved meanwhile, the scan was in vain. */
 static void on_scanned(void *ctx, const struct msg_events_reply *reply)
 {
-    struct events *events = ctx;
-    struct own_scan *scan = &events->groups.counting;
+    struct consumers *consumers = ctx;
+    struct own_scan *scan = &consumers->counting;
     scan->runs = false;
     scan->failed = reply == NULL;
-    events->groups.arrived |= events->groups.tasks.count > 0;
-    const struct group *group = own_scan_group(events, scan);
+    consumers->arrived |= consumers->tasks.count > 0;
+    const struct group *group = own_scan_group(consumers, scan);
     struct part *part = group != NULL ? group_find_part(group, scan->from.partition) : NULL;
     if (reply == NULL || part == NULL || uncounted_from(part) != scan->from.number)
         return;

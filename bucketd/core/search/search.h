@@ -1,0 +1,19 @@
+/* Searches through all events of a bucket (find_req), the newest first. They take turns, and yield
+ * to appends. */
+#pragma once
+
+#include "bucketd/core/events/events.h"
+
+struct searches {
+    struct events *events;
+    TAILQ_HEAD(, search) list; /* the first one has the reader */
+    uint32_t count;
+    struct reader reader;
+    bool is_in_chunk;
+};
+
+void search_init(struct searches *searches, struct events *events);
+void search_on_request(struct searches *searches, uint32_t link, const struct msg_find_req *req);
+/* Goes on with those that wait. Returns the next wanted time. */
+uint64_t search_turn(struct searches *searches);
+void search_release(struct searches *searches);
