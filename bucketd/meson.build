@@ -31,7 +31,7 @@ bucket_core_sources = [
   'core/log/entries.c', 'core/log/front.c', 'core/log/history.c',
   'core/log/log.c', 'core/log/newest.c', 'core/log/recent.c', 'core/log/record.c', 'core/log/recover.c',
   'core/log/scan.c', 'core/log/space.c', 'core/log/start.c', 'core/log/tail.c',
-  'core/log/prepare.c',
+  'core/log/prepare.c', 'core/log/snapshot.c',
   'core/log/uncommitted.c', 'core/log/verify.c',
   'core/log/write.c',
   'core/pager/cache.c', 'core/pager/cursor.c', 'core/pager/files.c', 'core/pager/pager.c',

@@ -54,7 +54,8 @@ ROOMS = {
     "bucketd/core/events": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/raft bucketd/core/groups"
                            " bucketd/core/scan bucketd/core/deletion bucketd/core/index bucketd/core/log"
                            " bucketd/core/derived bucketd/core/holds",
-    "bucketd/core/search": "bucketd/core/events/events.h bucketd/core/index bucketd/core/log bucketd/core/scan",
+    "bucketd/core/search": "bucketd/core/events/events.h bucketd/core/events/commit.h bucketd/core/index"
+                           " bucketd/core/log bucketd/core/scan",
     "bucketd/core/consumers": "bucketd/core/events/events.h bucketd/core/events/skips.h bucketd/core/groups",
     "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/log",
     "bucketd/core/transactions": "bucketd/core/write/write.h bucketd/core/log",

@@ -175,8 +175,8 @@ static inline bool env_has_jobs(const struct env *env)
     return !LIST_EMPTY(&env->core.running);
 }
 
-/* ops->outbox, with `reached` ahead of what is packed into it. So a netd has raised its clock before
- * it passes on an answer, whichever part of the core has packed that. */
+/* ops->outbox, with `reached` ahead of what is packed into it. So a netd has raised its clock
+ * before it passes on an answer, whichever part of the core has packed that. */
 struct buf *env_reply_to(struct env *env, uint32_t link);
 /* Tells a link now, also that it is 0. */
 void env_tell_reached(struct env *env, uint32_t link);

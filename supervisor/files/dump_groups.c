@@ -28,7 +28,7 @@ bool dump_changes(struct span changes)
 
 int dump_groups_file(struct span bytes)
 {
-    struct groups_header header;
+    struct snapshot_header header;
     if (bytes.len < sizeof header) {
         printf("DAMAGED: the file is too short\n");
         return 1;

@@ -448,7 +448,7 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
 
 int dump_json_groups(struct span bytes)
 {
-    struct groups_header header;
+    struct snapshot_header header;
     if (bytes.len < sizeof header) {
         print_problem("damaged", "the file is too short");
         return 1;
@@ -522,7 +522,7 @@ static bool print_changes(struct span changes)
 
 int dump_json_holds(struct span bytes)
 {
-    struct holds_header header;
+    struct snapshot_header header;
     struct stored_hold hold;
     if (bytes.len < sizeof header || (bytes.len - sizeof header) % sizeof hold != 0) {
         print_problem("damaged", "the file is too short");

@@ -49,7 +49,7 @@ void dump_settled(struct span record)
 
 int dump_holds_file(struct span bytes)
 {
-    struct holds_header header;
+    struct snapshot_header header;
     struct stored_hold hold;
     if (bytes.len < sizeof header || (bytes.len - sizeof header) % sizeof hold != 0) {
         printf("DAMAGED: the file is too short\n");

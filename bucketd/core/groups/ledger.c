@@ -6,6 +6,7 @@
 #include "bucketd/core/groups/file.h"
 #include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/segment.h"
+#include "bucketd/core/log/snapshot.h"
 
 /* Of a segment that can't be read. */
 #define SCAN_TRIES 3u
@@ -13,13 +14,6 @@
 /* The head of an item in the queue. All other items have none, and changes as their body. */
 struct segment_end {
     uint64_t segment, chain;
-};
-
-/* The entries of a sealed segment go through the ledger. */
-struct replay {
-    struct ledger *ledger;
-    uint64_t last_idx;
-    bool gap;
 };
 
 static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_point *before);
@@ -131,37 +125,26 @@ static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal
  * ERR_CORRUPT: it lacks entries. */
 static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct wal_point *end)
 {
-    const struct wal_config *config = wal_settings(ledger->wal);
-    struct format_salt salt = wal_salt(config, segment);
-    struct replay replay = {.ledger = ledger, .last_idx = end->idx};
-    struct wal_scan scan = {
-        .ctx = &replay, .on_entry = replay_entry, .on_cut = replay_cut, .config = config};
+    const struct snapshot_replay replay = {
+        .ctx = ledger, .on_entry = replay_entry, .on_cut = replay_cut, .before = end};
     struct wal_scan_result result;
-    enum err err = wal_scan_segment(ledger->env->disk, segment, &salt, &scan, &result);
+    const enum err err =
+        snapshot_replay(ledger->env->disk, wal_settings(ledger->wal), segment, &replay, &result);
     if (err != ERR_OK)
         return err;
-    if (result.checkpoint.last_idx != end->idx || result.checkpoint.last_chain != end->chain)
-        return ERR_INVALID;
-    ledger_on_commit(ledger, replay.last_idx);
+    ledger_on_commit(ledger, result.last_idx);
     *end = (struct wal_point){.idx = result.last_idx, .chain = result.last_chain};
-    bool whole = !replay.gap && replay.last_idx == end->idx && (result.sealed || !result.problems);
-    return whole && !ledger->lost ? ERR_OK : ERR_CORRUPT;
+    return ledger->lost ? ERR_CORRUPT : ERR_OK;
 }
 
 static void replay_entry(void *ctx, const struct wal_entry *entry)
 {
-    struct replay *replay = ctx;
-    replay->gap |= entry->head->idx != replay->last_idx + 1;
-    replay->last_idx = entry->head->idx;
-    if (!replay->gap)
-        ledger_on_entry(replay->ledger, entry);
+    ledger_on_entry(ctx, entry);
 }
 
 static void replay_cut(void *ctx, uint64_t from_idx)
 {
-    struct replay *replay = ctx;
-    replay->last_idx = from_idx - 1;
-    ledger_on_cut(replay->ledger, from_idx);
+    ledger_on_cut(ctx, from_idx);
 }
 
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end)

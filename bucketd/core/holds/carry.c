@@ -6,6 +6,7 @@
 #include "bucketd/core/holds/file.h"
 #include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/segment.h"
+#include "bucketd/core/log/snapshot.h"
 
 /* Of a file whose reads fail. */
 #define READ_TRIES 3U
@@ -14,13 +15,6 @@
 struct run {
     struct stored_hold *list;
     size_t count;
-};
-
-/* The entries of a sealed segment go through the holds. */
-struct replay {
-    struct holds *holds;
-    uint64_t first_idx, last_idx;
-    bool has_gap;
 };
 
 static bool load(struct holds *holds, struct run run);
@@ -223,41 +217,26 @@ static void rebuild(struct holds *holds, uint64_t newest, const struct wal_point
 /* False: it lacks entries. Sets *has_all if no prepare was open before it. */
 static bool replay_segment(struct holds *holds, uint64_t segment, bool *has_all)
 {
-    const struct wal_config *config = wal_settings(holds->wal);
-    const struct format_salt salt = wal_salt(config, segment);
-    struct replay replay = {.holds = holds};
-    const struct wal_scan scan = {
-        .ctx = &replay, .on_entry = replay_entry, .on_cut = replay_cut, .config = config};
+    const struct snapshot_replay replay = {
+        .ctx = holds, .on_entry = replay_entry, .on_cut = replay_cut};
     struct wal_scan_result result;
-    if (wal_scan_segment(holds->env->disk, segment, &salt, &scan, &result) != ERR_OK)
+    if (snapshot_replay(holds->env->disk, wal_settings(holds->wal), segment, &replay, &result) !=
+        ERR_OK)
         return false;
     holds_on_commit(holds, result.last_idx);
     *has_all |= result.checkpoint.open_prepares == 0;
-    if (result.problems == 0)
-        return true;
-    return result.sealed && !replay.has_gap && replay.first_idx == result.checkpoint.last_idx + 1 &&
-           replay.last_idx == result.footer.last_idx;
+    return true;
 }
 
 static void replay_entry(void *ctx, const struct wal_entry *entry)
 {
-    struct replay *replay = ctx;
-    if (replay->first_idx == 0)
-        replay->first_idx = entry->head->idx;
-    else
-        replay->has_gap |= entry->head->idx != replay->last_idx + 1;
-    replay->last_idx = entry->head->idx;
-    if (replay->has_gap)
-        return;
-    holds_on_commit(replay->holds, entry->commit_idx);
-    holds_on_entry(replay->holds, entry);
+    holds_on_commit(ctx, entry->commit_idx);
+    holds_on_entry(ctx, entry);
 }
 
 static void replay_cut(void *ctx, uint64_t from_idx)
 {
-    struct replay *replay = ctx;
-    replay->last_idx = min_u64(replay->last_idx, from_idx - 1);
-    holds_on_cut(replay->holds, from_idx);
+    holds_on_cut(ctx, from_idx);
 }
 
 /* A file that lacks some prepare would be taken for the truth. */

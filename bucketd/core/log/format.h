@@ -23,10 +23,10 @@
  * the segment has its name and before anything in it is acknowledged.
  *
  * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
- * end. It is a groups_header, and the changes that make them from nothing.
+ * end. It is a snapshot_header, and the changes that make them from nothing.
  *
- * Where the next segment's checkpoint has open prepares, `holds` stands there too: a holds_header,
- * and a stored_hold for each of them, ascending by idx.
+ * Where the next segment's checkpoint has open prepares, `holds` stands there too: a
+ * snapshot_header, and a stored_hold for each of them, ascending by idx.
  *
  * segments/erased tells how far deletions are carried out in these files: an erased_header, and for
  * each partition of the bucket the first version of its `$deletions` that may not be, u64.
@@ -216,21 +216,13 @@ struct newest_record {
 };
 _Static_assert(sizeof(struct newest_record) == 32, "fixed layout");
 
-struct groups_header {
+struct snapshot_header {
     uint64_t magic;
     uint32_t crc; /* of the whole file with this field 0; salt: its segment, offset 0 */
     uint32_t reserved;
     uint64_t last_idx, last_chain; /* of the segment */
 };
-_Static_assert(sizeof(struct groups_header) == 32, "fixed layout");
-
-struct holds_header {
-    uint64_t magic;
-    uint32_t crc; /* of the whole file with this field 0; salt: its segment, offset 0 */
-    uint32_t reserved;
-    uint64_t last_idx, last_chain; /* of the segment */
-};
-_Static_assert(sizeof(struct holds_header) == 32, "fixed layout");
+_Static_assert(sizeof(struct snapshot_header) == 32, "fixed layout");
 
 /* An open prepare, without content. Where it is damaged, this is enough to ask for its outcome. */
 struct stored_hold {

@@ -410,7 +410,7 @@ START_TEST(a_file_is_written_only_for_open_prepares)
     prepare(replica, 1);
     roll(replica);
     struct buf *file = file_of(replica, 1, "holds");
-    ck_assert_uint_eq(file->len, sizeof(struct holds_header) + sizeof(struct stored_hold));
+    ck_assert_uint_eq(file->len, sizeof(struct snapshot_header) + sizeof(struct stored_hold));
     for (size_t at = 0; at < file->len; at += 7) { /* and is made again where it is damaged */
         file->ptr[at] ^= 1;
         ck_assert(holds_file_is_damaged(&replica->mem->disk, &salt));

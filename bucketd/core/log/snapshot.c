@@ -1,0 +1,104 @@
+/* Frames, reads and replays for all kinds of snapshots. */
+#include "bucketd/core/log/snapshot.h"
+
+#include <stdio.h>
+
+#include "bucketd/core/log/segment.h"
+
+struct progress {
+    const struct snapshot_replay *replay;
+    uint64_t before_idx, last_idx; /* UINT64_MAX: the first entry will tell */
+    bool has_gap;
+};
+
+static void on_entry(void *ctx, const struct wal_entry *entry);
+static void on_cut(void *ctx, uint64_t from_idx);
+
+static uint32_t crc_of(const struct format_salt *salt, struct span bytes)
+{
+    return wal_crc_struct(wal_salt_base(salt), 0, bytes.ptr, bytes.len,
+                          offsetof(struct snapshot_header, crc));
+}
+
+void snapshot_begin(struct buf *out, const struct snapshot_header *header)
+{
+    buf_append(out, header, sizeof *header);
+}
+
+void snapshot_seal(struct buf *out, const struct format_salt *salt)
+{
+    store_u32(out->ptr + offsetof(struct snapshot_header, crc), crc_of(salt, buf_span(out)));
+}
+
+enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
+                       const struct snapshot_kind *kind, snapshot_loader *load, void *ctx,
+                       struct wal_point *ret_end)
+{
+    char dir[32];
+    char path[48];
+    struct wal_reader reader;
+    struct snapshot_header header;
+    const uint8_t *bytes = NULL;
+    (void)snprintf(path, sizeof path, "%s/%s", wal_segment_dir(salt->segment, dir), kind->name);
+    enum err err = wal_reader_open(&reader, disk, path);
+    if (err != ERR_OK)
+        return err;
+    const size_t len = reader.size;
+    err = len < sizeof header || len > kind->bytes_max ? ERR_CORRUPT
+                                                       : wal_reader_get(&reader, 0, len, &bytes);
+    if (err == ERR_OK) {
+        memcpy(&header, bytes, sizeof header);
+        if (header.magic == kind->magic && header.crc == crc_of(salt, span_of(bytes, len)) &&
+            load(ctx, &header, span_of(bytes + sizeof header, len - sizeof header)))
+            *ret_end = (struct wal_point){.idx = header.last_idx, .chain = header.last_chain};
+        else
+            err = ERR_CORRUPT;
+    }
+    wal_reader_close(&reader);
+    return err == ERR_TRUNCATED ? ERR_CORRUPT : err;
+}
+
+enum err snapshot_replay(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                         const struct snapshot_replay *replay, struct wal_scan_result *ret_result)
+{
+    const struct wal_point *before = replay->before;
+    const uint64_t before_idx = before != NULL ? before->idx : UINT64_MAX;
+    const struct format_salt salt = wal_salt(config, segment);
+    struct progress progress = {.replay = replay, .before_idx = before_idx, .last_idx = before_idx};
+    const struct wal_scan scan = {
+        .ctx = &progress, .on_entry = on_entry, .on_cut = on_cut, .config = config};
+    const enum err err = wal_scan_segment(disk, segment, &salt, &scan, ret_result);
+    if (err != ERR_OK)
+        return err;
+    const struct checkpoint *checkpoint = &ret_result->checkpoint;
+    if (before != NULL &&
+        (checkpoint->last_idx != before->idx || checkpoint->last_chain != before->chain))
+        return ERR_INVALID;
+    if (progress.before_idx == UINT64_MAX)
+        progress.before_idx = progress.last_idx = checkpoint->last_idx;
+    const uint64_t last_idx =
+        ret_result->sealed ? ret_result->footer.last_idx : ret_result->last_idx;
+    const bool is_whole = !progress.has_gap && progress.before_idx == checkpoint->last_idx &&
+                          progress.last_idx == last_idx &&
+                          (ret_result->sealed || ret_result->problems == 0);
+    return is_whole ? ERR_OK : ERR_CORRUPT;
+}
+
+static void on_entry(void *ctx, const struct wal_entry *entry)
+{
+    struct progress *progress = ctx;
+    if (progress->before_idx == UINT64_MAX)
+        progress->before_idx = progress->last_idx = entry->head->idx - 1;
+    progress->has_gap |= entry->head->idx != progress->last_idx + 1;
+    progress->last_idx = entry->head->idx;
+    if (!progress->has_gap)
+        progress->replay->on_entry(progress->replay->ctx, entry);
+}
+
+static void on_cut(void *ctx, uint64_t from_idx)
+{
+    struct progress *progress = ctx;
+    if (progress->before_idx != UINT64_MAX)
+        progress->last_idx = min_u64(progress->last_idx, from_idx - 1);
+    progress->replay->on_cut(progress->replay->ctx, from_idx);
+}
