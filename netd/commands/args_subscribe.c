@@ -10,7 +10,7 @@
 struct tail_args {
     const struct key *ordered;  /* NULL unless it is $all, $ce-, $et- or $tag- */
     bool takes_tags;            /* not behind streams, where TAGS is a stream's name */
-    bool from_given, window_given;
+    bool from_given, window_given, tells_caught_up;
     uint64_t window;
     struct start_args start; /* of all that no MAP entry names */
     struct event_form form;
@@ -71,6 +71,7 @@ bool args_esub(struct args *args, struct subscribe_args *ret_subscribe)
     if (!parse_tail(args, &tail, "stream=version"))
         return false;
     ret_subscribe->window = tail.window;
+    ret_subscribe->tells_caught_up = tail.tells_caught_up;
     ret_subscribe->form = tail.form;
     for (uint32_t i = 0; i < ret_subscribe->count; i++)
         ret_subscribe->streams[i].start = tail.start;
@@ -107,6 +108,7 @@ bool args_epsub(struct args *args, uint32_t partition_count, struct subscribe_ar
     }
     if (ok) {
         ret_subscribe->window = tail.window;
+        ret_subscribe->tells_caught_up = tail.tells_caught_up;
         ret_subscribe->form = tail.form;
         ret_subscribe->partitions = calloc(partition_count, sizeof *ret_subscribe->partitions);
         ASSERT(ret_subscribe->partitions != NULL);
@@ -141,6 +143,7 @@ static bool parse_ordered(struct args *args, struct subscribe_args *subscribe)
         return false;
     subscribe->start = tail.start;
     subscribe->window = tail.window;
+    subscribe->tells_caught_up = tail.tells_caught_up;
     subscribe->form = tail.form;
     return true;
 }
@@ -155,6 +158,8 @@ static bool add_stream(struct args *args, struct subscribe_args *subscribe, uint
         return false;
     if (subscribe->count > 0 && text_is(source.stream, "TAGS"))
         args_doubt(args, DOUBT_TAGS_IN_ESUB);
+    if (subscribe->count > 0 && text_is(source.stream, "CAUGHTUP"))
+        args_doubt(args, DOUBT_CAUGHTUP_IN_ESUB);
     if (subscribe->count == *cap) {
         *cap = *cap == 0 ? 4 : *cap * 2;
         subscribe->streams = realloc(subscribe->streams, *cap * sizeof *subscribe->streams);
@@ -270,6 +275,11 @@ static bool parse_tail(struct args *args, struct tail_args *tail, const char *ma
         } else if (tail->takes_tags && args_take_word(args, "TAGS")) {
             if (!args_tags_filter(args, tail->filter))
                 return false;
+        } else if (!tail->tells_caught_up && args_take_word(args, "CAUGHTUP")) {
+            /* Before FROM it may be a stream's name, so no command takes it there. */
+            if (!tail->from_given)
+                return args_fail(args, "CAUGHTUP must come after FROM");
+            tail->tells_caught_up = true;
         } else {
             return args_unexpected(
                 args, tail->takes_tags
@@ -334,8 +344,8 @@ static bool parse_map(struct args *args, struct tail_args *tail, const char *map
     if (args->left == 0)
         return true;
     const struct span word = args->at->type == RESP_STRING ? args->at->value : span_str("");
-    return is_option(word) || (tail->takes_tags && text_is(word, "TAGS")) ||
-           args_unexpected(args, map_what);
+    return is_option(word) || text_is(word, "CAUGHTUP") ||
+           (tail->takes_tags && text_is(word, "TAGS")) || args_unexpected(args, map_what);
 }
 
 /* name=position, split at the last '=': a stream id may hold one, a number can't. */

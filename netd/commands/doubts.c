@@ -25,6 +25,8 @@ static const struct {
                             "one without an entry starts at DEFAULT, or with new events"},
     [DOUBT_TAGS_IN_ESUB] = {"among the streams of ESUB, TAGS is the name of a stream",
                             "subscribe to $tag-TAG, with MATCH for the streams"},
+    [DOUBT_CAUGHTUP_IN_ESUB] = {"among the streams of ESUB, CAUGHTUP is the name of a stream",
+                                "write it after FROM and its value"},
     [DOUBT_CONDITION_KEY] = {"an event matches the EUNLESS of its transaction, but has another "
                              "partition key, so that condition can't see such events",
                              "append them to streams of the condition's key, as in name{key}"},

@@ -15,6 +15,7 @@ enum doubt {
     DOUBT_EXISTENCE,    /* whether a category, an event type or a tag exists */
     DOUBT_UNUSED_START, /* an entry of FROM MAP for something that isn't subscribed to */
     DOUBT_TAGS_IN_ESUB, /* TAGS among the streams of ESUB */
+    DOUBT_CAUGHTUP_IN_ESUB,
     /* A guard that guards nothing (mistakes.h): */
     DOUBT_CONDITION_KEY,
     DOUBT_PLAIN_ENTRY,

@@ -15,7 +15,8 @@ struct ordered_source {
     struct subscription *subscription;
     struct order_filters filters;
     struct order_reader reader;
-    struct store_end end; /* of LATEST */
+    struct store_end end; /* of LATEST and CAUGHTUP */
+    bool is_blocked;      /* the next event has found no room */
     bool owes_start;      /* the subscriber doesn't know where it begins */
     uint64_t told;        /* the next position, as far as the subscriber knows */
     uint64_t tell_at_ms, retry_at_ms;
@@ -27,6 +28,8 @@ static void on_wake(void *ctx);
 static uint32_t on_reminder(void *ctx);
 static void find_start(struct ordered_source *source);
 static enum order_step push_events(struct ordered_source *source);
+static bool finish_replay(struct ordered_source *source);
+static bool owes_position(const struct ordered_source *source);
 static void tell_position(struct ordered_source *source);
 
 uint64_t ordered_source_bytes(const struct subscribe_args *args)
@@ -58,12 +61,13 @@ struct ordered_source *ordered_source_new(struct subscription *subscription,
                     .wake = on_wake,
                     .ctx = source,
                 });
-    reader_follow(&source->reader);
+    if (!subscription->owes_caught_up)
+        reader_follow(&source->reader);
     subscription->reminder = (struct reminder){.ring = on_reminder, .ctx = source};
     if (source->filters.list[0] != NULL)
         reminder_set(&subscription->hubs->reminders, &subscription->reminder,
                      order->base.now_ms + REMINDER_MS);
-    subscription->waiting = args->start.latest;
+    subscription->waiting = args->start.latest || subscription->owes_caught_up;
     order_wake(order, &source->reader.waiter);
     return source;
 }
@@ -86,15 +90,18 @@ void ordered_source_pump(struct ordered_source *source)
         return;
     if (source->owes_start)
         tell_position(source);
-    if (!source->owes_start && now_ms >= source->retry_at_ms &&
-        push_events(source) == ORDER_FAILED) {
+    enum order_step step = ORDER_PENDING;
+    if (!source->owes_start && now_ms >= source->retry_at_ms)
+        step = push_events(source);
+    if (step == ORDER_END && source->subscription->owes_caught_up && finish_replay(source))
+        step = push_events(source);
+    if (step == ORDER_FAILED) {
         reader_seek(reader, reader->config.range);
         source->retry_at_ms = now_ms + RETRY_MS;
     }
     if (now_ms < source->retry_at_ms)
         reader_alarm(reader);
-    if (source->filters.list[0] != NULL && reader->config.range.from != source->told &&
-        now_ms >= source->tell_at_ms)
+    if (owes_position(source) && now_ms >= source->tell_at_ms)
         tell_position(source);
 }
 
@@ -120,7 +127,7 @@ static uint32_t on_reminder(void *ctx)
     return 1;
 }
 
-/* LATEST begins behind the end of the store. */
+/* LATEST begins behind the end of the store. With CAUGHTUP, the first range ends there. */
 static void find_start(struct ordered_source *source)
 {
     struct subscription *subscription = source->subscription;
@@ -133,7 +140,11 @@ static void find_start(struct ordered_source *source)
     subscription->waiting = 0;
     subscription->refusal = reader->waiter.failure.text;
     const enum err err = reader->waiter.failure.err;
-    reader_seek(reader, (struct order_range){.from = source->end.position + 1, .to = POSITION_MAX});
+    const uint64_t end = source->end.position;
+    reader_seek(reader, (struct order_range){
+                            .from = source->owes_start ? end + 1 : source->told,
+                            .to = subscription->owes_caught_up ? end : POSITION_MAX,
+                        });
     ops->created(ops->ctx, subscription, err);
 }
 
@@ -146,19 +157,43 @@ static enum order_step push_events(struct ordered_source *source)
         const uint64_t credit =
             subscription->window - (subscription->cursor - subscription->acknowledged);
         const struct rec_stored_event *event;
-        if (credit == 0 || (source->reader.paused_ms != 0 &&
-                            hubs->ops.push_room(hubs->ops.ctx, subscription->owner) == NULL))
+        /* `caughtup` needs no room in the window, and no event may be left before it. */
+        const bool looks_ahead = subscription->owes_caught_up && !source->is_blocked;
+        if ((credit == 0 && !looks_ahead) ||
+            (source->reader.paused_ms != 0 &&
+             hubs->ops.push_room(hubs->ops.ctx, subscription->owner) == NULL))
             break;
-        const enum order_step step = reader_peek(&source->reader, credit, &event);
+        const enum order_step step = reader_peek(&source->reader, max_u64(credit, 1), &event);
+        source->is_blocked = step == ORDER_READY &&
+                             !push_event(subscription, &(struct live_event){.record = *event});
         if (step != ORDER_READY)
             return step;
-        if (!push_event(subscription, &(struct live_event){.record = *event}))
+        if (source->is_blocked)
             break;
         reader_pop(&source->reader);
         source->told = source->reader.config.range.from;
     }
     reader_pause(&source->reader);
     return ORDER_READY;
+}
+
+/* Sends the notice, and goes on with live events. False: there is no room. */
+static bool finish_replay(struct ordered_source *source)
+{
+    struct order_reader *reader = &source->reader;
+    if (owes_position(source))
+        tell_position(source);
+    if (owes_position(source) || !push_caught_up(source->subscription))
+        return false;
+    reader_seek(reader,
+                (struct order_range){.from = reader->config.range.from, .to = POSITION_MAX});
+    reader_follow(reader);
+    return true;
+}
+
+static bool owes_position(const struct ordered_source *source)
+{
+    return source->filters.list[0] != NULL && source->reader.config.range.from != source->told;
 }
 
 static void tell_position(struct ordered_source *source)

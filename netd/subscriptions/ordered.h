@@ -5,7 +5,8 @@
 
 /* The memory that one with these arguments takes, without the events that it holds. */
 uint64_t ordered_source_bytes(const struct subscribe_args *args);
-/* Sets subscription->waiting while its start isn't known; then tail_ops.created follows. */
+/* Sets subscription->waiting while its start, or the end for CAUGHTUP, isn't known; then
+ * tail_ops.created follows. */
 struct ordered_source *ordered_source_new(struct subscription *subscription,
                                           const struct subscribe_args *args);
 /* NULL: nothing. */

@@ -1,4 +1,5 @@
-/* The pushes `subscribe`, `position` and `message`. All messages of a subscription begin alike. */
+/* The pushes `subscribe`, `position`, `caughtup` and `message`. All messages of a subscription
+ * begin alike. */
 #include "netd/subscriptions/push.h"
 
 #include "common/assert.h"
@@ -30,23 +31,23 @@ void push_subscribed(const struct subscription *s, struct buf *out, uint64_t cou
     resp_number(out, (int64_t)count);
 }
 
-/* Up to the source. NULL: there is no room. */
-static struct buf *begin_position(const struct subscription *s)
+/* Its kind and the subscription's id, of `count` elements. NULL: there is no room. */
+static struct buf *begin_notice(const struct subscription *s, const char *kind, uint32_t count)
 {
     struct buf *out = s->active ? s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) : NULL;
     char id[UUID_TEXT_LEN];
     if (out == NULL)
         return NULL;
     uuid_format(&s->id, id);
-    resp_push(out, s->proto, 4);
-    resp_text(out, s->proto, span_str("position"));
+    resp_push(out, s->proto, count);
+    resp_text(out, s->proto, span_str(kind));
     resp_text(out, s->proto, span_of(id, sizeof id));
     return out;
 }
 
 bool push_ordered_position(const struct subscription *s, struct span key, uint64_t next)
 {
-    struct buf *out = begin_position(s);
+    struct buf *out = begin_notice(s, "position", 4);
     if (out == NULL)
         return false;
     resp_bulk(out, key);
@@ -57,7 +58,7 @@ bool push_ordered_position(const struct subscription *s, struct span key, uint64
 bool push_position(const struct subscription *s, const struct span *stream, uint32_t partition,
                    uint64_t next)
 {
-    struct buf *out = begin_position(s);
+    struct buf *out = begin_notice(s, "position", 4);
     if (out == NULL)
         return false;
     if (stream != NULL)
@@ -65,6 +66,14 @@ bool push_position(const struct subscription *s, const struct span *stream, uint
     else
         resp_number(out, partition);
     resp_number(out, (int64_t)next);
+    return true;
+}
+
+bool push_caught_up(struct subscription *s)
+{
+    if (begin_notice(s, "caughtup", 2) == NULL)
+        return false;
+    s->owes_caught_up = false;
     return true;
 }
 

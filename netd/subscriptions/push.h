@@ -12,5 +12,7 @@ bool push_position(const struct subscription *subscription, const struct span *s
                    uint32_t partition, uint64_t next);
 /* The same in the order of all events. */
 bool push_ordered_position(const struct subscription *subscription, struct span key, uint64_t next);
+/* Takes no cursor, and clears `owes_caught_up`. False: the client's buffer has no room. */
+bool push_caught_up(struct subscription *subscription);
 /* Takes the next cursor. False: the window or the client's buffer has no room. */
 bool push_event(struct subscription *subscription, struct live_event *event);

@@ -28,6 +28,7 @@ struct partition_source_args {
 
 struct subscribe_args {
     uint64_t window; /* 0: not given */
+    bool tells_caught_up;
     enum consistency consistency; /* what LATEST lies behind; the connection's */
     struct event_form form;
     struct buf filter; /* filter_word records (proto/filter.h) */

@@ -6,41 +6,15 @@
 #include "common/assert.h"
 #include "netd/resp/events.h"
 #include "netd/routing/scan_cursor.h"
+#include "netd/subscriptions/caught_up.h"
 #include "netd/subscriptions/ordered.h"
-#include "netd/subscriptions/push.h"
-#include "netd/subscriptions/tail.h"
 #include "proto/filter.h"
 
 /* A chunk asks for no more events than this, however large the window. */
 #define CHUNK_EVENTS_MAX 1000u
 
-enum source_state {
-    SOURCE_UNKNOWN, /* LATEST, before the position is known */
-    SOURCE_HISTORY,
-    SOURCE_LIVE,
-};
-
-struct source {
-    struct follower follower;
-    struct subscription *subscription;
-    enum source_state state;
-    bool waiting;      /* counted in subscription->waiting */
-    bool busy;         /* `call` is on its way */
-    bool failed;       /* its last read failed; hubs_tick tries again */
-    bool moved;        /* by events that the filter doesn't let through: `next` is to be told */
-    bool is_unchecked; /* it begins at a checkpoint that may be beyond the partition's end */
-    bool is_stream;
-    uint8_t stream_len;
-    uint64_t next;           /* position of its next event: a version or a sequence */
-    uint64_t complete_below; /* streams: events of lower sequences are delivered or unwanted */
-    struct uuid key;
-    const uint8_t *stream; /* behind the subscription's sources */
-    struct call call;
-};
-
 static void on_followed(struct follower *follower);
 static void on_live(struct follower *follower, struct live_event *events, uint64_t count);
-static void catch_up(struct source *source);
 static uint32_t on_reminder(void *ctx);
 static size_t sources_bytes(const struct subscribe_args *args);
 static bool is_hopeless(const struct subscription *subscription, uint64_t now_ms);
@@ -55,7 +29,6 @@ static void set_state(struct source *source, enum source_state state);
 static void ask_last(struct source *source);
 static void on_last(struct call *call, const struct msg *reply);
 static void pump(struct subscription *subscription);
-static void tell_position(struct source *source);
 static void read_chunk(struct source *source, uint64_t count);
 static void on_chunk(struct call *call, const struct msg *reply);
 static bool take_chunk(struct source *source, struct span list);
@@ -95,6 +68,7 @@ struct subscription *subscription_new(struct hubs *hubs, void *owner, const stru
     s->consistency = args->consistency;
     s->window = args->window != 0 ? args->window : window_default;
     s->deadline_ms = deadline_ms;
+    s->owes_caught_up = args->tells_caught_up;
     subscription_set_proto(s, proto);
     hubs->subscriptions++;
     s->bytes = subscription_bytes(args);
@@ -200,7 +174,7 @@ static bool give_up_checks(struct subscription *s)
 {
     for (uint32_t i = 0; i < s->source_count; i++) {
         struct source *source = &s->sources[i];
-        if (!source->is_unchecked || !source->busy)
+        if (!source->is_unchecked || !source->busy || source->replay.state == REPLAY_UNKNOWN)
             continue;
         s->hubs->ops.cancel(s->hubs->ops.ctx, &source->call);
         source->busy = source->is_unchecked = source->waiting = false;
@@ -241,6 +215,11 @@ static void on_followed(struct follower *follower)
 {
     struct source *source = (struct source *)follower;
     struct hub *hub = source->follower.hub;
+    if (source->replay.state == REPLAY_UNKNOWN) {
+        if (!source->busy)
+            ask_last(source);
+        return;
+    }
     switch (source->state) {
     case SOURCE_UNKNOWN:
         if (source->busy)
@@ -254,7 +233,7 @@ static void on_followed(struct follower *follower)
         set_state(source, SOURCE_LIVE);
         break;
     case SOURCE_HISTORY:
-        if (!source->is_stream && source->next >= hub->next)
+        if (!source->is_stream && source->next >= hub->next && !source_is_replaying(source))
             set_state(source, SOURCE_LIVE);
         break;
     case SOURCE_LIVE:
@@ -279,7 +258,7 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
     const struct subscription *s = source->subscription;
     if (source->state != SOURCE_LIVE)
         return;
-    catch_up(source);
+    source_catch_up(source);
     for (uint64_t i = 0; i < count; i++) {
         const struct rec_stored_event *event = &events[i].record;
         if (!wants(source, event))
@@ -297,18 +276,6 @@ static void on_live(struct follower *follower, struct live_event *events, uint64
     source->complete_below = max_u64(source->complete_below, source->follower.hub->next);
 }
 
-/* A live source moves over the events that haven't concerned it. */
-static void catch_up(struct source *source)
-{
-    const uint64_t passed = source->follower.hub->passed;
-    if (source->is_stream) {
-        source->complete_below = max_u64(source->complete_below, passed);
-    } else if (source->next < passed) {
-        source->next = passed;
-        source->moved = true;
-    }
-}
-
 static uint32_t on_reminder(void *ctx)
 {
     struct subscription *s = ctx;
@@ -319,24 +286,16 @@ static uint32_t on_reminder(void *ctx)
         const bool has_failed = source->failed;
         source->failed = false;
         if (source->state == SOURCE_LIVE)
-            catch_up(source);
-        if (source->moved)
-            tell_position(source);
-        if (has_failed && source->state == SOURCE_UNKNOWN)
+            source_catch_up(source);
+        (void)source_tell_position(source);
+        if (has_failed && source->waiting)
             on_followed(&source->follower);
         else if (has_failed)
             pump(s);
     }
+    if (s->replaying > 0)
+        pump(s);
     return s->source_count;
-}
-
-/* Of events that pass the subscriber gets the position with them. */
-static void tell_position(struct source *source)
-{
-    const struct span stream = span_of(source->stream, source->stream_len);
-    if (push_position(source->subscription, source->is_stream ? &stream : NULL,
-                      source->follower.hub->partition, source->next))
-        source->moved = false;
 }
 
 static void init_source(struct subscription *s, const struct subscribe_args *args, uint32_t i,
@@ -367,6 +326,8 @@ static void init_source(struct subscription *s, const struct subscribe_args *arg
     if (!start.latest) {
         source->next = start.position;
         source->is_unchecked = start.is_checkpoint;
+        if (s->owes_caught_up)
+            caught_up_begin(source);
         set_state(source, SOURCE_HISTORY);
     }
     if (hub->state == HUB_LIVE)
@@ -409,8 +370,8 @@ static uint64_t seen(const struct hub *hub)
     return hub->state == HUB_LIVE ? hub->next : 0;
 }
 
-/* LATEST: the last version or sequence now, complete up to the answer's watermark. In a cluster the
- * hub may not have heard yet of an event that is acknowledged. */
+/* LATEST and CAUGHTUP: the last version or sequence now, complete up to the answer's watermark. In
+ * a cluster the hub may not have heard yet of an event that is acknowledged. */
 static void ask_last(struct source *source)
 {
     struct msg *msg = &source->call.msg;
@@ -446,7 +407,13 @@ static void on_last(struct call *call, const struct msg *reply)
         return;
     }
     const struct msg_number_reply *number = &reply->u.number_reply;
-    source->next = number->present ? number->value + 1 : number->first;
+    const uint64_t end = number->present ? number->value + 1 : number->first;
+    if (source_is_replaying(source)) {
+        caught_up_set_end(source, end, number->watermark);
+        on_followed(&source->follower);
+        return;
+    }
+    source->next = end;
     source->moved = source->subscription->filter != NULL;
     set_state(source, SOURCE_HISTORY);
     meet_seam(source, false, number->watermark);
@@ -454,22 +421,32 @@ static void on_last(struct call *call, const struct msg *reply)
     pump(source->subscription);
 }
 
-/* Asks for history while window and buffer have room: from a few sources at once, in turn. */
+/* Asks for history while window and buffer have room: from a few sources at once, in turn. A
+ * replay looks ahead even with a full window: the rest before its end may all be skipped. */
 static void pump(struct subscription *s)
 {
     if (s->ordered != NULL)
         ordered_source_pump(s->ordered);
+    else
+        caught_up_tell(s);
     if (!s->active || s->reading >= SUBSCRIPTION_READS_MAX || s->history <= s->reading)
         return;
     uint64_t credit = s->window - (s->cursor - s->acknowledged);
-    if (credit == 0 || s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) == NULL)
+    if ((credit == 0 && s->replaying == 0) ||
+        s->hubs->ops.push_room(s->hubs->ops.ctx, s->owner) == NULL)
         return;
+    const bool only_replays = credit == 0 || caught_up_has_priority(s);
+    if (only_replays && credit > 0) /* the others go on if the replays lose their buckets */
+        reminder_set_punctual(&s->hubs->reminders, &s->reminder);
     for (uint32_t i = 0; i < s->source_count && s->reading < SUBSCRIPTION_READS_MAX; i++) {
         struct source *source = &s->sources[s->turn];
         s->turn = s->turn + 1 == s->source_count ? 0 : s->turn + 1;
+        if (credit == 0 && source_is_replaying(source) && source->replay.is_blocked)
+            return; /* the notice has to wait for an EACK anyway */
         if (source->state == SOURCE_HISTORY && !source->busy && !source->failed &&
-            source->follower.hub->state == HUB_LIVE)
-            read_chunk(source, min_u64(credit, CHUNK_EVENTS_MAX));
+            source->follower.hub->state == HUB_LIVE &&
+            (!only_replays || source_is_replaying(source)))
+            read_chunk(source, min_u64(max_u64(credit, 1), CHUNK_EVENTS_MAX));
     }
 }
 
@@ -489,6 +466,8 @@ static void read_chunk(struct source *source, uint64_t count)
         .watermark = UINT64_MAX,
         .need = seen(source->follower.hub),
     };
+    if (source_is_replaying(source))
+        scan.need = max_u64(scan.need, source->replay.watermark);
     if (s->filter != NULL) {
         scan.omit &= ~filter_parts(s->filter); /* they are looked at here, too */
         scan.filter = s->filter->packed;
@@ -512,13 +491,17 @@ static void on_chunk(struct call *call, const struct msg *reply)
         return;
     }
     const struct msg_events_reply *chunk = &reply->u.events_reply;
-    if (take_chunk(source, chunk->events)) {
+    source->replay.is_blocked = !take_chunk(source, chunk->events);
+    if (!source->replay.is_blocked) {
         if (source->subscription->filter != NULL && chunk->next > source->next) {
             source->next = chunk->next;
             source->moved = true;
         }
         source->next = max_u64(source->next, chunk->first);
-        meet_seam(source, chunk->more, chunk->watermark);
+        if (caught_up_end_chunk(source, chunk))
+            meet_seam(source, chunk->more, chunk->watermark);
+        else
+            fail_read(source, reply);
     }
     pump(source->subscription);
 }
@@ -533,6 +516,7 @@ static bool take_chunk(struct source *source, struct span list)
         uint64_t position = source->is_stream ? record.version : record.sequence;
         if (position < source->next)
             continue;
+        caught_up_skip_to(source, position);
         struct live_event event = {.record = record};
         hubs->rendered.len = 0;
         taken = take(source, &event);

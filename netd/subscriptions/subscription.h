@@ -25,6 +25,7 @@ struct subscription {
     LIST_ENTRY(subscription) of_creating;
     uint64_t deadline_ms;
     bool creating, active;
+    bool owes_caught_up; /* CAUGHTUP was asked for, and its push isn't sent yet */
     enum consistency consistency;
     struct event_form form;
     struct filter *filter;    /* NULL: all events */
@@ -40,6 +41,7 @@ struct subscription {
     uint32_t history; /* sources in history */
     uint32_t reading; /* of them, with a chunk on its way */
     uint32_t turn;    /* the source to read next */
+    uint32_t replaying; /* sources that haven't reached their end (caught_up.h) */
     uint32_t prefix_len;
     char prefix[64]; /* of each push, up to the cursor */
     struct source *sources;

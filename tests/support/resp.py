@@ -181,6 +181,8 @@ def is_push(frame):
     """Pushes, and in RESP2 the arrays that stand for them."""
     if isinstance(frame, Push):
         return True
+    if type(frame) is list and len(frame) == 2 and frame[0] == b"caughtup":
+        return True
     return (type(frame) is list and len(frame) in (3, 4) and isinstance(frame[0], (bytes, Simple))
             and frame[0] in (b"message", b"subscribe", b"position"))
 

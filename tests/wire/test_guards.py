@@ -232,6 +232,7 @@ MISTAKES = {
         [("EMAPPEND", KEY, "m", "E", "TAGS", "a")], [("EMAPPEND", KEY, "TAGS", "E", "m", "E")]),
     "looks like an option": (
         [("EMAPPEND", KEY, "m", "E", "expected-version", 7)], [("EMAPPEND", KEY, "m", "E", "v", "E")]),
+    "CAUGHTUP is the name of a stream": ([("ESUB", "quiet", "CAUGHTUP")], [("ESUB", "quiet", "FROM", 0, "CAUGHTUP")]),
     "TAGS is the name of a stream": ([("ESUB", "quiet", "TAGS", "a")], [("ESUB", "TAGS", "a")]),
 }
 

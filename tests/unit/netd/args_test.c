@@ -271,6 +271,8 @@ START_TEST(esub_refuses)
     esub_fails("s WINDOW 0", "number 0 must not be less than 1");
     esub_fails("s WINDOW 1 t", "unexpected string 't': expected " TAIL);
     esub_fails("s FROM 1 FROM 2", "unexpected string 'FROM': expected " TAIL);
+    esub_fails("s WINDOW 1 CAUGHTUP FROM 0", "CAUGHTUP must come after FROM");
+    esub_fails("s FROM 0 CAUGHTUP CAUGHTUP", "unexpected string 'CAUGHTUP': expected " TAIL);
     esub_fails("s PARTITION_KEY", "unexpected end of input: expected partition key");
     esub_fails("s PARTITION_KEY x", "partition key 'x' " NO_UUID);
     esub_fails("s PARTITION_KEY " KEY " PARTITION_KEY " KEY, "partition key already specified");
@@ -308,6 +310,7 @@ START_TEST(epsub_selectors)
     epsub_is("1,2 FROM 7", "1:7 2:7 ");
     epsub_is("1-3 FROM MAP 2=9 1=4 1=5 20=1", "1:5 2:9 3:L ");
     epsub_is("1-3 FROM MAP 2=9 DEFAULT 0 WINDOW 5", "1:0 2:9 3:0 ");
+    epsub_is("1-2 FROM MAP 2=9 CAUGHTUP WINDOW 5", "1:L 2:9 ");
     epsub_is("32", "partition id 32 is out of range: expected 0 to 31");
     epsub_is("0-32", "partition id 32 is out of range: expected 0 to 31");
     epsub_is("5-3", "partition id 3 is out of range: expected an ascending range within 0 to 31");

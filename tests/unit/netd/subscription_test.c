@@ -2,7 +2,8 @@
  * buffers, restarts. Whatever the interleaving, each subscription gets every event of its selection
  * from its start on, once, in order, with cursors 0, 1, 2 ..., and never more than its window
  * beyond what it acknowledged. With a filter it gets those that pass, and once a second at most the
- * position that the others have moved on. */
+ * position that the others have moved on. With CAUGHTUP it gets one notice, after the events that
+ * were stored when it began and before all later ones. */
 #include "tests/unit/netd/tail_model.h"
 #include "tests/unit/run.h"
 
@@ -48,6 +49,7 @@ static void subscribe(struct world *world, struct subscriber *s)
         .partition = (uint32_t)world_random(world, PARTITIONS),
         .stream = (uint32_t)world_random(world, STREAMS),
         .window = 1 + world_random(world, 20),
+        .asks_caught_up = world_random(world, 2) == 0,
     };
     if (world_random(world, 2) == 0) {
         s->streams = (unsigned)world_random(world, 1u << STREAMS);
@@ -55,6 +57,7 @@ static void subscribe(struct world *world, struct subscriber *s)
     }
     uint64_t end = s->stream_kind ? world->answered_versions[s->partition][s->stream]
                                   : world->answered_count[s->partition];
+    s->stored = end;
     s->start = s->latest ? end : world_random(world, end + 5);
     struct stream_source_args stream = {
         .stream = world_stream(s->stream),
@@ -63,7 +66,8 @@ static void subscribe(struct world *world, struct subscriber *s)
         .start = {.latest = s->latest, .position = s->latest ? 0 : s->start},
     };
     struct partition_source_args partition = {.partition = s->partition, .start = stream.start};
-    struct subscribe_args args = {.count = 1, .window = s->window};
+    struct subscribe_args args = {
+        .count = 1, .window = s->window, .tells_caught_up = s->asks_caught_up};
     make_filter(s, &args.filter);
     if (s->stream_kind)
         args.streams = &stream;
@@ -103,9 +107,17 @@ static void read_position(const struct world *world, struct subscriber *s, const
         from = s->latest ? s->start_limit : s->start;
     ck_assert(position > from || (s->latest && !s->started && position >= s->start));
     ck_assert_uint_ge(next_wanted(world, s, from), position);
-    ck_assert_uint_eq(++s->positions, 1);
+    ck_assert_uint_le(++s->positions, 1 + s->asks_caught_up);
     s->started = true;
     s->next = position;
+}
+
+/* The subscriber's checkpoint has reached the end, also where the last events were skipped. */
+static void read_caught_up(struct subscriber *s)
+{
+    ck_assert(s->active && s->asks_caught_up && !s->is_caught_up);
+    ck_assert_uint_ge(s->started ? s->next : s->start, s->stored);
+    s->is_caught_up = true;
 }
 
 /* Reads what was pushed and checks each message against what must come next. */
@@ -119,6 +131,11 @@ static void read_pushes(struct world *world, struct subscriber *s)
     }
     while (text < end) {
         char *next = memchr(text + 1, '>', (size_t)(end - text - 1));
+        if (strncmp(text, ">2\r\n+caughtup\r\n+01000000-", 25) == 0) {
+            read_caught_up(s);
+            text = next != NULL ? next : end;
+            continue;
+        }
         if (strncmp(text, ">4\r\n+position\r\n+01000000-", 25) == 0) {
             read_position(world, s, text);
             text = next != NULL ? next : end;
@@ -140,6 +157,7 @@ static void read_pushes(struct world *world, struct subscriber *s)
         ck_assert_uint_eq(event->version, version);
         ck_assert(passes(s, event));
         uint64_t position = s->stream_kind ? version : sequence;
+        ck_assert(!s->asks_caught_up || s->is_caught_up || position < s->start_limit);
         if (s->stream_kind)
             ck_assert_uint_eq(event->stream, s->stream);
         if (!s->started && s->latest) {
@@ -246,7 +264,7 @@ static void check_complete(struct world *world)
         struct subscriber *s = &world->subscribers[i];
         if (s->subscription == NULL)
             continue;
-        ck_assert(s->active);
+        ck_assert(s->active && s->is_caught_up == s->asks_caught_up);
         uint64_t end =
             s->stream_kind ? world->versions[s->partition][s->stream] : world->count[s->partition];
         if (s->started)
@@ -364,6 +382,81 @@ START_TEST(a_lost_tail_is_read_from_history)
 }
 END_TEST
 
+static void answer_all(struct world *world)
+{
+    for (unsigned i = 0; world->call_count + world->letter_count > 0; i++) {
+        ck_assert_uint_lt(i, 100000);
+        world_answer(world);
+        world_deliver(world);
+    }
+}
+
+static bool has_caught_up(const struct subscriber *s)
+{
+    return memmem(s->out.ptr, s->out.len, "+caughtup", strlen("+caughtup")) != NULL;
+}
+
+/* To all partitions, from their first events. */
+static struct subscriber *replay_all(struct world *world, uint64_t window)
+{
+    struct subscriber *s = &world->subscribers[0];
+    struct partition_source_args partitions[PARTITIONS] = {{.partition = 0}, {.partition = 1}};
+    struct subscribe_args args = {
+        .count = PARTITIONS, .partitions = partitions, .window = window, .tells_caught_up = true};
+    make_filter(s, &args.filter);
+    s->subscription = subscription_new(world->hubs, s, &(struct uuid){{1}}, 3, &args, 1000,
+                                       PARTITIONS, TIMEOUT_MS);
+    buf_release(&args.filter);
+    return s;
+}
+
+/* The window holds exactly the events that pass, or one less. */
+START_TEST(caught_up_needs_no_room_in_the_window)
+{
+    struct world *world = world_new((uint64_t)_i);
+    struct subscriber *s = &world->subscribers[0];
+    uint64_t wanted = 0, lacking = (uint64_t)_i % 2;
+    *s = (struct subscriber){.streams = 1, .names = 1};
+    for (unsigned i = 0; i < 100; i++)
+        world_append(world);
+    for (uint32_t p = 0; p < PARTITIONS; p++)
+        for (uint64_t i = 0; i < world->count[p]; i++)
+            wanted += passes(s, &world->log[p][i]);
+    replay_all(world, wanted - lacking);
+    answer_all(world);
+    ck_assert_int_eq(has_caught_up(s), lacking == 0);
+    subscription_acknowledge(s->subscription, 0);
+    answer_all(world);
+    ck_assert(has_caught_up(s));
+    unsubscribe(s);
+    world_free(world);
+}
+END_TEST
+
+/* Partition 0 has only new events. They get none of the window while partition 1 replays. */
+START_TEST(writers_do_not_delay_caught_up)
+{
+    struct world *world = world_new(5);
+    while (world->count[1] < 100)
+        world_append(world);
+    world->count[0] = 0;
+    struct subscriber *s = replay_all(world, 1);
+    const uint64_t stored = world->count[1];
+    answer_all(world);
+    while (world->count[0] < 1000)
+        world_append(world);
+    answer_all(world);
+    for (uint64_t cursor = 0; cursor + 1 < stored; cursor++) {
+        ck_assert(!has_caught_up(s));
+        subscription_acknowledge(s->subscription, cursor);
+        answer_all(world);
+    }
+    ck_assert(has_caught_up(s));
+    unsubscribe(s);
+    world_free(world);
+}
+END_TEST
+
 START_TEST(a_creation_ends_in_time)
 {
     struct world *world = world_new(3);
@@ -392,6 +485,8 @@ int main(void)
     tcase_add_loop_test(tcase, no_gap_and_no_repeat, 0, 4);
     tcase_add_test(tcase, acknowledging_is_bounded);
     tcase_add_test(tcase, a_lost_tail_is_read_from_history);
+    tcase_add_loop_test(tcase, caught_up_needs_no_room_in_the_window, 0, 20);
+    tcase_add_test(tcase, writers_do_not_delay_caught_up);
     tcase_add_test(tcase, a_creation_ends_in_time);
     return run_case(tcase);
 }

@@ -283,6 +283,13 @@ void world_answer(struct world *world)
                                    .u.number_reply = {.present = version > 0,
                                                       .value = version - (version > 0),
                                                       .watermark = world->count[req->partition]}};
+    } else if (call->msg.tag == TAG_sequence_req) {
+        const uint64_t count = world->count[call->msg.u.sequence_req.partition];
+        letter->msg =
+            (struct msg){.tag = TAG_number_reply,
+                         .u.number_reply = {.present = count > 0,
+                                            .value = count - (count > 0),
+                                            .watermark = count}};
     } else {
         answer_scan(world, call, letter);
         /* What was cut early may arrive late. */

@@ -48,6 +48,8 @@ struct subscriber {
     uint64_t start_limit; /* LATEST: upper bound (at the answer) */
     uint64_t next;        /* the position expected next, once the first came */
     bool started;
+    bool asks_caught_up, is_caught_up;
+    uint64_t stored; /* CAUGHTUP: the end of its source at the command */
     uint64_t cursor, acknowledged, window;
     struct buf out;
 };
