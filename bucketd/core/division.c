@@ -59,7 +59,7 @@ static bool share_changes(struct division *division, struct child *child,
                           const struct wal_entry *entry);
 static bool takes_change(struct child *child, const struct change *change);
 static enum err add_bound(struct child *child, uint64_t term, uint64_t bound);
-static enum err add_short(struct child *child, enum record_kind kind, uint64_t term,
+static enum err add_short(struct child *child, enum entry_kind kind, uint64_t term,
                           struct span body);
 static enum err open_segment(struct child *child);
 static enum err seal_segment(struct child *child);
@@ -203,7 +203,7 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
         case ENTRY_SETTLED:
             err = add_settled(division, child, entry);
             continue;
-        default:
+        case ENTRY_TX: /* it goes to one child, above */
             break;
         }
         err = ERR_INVALID;
@@ -460,7 +460,7 @@ static enum err add_bound(struct child *child, uint64_t term, uint64_t bound)
     return add_short(child, ENTRY_BOUND, term, span_of(&bound, sizeof bound));
 }
 
-static enum err add_short(struct child *child, enum record_kind kind, uint64_t term,
+static enum err add_short(struct child *child, enum entry_kind kind, uint64_t term,
                           struct span body)
 {
     const enum err err = open_segment(child);

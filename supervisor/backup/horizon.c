@@ -12,13 +12,25 @@ bool horizon_position(const struct wal_entry *entry, uint64_t *ret_position)
 {
     struct event_read first;
     struct prepare prepare;
-    if (entry->head->kind == ENTRY_TX && event_read(entry->bytes, &first))
+    switch (entry->head->kind) {
+    case ENTRY_TX:
+        if (!event_read(entry->bytes, &first))
+            break;
         *ret_position = first.view.position;
-    else if (entry->head->kind == ENTRY_PREPARE && prepare_read(entry->bytes, &prepare, NULL))
+        return true;
+    case ENTRY_PREPARE:
+        if (!prepare_read(entry->bytes, &prepare, NULL))
+            break;
         *ret_position = prepare.position;
-    else
-        return false;
-    return true;
+        return true;
+    case ENTRY_NOOP:
+    case ENTRY_CONFIG:
+    case ENTRY_GROUP:
+    case ENTRY_BOUND:
+    case ENTRY_SETTLED:
+        break;
+    }
+    return false;
 }
 
 enum err horizon_find(const struct horizon_search *search, struct horizon *ret_horizon)

@@ -188,20 +188,38 @@ static void note_part(void *ctx, const struct wal_entry *entry)
         open->has_commit = true;
 }
 
+/* False: no such entry follows a prepare as part of its transaction. */
+static bool transaction_of(const struct wal_entry *entry, struct uuid *ret_id)
+{
+    struct event_read first;
+    struct settled settled;
+    switch (entry->head->kind) {
+    case ENTRY_TX:
+        if (!event_read(entry->bytes, &first))
+            break;
+        *ret_id = first.view.transaction_id;
+        return true;
+    case ENTRY_SETTLED:
+        if (!settled_read(entry->bytes, &settled))
+            break;
+        *ret_id = settled.transaction_id;
+        return true;
+    case ENTRY_NOOP:
+    case ENTRY_CONFIG:
+    case ENTRY_GROUP:
+    case ENTRY_BOUND:
+    case ENTRY_PREPARE:
+        break;
+    }
+    return false;
+}
+
 /* The one of which this is a part or the ENTRY_SETTLED. NULL: there is none. */
 static struct unsettled_prepare *prepare_of(const struct unsettled *unsettled,
                                             const struct wal_entry *entry)
 {
-    struct event_read first;
-    struct settled settled;
     struct uuid id;
-    if (unsettled_is_empty(unsettled))
-        return NULL;
-    if (entry->head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled))
-        id = settled.transaction_id;
-    else if (entry->head->kind == ENTRY_TX && event_read(entry->bytes, &first))
-        id = first.view.transaction_id;
-    else
+    if (unsettled_is_empty(unsettled) || !transaction_of(entry, &id))
         return NULL;
     for (size_t i = 0; i < count_of(unsettled); i++) {
         if (uuid_equal(&prepare_at(unsettled, i)->transaction_id, &id))

@@ -215,29 +215,30 @@ static void on_record(void *ctx, uint64_t offset, const struct wal_record *recor
 static void on_entry(void *ctx, const struct wal_entry *entry)
 {
     const struct entry_head *head = entry->head;
-    unsigned kind = head->kind;
     printf("  @%" PRIu64 " entry %" PRIu64 ": %s, term %" PRIu64 ", bytes %zu, chain %016" PRIx64,
-           entry->offset, head->idx,
-           kind == ENTRY_TX        ? "transaction"
-           : kind == ENTRY_CONFIG  ? "configuration"
-           : kind == ENTRY_GROUP   ? "consumer groups"
-           : kind == ENTRY_BOUND   ? "bound"
-           : kind == ENTRY_PREPARE ? "prepare"
-           : kind == ENTRY_SETTLED ? "settled"
-                                   : "no-op",
-           head->term, entry->bytes.len, head->chain);
-    if (kind == ENTRY_TX)
+           entry->offset, head->idx, entry_traits(head->kind).label, head->term, entry->bytes.len,
+           head->chain);
+    switch (head->kind) {
+    case ENTRY_TX:
         dump_events(ctx, entry);
-    else if (kind == ENTRY_CONFIG)
+        break;
+    case ENTRY_CONFIG:
         dump_config(entry);
-    else if (kind == ENTRY_BOUND)
+        break;
+    case ENTRY_BOUND:
         printf(", position %" PRIu64 "\n", entry->position);
-    else if (kind == ENTRY_PREPARE)
+        break;
+    case ENTRY_PREPARE:
         dump_prepare(entry->bytes, ((const struct dump *)ctx)->payload);
-    else if (kind == ENTRY_SETTLED)
+        break;
+    case ENTRY_SETTLED:
         dump_settled(entry->bytes);
-    else
+        break;
+    case ENTRY_NOOP:
+    case ENTRY_GROUP:
         printf("\n");
+        break;
+    }
     (void)dump_changes(wal_entry_changes(entry));
 }
 

@@ -285,26 +285,6 @@ static void on_record(void *ctx, uint64_t offset, const struct wal_record *recor
     print(line);
 }
 
-static const char *kind_name(unsigned kind)
-{
-    switch (kind) {
-    case ENTRY_TX:
-        return "transaction";
-    case ENTRY_CONFIG:
-        return "configuration";
-    case ENTRY_GROUP:
-        return "groups";
-    case ENTRY_BOUND:
-        return "bound";
-    case ENTRY_PREPARE:
-        return "prepare";
-    case ENTRY_SETTLED:
-        return "settled";
-    default:
-        return "noop";
-    }
-}
-
 static void on_entry(void *ctx, const struct wal_entry *entry)
 {
     const struct entry_head *head = entry->head;
@@ -315,7 +295,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     json_t *line = begin("entry");
     put(line, "offset", entry->offset);
     put(line, "idx", head->idx);
-    put_bytes(line, "kind", span_str(kind_name(head->kind)));
+    put_bytes(line, "kind", span_str(entry_traits(head->kind).name));
     put(line, "term", head->term);
     put(line, "bytes", entry->bytes.len);
     put_hash(line, "chain", head->chain);

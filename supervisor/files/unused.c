@@ -102,7 +102,7 @@ static bool is_unused(const struct meta *meta, uint32_t bucket)
 static void on_record(void *ctx, uint64_t offset, const struct wal_record *record)
 {
     (void)offset;
-    *(bool *)ctx |= record->kind == ENTRY_TX || record->kind == ENTRY_GROUP;
+    *(bool *)ctx |= entry_traits(record->kind).is_data;
 }
 
 /* meta.json first forgets the logs, so that their absence isn't a loss, and goes last: buckets

@@ -3,7 +3,7 @@
 
 #include "common/varint.h"
 
-static uint8_t *record_begin(struct batch *batch, enum record_kind kind, size_t bound);
+static uint8_t *record_begin(struct batch *batch, uint8_t kind, size_t bound);
 static void record_end(struct batch *batch, uint32_t base, const uint8_t *end);
 
 /* --- writing --- */
@@ -41,7 +41,7 @@ struct span batch_add_copy(struct batch *batch, uint32_t base, struct span recor
 }
 
 void batch_add_short(struct batch *batch, uint32_t base, const struct wal_state *state,
-                     enum record_kind kind, struct span body, struct wal_record *ret_record)
+                     enum entry_kind kind, struct span body, struct wal_record *ret_record)
 {
     struct wal_point point = wal_state_point(state);
     uint8_t *entry = buf_reserve(&batch->bytes, RECORD_HEAD_BOUND + VARINT_BYTES_MAX + body.len);
@@ -76,10 +76,10 @@ void batch_add_cut(struct batch *batch, uint32_t base, uint64_t by_term,
 }
 
 /* These are short: their length takes one byte. */
-static uint8_t *record_begin(struct batch *batch, enum record_kind kind, size_t bound)
+static uint8_t *record_begin(struct batch *batch, uint8_t kind, size_t bound)
 {
     uint8_t *record = buf_reserve(&batch->bytes, bound);
-    record[RECORD_CRC_BYTES + 1] = (uint8_t)kind;
+    record[RECORD_CRC_BYTES + 1] = kind;
     return record + RECORD_CRC_BYTES + 2;
 }
 

@@ -34,7 +34,7 @@ struct span batch_add_copy(struct batch *batch, uint32_t base, struct span recor
 /* Adds an entry that isn't a transaction, in the state's term and behind its last entry. The
  * caller moves the state. */
 void batch_add_short(struct batch *batch, uint32_t base, const struct wal_state *state,
-                     enum record_kind kind, struct span body, struct wal_record *ret_record);
+                     enum entry_kind kind, struct span body, struct wal_record *ret_record);
 void batch_add_vote(struct batch *batch, uint32_t base, uint64_t term, uint64_t voted_for);
 /* `before`: the entry before from_idx. */
 void batch_add_cut(struct batch *batch, uint32_t base, uint64_t by_term,

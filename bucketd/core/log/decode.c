@@ -10,9 +10,13 @@
 #include "common/varint.h"
 #include "common/xxhash_inline.h"
 
-static const char *transaction_read(struct span bytes, struct wal_point *point,
-                                    struct wal_record *ret);
-static struct varint_reader fields_of(struct span record);
+static const char *short_record_read(struct span record, struct wal_point *point,
+                                     struct wal_record *ret);
+static void short_entry_read(struct varint_reader *at, uint64_t term, struct wal_point *point,
+                             struct wal_record *ret);
+static inline const char *transaction_read(struct span bytes, struct wal_point *point,
+                                           struct wal_record *ret) __attribute__((always_inline));
+static inline struct varint_reader fields_of(struct span record);
 
 /* Without snprintf, which would cost more than all else that a read of one event does here. */
 const char *wal_segment_dir(uint64_t segment, char text[static 32])
@@ -82,42 +86,20 @@ const char *wal_record_read(struct span bytes, struct wal_point *point, struct w
     uint64_t len = wal_record_len(bytes);
     if (len == 0 || len > bytes.len)
         return "record length";
-    struct varint_reader at = fields_of(span_of(bytes.ptr, len));
-    unsigned kind = at.at[-1];
-    if (kind & ENTRY_TX)
+    if (fields_of(span_of(bytes.ptr, len)).at[-1] & ENTRY_TX)
         return transaction_read(bytes, point, ret);
-    *ret = (struct wal_record){.kind = kind, .bytes = span_of(bytes.ptr, len)};
+    return short_record_read(span_of(bytes.ptr, len), point, ret);
+}
+
+static const char *short_record_read(struct span record, struct wal_point *point,
+                                     struct wal_record *ret)
+{
+    struct varint_reader at = fields_of(record);
+    const uint8_t kind = at.at[-1];
+    *ret = (struct wal_record){.kind = kind, .bytes = record};
     uint64_t first = varint_take(&at);
     if (first > WAL_NUMBER_MAX)
         return "record";
-    if (kind == ENTRY_BOUND) {
-        const uint8_t *bound = varint_take_bytes(&at, sizeof ret->position);
-        ret->position = bound != NULL ? load_u64(bound) : 0;
-        at.bad |= ret->position < POSITION_OLD_END || ret->position > POSITION_MAX;
-    }
-    struct prepare prepare = {0};
-    struct settled settled;
-    uint64_t behind = 0;
-    if (kind == ENTRY_PREPARE) {
-        at.bad |= !prepare_read(ret->bytes, &prepare, &behind);
-        ret->position = prepare.position;
-    } else if (kind == ENTRY_SETTLED) {
-        at.bad |= !settled_read(ret->bytes, &settled);
-    }
-    bool has_body = kind == ENTRY_CONFIG || kind == ENTRY_GROUP || kind == ENTRY_PREPARE ||
-                    kind == ENTRY_SETTLED;
-    if (has_body || kind == ENTRY_NOOP || kind == ENTRY_BOUND) {
-        if (!prepare.emptied)
-            behind = wal_chain(point->chain, first, bytes.ptr, len);
-        struct entry_head *head = &ret->entry;
-        *head = (struct entry_head){.len = (uint32_t)(sizeof *head + len),
-                                    .kind = (uint8_t)kind,
-                                    .idx = point->idx + 1,
-                                    .term = first,
-                                    .chain = behind};
-        *point = (struct wal_point){head->idx, head->term, head->chain};
-        return at.bad || (!has_body && at.at != at.end) ? "record" : NULL;
-    }
     if (kind == RECORD_VOTE) {
         ret->term = first;
         ret->voted_for = varint_take(&at);
@@ -129,10 +111,55 @@ const char *wal_record_read(struct span bytes, struct wal_point *point, struct w
         const uint8_t *chain = varint_take_bytes(&at, sizeof point->chain);
         point->chain = chain != NULL ? load_u64(chain) : 0;
         at.bad |= first != point->idx + 1;
+    } else if (entry_traits(kind).name[0] != '\0') {
+        short_entry_read(&at, first, point, ret);
     } else {
         return "record kind of a later version";
     }
     return at.bad || at.at != at.end ? "record" : NULL;
+}
+
+/* An entry of one record, from behind its term. A body that isn't read here is skipped. */
+static void short_entry_read(struct varint_reader *at, uint64_t term, struct wal_point *point,
+                             struct wal_record *ret)
+{
+    const enum entry_kind kind = ret->kind;
+    struct prepare prepare = {0};
+    struct settled settled;
+    uint64_t behind = 0;
+    switch (kind) {
+    case ENTRY_TX: /* transaction_read has these */
+    case ENTRY_NOOP:
+        break;
+    case ENTRY_BOUND: {
+        const uint8_t *bound = varint_take_bytes(at, sizeof ret->position);
+        ret->position = bound != NULL ? load_u64(bound) : 0;
+        at->bad |= ret->position < POSITION_OLD_END || ret->position > POSITION_MAX;
+        break;
+    }
+    case ENTRY_PREPARE:
+        at->bad |= !prepare_read(ret->bytes, &prepare, &behind);
+        ret->position = prepare.position;
+        at->at = at->end;
+        break;
+    case ENTRY_SETTLED:
+        at->bad |= !settled_read(ret->bytes, &settled);
+        at->at = at->end;
+        break;
+    case ENTRY_CONFIG:
+    case ENTRY_GROUP:
+        at->at = at->end;
+        break;
+    }
+    if (!prepare.emptied)
+        behind = wal_chain(point->chain, term, ret->bytes.ptr, ret->bytes.len);
+    struct entry_head *head = &ret->entry;
+    *head = (struct entry_head){.len = (uint32_t)(sizeof *head + ret->bytes.len),
+                                .kind = kind,
+                                .idx = point->idx + 1,
+                                .term = term,
+                                .chain = behind};
+    *point = (struct wal_point){head->idx, head->term, head->chain};
 }
 
 static const char *transaction_read(struct span bytes, struct wal_point *point,
@@ -210,17 +237,28 @@ enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_st
 struct span wal_entry_changes(const struct wal_entry *entry)
 {
     struct event_read event;
-    if (entry->head->kind == ENTRY_TX && event_has_more(entry->bytes) &&
-        event_read(entry->bytes, &event))
-        return event.acks;
     struct settled settled;
-    if (entry->head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled))
-        return settled.changes;
-    if (entry->head->kind != ENTRY_GROUP)
-        return (struct span){0};
-    struct varint_reader at = fields_of(entry->bytes);
-    (void)varint_take(&at); /* term */
-    return span_of(at.at, (size_t)(at.end - at.at));
+    switch (entry->head->kind) {
+    case ENTRY_TX:
+        if (event_has_more(entry->bytes) && event_read(entry->bytes, &event))
+            return event.acks;
+        break;
+    case ENTRY_SETTLED:
+        if (settled_read(entry->bytes, &settled))
+            return settled.changes;
+        break;
+    case ENTRY_GROUP: {
+        struct varint_reader at = fields_of(entry->bytes);
+        (void)varint_take(&at); /* term */
+        return span_of(at.at, (size_t)(at.end - at.at));
+    }
+    case ENTRY_NOOP:
+    case ENTRY_CONFIG:
+    case ENTRY_BOUND:
+    case ENTRY_PREPARE:
+        break;
+    }
+    return (struct span){0};
 }
 
 bool wal_config_read(struct span record, struct config_body *ret_body, struct span *ret_voters)

@@ -36,6 +36,26 @@ static inline bool wal_point_equal(const struct wal_point *a, const struct wal_p
     return a->idx == b->idx && a->term == b->term && a->chain == b->chain;
 }
 
+/* What an entry without events does to the stamps. */
+static inline void wal_stamps_move(struct wal_stamps *stamps, enum entry_kind kind)
+{
+    switch (kind) {
+    case ENTRY_BOUND:
+    case ENTRY_PREPARE:
+        stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);
+        stamps->open_prepares += kind == ENTRY_PREPARE;
+        break;
+    case ENTRY_SETTLED:
+        stamps->open_prepares -= stamps->open_prepares > 0;
+        break;
+    case ENTRY_TX:
+    case ENTRY_NOOP:
+    case ENTRY_CONFIG:
+    case ENTRY_GROUP:
+        break;
+    }
+}
+
 /* Moves the state behind this entry. position: as in struct wal_record. */
 static inline void wal_state_move(struct wal_state *state, const struct entry_head *head,
                                   uint64_t position, uint32_t bucket_count)
@@ -44,11 +64,8 @@ static inline void wal_state_move(struct wal_state *state, const struct entry_he
     if (head->kind == ENTRY_TX) {
         state->next_seq[slot_of(head->partition, bucket_count)] = head->first_seq + head->count;
         stamps->reached = max_u64(stamps->reached, position);
-    } else if (head->kind == ENTRY_BOUND || head->kind == ENTRY_PREPARE) {
-        stamps->reached = max_u64(stamps->reached, POSITION_OLD_END);
-        stamps->open_prepares += head->kind == ENTRY_PREPARE;
-    } else if (head->kind == ENTRY_SETTLED && stamps->open_prepares > 0) {
-        stamps->open_prepares--;
+    } else {
+        wal_stamps_move(stamps, head->kind);
     }
     stamps->high = max_u64(stamps->high, position);
     state->last_idx = head->idx;

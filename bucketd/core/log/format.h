@@ -31,7 +31,7 @@
  * segments/erased tells how far deletions are carried out in these files: an erased_header, and for
  * each partition of the bucket the first version of its `$deletions` that may not be, u64.
  *
- * A record:  crc u32 | bytes that follow (varint) | enum record_kind u8 | what the kind has
+ * A record:  crc u32 | bytes that follow (varint) | kind u8 | what the kind has
  *   ENTRY_TX       an event, see event.h; a transaction of several is several records in a row
  *   ENTRY_NOOP     term
  *   ENTRY_CONFIG   term | config_body | config_voter[voters]
@@ -59,6 +59,7 @@
 
 #include <assert.h>
 
+#include "bucketd/core/log/entry_kinds.h"
 #include "common/uuid.h"
 
 #define FORMAT_VERSION   1u
@@ -158,17 +159,9 @@ _Static_assert(sizeof(struct stored_mark) == 56, "fixed layout");
 #define MARK_ENTRIES_MAX ((1u << 30) - 1)
 #define MARK_NUMBER_MAX  ((1ull << 48) - 1)
 
-enum record_kind {
-    ENTRY_NOOP = 1,
-    ENTRY_CONFIG,
-    RECORD_VOTE,
-    RECORD_CUT,
-    ENTRY_GROUP,
-    ENTRY_BOUND,
-    ENTRY_PREPARE,
-    ENTRY_SETTLED,
-    ENTRY_TX = 0x80, /* the other bits are flags of the event */
-};
+/* The records that are no entries. entry_kinds.def has the others. */
+#define RECORD_VOTE 3u
+#define RECORD_CUT  4u
 
 #define RECORD_CRC_BYTES 4u
 /* What is before a record's fields, at most. */

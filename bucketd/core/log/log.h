@@ -77,7 +77,7 @@ struct wal_stamps {
 /* What an entry is. It travels between replicas as this and its records as they are stored. */
 struct entry_head {
     uint32_t len; /* of this and the records */
-    uint8_t kind; /* enum record_kind */
+    enum entry_kind kind;
     uint8_t reserved;
     uint16_t partition;
     uint32_t count; /* events */
@@ -92,7 +92,7 @@ struct tail_entry {
     uint64_t idx, term, chain;
     struct lsn at; /* of its records */
     uint32_t len;
-    uint8_t kind; /* enum record_kind */
+    enum entry_kind kind;
     uint32_t partition, count;
     uint64_t first_seq;
     struct wal_stamps stamps; /* behind it */
@@ -136,7 +136,7 @@ struct wal_entry {
 
 /* What a record says, or all records of a transaction together. */
 struct wal_record {
-    enum record_kind kind;
+    uint8_t kind; /* enum entry_kind, RECORD_VOTE or RECORD_CUT */
     struct span bytes;
     struct entry_head entry;  /* ENTRY_ */
     uint64_t position;        /* of a last event, or 0; of a prepare; ENTRY_BOUND: the bound */

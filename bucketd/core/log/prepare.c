@@ -17,7 +17,7 @@ _Static_assert(WAL_GROUP_BOUND + sizeof(struct stored_prepare) + 4 * (size_t)VAR
                "room for all fields");
 
 static void write_head(struct buf *out, const struct prepare *prepare, bool emptied);
-static struct varint_reader body_of(struct span record, enum record_kind kind);
+static struct varint_reader body_of(struct span record, enum entry_kind kind);
 
 void prepare_write_body(struct buf *out, const struct prepare *prepare)
 {
@@ -108,7 +108,7 @@ static void write_head(struct buf *out, const struct prepare *prepare, bool empt
 }
 
 /* What stands behind the term; nothing, where the record isn't exactly one of this kind. */
-static struct varint_reader body_of(struct span record, enum record_kind kind)
+static struct varint_reader body_of(struct span record, enum entry_kind kind)
 {
     struct varint_reader at = {.at = record.ptr, .end = record.ptr + record.len};
     (void)varint_take_bytes(&at, RECORD_CRC_BYTES);

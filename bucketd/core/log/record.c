@@ -12,8 +12,8 @@ _Static_assert(REPLICAS_MAX <= FORMAT_VOTERS_MAX, "all voters find room in a che
 
 static const struct span *event_compress(struct wal *wal, const struct wal_event *event,
                                          struct span *ret_packed);
-static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span body);
-static uint64_t append_body(struct wal *wal, enum record_kind kind, struct wal_entry *ret_entry);
+static uint64_t append_short(struct wal *wal, enum entry_kind kind, struct span body);
+static uint64_t append_body(struct wal *wal, enum entry_kind kind, struct wal_entry *ret_entry);
 static void entry_added(struct wal *wal, const struct entry_head *head, size_t len,
                         uint64_t position);
 static void record_added(const struct wal *wal);
@@ -133,7 +133,7 @@ uint64_t wal_append_settled(struct wal *wal, const struct settled *settled,
 }
 
 /* The entry whose body is in wal->compressed, which is free between two events. */
-static uint64_t append_body(struct wal *wal, enum record_kind kind, struct wal_entry *ret_entry)
+static uint64_t append_body(struct wal *wal, enum entry_kind kind, struct wal_entry *ret_entry)
 {
     const struct batch *open = &wal->open->batch;
     size_t at = open->bytes.len;
@@ -147,7 +147,7 @@ static uint64_t append_body(struct wal *wal, enum record_kind kind, struct wal_e
 }
 
 /* An entry that isn't a transaction. */
-static uint64_t append_short(struct wal *wal, enum record_kind kind, struct span body)
+static uint64_t append_short(struct wal *wal, enum entry_kind kind, struct span body)
 {
     ASSERT(!wal->damaged);
     struct wal_record record;
@@ -247,7 +247,7 @@ enum err wal_append_entry(struct wal *wal, struct span bytes, struct wal_entry *
     struct span copy = batch_add_copy(&wal->open->batch, wal->base, record.bytes);
     entry_added(wal, &head, copy.len, record.position);
     wal->copied = head;
-    wal->has_cuts |= head.kind == ENTRY_PREPARE;
+    wal->has_cuts |= entry_traits(head.kind).has_content;
     if (head.kind == ENTRY_CONFIG)
         wal_undo_config(&wal->undo, head.idx, &voters);
     *ret_entry = (struct wal_entry){

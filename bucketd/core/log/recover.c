@@ -566,7 +566,7 @@ static enum err zero_leftovers(struct wal *wal, struct wal_reader *reader, uint6
 static void recover_entry(void *ctx, const struct wal_entry *entry)
 {
     struct wal *wal = ctx;
-    wal->has_cuts |= entry->head->kind == ENTRY_PREPARE;
+    wal->has_cuts |= entry_traits(entry->head->kind).has_content;
     if (wal->callbacks.on_entry != NULL)
         wal->callbacks.on_entry(wal->callbacks.ctx, entry);
 }

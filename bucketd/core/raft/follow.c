@@ -190,7 +190,7 @@ static enum err append_one(struct raft *raft, const struct entry_head *head, str
     /* The log leaves a full segment when all its entries are committed. Where the last one is of
      * this term, acknowledgements are enough for that, and the new entry can wait. Otherwise it is
      * the new entry that commits the others, so it must be taken. */
-    bool of_clients = head->kind != ENTRY_NOOP && head->kind != ENTRY_CONFIG;
+    bool of_clients = !entry_traits(head->kind).of_raft;
     bool must = wal_last_term(wal) != wal_term(wal) || !of_clients;
     if (!must && !raft->callbacks.has_room(raft->callbacks.ctx))
         return ERR_AGAIN;

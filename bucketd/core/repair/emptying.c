@@ -183,9 +183,23 @@ static bool empty_entry(struct emptying *emptying, struct span entry, uint64_t c
     bool changed = false;
     memcpy(&head, entry.ptr, sizeof head);
     buf_clear(out, 2 * (size_t)PIECE_BYTES);
-    if (head.kind == ENTRY_PREPARE && empty_prepare(emptying, entry))
-        return emptying->minds_cuts;
-    buf_append(out, entry.ptr, head.kind == ENTRY_TX ? sizeof head : entry.len);
+    size_t kept_len = entry.len;
+    switch (head.kind) {
+    case ENTRY_TX:
+        kept_len = sizeof head;
+        break;
+    case ENTRY_PREPARE:
+        if (empty_prepare(emptying, entry))
+            return emptying->minds_cuts;
+        break;
+    case ENTRY_NOOP:
+    case ENTRY_CONFIG:
+    case ENTRY_GROUP:
+    case ENTRY_BOUND:
+    case ENTRY_SETTLED:
+        break;
+    }
+    buf_append(out, entry.ptr, kept_len);
     for (size_t at = out->len; event_read(span_of(entry.ptr + at, entry.len - at), &event);
          at += event.len) {
         const struct event_view *view = &event.view;

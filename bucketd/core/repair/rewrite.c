@@ -111,7 +111,7 @@ enum err rewrite_add_records(struct rewrite *rewrite, struct span records)
     return add_record(rewrite, &record);
 }
 
-enum err rewrite_add_short(struct rewrite *rewrite, enum record_kind kind, uint64_t term,
+enum err rewrite_add_short(struct rewrite *rewrite, enum entry_kind kind, uint64_t term,
                            struct span body)
 {
     struct wal_record record;
@@ -244,8 +244,9 @@ static enum err begin_entry(struct rewrite *rewrite, uint64_t term, size_t len)
 static void end_entry(struct rewrite *rewrite, const struct wal_record *record)
 {
     struct prepare prepare;
-    if (record->kind == ENTRY_PREPARE && prepare_read(record->bytes, &prepare, NULL))
-        rewrite->has_prepares |= !prepare.emptied;
+    if (entry_traits(record->kind).has_content)
+        rewrite->has_prepares |= record->kind != ENTRY_PREPARE ||
+                                 (prepare_read(record->bytes, &prepare, NULL) && !prepare.emptied);
     if (rewrite->entries++ == 0)
         rewrite->first_idx = record->entry.idx;
     rewrite->events += record->entry.count;

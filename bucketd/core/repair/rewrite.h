@@ -48,7 +48,7 @@ enum err rewrite_add(struct rewrite *rewrite, struct span entry) MUST_CHECK;
  * and their chain from this log. ERR_CORRUPT: its sequence doesn't follow. */
 enum err rewrite_add_records(struct rewrite *rewrite, struct span records) MUST_CHECK;
 /* A new entry that isn't a transaction; body: what stands behind its term (format.h). */
-enum err rewrite_add_short(struct rewrite *rewrite, enum record_kind kind, uint64_t term,
+enum err rewrite_add_short(struct rewrite *rewrite, enum entry_kind kind, uint64_t term,
                            struct span body) MUST_CHECK;
 /* Puts what was added on the disk. */
 enum err rewrite_sync(struct rewrite *rewrite) MUST_CHECK;

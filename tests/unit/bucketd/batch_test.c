@@ -94,8 +94,27 @@ START_TEST(no_damaged_byte_goes_unnoticed)
 }
 END_TEST
 
+/* A record of a term alone. Only a no-op is valid so, and kinds whose bodies are checked later. */
+START_TEST(kinds_keep_their_bytes)
+{
+    static const char *const names[] = {
+        [1] = "noop", "configuration", [5] = "groups", "bound", "prepare", "settled"};
+    for (uint8_t kind = 0; kind < ENTRY_TX; kind++) {
+        const uint8_t bytes[] = {0, 0, 0, 0, 2, kind, 5};
+        const bool is_known = kind >= 1 && kind <= 8;
+        struct wal_record record;
+        const char *what =
+            wal_record_read(span_of(bytes, sizeof bytes), &(struct wal_point){0}, &record);
+        const char *wrong = is_known ? "record" : "record kind of a later version";
+        ck_assert_pstr_eq(what, kind == 1 || kind == 2 || kind == 5 ? NULL : wrong);
+        ck_assert_str_eq(entry_traits(kind).name, is_known && names[kind] ? names[kind] : "");
+    }
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const all[] = {what_was_written_is_read_back, no_damaged_byte_goes_unnoticed};
+    const TTest *const all[] = {what_was_written_is_read_back, no_damaged_byte_goes_unnoticed,
+                                kinds_keep_their_bytes};
     return run_tests("batch", all, sizeof all / sizeof all[0]);
 }

@@ -16,7 +16,7 @@
 
 /* Each prepare holds one key with a part, one without, and a place. All follow from its slot. */
 struct modelled {
-    enum record_kind kind;
+    enum entry_kind kind;
     uint32_t slot, number;
 };
 

@@ -1,0 +1,32 @@
+/* The kinds of log entries and their properties, from entry_kinds.def. */
+#pragma once
+
+#include <stdbool.h>
+
+/* One byte, as it is stored and sent. One from another node may have any value until it is decoded.
+ */
+enum __attribute__((packed)) entry_kind {
+#define ENTRY(kind, byte, ...) kind = (byte),
+#include "bucketd/core/log/entry_kinds.def"
+#undef ENTRY
+};
+_Static_assert(sizeof(enum entry_kind) == 1, "fixed layout");
+
+struct entry_traits {
+    const char *name, *label;
+    bool of_raft, is_data, has_content;
+};
+
+/* Empty for a byte that is no entry's. Inline, so that a test of one property is a comparison. */
+static inline __attribute__((always_inline)) struct entry_traits entry_traits(unsigned byte)
+{
+    switch (byte) {
+#define ENTRY(kind, byte, ...)                                                                     \
+    case kind:                                                                                     \
+        return (struct entry_traits){__VA_ARGS__};
+#include "bucketd/core/log/entry_kinds.def"
+#undef ENTRY
+    default:
+        return (struct entry_traits){.name = "", .label = ""};
+    }
+}
