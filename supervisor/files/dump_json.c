@@ -8,70 +8,27 @@
 
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/index/index.h"
-#include "bucketd/core/log/log.h"
-#include "bucketd/core/log/prepare.h"
+#include "bucketd/core/log/format.h"
 #include "common/assert.h"
 #include "common/event_tags.h"
-#include "common/stream_name.h"
-#include "proto/messages.h"
-#include "supervisor/files/disk_read.h"
 
-#define CHECKPOINT_AT FORMAT_BLOCK /* the first copy */
-#define DECIMAL       10
-#define HEXADECIMAL   16
+static void on_put(struct dump_line *line, const char *key, struct dump_value value);
+static void on_end(struct dump_line *line, const char *layout, struct dump_line *parent);
+static int print_groups_file(struct span bytes);
+static bool print_changes(struct span changes);
+static enum err print_index_file(struct span bytes);
+static void on_index_line(void *ctx, const struct index_line *from);
 
-struct dump {
-    bool payload;
-    struct buf scratch;
+const struct dump_printer dump_json_printer = {
+    .form = DUMP_JSON,
+    .put = on_put,
+    .end = on_end,
+    .changes = print_changes,
+    .groups_file = print_groups_file,
+    .index_file = print_index_file,
 };
 
-static void print_header(const struct segment_header *header);
-static void print_checkpoint(struct disk *disk, struct file *file,
-                             const struct segment_header *header);
-static void print_end(const struct wal_scan_result *result);
-static void on_batch(void *ctx, const struct batch_mark *mark);
-static void on_record(void *ctx, uint64_t offset, const struct wal_record *record);
-static void on_entry(void *ctx, const struct wal_entry *entry);
-static void print_events(struct dump *dump, const struct wal_entry *entry);
-static void put_prepare(json_t *line, const struct prepare *prepare);
-static void print_prepared(const struct dump *dump, struct prepare *prepare);
-static void print_prepared_key(const struct dump *dump, struct rec_prepared_key *key);
-static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
-static bool print_changes(struct span changes);
-static void on_index_line(void *ctx, const char *text);
-static const char *add_index_name(json_t *line, const char *quote);
-static void add_index_field(json_t *line, const char *word, size_t len);
-
 /* --- values --- */
-
-static json_t *begin(const char *type)
-{
-    return json_pack("{s:s}", "type", type);
-}
-
-static void put(json_t *line, const char *name, uint64_t number)
-{
-    json_object_set_new(line, name, json_integer((json_int_t)number));
-}
-
-static void put_hash(json_t *line, const char *name, uint64_t hash)
-{
-    json_object_set_new(line, name, json_sprintf("%016lx", hash));
-}
-
-/* Left out where none is stored. */
-static void put_position(json_t *line, const char *name, uint64_t position)
-{
-    if (position != 0)
-        json_object_set_new(line, name, json_sprintf("%lu", position));
-}
-
-static void put_uuid(json_t *line, const char *name, const struct uuid *uuid)
-{
-    char text[UUID_TEXT_LEN];
-    uuid_format(uuid, text);
-    json_object_set_new(line, name, json_stringn(text, sizeof text));
-}
 
 /* {"hex":"ff00"} where they aren't UTF-8. */
 static json_t *value_of(struct span bytes)
@@ -87,43 +44,66 @@ static json_t *value_of(struct span bytes)
     return value;
 }
 
-static void put_bytes(json_t *line, const char *name, struct span bytes)
+static json_t *tags_of(struct span tags)
 {
-    json_object_set_new(line, name, value_of(bytes));
-}
-
-/* Left out where there are none. */
-static void put_tags(json_t *line, struct span tags)
-{
-    if (tags.len == 0)
-        return;
     json_t *list = json_array();
     for (struct span tag; event_tags_next(&tags, &tag);)
         json_array_append_new(list, value_of(tag));
-    json_object_set_new(line, "tags", list);
+    return list;
 }
 
-/* node + 1, or 0 for nobody. */
-static void put_vote(json_t *line, uint64_t voted_for)
+/* NULL: it is left out. */
+static json_t *json_of(struct dump_value value)
 {
-    json_object_set_new(line, "voted_for",
-                        voted_for > 0 ? json_integer((json_int_t)(voted_for - 1)) : json_null());
-}
-
-static void put_voters(json_t *line, struct span voters)
-{
-    json_t *list = json_array();
-    struct config_voter voter;
-    for (size_t at = 0; at + sizeof voter <= voters.len; at += sizeof voter) {
-        json_t *one = json_object();
-        memcpy(&voter, voters.ptr + at, sizeof voter);
-        put(one, "node", voter.node);
-        put(one, "generation", voter.generation);
-        if (voter.disk_id != 0)
-            put_hash(one, "disk", voter.disk_id);
-        json_array_append_new(list, one);
+    char uuid[UUID_TEXT_LEN];
+    switch (value.type) {
+    case DUMP_NUMBER:
+    case DUMP_TIME:
+        return json_integer((json_int_t)value.number);
+    case DUMP_HASH:
+        return json_sprintf("%016lx", value.number);
+    case DUMP_POSITION:
+        return value.number != 0 ? json_sprintf("%lu", value.number) : NULL;
+    case DUMP_VOTE:
+        return value.number != 0 ? json_integer((json_int_t)(value.number - 1)) : json_null();
+    case DUMP_FLAG:
+        return json_boolean(value.number != 0);
+    case DUMP_UUID:
+        uuid_format((const struct uuid *)value.bytes.ptr, uuid);
+        return json_stringn(uuid, sizeof uuid);
+    case DUMP_WORD:
+    case DUMP_BYTES:
+        return value_of(value.bytes);
+    case DUMP_TAGS:
+        return value.bytes.len > 0 ? tags_of(value.bytes) : NULL;
+    case DUMP_LIST:
+        return json_array();
     }
-    json_object_set_new(line, "voters", list);
+    return NULL;
+}
+
+static void put_value(json_t *line, const char *name, struct dump_value value)
+{
+    json_t *made = json_of(value);
+    if (made != NULL)
+        json_object_set_new(line, name, made);
+}
+
+static void put(json_t *line, const char *name, uint64_t number)
+{
+    put_value(line, name, dump_number(number));
+}
+
+static void put_bytes(json_t *line, const char *name, struct span bytes)
+{
+    put_value(line, name, dump_bytes(bytes));
+}
+
+/* --- lines --- */
+
+static json_t *begin(const char *type)
+{
+    return json_pack("{s:s}", "type", type);
 }
 
 /* Takes the line. In ASCII: other bytes can be commands to a terminal. */
@@ -136,307 +116,42 @@ static void print(json_t *line)
     json_decref(line);
 }
 
-static void print_problem(const char *type, const char *what)
+static void print_damage(const char *what)
 {
-    print(json_pack("{s:s, s:s}", "type", type, "what", what));
+    print(json_pack("{s:s, s:s}", "type", "damaged", "what", what));
 }
 
-/* --- data.evts --- */
-
-int dump_json_segment(const char *path, struct disk *disk, struct file *file,
-                      const struct segment_header *header, bool payload)
+static void on_put(struct dump_line *line, const char *key, struct dump_value value)
 {
-    print_header(header);
-    print_checkpoint(disk, file, header);
-    char dir[32];
-    char name[64];
-    (void)snprintf(name, sizeof name, "%s/data.evts", wal_segment_dir(header->segment, dir));
-    struct disk *one = disk_read_open_one(name, path);
-    struct dump dump = {.payload = payload};
-    struct wal_scan scan = {.ctx = &dump,
-                            .on_batch = on_batch,
-                            .on_record = on_record,
-                            .on_entry = on_entry,
-                            .on_problem = on_problem};
-    struct format_salt salt = {
-        .cluster_id = header->cluster_id, .bucket = header->bucket, .segment = header->segment};
-    struct wal_scan_result result = {0};
-    enum err err = wal_scan_segment(one, header->segment, &salt, &scan, &result);
-    disk_read_close(one);
-    buf_release(&dump.scratch);
-    if (err != ERR_OK) {
-        print_problem("stopped", err_text(err));
-        return err == ERR_CORRUPT ? 1 : 2;
-    }
-    print_end(&result);
-    return result.problems == 0 ? 0 : 1;
+    if (line->object == NULL)
+        line->object = json_object();
+    put_value(line->object, key, value);
+    if (value.type == DUMP_LIST)
+        line->list = json_object_get(line->object, key);
 }
 
-static void print_header(const struct segment_header *header)
+static void on_end(struct dump_line *line, const char *layout, struct dump_line *parent)
 {
-    json_t *line = begin("segment");
-    put(line, "segment", header->segment);
-    put_uuid(line, "cluster", &header->cluster_id);
-    put(line, "node", header->node);
-    put(line, "bucket", header->bucket);
-    put(line, "bucket_count", header->bucket_count);
-    put(line, "partition_count", header->partition_count);
-    put(line, "format", header->version);
-    put(line, "data_start", header->data_start);
-    put(line, "segment_bytes", header->segment_bytes);
-    put_hash(line, "disk", header->disk_id);
-    print(line);
-}
-
-static void print_checkpoint(struct disk *disk, struct file *file,
-                             const struct segment_header *header)
-{
-    struct checkpoint checkpoint = {0};
-    size_t got = 0;
-    enum err err =
-        disk->ops->pread(disk, file, CHECKPOINT_AT, &checkpoint, sizeof checkpoint, &got);
-    if (err != ERR_OK || got < sizeof checkpoint || checkpoint.magic != CHECKPOINT_MAGIC) {
-        on_problem(NULL, WAL_ROT, CHECKPOINT_AT, "the checkpoint is unreadable");
-        return;
-    }
-    json_t *line = begin("checkpoint");
-    json_t *partitions = json_array();
-    put(line, "term", checkpoint.term);
-    put_vote(line, checkpoint.voted_for);
-    put(line, "last_idx", checkpoint.last_idx);
-    put(line, "last_term", checkpoint.last_term);
-    put_hash(line, "chain", checkpoint.last_chain);
-    put(line, "batch", checkpoint.batch_no);
-    put(line, "events", checkpoint.events);
-    put(line, "config_idx", checkpoint.config_idx);
-    put(line, "commit_hint", checkpoint.last_idx);
-    put_position(line, "reached", wal_checkpoint_stamps(&checkpoint).reached);
-    put_position(line, "high", checkpoint.high);
-    put_voters(line, span_of(checkpoint.voter, min_u64(checkpoint.voters, FORMAT_VOTERS_MAX) *
-                                                   sizeof *checkpoint.voter));
-    for (uint32_t i = 0; i < checkpoint.partitions && i < header->partition_count; i++) {
-        struct partition_state state = {0};
-        uint64_t at = CHECKPOINT_AT + sizeof checkpoint + i * sizeof state;
-        err = disk->ops->pread(disk, file, at, &state, sizeof state, &got);
-        if (err != ERR_OK || got < sizeof state)
-            break;
-        json_t *one = json_object();
-        put(one, "partition", state.partition);
-        put(one, "next_sequence", state.next_seq);
-        json_array_append_new(partitions, one);
-    }
-    json_object_set_new(line, "partitions", partitions);
-    print(line);
-}
-
-static void print_end(const struct wal_scan_result *result)
-{
-    if (result->sealed) {
-        json_t *footer = begin("footer");
-        put(footer, "offset", result->footer.data_end);
-        put(footer, "batches", result->footer.batches);
-        put(footer, "entries", result->footer.entries);
-        put(footer, "events", result->footer.events);
-        put(footer, "first_idx", result->footer.first_idx);
-        put(footer, "last_idx", result->footer.last_idx);
-        put_hash(footer, "chain", result->footer.last_chain);
-        print(footer);
-    }
-    json_t *line = begin("end");
-    json_object_set_new(line, "sealed", json_boolean(result->sealed));
-    put(line, "offset", result->data_end);
-    put(line, "batches", result->batches);
-    put(line, "entries", result->entries);
-    put(line, "events", result->events);
-    put(line, "last_idx", result->last_idx);
-    put(line, "problems", result->problems);
-    print(line);
-}
-
-static void on_batch(void *ctx, const struct batch_mark *mark)
-{
-    (void)ctx;
-    json_t *line = begin("batch");
-    put(line, "offset", mark->offset);
-    put(line, "batch", mark->number);
-    put(line, "bytes", mark->bytes);
-    put(line, "entries", mark->entries);
-    put(line, "last_idx", mark->before.idx);
-    put(line, "last_term", mark->before.term);
-    put_hash(line, "chain", mark->before.chain);
-    put(line, "term", mark->term);
-    put_vote(line, mark->voted_for);
-    put(line, "commit_hint", mark->commit_hint);
-    print(line);
-}
-
-static void on_record(void *ctx, uint64_t offset, const struct wal_record *record)
-{
-    (void)ctx;
-    if (record->kind != RECORD_CUT && record->kind != RECORD_VOTE)
-        return;
-    json_t *line = begin(record->kind == RECORD_CUT ? "cut" : "vote");
-    put(line, "offset", offset);
-    put(line, "term", record->term);
-    if (record->kind == RECORD_CUT)
-        put(line, "from_idx", record->from_idx);
+    (void)layout;
+    if (parent != NULL)
+        json_array_append_new(parent->list, line->object);
     else
-        put_vote(line, record->voted_for);
-    print(line);
-}
-
-static void on_entry(void *ctx, const struct wal_entry *entry)
-{
-    const struct entry_head *head = entry->head;
-    struct config_body body;
-    struct span voters;
-    struct prepare prepare = {0};
-    struct settled settled;
-    json_t *line = begin("entry");
-    put(line, "offset", entry->offset);
-    put(line, "idx", head->idx);
-    put_bytes(line, "kind", span_str(entry_traits(head->kind).name));
-    put(line, "term", head->term);
-    put(line, "bytes", entry->bytes.len);
-    put_hash(line, "chain", head->chain);
-    if (head->kind == ENTRY_CONFIG && wal_config_read(entry->bytes, &body, &voters)) {
-        put_uuid(line, "group", &body.group_id);
-        put_voters(line, voters);
-    }
-    if (head->kind == ENTRY_TX)
-        put(line, "events", head->count);
-    if (head->kind == ENTRY_BOUND)
-        put_position(line, "position", entry->position);
-    if (head->kind == ENTRY_PREPARE && prepare_read(entry->bytes, &prepare, NULL))
-        put_prepare(line, &prepare);
-    if (head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled)) {
-        put_uuid(line, "transaction", &settled.transaction_id);
-        put_bytes(line, "outcome", span_str(settled.committed ? "commit" : "abort"));
-    }
-    print(line);
-    print_prepared(ctx, &prepare);
-    if (head->kind == ENTRY_TX)
-        print_events(ctx, entry);
-    (void)print_changes(wal_entry_changes(entry));
-}
-
-static void print_events(struct dump *dump, const struct wal_entry *entry)
-{
-    struct event_view event;
-    uint64_t at = 0;
-    uint32_t offset = 0;
-    while (wal_entry_event(entry, &at, &dump->scratch, &event, &offset) == ERR_OK) {
-        struct uuid key = stream_name_key(&event.partition_key, event.stream);
-        json_t *line = begin("event");
-        put(line, "offset", offset);
-        put(line, "idx", entry->head->idx);
-        put_bytes(line, "stream", event.stream);
-        put(line, "version", event.version);
-        put_bytes(line, "name", event.name);
-        put_tags(line, event.tags);
-        put_uuid(line, "id", &event.event_id);
-        put(line, "timestamp", event.timestamp_ms);
-        put(line, "partition", entry->head->partition);
-        put(line, "sequence", event.sequence);
-        put_position(line, "position", event.position);
-        put_uuid(line, "partition_key", &key);
-        put_uuid(line, "transaction", &event.transaction_id);
-        if (event.events_in_all > 0)
-            put(line, "transaction_events", event.events_in_all);
-        if (event.first > 0)
-            put(line, "first_version", event.first);
-        put(line, "metadata_bytes", event.metadata.len);
-        put(line, "payload_bytes", event.payload.len);
-        if (dump->payload) {
-            put_bytes(line, "metadata", event.metadata);
-            put_bytes(line, "payload", event.payload);
-        }
-        print(line);
-    }
-}
-
-static void put_prepare(json_t *line, const struct prepare *prepare)
-{
-    put_uuid(line, "transaction", &prepare->transaction_id);
-    put_uuid(line, "commit_event", &prepare->commit_event);
-    put_position(line, "position", prepare->position);
-    put_position(line, "deadline", prepare->deadline);
-    put(line, "allowance_ms", prepare->allowance_ms);
-    put(line, "transaction_events", prepare->events_in_all);
-    json_object_set_new(line, "emptied", json_boolean(prepare->emptied));
-}
-
-static void print_prepared(const struct dump *dump, struct prepare *prepare)
-{
-    struct rec_prepared_key key;
-    struct rec_group_acks acks;
-    struct rec_group_place place;
-    while (rec_next_prepared_key(&prepare->keys, &key) == ERR_OK)
-        print_prepared_key(dump, &key);
-    while (rec_next_group_acks(&prepare->acks, &acks) == ERR_OK) {
-        while (rec_next_group_place(&acks.places, &place) == ERR_OK) {
-            json_t *line = begin("prepared_ack");
-            put_bytes(line, "key", acks.key);
-            put_bytes(line, "group", acks.group);
-            put(line, "partition", place.partition);
-            put(line, "event", place.number);
-            print(line);
-        }
-    }
-}
-
-static void print_prepared_key(const struct dump *dump, struct rec_prepared_key *key)
-{
-    struct rec_guard guard;
-    struct rec_new_event event;
-    json_t *line = begin("prepared_key");
-    json_t *watches = json_array();
-    put_uuid(line, "partition_key", &key->partition_key);
-    while (rec_next_guard(&key->guards, &guard) == ERR_OK) {
-        json_t *one = json_object();
-        put_bytes(one, "stream", guard.stream);
-        json_array_append_new(watches, one);
-    }
-    json_object_set_new(line, "watches", watches);
-    print(line);
-    while (rec_next_new_event(&key->events, &event) == ERR_OK) {
-        line = begin("prepared_event");
-        put_bytes(line, "stream", event.stream);
-        put_bytes(line, "name", event.name);
-        put_tags(line, event.tags);
-        put_uuid(line, "id", &event.event_id);
-        put(line, "metadata_bytes", event.metadata.len);
-        put(line, "payload_bytes", event.payload.len);
-        if (dump->payload) {
-            put_bytes(line, "metadata", event.metadata);
-            put_bytes(line, "payload", event.payload);
-        }
-        print(line);
-    }
-}
-
-static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what)
-{
-    (void)ctx;
-    json_t *line = begin(kind == WAL_TORN ? "torn" : "damaged");
-    put(line, "offset", offset);
-    put_bytes(line, "what", span_str(what));
-    print(line);
+        print(line->object);
 }
 
 /* --- consumer groups --- */
 
-int dump_json_groups(struct span bytes)
+static int print_groups_file(struct span bytes)
 {
     struct snapshot_header header;
     if (bytes.len < sizeof header) {
-        print_problem("damaged", "the file is too short");
+        print_damage("the file is too short");
         return 1;
     }
     memcpy(&header, bytes.ptr, sizeof header);
     json_t *line = begin("groups");
     put(line, "last_idx", header.last_idx);
-    put_hash(line, "chain", header.last_chain);
+    put_value(line, "chain", dump_as(DUMP_HASH, header.last_chain));
     print(line);
     return print_changes(span_of(bytes.ptr + sizeof header, bytes.len - sizeof header)) ? 0 : 1;
 }
@@ -494,101 +209,39 @@ static bool print_changes(struct span changes)
         print(line);
     }
     if (reader.at.bad)
-        print_problem("damaged", "a change of consumer groups can't be read");
+        print_damage("a change of consumer groups can't be read");
     return !reader.at.bad;
-}
-
-/* --- holds --- */
-
-int dump_json_holds(struct span bytes)
-{
-    struct snapshot_header header;
-    struct stored_hold hold;
-    if (bytes.len < sizeof header || (bytes.len - sizeof header) % sizeof hold != 0) {
-        print_problem("damaged", "the file is too short");
-        return 1;
-    }
-    memcpy(&header, bytes.ptr, sizeof header);
-    json_t *line = begin("holds");
-    put(line, "last_idx", header.last_idx);
-    put_hash(line, "chain", header.last_chain);
-    print(line);
-    for (size_t at = sizeof header; at < bytes.len; at += sizeof hold) {
-        memcpy(&hold, bytes.ptr + at, sizeof hold);
-        line = begin("hold");
-        put(line, "idx", hold.idx);
-        put(line, "segment", hold.segment);
-        put_uuid(line, "transaction", &hold.transaction_id);
-        put_uuid(line, "commit_event", &hold.commit_event);
-        put_position(line, "deadline", hold.deadline);
-        print(line);
-    }
-    return 0;
 }
 
 /* --- index files --- */
 
-int dump_json_index(struct span bytes)
+static enum err print_index_file(struct span bytes)
 {
-    enum err err = index_dump(bytes, on_index_line, NULL);
-    if (err != ERR_OK)
-        print_problem("damaged", err_text(err));
-    return err == ERR_OK ? 0 : 1;
+    return index_walk(bytes, on_index_line, NULL);
 }
 
-/* stream "order-17" partition=20 versions=0..1: the type is the first word, or the first key. */
-static void on_index_line(void *ctx, const char *text)
+static json_t *json_of_index_field(const struct index_field *field)
+{
+    switch (field->type) {
+    case INDEX_FIELD_NUMBER:
+        return json_integer((json_int_t)field->number);
+    case INDEX_FIELD_HEX:
+        return json_sprintf("%0*lx", field->digits, field->number);
+    case INDEX_FIELD_RANGE:
+        return json_pack("[I, I]", (json_int_t)field->number, (json_int_t)field->last);
+    case INDEX_FIELD_UUID:
+        return json_of(dump_uuid(field->uuid));
+    }
+    return NULL;
+}
+
+static void on_index_line(void *ctx, const struct index_line *from)
 {
     (void)ctx;
-    const char *at = text + strspn(text, " ");
-    size_t type_len = strchr(at, '=') != NULL ? strcspn(at, " =") : strlen(at);
-    json_t *line = json_pack("{s:s%}", "type", at, type_len);
-    while (*at != '\0') {
-        if (*at == '"') {
-            at = add_index_name(line, at);
-        } else {
-            add_index_field(line, at, strcspn(at, " "));
-            at += strcspn(at, " ");
-        }
-        at += strspn(at, " ");
-    }
+    json_t *line = begin(from->word != NULL ? from->word : from->fields[0].key);
+    if (from->name != NULL)
+        put_bytes(line, "name", *from->name);
+    for (const struct index_field *field = from->fields; field->key != NULL; field++)
+        json_object_set_new(line, field->key, json_of_index_field(field));
     print(line);
-}
-
-/* Returns what comes behind it. Quotes and backslashes in it are \xNN, too. */
-static const char *add_index_name(json_t *line, const char *quote)
-{
-    struct buf name = {0};
-    const char *at = quote + 1;
-    while (*at != '\0' && *at != '"') {
-        uint8_t byte = (uint8_t)*at++;
-        if (byte == '\\' && strnlen(at, 3) == 3) {
-            byte = (uint8_t)strtoul((const char[]){at[1], at[2], '\0'}, NULL, HEXADECIMAL);
-            at += 3;
-        }
-        buf_append(&name, &byte, 1);
-    }
-    put_bytes(line, "name", buf_span(&name));
-    buf_release(&name);
-    return at + (*at == '"');
-}
-
-static void add_index_field(json_t *line, const char *word, size_t len)
-{
-    const char *equals = memchr(word, '=', len);
-    if (equals == NULL)
-        return;
-    char key[32];
-    char *end;
-    (void)snprintf(key, sizeof key, "%.*s", (int)(equals - word), word);
-    json_int_t number = (json_int_t)strtoull(equals + 1, &end, DECIMAL);
-    bool is_hex =
-        strcmp(key, "tag") == 0 || strcmp(key, "hash") == 0 || strcmp(key, "stretches") == 0;
-    if (end == word + len && !is_hex)
-        json_object_set_new(line, key, json_integer(number));
-    else if (strncmp(end, "..", 2) == 0)
-        json_object_set_new(
-            line, key, json_pack("[I, I]", number, (json_int_t)strtoull(end + 2, NULL, DECIMAL)));
-    else
-        put_bytes(line, key, span_of(equals + 1, (size_t)(word + len - equals - 1)));
 }

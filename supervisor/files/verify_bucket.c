@@ -65,7 +65,7 @@ static void close_index(struct walk *walk, uint64_t events);
 static void check_names(struct walk *walk);
 static void change_summary(struct walk *walk);
 static enum err summary_check_all(struct walk *walk, uint64_t first);
-static void ignore_line(void *ctx, const char *text);
+static void ignore_line(void *ctx, const struct index_line *line);
 static void on_batch(void *ctx, const struct batch_mark *mark);
 static void on_entry(void *ctx, const struct wal_entry *entry);
 static void on_cut(void *ctx, uint64_t from_idx);
@@ -515,15 +515,15 @@ static enum err summary_check_all(struct walk *walk, uint64_t first)
     walk->disk->ops->close(walk->disk, file);
     if (err != ERR_OK)
         return err;
-    err = index_dump(buf_span(&bytes), ignore_line, NULL);
+    err = index_walk(buf_span(&bytes), ignore_line, NULL);
     buf_release(&bytes);
     return err;
 }
 
-static void ignore_line(void *ctx, const char *text)
+static void ignore_line(void *ctx, const struct index_line *line)
 {
     (void)ctx;
-    (void)text;
+    (void)line;
 }
 
 /* --- problems --- */

@@ -1,5 +1,4 @@
-/* Checks all of an index's files, and prints one as text. */
-#include <stdarg.h>
+/* Checks all of an index's files, and describes one line by line. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -15,9 +14,27 @@ struct tally {
 };
 
 struct printer {
-    void (*line)(void *ctx, const char *text);
+    void (*line)(void *ctx, const struct index_line *line);
     void *ctx;
 };
+
+struct text_printer {
+    void (*line)(void *ctx, const char *text);
+    void *ctx;
+    struct buf text;
+};
+
+/* A longer line of text is cut off; only a long name with many escapes makes one. */
+#define TEXT_LEN_MAX 767u
+
+/* The arguments initialise a struct index_line. */
+#define PRINT(printer, ...) (printer)->line((printer)->ctx, &(struct index_line){__VA_ARGS__})
+#define NUMBER(name, value) {.key = (name), .type = INDEX_FIELD_NUMBER, .number = (value)}
+#define UUID(name, id)      {.key = (name), .type = INDEX_FIELD_UUID, .uuid = (id)}
+#define HEX(name, width, value)                                                                    \
+    {.key = (name), .type = INDEX_FIELD_HEX, .digits = (width), .number = (value)}
+#define RANGE(name, first, count)                                                                  \
+    {.key = (name), .type = INDEX_FIELD_RANGE, .number = (first), .last = (first) + (count) - 1}
 
 static enum err check_pages(struct index_file *file);
 static enum err check_events(struct index_file *file, struct tally *ret_tally);
@@ -30,14 +47,15 @@ static enum err check_terms_lead_to_events(struct index_files *files);
 static enum err check_fanout(struct index_file *file);
 static enum err check_list(struct index_file *file, uint32_t list, uint32_t count, uint64_t *listed,
                            struct tally *tally);
-static void print(const struct printer *printer, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
 static void print_header(const struct printer *printer, const struct index_file *file);
 static enum err print_events(const struct printer *printer, struct index_file *file);
 static enum err print_streams(const struct printer *printer, struct index_file *file);
 static enum err print_partitions(const struct printer *printer, struct index_file *file);
 static enum err print_names(const struct printer *printer, struct index_file *file);
 static enum err print_terms(const struct printer *printer, struct index_file *file);
+static void print_text(void *ctx, const struct index_line *line);
+static void format_name(struct buf *out, struct span name);
+static void format_field(struct buf *out, const struct index_field *field);
 
 enum err index_files_check(struct index_files *files)
 {
@@ -72,6 +90,15 @@ enum err index_files_check(struct index_files *files)
 
 enum err index_dump(struct span bytes, void (*line)(void *ctx, const char *text), void *ctx)
 {
+    struct text_printer printer = {.line = line, .ctx = ctx};
+    enum err err = index_walk(bytes, print_text, &printer);
+    buf_release(&printer.text);
+    return err;
+}
+
+enum err index_walk(struct span bytes, void (*line)(void *ctx, const struct index_line *line),
+                    void *ctx)
+{
     const struct printer printer = {line, ctx};
     if (bytes.len < INDEX_PAGE)
         return ERR_CORRUPT;
@@ -86,7 +113,8 @@ enum err index_dump(struct span bytes, void (*line)(void *ctx, const char *text)
     for (uint64_t page = 1; page < file.layout.pages; page++) {
         if (index_file_at(&file, page * INDEX_PAGE, INDEX_PAGE) != NULL)
             continue;
-        print(&printer, "damaged page=%lu offset=%lu", page, page * INDEX_PAGE);
+        PRINT(&printer, .word = "damaged",
+              .fields = {NUMBER("page", page), NUMBER("offset", page * INDEX_PAGE)});
         err = ERR_CORRUPT;
     }
     struct tally tally;
@@ -331,28 +359,10 @@ static enum err check_terms_lead_to_events(struct index_files *files)
     return err;
 }
 
-/* --- text
- * ----------------------------------------------------------------------------------------- */
-
-static void print(const struct printer *printer, const char *format, ...)
-{
-    char text[768];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    printer->line(printer->ctx, text);
-}
-
-static void format_uuid(const struct uuid *uuid, char text[static UUID_TEXT_LEN + 1])
-{
-    uuid_format(uuid, text);
-    text[UUID_TEXT_LEN] = '\0';
-}
+/* --- lines --- */
 
 static void print_header(const struct printer *printer, const struct index_file *file)
 {
-    char cluster[UUID_TEXT_LEN + 1];
     const struct index_header *header = &file->header;
     const char *const whats[INDEX_KINDS] = {
         [INDEX_EVENTS] = index_file_names[INDEX_EVENTS],
@@ -362,17 +372,19 @@ static void print_header(const struct printer *printer, const struct index_file 
         [INDEX_NAMES] = INDEX_NAMES_FILE,
         [INDEX_TERMS] = INDEX_TERMS_FILE,
     };
-    format_uuid(&header->cluster_id, cluster);
-    print(printer, "%s version=%u cluster=%s bucket=%lu segment=%010lu", whats[file->kind],
-          header->version, cluster, header->bucket, header->segment);
-    print(printer,
-          "events=%u keys=%u begun=%u listed=%u name_bytes=%lu file_bytes=%lu pages=%lu "
-          "bloom_lines=%lu fanout_bits=%u",
-          header->events, header->keys, header->begun, header->listed, header->name_bytes,
-          header->file_bytes, file->layout.pages, file->layout.bloom_lines,
-          file->layout.fanout_bits);
+    PRINT(printer, .word = whats[file->kind],
+          .fields = {NUMBER("version", header->version), UUID("cluster", &header->cluster_id),
+                     NUMBER("bucket", header->bucket),
+                     {.key = "segment", .digits = 10, .number = header->segment}});
+    PRINT(printer,
+          .fields = {NUMBER("events", header->events), NUMBER("keys", header->keys),
+                     NUMBER("begun", header->begun), NUMBER("listed", header->listed),
+                     NUMBER("name_bytes", header->name_bytes),
+                     NUMBER("file_bytes", header->file_bytes), NUMBER("pages", file->layout.pages),
+                     NUMBER("bloom_lines", file->layout.bloom_lines),
+                     NUMBER("fanout_bits", file->layout.fanout_bits)});
     if (header->terms > 0)
-        print(printer, "terms=%u", header->terms);
+        PRINT(printer, .fields = {NUMBER("terms", header->terms)});
 }
 
 static enum err print_events(const struct printer *printer, struct index_file *file)
@@ -383,8 +395,9 @@ static enum err print_events(const struct printer *printer, struct index_file *f
             return ERR_CORRUPT;
         for (uint32_t i = from; i < to; i++) {
             struct eidx_entry entry = event_entry(file, i);
-            print(printer, "event bucket=%u tag=%08x offset=%lu", b, entry.tag,
-                  (uint64_t)entry.position);
+            PRINT(printer, .word = "event",
+                  .fields = {NUMBER("bucket", b), HEX("tag", 8, entry.tag),
+                             NUMBER("offset", entry.position)});
         }
     }
     return ERR_OK;
@@ -398,23 +411,10 @@ static enum err print_list(const struct printer *printer, struct index_file *fil
         uint32_t position;
         if (index_file_position(file, list, count, i, &position) != ERR_OK)
             return ERR_CORRUPT;
-        print(printer, "  %s=%lu offset=%lu", what, first + i, (uint64_t)position);
+        PRINT(printer, .is_detail = true,
+              .fields = {NUMBER(what, first + i), NUMBER("offset", position)});
     }
     return ERR_OK;
-}
-
-/* Printable ASCII as it is, other bytes, quotes and backslashes as \xNN. */
-static void escape(struct span name, char text[static 4 * UINT8_MAX + 1])
-{
-    char *to = text;
-    for (size_t i = 0; i < name.len; i++) {
-        uint8_t byte = name.ptr[i];
-        if (byte >= 0x20 && byte < 0x7f && byte != '"' && byte != '\\')
-            *to++ = (char)byte;
-        else
-            to += snprintf(to, 5, "\\x%02x", byte);
-    }
-    *to = '\0';
 }
 
 static enum err print_streams(const struct printer *printer, struct index_file *file)
@@ -423,13 +423,13 @@ static enum err print_streams(const struct printer *printer, struct index_file *
         struct sidx_entry entry;
         if (index_file_stream(file, i, &entry) != ERR_OK)
             return ERR_CORRUPT;
-        char name[4 * UINT8_MAX + 1], key[UUID_TEXT_LEN + 1];
-        escape(index_file_name(file, &entry), name);
-        format_uuid(&entry.partition_key, key);
-        print(printer, "stream \"%s\" partition=%u key=%s versions=%lu..%lu", name, entry.partition,
-              key, entry.first_version, entry.first_version + entry.count - 1);
+        const struct span name = index_file_name(file, &entry);
+        PRINT(printer, .word = "stream", .name = &name,
+              .fields = {NUMBER("partition", entry.partition), UUID("key", &entry.partition_key),
+                         RANGE("versions", entry.first_version, entry.count)});
         if (entry.trimmed)
-            print(printer, "  first=%lu", index_file_first(&entry, index_file_name(file, &entry)));
+            PRINT(printer, .is_detail = true,
+                  .fields = {NUMBER("first", index_file_first(&entry, name))});
         if (print_list(printer, file, "version", entry.first_version, entry.list, entry.count) !=
             ERR_OK)
             return ERR_CORRUPT;
@@ -443,8 +443,8 @@ static enum err print_partitions(const struct printer *printer, struct index_fil
         struct pidx_entry entry;
         if (index_file_partition(file, i, &entry) != ERR_OK)
             return ERR_CORRUPT;
-        print(printer, "partition=%u sequences=%lu..%lu", entry.partition, entry.first_seq,
-              entry.first_seq + entry.count - 1);
+        PRINT(printer, .fields = {NUMBER("partition", entry.partition),
+                                  RANGE("sequences", entry.first_seq, entry.count)});
         if (print_list(printer, file, "sequence", entry.first_seq, entry.list, entry.count) !=
             ERR_OK)
             return ERR_CORRUPT;
@@ -458,20 +458,20 @@ static enum err print_names(const struct printer *printer, struct index_file *fi
     uint64_t events = 0;
     struct span before = {0};
     if (header->keys == 0 && header->events > 0) {
-        print(printer, "too many names: unknown");
+        PRINT(printer, .word = "too many names: unknown");
         return ERR_OK;
     }
-    print(printer, "stretch_bytes=%lu", header->stretch_bytes);
+    PRINT(printer, .fields = {NUMBER("stretch_bytes", header->stretch_bytes)});
     for (uint32_t i = 0; i < header->keys; i++) {
         struct nidx_entry entry;
         struct span name;
         if (index_file_named(file, i, &entry, &name) != ERR_OK ||
             (i > 0 && index_compare_names(before, name) >= 0))
             return ERR_CORRUPT;
-        char text[4 * UINT8_MAX + 1];
-        escape(name, text);
-        print(printer, "name \"%s\" events=%u bytes=%lu first_ms=%lu last_ms=%lu stretches=%016lx",
-              text, entry.events, entry.bytes, entry.first_ms, entry.last_ms, entry.stretches);
+        PRINT(printer, .word = "name", .name = &name,
+              .fields = {NUMBER("events", entry.events), NUMBER("bytes", entry.bytes),
+                         NUMBER("first_ms", entry.first_ms), NUMBER("last_ms", entry.last_ms),
+                         HEX("stretches", 16, entry.stretches)});
         events += entry.events;
         before = name;
     }
@@ -484,9 +484,64 @@ static enum err print_terms(const struct printer *printer, struct index_file *fi
         struct tidx_entry entry;
         if (index_file_term(file, i, &entry) != ERR_OK)
             return ERR_CORRUPT;
-        print(printer, "term hash=%016lx events=%u", entry.term, entry.count);
+        PRINT(printer, .word = "term",
+              .fields = {HEX("hash", 16, entry.term), NUMBER("events", entry.count)});
         if (print_list(printer, file, "candidate", 0, entry.list, entry.count) != ERR_OK)
             return ERR_CORRUPT;
     }
     return ERR_OK;
+}
+
+/* --- text --- */
+
+/* stream "order-17" partition=20 versions=0..1 */
+static void print_text(void *ctx, const struct index_line *line)
+{
+    struct text_printer *printer = ctx;
+    struct buf *out = &printer->text;
+    out->len = 0;
+    buf_printf(out, "%s%s", line->is_detail ? "  " : "", line->word != NULL ? line->word : "");
+    if (line->name != NULL)
+        format_name(out, *line->name);
+    for (const struct index_field *field = line->fields; field->key != NULL; field++) {
+        buf_printf(out, "%s%s=", field > line->fields || line->word != NULL ? " " : "", field->key);
+        format_field(out, field);
+    }
+    out->len = min_u64(out->len, TEXT_LEN_MAX);
+    buf_append(out, "", 1);
+    printer->line(printer->ctx, (const char *)out->ptr);
+}
+
+/* Printable ASCII as it is, other bytes, quotes and backslashes as \xNN. */
+static void format_name(struct buf *out, struct span name)
+{
+    buf_printf(out, " \"");
+    for (size_t i = 0; i < name.len; i++) {
+        uint8_t byte = name.ptr[i];
+        if (byte >= 0x20 && byte < 0x7f && byte != '"' && byte != '\\')
+            buf_append(out, &byte, 1);
+        else
+            buf_printf(out, "\\x%02x", byte);
+    }
+    buf_printf(out, "\"");
+}
+
+static void format_field(struct buf *out, const struct index_field *field)
+{
+    char uuid[UUID_TEXT_LEN];
+    switch (field->type) {
+    case INDEX_FIELD_NUMBER:
+        buf_printf(out, "%0*lu", field->digits, field->number);
+        break;
+    case INDEX_FIELD_HEX:
+        buf_printf(out, "%0*lx", field->digits, field->number);
+        break;
+    case INDEX_FIELD_RANGE:
+        buf_printf(out, "%lu..%lu", field->number, field->last);
+        break;
+    case INDEX_FIELD_UUID:
+        uuid_format(field->uuid, uuid);
+        buf_append(out, uuid, sizeof uuid);
+        break;
+    }
 }

@@ -237,6 +237,27 @@ void index_summary_count_in(struct index_summary *summary, uint64_t *held_by_all
 /* Gives up the memory of what was read; it is read again when it is wanted. */
 void index_summary_forget(struct index_summary *summary);
 
-/* For `sierradb dump`: prints any index file or summary as text, checking all of it. */
+#define INDEX_LINE_FIELDS_MAX 9u
+
+struct index_field {
+    const char *key;
+    enum { INDEX_FIELD_NUMBER, INDEX_FIELD_HEX, INDEX_FIELD_RANGE, INDEX_FIELD_UUID } type;
+    int digits;            /* at least so many, with leading zeros */
+    uint64_t number, last; /* last: of a range */
+    const struct uuid *uuid;
+};
+
+/* One line of `sierradb dump`. */
+struct index_line {
+    const char *word;        /* what it describes; NULL: its first key says that */
+    const struct span *name; /* of a stream or an event type; or NULL */
+    bool is_detail;          /* of the last line that isn't */
+    struct index_field fields[INDEX_LINE_FIELDS_MAX + 1]; /* up to one without a key */
+};
+
+/* Describes any index file or summary line by line, checking all of it. */
+enum err index_walk(struct span file, void (*line)(void *ctx, const struct index_line *line),
+                    void *ctx) MUST_CHECK;
+/* The same as text. */
 enum err index_dump(struct span file, void (*line)(void *ctx, const char *text),
                     void *ctx) MUST_CHECK;
