@@ -8,18 +8,20 @@ bucket_core_sources = [
   'core/events/answers.c', 'core/events/append.c', 'core/events/commit.c', 'core/events/gate.c',
   'core/events/order.c', 'core/events/query.c', 'core/events/request_queue.c', 'core/events/requests.c',
   'core/events/skips.c', 'core/events/stamps.c', 'core/events/streams.c', 'core/events/transactions.c',
-  'core/events/versions.c',
+  'core/events/bisect.c', 'core/events/needs.c', 'core/events/trims.c', 'core/events/versions.c',
+  'core/timers/table.c',
   'core/search/search.c', 'core/search/sieve.c',
   'core/consumers/acks.c', 'core/consumers/batch.c', 'core/consumers/lag.c', 'core/consumers/metrics.c',
-  'core/consumers/parked.c', 'core/consumers/tasks.c',
+  'core/consumers/decide.c', 'core/consumers/parked.c', 'core/consumers/start.c', 'core/consumers/tasks.c',
   'core/write/checks.c', 'core/write/conditions.c', 'core/write/deletes.c', 'core/write/duplicates.c',
-  'core/write/expiry.c', 'core/write/store.c',
+  'core/write/expiry.c', 'core/write/firing.c', 'core/write/picks.c', 'core/write/retention.c',
+  'core/write/max_age.c', 'core/write/schedules.c', 'core/write/store.c',
   'core/transactions/claims.c', 'core/transactions/outcome.c', 'core/transactions/overdue.c',
   'core/transactions/prepare.c', 'core/transactions/settle.c', 'core/transactions/settlements.c',
   'core/transactions/waiters.c',
   'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',
   'core/groups/give.c', 'core/groups/known.c', 'core/groups/ledger.c', 'core/groups/rules.c', 'core/groups/state.c',
-  'core/groups/chains.c', 'core/groups/tags.c', 'core/groups/wakeups.c',
+  'core/groups/chains.c', 'core/groups/free.c', 'core/groups/tags.c', 'core/groups/wakeups.c',
   'core/holds/carry.c', 'core/holds/file.c', 'core/holds/holds.c',
   'core/index/begun.c', 'core/index/bloom.c', 'core/index/catalog.c', 'core/index/check.c',
   'core/index/expect.c', 'core/index/find.c',
@@ -51,7 +53,7 @@ bucket_core_sources = [
 ]
 bucket_core_lib = static_library('bucket_core', bucket_core_sources,
   include_directories: root,
-  dependencies: [xxhash, isal, lz4, msgpack])
+  dependencies: [xxhash, isal, lz4, msgpack], link_with: proto_lib)
 
 # The same with bugs that a test can switch on (core/planted.h).
 if '-DPLANTED_BUGS' in get_option('c_args')
@@ -60,7 +62,7 @@ else
   bucket_core_planted_lib = static_library('bucket_core_planted', bucket_core_sources,
     include_directories: root,
     c_args: ['-DPLANTED_BUGS'],
-    dependencies: [xxhash, isal, lz4, msgpack],
+    dependencies: [xxhash, isal, lz4, msgpack], link_with: proto_lib,
     build_by_default: false)
 endif
 

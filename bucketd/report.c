@@ -6,7 +6,7 @@
 
 #define ENDS_NS 1000000000u
 
-/* A line for each: "group KEY,NAME lag pending parked oldest_us acknowledged". */
+/* A line for each: "group KEY,NAME lag pending parked oldest_us acknowledged delayed". */
 static void report_groups(struct bucket *bucket, struct buf *out)
 {
     struct buf records = {0};
@@ -18,8 +18,8 @@ static void report_groups(struct bucket *bucket, struct buf *out)
         group_print_word(out, info.key);
         buf_printf(out, ",");
         group_print_word(out, info.group);
-        buf_printf(out, " %lu %lu %lu %lu %lu\n", info.lag, info.pending, info.parked,
-                   info.oldest_ms * 1000, info.acknowledged);
+        buf_printf(out, " %lu %lu %lu %lu %lu %lu\n", info.lag, info.pending, info.parked,
+                   info.oldest_ms * 1000, info.acknowledged, info.delayed);
         full += info.full;
     }
     buf_printf(out, "groups_full %lu\n", full);
@@ -68,6 +68,7 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
                s.rewritten_segments, s.freed_bytes);
     buf_printf(out, "holds %lu\noldest_hold_ms %lu\nhold_waits %lu\nhold_waiters %lu\n", s.holds,
                s.oldest_hold_ms, s.hold_waits, s.hold_waiters);
+    buf_printf(out, "timers %lu\ntimers_late_us %lu\n", s.timers, s.timers_late_ms * 1000);
     report_runs(&s, out);
     report_groups(bucket, out);
     struct backup_point point;

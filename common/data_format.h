@@ -26,6 +26,8 @@ enum data_format {
     DATA_FORMAT_TAGS,         /* events with tags and their index, filters with items, conditions */
     /* Sorted runs with copies of events: an older program would leave erased content in them. */
     DATA_FORMAT_RUNS,
+    /* Settings and delays in groups, extensions of events, timers in the file `groups`. */
+    DATA_FORMAT_WORKERS,
     DATA_FORMAT_END
 };
 /* The newest that this program knows. */
@@ -41,7 +43,7 @@ static inline const char *data_format_version(unsigned format)
         [DATA_FORMAT_GROWTH] = "0.2.0",       [DATA_FORMAT_DELETION] = "0.2.0",
         [DATA_FORMAT_ORDER] = "0.3.0",        [DATA_FORMAT_ZONES] = "0.3.0",
         [DATA_FORMAT_TRANSACTIONS] = "0.3.0", [DATA_FORMAT_TAGS] = "0.3.0",
-        [DATA_FORMAT_RUNS] = "0.4.0",
+        [DATA_FORMAT_RUNS] = "0.4.0",         [DATA_FORMAT_WORKERS] = "0.4.0",
     };
     return format < DATA_FORMAT_END && versions[format] != 0 ? versions[format] : "a newer one";
 }

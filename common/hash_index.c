@@ -26,8 +26,7 @@ void hash_index_remove(struct hash_index *index, struct hash_entry *entry)
     if (entry->next != NULL)
         entry->next->prev = entry->prev;
     if (--index->count == 0) {
-        free((void *)index->cells);
-        *index = (struct hash_index){.seed = index->seed};
+        hash_index_release(index);
     } else if (index->cell_count > CELLS_MIN && index->count < index->cell_count / 16) {
         resize(index, index->cell_count / 2);
     }
@@ -41,6 +40,31 @@ struct hash_entry *hash_index_first(const struct hash_index *index, uint64_t key
 struct hash_entry *hash_index_next(const struct hash_entry *entry)
 {
     return find(entry->next, entry->key);
+}
+
+struct hash_entry *hash_index_each(const struct hash_index *index, const struct hash_entry *after)
+{
+    if (after != NULL && after->next != NULL)
+        return after->next;
+    size_t i = after != NULL ? (size_t)(cell_of(index, after->key) - index->cells) + 1 : 0;
+    while (i < index->cell_count && index->cells[i] == NULL)
+        i++;
+    return i < index->cell_count ? index->cells[i] : NULL;
+}
+
+void hash_index_reserve(struct hash_index *index, size_t count)
+{
+    size_t cell_count = CELLS_MIN;
+    while (cell_count < count)
+        cell_count *= 2;
+    if (count > index->cell_count)
+        resize(index, cell_count);
+}
+
+void hash_index_release(struct hash_index *index)
+{
+    free((void *)index->cells);
+    *index = (struct hash_index){.seed = index->seed};
 }
 
 static void resize(struct hash_index *index, size_t cell_count)

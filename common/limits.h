@@ -35,8 +35,22 @@
 #define GROUP_PENDING_MAX   100000u
 /* Events in one answer, and ids in one request to a bucket. */
 #define GROUP_EVENTS_MAX 1000u
-/* Groups that a node has figures for: each is five series in Prometheus. */
+/* Groups that a node has figures for: each is six series in Prometheus. */
 #define GROUP_FIGURES_MAX 100u
+/* A group's own settings. A shorter lease would end before most replies are read. A delayed event
+ * stays pending, so longer waits are for schedules. */
+#define GROUP_LEASE_MS_MIN     100u
+#define GROUP_WAIT_MS_MAX      (7ull * 24 * 3600 * 1000)
+#define GROUP_DELIVERIES_MAX   1000000u
+#define GROUP_FILTER_BYTES_MAX 4096u
+
+/* --- Timers: each replica keeps them in memory, and writes them with each segment ------------ */
+/* In one bucket: schedules that wait, and streams with a retention of their own. */
+#define TIMERS_MAX 1000000u
+/* How far ahead a schedule may be due: ten years. */
+#define SCHEDULE_AHEAD_MS_MAX (3653ull * 24 * 3600 * 1000)
+/* Of XCFGSET's MAXAGE: a hundred years. */
+#define RETENTION_AGE_S_MAX (36525ull * 24 * 3600)
 
 /* --- Topology: ids are u16 on the wire ------------------------------------------------------- */
 #define PARTITION_COUNT_MAX 65535u

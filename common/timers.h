@@ -6,7 +6,8 @@
 
 /* Zeroed but for `fire`, it isn't set. It must not move while it is. */
 struct timer {
-    /* It isn't set any more. It may be freed, or set again for a later time than now_ns. */
+    /* It isn't set any more. It may be freed, or set again for a later time than now_ns.
+     * Only timers_fire calls it. */
     void (*fire)(struct timer *timer, uint64_t now_ns);
     uint64_t at_ns;
     size_t place; /* in the heap + 1; 0: none */
@@ -20,6 +21,12 @@ struct timers {
 static inline bool timers_are_set(const struct timers *timers)
 {
     return timers->heap.len > 0;
+}
+
+/* The earliest one; NULL: none is set. */
+static inline struct timer *timers_first(const struct timers *timers)
+{
+    return timers_are_set(timers) ? BUF_ITEMS(struct timer *, &timers->heap)[0] : NULL;
 }
 
 /* In place of its earlier time. UINT64_MAX cancels it. */

@@ -8,6 +8,8 @@
 #include "netd/commands/block.h"
 #include "netd/commands/sentinel.h"
 
+#define TELL_TIME_EVERY_MS 1000u
+
 static void find_overloads(struct netd *netd, uint64_t now_ms);
 static void find_faults(struct netd *netd);
 static void ask_for_format(struct netd *netd, uint64_t now_ms);
@@ -104,10 +106,7 @@ static void random_id(void *ctx, uint8_t bytes[static 16])
 static struct clock_reading read_clocks(void *ctx)
 {
     const struct netd *netd = ctx;
-    struct netd_env *env = netd->world.env;
-    return (struct clock_reading){
-        .wall_ns = netd_env_wall_ns(env),
-        .monotonic_ns = config_has_others(netd->services.config) ? netd_env_ns(env) : 0};
+    return services_read_clocks(&netd->services);
 }
 
 static struct buf *supervisor_outbox(void *ctx)
@@ -118,6 +117,7 @@ static struct buf *supervisor_outbox(void *ctx)
 
 static void on_link_state(void *ctx, uint64_t link, bool up)
 {
+    ((struct netd *)ctx)->tell_time_at_ms = 0;
     msg_pack_link_state(supervisor_outbox(ctx), &(struct msg_link_state){.link = link, .up = up});
 }
 
@@ -417,6 +417,23 @@ void netd_print_stats(struct netd *netd, struct buf *out)
     cluster_print_stats(netd->services.cluster, out);
 }
 
+/* A leader's own clock may be wrong, and would fire schedules early. */
+static void tell_time(struct netd *netd, uint64_t now_ms)
+{
+    const struct services *services = &netd->services;
+    if (services->formats.own < DATA_FORMAT_WORKERS || !config_has_others(services->config) ||
+        now_ms < netd->tell_time_at_ms)
+        return;
+    const uint64_t time_ns = node_clock_time_ns(router_clock(services->router), read_clocks(netd));
+    const struct msg msg = {.tag = TAG_cluster_time,
+                            .u.cluster_time.time_ms = time_ns / POSITIONS_PER_MS};
+    if (time_ns == 0)
+        return;
+    for (uint32_t bucket = 0; bucket < services->config->bucket.count; bucket++)
+        router_tell(services->router, bucket, services->config->node.index, &msg);
+    netd->tell_time_at_ms = now_ms + TELL_TIME_EVERY_MS;
+}
+
 void netd_tick(struct netd *netd)
 {
     const struct services *services = &netd->services;
@@ -429,6 +446,7 @@ void netd_tick(struct netd *netd)
     if (netd->wanted_format > netd->services.formats.ready)
         ask_for_format(netd, now);
     formats_tick(&netd->services.formats);
+    tell_time(netd, now);
     positions_tick(&netd->services.positions, now);
     subscriptions_tick(services->hubs, now);
     hubs_tick(services->hubs, now);

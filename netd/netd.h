@@ -34,6 +34,7 @@ struct netd {
     } heads;                /* that show whether the store is new */
     bool has_rules;         /* deletion.rules */
     uint64_t wanted_format; /* that the configuration needs */
+    uint64_t tell_time_at_ms; /* to the local buckets */
     uint64_t stop_at_ms;    /* loop time: leave, whatever is in flight */
     bool has_stopped;       /* its process is to end */
 };

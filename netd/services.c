@@ -13,3 +13,17 @@ const uint8_t *services_random(struct services *services, size_t len)
     services->random_left -= len;
     return services->random + services->random_left;
 }
+
+struct clock_reading services_read_clocks(const struct services *services)
+{
+    return (struct clock_reading){
+        .wall_ns = netd_env_wall_ns(services->env),
+        .monotonic_ns = config_has_others(services->config) ? netd_env_ns(services->env) : 0};
+}
+
+uint64_t services_time_ms(const struct services *services)
+{
+    const struct clock_reading now = services_read_clocks(services);
+    const uint64_t time_ns = node_clock_time_ns(router_clock(services->router), now);
+    return (time_ns != 0 ? time_ns : now.wall_ns) / POSITIONS_PER_MS;
+}

@@ -61,5 +61,10 @@ static inline uint64_t services_wall_ms(const struct services *services)
     return netd_env_wall_ns(services->env) / 1000000;
 }
 
+/* This machine's clocks, for the router's. */
+struct clock_reading services_read_clocks(const struct services *services);
+/* The time that most nodes' clocks have reached; this node's, while that isn't known. */
+uint64_t services_time_ms(const struct services *services);
+
 /* From a refilled buffer. */
 const uint8_t *services_random(struct services *services, size_t len);

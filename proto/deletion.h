@@ -1,8 +1,8 @@
 /* Deletions, as netd asks for them and as clients read them. docs/deletion.md has their rules.
  *
- * XDEL, DEL and XTRIM are appends of one event to the stream `$deletions` of the partition. netd
- * writes its name and its payload, which says who asked. The leader finds out what goes, and writes
- * that as the event's metadata:
+ * XDEL, DEL, XTRIM and their like are appends of one event to the stream `$deletions` of the
+ * partition. netd writes its name and its payload, which says who asked. The leader finds out what
+ * goes, and writes that as the event's metadata:
  *
  *   {"entry":812,"streams":[{"stream":"person-7","erased":[3,5]}]}
  *   {"entry":813,"streams":[{"stream":"person-8","first":6,"erased_below":6}]}
@@ -20,9 +20,10 @@
 /* The name of an event that has lost its own, with its metadata and its payload. */
 #define ERASED_NAME "$erased"
 /* The names of the events of `$deletions`. */
-#define DELETION_NAME_ERASED  "Erased"  /* XDEL */
-#define DELETION_NAME_DELETED "Deleted" /* DEL */
-#define DELETION_NAME_TRIMMED "Trimmed" /* XTRIM, and rules by age */
+#define DELETION_NAME_ERASED     "Erased"     /* XDEL, XDELEX, XACKDEL */
+#define DELETION_NAME_DELETED    "Deleted"    /* DEL */
+#define DELETION_NAME_TRIMMED    "Trimmed"    /* XTRIM, and rules by age */
+#define DELETION_NAME_CONFIGURED "Configured" /* XCFGSET */
 
 /* Of a placeholder. It reads as a deletion in no stream, also to older versions. */
 #define DELETION_PLACEHOLDER_METADATA "{\"entry\":1,\"streams\":[]}"
@@ -40,11 +41,22 @@
     "age, use deletion.rules"
 
 enum deletion_kind {
-    DELETION_KEEP,   /* all but the newest `number` events are trimmed */
-    DELETION_BELOW,  /* the versions below `number` are trimmed */
-    DELETION_STREAM, /* all events are trimmed, and erased */
-    DELETION_EVENTS, /* `versions` are erased */
+    DELETION_KEEP,      /* all but the newest `number` events are trimmed */
+    DELETION_BELOW,     /* the versions below `number` are trimmed */
+    DELETION_STREAM,    /* all events are trimmed, and erased */
+    DELETION_EVENTS,    /* `versions` are erased */
+    DELETION_CONFIGURE, /* the stream's retention: `number` events, `max_age_s`; both 0: none */
 };
+
+enum deletion_flags {
+    DELETION_ACKED = 1, /* what a consumer group still needs stays */
+    /* Of DELETION_EVENTS: */
+    DELETION_DEQUEUES = 2,     /* the stream then begins behind its leading erased events */
+    DELETION_ACKNOWLEDGES = 4, /* only events that are pending in `group`: it acknowledges them */
+};
+
+/* What has become of a version that was to be erased. */
+enum deletion_outcome { OUTCOME_NO_EVENT, OUTCOME_ERASED, OUTCOME_NEEDED };
 
 /* The partition key of a partition's `$deletions`: all ones, but for the bits of uuid_hash. */
 static inline struct uuid deletions_key(uint32_t partition)

@@ -236,6 +236,7 @@ static bool hides_deletion(const struct filter *filter, struct span stream, stru
     }
     return span_equal(name, span_str(DELETION_NAME_ERASED)) ||
            span_equal(name, span_str(DELETION_NAME_DELETED)) ||
+           span_equal(name, span_str(DELETION_NAME_CONFIGURED)) ||
            span_equal(name, span_str(DELETION_NAME_TRIMMED));
 }
 

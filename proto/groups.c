@@ -1,8 +1,9 @@
-/* Places of events as they travel, and names in lines of figures. */
+/* Places of events as they travel, settings, and names in lines of figures. */
 #include "proto/groups.h"
 
 #include "common/limits.h"
 #include "common/utf8.h"
+#include "proto/filter.h"
 
 int place_order(const void *a, const void *b)
 {
@@ -23,6 +24,22 @@ bool place_next(struct span *list, struct group_place *ret_place)
     *ret_place =
         (struct group_place){.partition = (uint32_t)record.partition, .number = record.number};
     return true;
+}
+
+bool group_config_read(struct span list, struct rec_group_config *ret_config)
+{
+    *ret_config = (struct rec_group_config){0};
+    if (list.len == 0)
+        return true;
+    struct filter *filter = NULL;
+    const bool is_valid = rec_next_group_config(&list, ret_config) == ERR_OK &&
+                          filter_new(ret_config->filter, &filter) == ERR_OK &&
+                          (filter == NULL || !filter->has_key);
+    filter_free(filter);
+    return is_valid && ret_config->lease_ms <= GROUP_WAIT_MS_MAX &&
+           ret_config->deliveries_max <= GROUP_DELIVERIES_MAX &&
+           ret_config->backoff_first_ms <= ret_config->backoff_max_ms &&
+           ret_config->backoff_max_ms <= GROUP_WAIT_MS_MAX;
 }
 
 void group_print_word(struct buf *out, struct span text)

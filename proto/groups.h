@@ -6,7 +6,7 @@
 /* Each with the fields that count beside key and group, and with what is answered. Only a leader
  * answers, but for GROUP_COUNT. */
 enum group_op {
-    GROUP_CREATE,        /* number: the first event, or GROUP_AT_END. count: 1, it is new */
+    GROUP_CREATE,        /* number: the first event, or GROUP_AT_END; config. count: 1, it is new */
     GROUP_MOVE,          /* number: as above */
     GROUP_DESTROY,       /* count: 1, it was there */
     GROUP_ADD_CONSUMER,  /* consumer. count: 1, it is new */
@@ -18,7 +18,8 @@ enum group_op {
     GROUP_CLAIM,         /* consumer, places, idle_ms, bytes. found: stored_event or group_place */
     GROUP_LIST,          /* places: from, up to before; idle_ms, count. found: group_pending */
     GROUP_INFO,          /* found: group_info */
-    GROUP_COUNT,         /* only key. count: its groups */
+    GROUP_COUNT,         /* only key. count: its groups; found: its stream_retention, if any */
+    GROUP_CONFIGURE,     /* config; number: enum group_setting. found: group_config */
     GROUP_OPS
 };
 
@@ -30,7 +31,13 @@ enum group_flags {
     GROUP_ALL = 16,        /* INFO: all groups of the key; of the bucket, where that is empty */
     GROUP_GENTLE = 32,     /* READ: appends arrive at the node, for whichever bucket */
     GROUP_WAKE = 64,       /* READ: consumers wait at the asker, which wants a group_news */
+    GROUP_TAKE_IDLE = 128, /* READ: also events that have been idle for `idle_ms` */
+    GROUP_DELAY = 256,     /* NACK: they wait for `idle_ms`, in place of the group's backoff */
+    GROUP_AFTER_POSITION = 512, /* CREATE, MOVE: it begins behind the position `number` */
 };
+
+/* What GROUP_CONFIGURE changes. */
+enum group_setting { SETTING_LEASE = 1, SETTING_DELIVERIES = 2, SETTING_BACKOFF = 4 };
 
 enum nack_mode { NACK_SILENT, NACK_FAIL, NACK_FATAL };
 
@@ -70,8 +77,18 @@ bool place_next(struct span *list, struct group_place *ret_place);
 /* The request may change a group. */
 static inline bool group_op_writes(uint64_t op)
 {
-    return op < GROUP_LIST;
+    return op < GROUP_LIST || op == GROUP_CONFIGURE;
 }
+
+/* 0: a read without GROUP_TAKE_IDLE; else 1 + its idle time. Consumers that differ in this wait for
+ * different things, so each kind is woken on its own. */
+static inline uint64_t group_claim_of(const struct msg_group_req *req)
+{
+    return (req->flags & GROUP_TAKE_IDLE) != 0 ? req->idle_ms + 1 : 0;
+}
+
+/* An empty list is all defaults. False: it can't be read, or is beyond the limits. */
+bool group_config_read(struct span list, struct rec_group_config *ret_config);
 
 /* A key or a name as a word in a line of figures: control characters, the space and % , = are
  * written as %XX. So is all beyond ASCII, where it isn't UTF-8. */

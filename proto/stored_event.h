@@ -28,6 +28,7 @@ struct rec_stored_event {
     uint32_t transaction_events; /* in all parts of its transaction; 0: unknown */
     struct span stream, name, metadata, payload;
     struct span tags; /* common/event_tags.h */
+    struct span extensions; /* proto/extensions.h: those that are content */
 };
 
 /* In a head's flags: 8 bytes with the position stand behind the payload. Only logs of
@@ -38,9 +39,13 @@ struct rec_stored_event {
 #define STORED_COUNT_SHIFT 1u
 #define STORED_COUNT_LONG  127u
 /* The other 24 bits are the length of its tags, which end the record. Only logs of DATA_FORMAT_TAGS
- * have any. */
-#define STORED_TAGS_SHIFT 8u
-_Static_assert(EVENT_TAGS_BYTES_MAX <= UINT32_MAX >> STORED_TAGS_SHIFT, "the length fits");
+ * have any. Extensions count as a part of them, and come first: a 0, which no tag has, their length
+ * as u16, and their bytes. Only logs of DATA_FORMAT_WORKERS have any. */
+#define STORED_TAGS_SHIFT      8u
+#define STORED_EXTENSIONS_HEAD 3u
+_Static_assert(EVENT_TAGS_BYTES_MAX + STORED_EXTENSIONS_HEAD + UINT16_MAX <= UINT32_MAX >>
+                   STORED_TAGS_SHIFT,
+               "the length fits");
 
 struct stored_event_head {
     struct uuid event_id, partition_key, transaction_id;
@@ -62,7 +67,10 @@ static inline uint32_t stored_event_flags(const struct rec_stored_event *event)
     uint32_t count = event->transaction_events;
     if (count >= STORED_COUNT_LONG)
         count = event->position != 0 ? STORED_COUNT_LONG : 0;
-    return (uint32_t)event->tags.len << STORED_TAGS_SHIFT | count << STORED_COUNT_SHIFT |
+    size_t tags_len = event->tags.len;
+    if (event->extensions.len > 0)
+        tags_len += STORED_EXTENSIONS_HEAD + event->extensions.len;
+    return (uint32_t)tags_len << STORED_TAGS_SHIFT | count << STORED_COUNT_SHIFT |
            (event->position != 0 ? STORED_POSITION : 0);
 }
 
@@ -112,6 +120,14 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
         memcpy(to, &event->position, sizeof event->position);
     if (stored_event_short_count(&head) == STORED_COUNT_LONG)
         memcpy(to + sizeof event->position, &event->transaction_events, sizeof(uint32_t));
+    if (head.flags >> STORED_TAGS_SHIFT == 0)
+        return;
+    to = out->ptr + out->len - (head.flags >> STORED_TAGS_SHIFT);
+    if (event->extensions.len > 0) {
+        to[0] = 0;
+        memcpy(to + 1, &(uint16_t){(uint16_t)event->extensions.len}, sizeof(uint16_t));
+        memcpy(to + STORED_EXTENSIONS_HEAD, event->extensions.ptr, event->extensions.len);
+    }
     if (event->tags.len > 0)
         memcpy(out->ptr + out->len - event->tags.len, event->tags.ptr, event->tags.len);
 }
@@ -151,6 +167,14 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         .payload = span_of(payload, head.payload_len),
         .tags = span_of(tags, tags_len),
     };
+    if (tags_len >= STORED_EXTENSIONS_HEAD && tags[0] == 0) {
+        const size_t taken = STORED_EXTENSIONS_HEAD + (tags[1] | (size_t)tags[2] << 8);
+        if (taken > tags_len)
+            return ERR_TRUNCATED;
+        ret_event->extensions =
+            span_of(tags + STORED_EXTENSIONS_HEAD, taken - STORED_EXTENSIONS_HEAD);
+        ret_event->tags = span_of(tags + taken, tags_len - taken);
+    }
     *list = span_of(list->ptr + len, list->len - len);
     return ERR_OK;
 }

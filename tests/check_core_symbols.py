@@ -15,7 +15,8 @@ import sys
 # What a core may call besides the project's own functions and these libraries' pure ones.
 DENIED = re.compile(r"""^(?:
     # time
-    clock(_.*)?|time|gettimeofday|nanosleep|usleep|sleep|timer_.*|timerfd_.*|localtime.*|mktime|ftime|
+    clock(_.*)?|time|gettimeofday|nanosleep|usleep|sleep|timer_(create|delete|[gs]ettime|getoverrun)|
+    timerfd_.*|localtime.*|mktime|ftime|
     # randomness
     s?rand(om)?(_r)?|[dejlmn]rand48|arc4random.*|getrandom|getentropy|RAND_.*|
     # threads and processes

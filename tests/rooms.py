@@ -28,7 +28,7 @@ ROOMS = {
                      " netd/transactions netd/routing netd/resp bucketd/core/planted.h"
                      " netd/commands/args netd/commands/exec/exec.h netd/commands/groups/work.h"
                      " netd/commands/order/ordered.h",
-    "netd/commands/args": "netd/commands/args.h netd/order",
+    "netd/commands/args": "netd/commands/args.h netd/order netd/resp/entry.h",
     "netd/commands/groups": "netd/commands netd/commands/args netd/resp bucketd/core/planted.h",
     "netd/commands/exec": "netd/commands netd/commands/args netd/commands/groups/acks.h bucketd/core/planted.h",
     "netd/commands/order": "netd/commands netd/commands/args netd/order",
@@ -45,8 +45,9 @@ ROOMS = {
     "bucketd/core/deletion": "bucketd/core/index bucketd/core/log",
     "bucketd/core/repair": "bucketd/core/env.h bucketd/core/deletion bucketd/core/holds bucketd/core/index"
                            " bucketd/core/log bucketd/core/runs",
+    "bucketd/core/timers": "bucketd/core/planted.h bucketd/core/log",
     "bucketd/core/groups": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
-                           " bucketd/core/index/segment_files.h",
+                           " bucketd/core/index/segment_files.h bucketd/core/timers",
     "bucketd/core/derived": "bucketd/core/deletion bucketd/core/groups bucketd/core/holds bucketd/core/index"
                             " bucketd/core/log",
     "bucketd/core/holds": "bucketd/core/env.h bucketd/core/planted.h bucketd/core/log"
@@ -57,7 +58,7 @@ ROOMS = {
     "bucketd/core/search": "bucketd/core/events/events.h bucketd/core/events/commit.h bucketd/core/index"
                            " bucketd/core/log bucketd/core/scan",
     "bucketd/core/consumers": "bucketd/core/events/events.h bucketd/core/events/skips.h bucketd/core/groups",
-    "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/log",
+    "bucketd/core/write": "bucketd/core/consumers/consumers.h bucketd/core/events/needs.h bucketd/core/log",
     "bucketd/core/transactions": "bucketd/core/write/write.h bucketd/core/log",
     # It keeps its place among the events, but drives the folders that build on them.
     "bucketd/core/events/append.h": "bucketd/core/transactions/transactions.h",

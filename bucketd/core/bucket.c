@@ -202,7 +202,10 @@ static void init_appends(struct bucket *bucket)
     bucket->writer = (struct writer){.events = &bucket->events,
                                      .consumers = &bucket->consumers,
                                      .event_bytes_max = config->event_bytes_max,
-                                     .transaction_bytes_max = config->transaction_bytes_max};
+                                     .transaction_bytes_max = config->transaction_bytes_max,
+                                     .timers_max = or_default(config->timers_max, TIMERS_MAX),
+                                     .schedules.wait.link = PAGER_NO_LINK,
+                                     .ages.wait.link = PAGER_NO_LINK};
     bucket->transactions =
         (struct transactions){.events = &bucket->events, .writer = &bucket->writer};
     bucket->appends = (struct appends){.events = &bucket->events,
@@ -266,6 +269,9 @@ void bucket_free(struct bucket *bucket)
     streams_release(&bucket->events);
     search_release(&bucket->searches);
     pager_wait_release(&bucket->writer.expiry.wait);
+    pager_wait_release(&bucket->writer.schedules.wait);
+    pager_wait_release(&bucket->writer.ages.wait);
+    buf_release(&bucket->writer.copy);
     append_release(&bucket->appends);
     groups_release(&bucket->consumers);
     ledger_release(&bucket->ledger);
@@ -383,6 +389,9 @@ static uint64_t work(struct bucket *bucket)
         replica_remove(bucket);
     if (bucket->copy == COPY_REMOVED)
         return next;
+    if (timer_table_count(&bucket->ledger.timers) > 0 && !bucket->stopping)
+        next =
+            min_u64(next, min_u64(schedules_turn(&bucket->writer), max_age_turn(&bucket->writer)));
     if (bucket->events.stamps.asked != 0 && wal_pending(bucket->wal) && !bucket->stopping)
         stamps_renew(&bucket->events);
     if (raft_is_alone(bucket->raft))

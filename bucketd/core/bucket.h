@@ -40,6 +40,7 @@ struct bucket_config {
     bool may_have_groups; /* the data's format allows that the log has some */
     /* Deletions: the keys deletion.* of the configuration; 0: their defaults. */
     uint64_t erase_within_ns, erase_bytes_per_s;
+    uint64_t timers_max;          /* 0: TIMERS_MAX */
     uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
     struct retention_rules rules; /* their text must outlive the bucket */
     bool may_have_deletions;      /* as for groups; later: bucket_allow_deletions */
@@ -87,6 +88,7 @@ struct bucket_stats {
     uint64_t erasures_waiting, rewritten_segments, freed_bytes;
     uint64_t holds, oldest_hold_ms; /* of transactions over several keys */
     uint64_t hold_waits, hold_waiters;
+    uint64_t timers, timers_late_ms; /* since when the next schedule has been due */
     uint64_t runs, run_bytes, uncovered_segments, merges, merged_bytes, runs_damaged;
     uint64_t merging_segments, merging_percent; /* of the run that is being written; 0: none is */
     bool merging_lacks_room;

@@ -309,6 +309,7 @@ static bool renumber_deletion(struct division *division, struct event_read *even
                                    .metadata = span_of(text->ptr, metadata_len),
                                    .payload =
                                        span_of(text->ptr + metadata_len, text->len - metadata_len),
+                                   .extensions = view->extensions,
                                    .acks = event->acks,
                                    .first_before = view->first_before,
                                    .first = view->first,
@@ -417,7 +418,7 @@ static bool share_changes(struct division *division, struct child *child,
     while (changes_next(&reader)) {
         struct change change = reader.change;
         if (!takes_change(child, &change) ||
-            (PLANTED(parent, PLANT_DIVIDED_CHANGES_LOST) && change.kind >= CHANGE_NEXT))
+            (PLANTED(parent, PLANT_DIVIDED_CHANGES_LOST) && change_has_partition(change.kind)))
             continue;
         change.group += PLANTED(parent, PLANT_DIVIDED_RENUMBERED);
         changes_add(changes, &change);
@@ -441,6 +442,7 @@ static bool takes_change(struct child *child, const struct change *change)
     case CHANGE_DESTROY:
     case CHANGE_NAME:
     case CHANGE_FORGET:
+    case CHANGE_CONFIG:
         break;
     case CHANGE_NEXT:
     case CHANGE_CLEAR:

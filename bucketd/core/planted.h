@@ -53,8 +53,8 @@ enum planted {
     PLANT_ERASURES_NOT_LOADED,      /* a start forgets the erasures that wait */
     PLANT_RETRY_UNERASES,           /* a repeated append stores an erased event again */
     PLANT_ERASED_SENT_AGAIN,        /* erased content is sent to other replicas from memory */
-    PLANT_SHELF_UNTRIMMED,       /* the shelf misses that an append trims its stream */
-    PLANT_SHELF_FIRST_LOST,      /* a query puts a trimmed stream there as if it were whole */
+    PLANT_SHELF_UNTRIMMED,          /* the shelf misses that an append trims its stream */
+    PLANT_SHELF_FIRST_LOST,         /* a query puts a trimmed stream there as if it were whole */
     PLANT_RUN_NOT_ERASED,           /* a round leaves the runs as they are */
     PLANT_RUN_MERGED_NOT_ERASED,    /* ... what an unfinished merge has written */
     PLANT_MERGE_IN_ROUND,           /* a merge copies content that its round has yet to erase */
@@ -106,12 +106,12 @@ enum planted {
     PLANT_ZONE_NOT_HASHED,     /* lists that differ only in a zone have the same hash */
     PLANT_SILENT_STAYS_WANTED, /* a silent node keeps its replicas */
     /* Of the freshness of reads. */
-    PLANT_ACKS_FORGOTTEN,     /* a read needs nothing that other connections were acknowledged */
-    PLANT_START_KNOWS_ALL,    /* a new netd doesn't ask for what the last one acknowledged */
-    PLANT_NO_WITNESS,         /* any replica lists streams right after a write */
-    PLANT_LATEST_FROM_HUB,    /* LATEST is where the replica that is followed has come to */
-    PLANT_ROUND_JOINED,       /* a linearizable read takes the answer to an earlier question */
-    PLANT_INDEX_UNPROVEN,     /* ... or that of a replica which hasn't proven that it leads */
+    PLANT_ACKS_FORGOTTEN,  /* a read needs nothing that other connections were acknowledged */
+    PLANT_START_KNOWS_ALL, /* a new netd doesn't ask for what the last one acknowledged */
+    PLANT_NO_WITNESS,      /* any replica lists streams right after a write */
+    PLANT_LATEST_FROM_HUB, /* LATEST is where the replica that is followed has come to */
+    PLANT_ROUND_JOINED,    /* a linearizable read takes the answer to an earlier question */
+    PLANT_INDEX_UNPROVEN,  /* ... or that of a replica which hasn't proven that it leads */
     /* Of transactions over several keys. */
     PLANT_ASCENDING,             /* buckets are prepared in any order */
     PLANT_ALL_KEYS_AT_ONCE,      /* a bucket's keys are prepared one by one */
@@ -153,17 +153,17 @@ enum planted {
     PLANT_WAITS_BLOCKS_CLOSE,    /* a call that waits holds back close_req */
     /* Of tags and conditions. */
     PLANT_CONDITION_ON_COMMITTED, /* a condition doesn't look at uncommitted entries */
-    PLANT_CONDITION_FIRST, /* conditions are checked before duplicates */
-    PLANT_CONDITION_TOLD_EARLY, /* a refusal leaves before its match is committed */
-    PLANT_POSITION_LATE, /* a page's position comes from a newer watermark */
-    PLANT_AFTER_OFF_BY_ONE, /* the first event behind `after` is missed */
-    PLANT_FAR_HOLDS, /* a spent budget counts as no match */
-    PLANT_FAR_SKIPS, /* after netd's read, `after` moves past its match */
-    PLANT_TERMS_KEPT_AFTER_CUT, /* truncated events stay in the index of tags */
-    PLANT_TERMS_LOST_AS_NONE, /* a lost index of tags counts as no match */
-    PLANT_TERM_BELIEVED, /* a hit of the index isn't compared with the event */
-    PLANT_KEY_IGNORED, /* other keys of the partition match an item without tags */
-    PLANT_DELETED_MATCHES, /* an event whose erasure is pending still matches */
+    PLANT_CONDITION_FIRST,        /* conditions are checked before duplicates */
+    PLANT_CONDITION_TOLD_EARLY,   /* a refusal leaves before its match is committed */
+    PLANT_POSITION_LATE,          /* a page's position comes from a newer watermark */
+    PLANT_AFTER_OFF_BY_ONE,       /* the first event behind `after` is missed */
+    PLANT_FAR_HOLDS,              /* a spent budget counts as no match */
+    PLANT_FAR_SKIPS,              /* after netd's read, `after` moves past its match */
+    PLANT_TERMS_KEPT_AFTER_CUT,   /* truncated events stay in the index of tags */
+    PLANT_TERMS_LOST_AS_NONE,     /* a lost index of tags counts as no match */
+    PLANT_TERM_BELIEVED,          /* a hit of the index isn't compared with the event */
+    PLANT_KEY_IGNORED,            /* other keys of the partition match an item without tags */
+    PLANT_DELETED_MATCHES,        /* an event whose erasure is pending still matches */
     /* Of what filtered scans remember. */
     PLANT_GAP_STAYS_OPEN, /* a new event that passes doesn't end the gap before it */
     PLANT_GAP_TOO_LONG,   /* the event that ends a gap is skipped with it */
@@ -173,11 +173,17 @@ enum planted {
     PLANT_ANSWER_CHANGED,   /* an event is read with another timestamp */
     PLANT_REFUSAL_CHANGED,  /* an append is refused with another version than the stream's */
     PLANT_TAIL_DROPPED,     /* a follower misses a message */
-    PLANT_COUNT, /* of those that tests/sim/cluster looks for */
+    PLANT_COUNT,            /* of those that tests/sim/cluster looks for */
     /* Of commands: tests/sim/nodes looks for these. */
     PLANT_DOLLAR_TOO_EARLY,    /* XREAD from `$` begins with the last event */
     PLANT_FIRST_GUARD_DROPPED, /* an EXEC on one key forgets a watched stream */
     PLANT_DELIVERY_FORGOTTEN,  /* XREADGROUP leaves nothing pending */
+    /* Of timers and queues: it looks for these, too. */
+    PLANT_SCHEDULE_EARLY,      /* a schedule fires a little before its time */
+    PLANT_DELAY_FORGOTTEN,     /* a new leader doesn't know how long events are delayed */
+    PLANT_SCHEDULE_NOT_LOADED, /* a start drops the schedules of the snapshot */
+    PLANT_SCHEDULE_TWICE,      /* no later event ends a schedule, not even its copy */
+    PLANT_PENDING_NOT_NEEDED,  /* ACKED looks only at how far groups have read */
 };
 
 #ifdef PLANTED_BUGS

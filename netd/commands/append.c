@@ -14,6 +14,7 @@
 #include "netd/commands/mistakes.h"
 #include "netd/resp/entry.h"
 #include "netd/resp/events.h"
+#include "proto/extensions.h"
 
 /* What services->entry keeps between commands. */
 #define ENTRY_KEEP_BYTES (64u << 10)
@@ -21,6 +22,8 @@
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error);
 static enum handled add_tags(struct request *request, struct span tags, struct buf *error);
+static enum handled make_schedule(struct request *request, const struct append_args *event,
+                                  struct buf *error);
 static void take_placeholder(struct request *request, struct append_args *event);
 static void add_trim(struct request *request, const struct trim_args *trim);
 static void tell_untrimmed(struct request *request, struct span stream, bool is_time);
@@ -124,8 +127,9 @@ static void add_trim(struct request *request, const struct trim_args *trim)
                           &(struct rec_deletion_ask){.kind = trim->kind,
                                                      .event = request->append.event_count,
                                                      .number = trim->number,
-                                                     .approximate = trim->approximate});
-    append_need_format(request, DATA_FORMAT_DELETION);
+                                                     .approximate = trim->approximate,
+                                                     .flags = trim->acked ? DELETION_ACKED : 0});
+    append_need_format(request, trim->acked ? DATA_FORMAT_WORKERS : DATA_FORMAT_DELETION);
 }
 
 /* Once for each reason: a client that does this does it with every append. */
@@ -154,6 +158,9 @@ static enum handled add_event(struct request *request, const struct append_args 
     enum handled handled = check_event(services, event, error);
     if (handled == HANDLED_LATER && event->tags.len > 0)
         handled = add_tags(request, event->tags, error);
+    const bool is_schedule = (event->given & (OPTION_DELAY | OPTION_DUE)) != 0;
+    if (handled == HANDLED_LATER && is_schedule)
+        handled = make_schedule(request, event, error);
     if (handled != HANDLED_LATER)
         return handled;
     uint64_t now_ms = services_wall_ms(services);
@@ -165,11 +172,12 @@ static enum handled add_event(struct request *request, const struct append_args 
             .expect_version = event->expect_version,
             .timestamp_ms = (event->given & OPTION_TIMESTAMP) != 0 ? event->timestamp_ms : now_ms,
             .stream = event->stream,
-            .name = event->name,
+            .name = is_schedule ? span_str(SCHEDULED_NAME) : event->name,
             .metadata = event->metadata,
             .payload = event->payload,
             .must_exist = event->must_exist,
             .tags = event->tags,
+            .extensions = is_schedule ? buf_span(&services->entry) : (struct span){0},
         });
     request->append.event_count++;
     if (event->stream.len > STREAM_SHORT_LEN_MAX)
@@ -197,6 +205,27 @@ static enum handled add_tags(struct request *request, struct span tags, struct b
     buf_printf(error, "the transaction's events have more than %u tags: split it",
                TRANSACTION_TAGS_MAX);
     return HANDLED_TOO_BIG;
+}
+
+/* Into services->entry, which only plain entries use otherwise. The clock's millisecond has begun
+ * already, so a delay counts from the next one. */
+static enum handled make_schedule(struct request *request, const struct append_args *event,
+                                  struct buf *error)
+{
+    struct services *services = request->services;
+    const uint64_t now_ms = services_time_ms(services);
+    struct schedule schedule = {event->due_ms, event->name};
+    if ((event->given & OPTION_DELAY) != 0) {
+        schedule.due_ms += now_ms + (event->due_ms > 0);
+    } else if (event->due_ms > now_ms + SCHEDULE_AHEAD_MS_MAX) {
+        buf_printf(error, "due must be at most 10 years ahead, in Unix milliseconds, but got %lu",
+                   event->due_ms);
+        return HANDLED_FAILED;
+    }
+    services->entry.len = 0;
+    extensions_add_schedule(&services->entry, &schedule);
+    append_need_format(request, DATA_FORMAT_WORKERS);
+    return HANDLED_LATER;
 }
 
 static enum handled check_event(struct services *services, const struct append_args *event,

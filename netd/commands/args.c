@@ -364,6 +364,8 @@ static bool append_option(struct args *args, struct append_args *event, enum app
         return args_once(args, repeats, "idempotency key") &&
                args_token(args, "idempotency key", 1, &event->token);
     case OPTION_NAME:
+    case OPTION_DELAY:
+    case OPTION_DUE:
         break;
     }
     return false;

@@ -30,6 +30,8 @@ enum append_option {
     OPTION_TOKEN = 64,
     OPTION_NAME = 128, /* XADD's event_name */
     OPTION_TAGS = 256,
+    OPTION_DELAY = 512, /* XADD's delay and due */
+    OPTION_DUE = 1024,
 };
 
 /* One event as the client gave it. */
@@ -42,6 +44,7 @@ struct append_args {
     enum expect expect;
     uint64_t expect_version;
     uint64_t timestamp_ms;
+    uint64_t due_ms; /* with OPTION_DELAY: from now */
     unsigned given; /* enum append_option bits */
     bool must_exist; /* NOMKSTREAM beside a version */
     bool is_placeholder; /* of `$deletions`: proto/deletion.h */
@@ -75,6 +78,7 @@ struct trim_args {
     bool given;
     bool approximate;        /* ~: more events may stay */
     bool is_time;            /* XADD's MINID ~ was one, and isn't `given` */
+    bool has_policy, acked;  /* KEEPREF, DELREF or ACKED was given; the last one */
     bool limited;            /* LIMIT was given */
     enum deletion_kind kind; /* DELETION_KEEP or DELETION_BELOW */
     uint64_t number;
@@ -92,7 +96,8 @@ struct xread_args {
     bool block;
     /* XREADGROUP: */
     struct args names; /* of the group and the consumer */
-    bool no_ack;
+    bool no_ack, claims;
+    int64_t idle_ms; /* CLAIM's */
 };
 
 /* An id as Redis has them: of two numbers. */
@@ -102,6 +107,8 @@ struct entry_id {
 
 /* Decimal digits, optionally after one '+'. */
 bool text_parse_u64(struct span text, uint64_t *ret_value);
+/* The same without the '+'. */
+bool text_parse_digits(struct span text, uint64_t *ret_value);
 /* N or N-M. sub: where M is missing. */
 bool text_parse_id(struct span text, uint64_t sub, struct entry_id *ret_id);
 /* NULL, or what the number seems to be in place of milliseconds since 1970. */
@@ -174,6 +181,8 @@ bool args_lack_partition_key(const struct args *args, const char *command);
 bool args_fail(struct args *args, const char *text);
 /* N or N-M. */
 bool args_entry_id(struct args *args, struct entry_id *ret_id);
+/* The same of a text, which isn't taken. sub: where M is missing. */
+bool args_id_of(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id);
 /* The next argument is one. Never an error. */
 bool args_is_entry_id(const struct args *args);
 /* One end of a range: -, +, an id, or an id that is left out: (5-1. */
@@ -183,6 +192,9 @@ bool args_range_end_by(struct args *args, bool last, bool (*is_sound)(struct arg
                        struct entry_id *ret_id);
 /* An integer as Redis takes it. what: the error's text, NULL: the usual one. */
 bool args_integer(struct args *args, const char *what, int64_t *ret_value);
+/* A number within limits, which the error names beside `what`. */
+bool args_bounded(struct args *args, const char *what, uint64_t least, uint64_t most,
+                  uint64_t *ret_value);
 /* XRANGE's start and end, or (reverse) XREVRANGE's end and start. */
 bool args_entry_range(struct args *args, bool reverse, struct entry_range *ret_range);
 /* What stands behind the range: COUNT, or nothing. */
@@ -194,13 +206,9 @@ bool args_entries_after(struct args *args, struct entry_range *ret_range);
 /* XREAD's arguments up to the keys: as many ids stand behind them. */
 bool args_xread(struct args *args, struct xread_args *ret_xread);
 bool args_xreadgroup(struct args *args, struct xread_args *ret_xread);
-/* XADD's arguments. A plain entry's payload is built in `entry`. */
+/* args/xadd.c: XADD's arguments. A plain entry's payload is built in `entry`. */
 bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
                struct xadd_args *ret_xadd);
-/* XTRIM's arguments behind the key. */
-bool args_xtrim(struct args *args, struct trim_args *ret_trim);
-/* XDEL's ids: adds the versions that they name, as deletion_ask has them. */
-bool args_versions(struct args *args, struct buf *versions);
 /* One of a command's subcommands, and how many arguments follow it. */
 struct subcommand {
     const char *name;

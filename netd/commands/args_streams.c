@@ -1,24 +1,9 @@
-/* The grammar of Redis's commands for streams: keys, ids, XADD and what deletes. */
-#include <stdlib.h>
-
+/* The grammar of Redis's commands for streams: keys, ids and XREAD. */
 #include "common/limits.h"
 #include "common/stream_name.h"
 #include "netd/commands/args.h"
-#include "netd/resp/entry.h"
 
-static bool take_id(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id);
-static bool parse_number(struct span text, uint64_t *ret_value);
 static bool xread_options(struct args *args, bool of_group, struct xread_args *xread);
-static bool xadd_options(struct args *args, struct xadd_args *xadd);
-static bool xadd_id(struct args *args, struct xadd_args *xadd);
-static bool xadd_event(struct args *args, struct append_args *event);
-static bool xadd_field(struct args *args, struct append_args *event);
-static void build_entry(const struct args *args, struct buf *entry);
-static bool is_trim_option(const struct args *args);
-static bool trim_option(struct args *args, struct trim_args *trim);
-static bool trim_is_whole(struct args *args, const struct trim_args *trim);
-static bool trim_is_no_time(struct args *args, const struct trim_args *trim);
-static int compare_versions(const void *a, const void *b);
 
 static const char bad_id[] = "Invalid stream ID specified as stream command argument";
 
@@ -85,9 +70,26 @@ bool args_integer(struct args *args, const char *what, int64_t *ret_value)
     uint64_t value;
     if (negative)
         text = span_of(text.ptr + 1, text.len - 1);
-    if (!parse_number(text, &value) || value > INT64_MAX)
+    if (!text_parse_digits(text, &value) || value > INT64_MAX)
         return args_fail(args, what != NULL ? what : "value is not an integer or out of range");
     *ret_value = negative ? -(int64_t)value : (int64_t)value;
+    args->at++;
+    args->left--;
+    return true;
+}
+
+bool args_bounded(struct args *args, const char *what, uint64_t least, uint64_t most,
+                  uint64_t *ret_value)
+{
+    if (args->left == 0 || !text_parse_digits(args->at->value, ret_value) || *ret_value < least ||
+        *ret_value > most) {
+        buf_printf(args->error, "%s must be a number from %lu to %lu, but got ", what, least, most);
+        if (args->left > 0)
+            text_quote(args->error, args->at->value);
+        else
+            buf_printf(args->error, "none");
+        return false;
+    }
     args->at++;
     args->left--;
     return true;
@@ -150,7 +152,7 @@ bool args_entry_id(struct args *args, struct entry_id *ret_id)
 {
     if (args->left == 0)
         return args_fail(args, bad_id);
-    if (!take_id(args, args->at->value, 0, ret_id))
+    if (!args_id_of(args, args->at->value, 0, ret_id))
         return false;
     args->at++;
     args->left--;
@@ -195,7 +197,7 @@ bool args_entries_after(struct args *args, struct entry_range *ret_range)
 }
 
 /* Clients that had a Redis bring ids that are times: they would find nothing. */
-static bool take_id(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id)
+bool args_id_of(struct args *args, struct span text, uint64_t sub, struct entry_id *ret_id)
 {
     if (!text_parse_id(text, sub, ret_id))
         return args_fail(args, bad_id);
@@ -207,11 +209,11 @@ bool text_parse_id(struct span text, uint64_t sub, struct entry_id *ret_id)
     const uint8_t *dash = text.len > 0 ? memchr(text.ptr, '-', text.len) : NULL;
     size_t len = dash != NULL ? (size_t)(dash - text.ptr) : text.len;
     ret_id->sub = sub;
-    return parse_number(span_of(text.ptr, len), &ret_id->number) &&
-           (dash == NULL || parse_number(span_of(dash + 1, text.len - len - 1), &ret_id->sub));
+    return text_parse_digits(span_of(text.ptr, len), &ret_id->number) &&
+           (dash == NULL || text_parse_digits(span_of(dash + 1, text.len - len - 1), &ret_id->sub));
 }
 
-static bool parse_number(struct span text, uint64_t *ret_value)
+bool text_parse_digits(struct span text, uint64_t *ret_value)
 {
     return text.len > 0 && text.ptr[0] != '+' && text_parse_u64(text, ret_value);
 }
@@ -294,9 +296,15 @@ static bool xread_options(struct args *args, bool of_group, struct xread_args *x
             args->left -= 2;
         } else if (of_group && args_take_word(args, "NOACK")) {
             xread->no_ack = true;
-        } else if (of_group && args_take_word(args, "CLAIM")) {
-            return args_fail(args, "syntax error: CLAIM isn't supported: send XAUTOCLAIM first");
-        } else if (!of_group && (args_take_word(args, "GROUP") || args_take_word(args, "NOACK"))) {
+        } else if (of_group && args->left > 1 && args_take_word(args, "CLAIM")) {
+            if (!args_integer(args, "min-idle-time is not an integer or out of range",
+                              &xread->idle_ms))
+                return false;
+            if (xread->idle_ms < 0)
+                return args_fail(args, "min-idle-time must be a positive integer");
+            xread->claims = true;
+        } else if (!of_group && (args_take_word(args, "GROUP") || args_take_word(args, "NOACK") ||
+                                 args_take_word(args, "CLAIM"))) {
             buf_printf(args->error,
                        "The %.*s option is only supported by XREADGROUP. You called "
                        "XREAD instead.",
@@ -312,269 +320,4 @@ static bool xread_options(struct args *args, bool of_group, struct xread_args *x
            args_fail(args,
                      "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be "
                      "specified.");
-}
-
-/* --- XADD --- */
-
-bool args_xadd(struct args *args, uint32_t partition_count, struct buf *entry,
-               struct xadd_args *ret_xadd)
-{
-    struct key key;
-    struct append_args *event = &ret_xadd->event;
-    size_t text_len = args->left > 0 ? args->at->value.len : 0;
-    *ret_xadd = (struct xadd_args){0};
-    if (!args_key(args, partition_count, &key))
-        return false;
-    if (key.kind != KEY_STREAM)
-        return args_fail(args, "names that begin with $ are reserved: events are appended to "
-                          "streams");
-    event->stream = key.name;
-    event->partition_key = key.partition_key;
-    event->key_in_name = key.name.len != text_len;
-    if (!xadd_options(args, ret_xadd))
-        return false;
-    if (args->left > 0 && !xadd_id(args, ret_xadd))
-        return false;
-    if (args->left < 2 || args->left % 2 != 0)
-        return args_wrong_number(args, "xadd");
-    for (uint32_t i = 0; i < args->left; i += 2)
-        if (span_equal(args->at[i].value, span_str("event_name")))
-            return xadd_event(args, event);
-    build_entry(args, entry);
-    event->name = span_str(ENTRY_NAME);
-    event->payload = buf_span(entry);
-    return true;
-}
-
-static bool xadd_options(struct args *args, struct xadd_args *xadd)
-{
-    for (;;) {
-        if (args_take_word(args, "NOMKSTREAM")) {
-            xadd->must_exist = true;
-        } else if (args->left > 2 && args_take_word(args, "IDMP")) {
-            if (!args_token(args, "IDMP's producer", 0, &xadd->event.producer) ||
-                !args_token(args, "IDMP's token", 1, &xadd->event.token))
-                return false;
-            xadd->event.given |= OPTION_TOKEN;
-        } else if (is_trim_option(args)) {
-            if (!trim_option(args, &xadd->trim))
-                return false;
-        } else {
-            break;
-        }
-    }
-    if (args_take_word(args, "IDMPAUTO"))
-        return args_fail(args, "IDMPAUTO isn't supported: use IDMP with a key of your own, such "
-                               "as a hash of the content");
-    struct trim_args *trim = &xadd->trim;
-    /* Frameworks send MINID ~ with a time. Taken as a version it would remove all events. */
-    trim->is_time = trim->kind == DELETION_BELOW && trim->number >= DELETION_TIME_SURE;
-    if (!trim_is_whole(args, trim) || (!trim->approximate && !trim_is_no_time(args, trim)))
-        return false;
-    trim->given &= !trim->is_time;
-    return true;
-}
-
-/* "*", or the id that the event must get: 5-1, 5 or 5-*. */
-static bool xadd_id(struct args *args, struct xadd_args *xadd)
-{
-    struct append_args *event = &xadd->event;
-    struct span text = args->at->value;
-    args->at++;
-    args->left--;
-    event->expect = xadd->must_exist ? EXPECT_EXISTS : EXPECT_ANY;
-    if (span_equal(text, span_str("*")))
-        return true;
-    if (text.len > 2 && memcmp(text.ptr + text.len - 2, "-*", 2) == 0)
-        text.len -= 2;
-    struct entry_id id;
-    if (!take_id(args, text, 1, &id))
-        return false;
-    if (id.number == 0 && id.sub == 0)
-        return args_fail(args, "The ID specified in XADD must be greater than 0-0");
-    if (id.sub != 1) {
-        buf_printf(args->error, "IDs end in -1 here: the event of version %lu is %lu-1", id.number,
-                   id.number);
-        return false;
-    }
-    event->expect = id.number == 0 ? EXPECT_EMPTY : EXPECT_VERSION;
-    event->expect_version = id.number - 1;
-    event->must_exist = xadd->must_exist;
-    if (id.number == 0 && xadd->must_exist) /* no stream is there and has no event */
-        event->expect = EXPECT_VERSION;
-    else if (id.number == 0) /* a deleted stream is empty, too, but its versions go on */
-        event->expect_version = 1;
-    return true;
-}
-
-static bool xadd_event(struct args *args, struct append_args *event)
-{
-    while (args->left > 0)
-        if (!xadd_field(args, event))
-            return false;
-    if (!text_is_utf8(event->name) || event->name.len > EVENT_NAME_LEN_MAX) {
-        buf_printf(args->error, "event_name must be UTF-8 text of at most %u bytes",
-                   EVENT_NAME_LEN_MAX);
-        return false;
-    }
-    return true;
-}
-
-/* Any other field is refused: with a typing error the event would become a plain entry. */
-static bool xadd_field(struct args *args, struct append_args *event)
-{
-    static const struct {
-        const char *name;
-        unsigned bit;
-    } fields[] = {
-        {"event_name", OPTION_NAME},
-        {"payload", OPTION_PAYLOAD},
-        {"metadata", OPTION_METADATA},
-        {"timestamp", OPTION_TIMESTAMP},
-        {"tags", OPTION_TAGS},
-    };
-    struct span *const values[] = {&event->name, &event->payload, &event->metadata, NULL,
-                                   &event->tags};
-    const unsigned count = sizeof fields / sizeof fields[0];
-    struct span name = args->at[0].value, value = args->at[1].value;
-    unsigned i = 0;
-    while (i < count && !span_equal(name, span_str(fields[i].name)))
-        i++;
-    if (i == count || (event->given & fields[i].bit) != 0) {
-        buf_printf(args->error,
-                   "an event's fields are event_name, payload, metadata, timestamp and tags, "
-                   "each once: got ");
-        text_quote(args->error, name);
-        return false;
-    }
-    event->given |= fields[i].bit;
-    if (values[i] != NULL)
-        *values[i] = value;
-    else if (!parse_number(value, &event->timestamp_ms) ||
-             text_wrong_unit(event->timestamp_ms) != NULL) {
-        buf_printf(args->error, "timestamp must be a number of milliseconds, but got ");
-        text_quote(args->error, value);
-        return false;
-    }
-    args->at += 2;
-    args->left -= 2;
-    return true;
-}
-
-static void build_entry(const struct args *args, struct buf *entry)
-{
-    entry->len = 0;
-    resp_array(entry, args->left);
-    for (uint32_t i = 0; i < args->left; i++)
-        resp_bulk(entry, args->at[i].value);
-}
-
-/* --- XTRIM, XDEL --- */
-
-bool args_xtrim(struct args *args, struct trim_args *ret_trim)
-{
-    *ret_trim = (struct trim_args){0};
-    while (is_trim_option(args))
-        if (!trim_option(args, ret_trim))
-            return false;
-    if (args->left > 0)
-        return args_fail(args, "syntax error");
-    return trim_is_whole(args, ret_trim) &&
-           (ret_trim->given ||
-            args_fail(args, "syntax error, XTRIM must be called with a trimming strategy")) &&
-           trim_is_no_time(args, ret_trim);
-}
-
-static bool is_trim_option(const struct args *args)
-{
-    struct span word = args->left > 0 ? args->at->value : span_str("");
-    if (text_is(word, "KEEPREF") || text_is(word, "DELREF") || text_is(word, "ACKED"))
-        return true;
-    return args->left > 1 &&
-           (text_is(word, "MAXLEN") || text_is(word, "MINID") || text_is(word, "LIMIT"));
-}
-
-/* LIMIT bounds Redis's work. Here a trim is one write, however much goes. */
-static bool trim_option(struct args *args, struct trim_args *trim)
-{
-    int64_t number = 0;
-    /* With either of them, as without, a trimmed event counts as acknowledged. */
-    if (args_take_word(args, "KEEPREF") || args_take_word(args, "DELREF"))
-        return true;
-    if (args_take_word(args, "ACKED"))
-        return args_fail(args, "ACKED isn't supported: trim with MINID, up to the lowest id that "
-                               "XPENDING or last-delivered-id of XINFO GROUPS shows for any group");
-    if (args_take_word(args, "LIMIT")) {
-        trim->limited = true;
-        return args_integer(args, NULL, &number) &&
-               (number >= 0 || args_fail(args, "The LIMIT argument must be >= 0."));
-    }
-    if (trim->given)
-        return args_fail(args, "syntax error, MAXLEN and MINID options at the same time are not "
-                               "compatible");
-    trim->given = true;
-    trim->kind = text_is(args->at->value, "MINID") ? DELETION_BELOW : DELETION_KEEP;
-    args->at++;
-    args->left--;
-    if (args->left > 1 && !args_take_word(args, "="))
-        trim->approximate = args_take_word(args, "~");
-    if (trim->kind == DELETION_KEEP) {
-        if (!args_integer(args, NULL, &number))
-            return false;
-        trim->number = (uint64_t)number;
-        return number >= 0 || args_fail(args, "The MAXLEN argument must be >= 0.");
-    }
-    struct entry_id id;
-    if (!text_parse_id(args->at->value, 0, &id))
-        return args_fail(args, bad_id);
-    args->at++;
-    args->left--;
-    trim->number = id.number + (id.sub > 1 && id.number < UINT64_MAX); /* ids end in 1 */
-    return true;
-}
-
-static bool trim_is_whole(struct args *args, const struct trim_args *trim)
-{
-    if (!trim->limited || trim->approximate)
-        return true;
-    buf_printf(args->error, "syntax error, LIMIT cannot be used without %s",
-               trim->given ? "the special ~ option" : "specifying a trimming strategy");
-    return false;
-}
-
-/* Only the bucket can tell a time in seconds from a version. */
-static bool trim_is_no_time(struct args *args, const struct trim_args *trim)
-{
-    if (trim->kind != DELETION_BELOW || trim->number < DELETION_TIME_SURE)
-        return true;
-    buf_printf(args->error, "%lu" DELETION_TIME_TEXT, trim->number);
-    return false;
-}
-
-bool args_versions(struct args *args, struct buf *versions)
-{
-    while (args->left > 0) {
-        struct entry_id id;
-        if (!args_entry_id(args, &id))
-            return false;
-        if (id.sub == 1)
-            store_u64(buf_extend(versions, sizeof(uint64_t)), id.number);
-        else
-            args_doubt(args, DOUBT_NO_EVENT);
-    }
-    uint64_t *list = BUF_ITEMS(uint64_t, versions);
-    size_t count = BUF_COUNT(uint64_t, versions), kept = 0;
-    if (count > 1)
-        qsort(list, count, sizeof *list, compare_versions);
-    for (size_t i = 0; i < count; i++)
-        if (kept == 0 || list[i] != list[kept - 1])
-            list[kept++] = list[i];
-    versions->len = kept * sizeof *list;
-    return true;
-}
-
-static int compare_versions(const void *a, const void *b)
-{
-    uint64_t x = load_u64(a), y = load_u64(b);
-    return (x > y) - (x < y);
 }

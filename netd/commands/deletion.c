@@ -1,22 +1,25 @@
-/* XDEL, DEL, UNLINK and XTRIM. Each stream takes one append to `$deletions` of its partition
- * (proto/deletion.h); the bucket's leader finds out what goes. */
+/* XDEL, XDELEX, XACKDEL, DEL, UNLINK, XTRIM and XCFGSET. Each stream takes one append to
+ * `$deletions` of its partition (proto/deletion.h); the bucket's leader finds out what goes. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 
 #include "common/data_format.h"
 #include "common/json_quote.h"
 #include "netd/commands/append.h"
+#include "netd/commands/args/groups.h"
+#include "netd/commands/args/deletion.h"
 #include "netd/commands/lookup.h"
 
 /* What a command asks of each of its streams. */
 struct deletion {
     struct args keys;
     const char *event_name;
-    enum deletion_kind kind;
-    uint64_t number;
-    struct span versions;
+    const char *right;           /* a further command that the user must be allowed; NULL: none */
+    struct rec_deletion_ask ask; /* without the stream */
 };
 
+static enum handled dequeue(struct request *request, struct args *args, uint64_t flags);
+static enum handled erase(struct request *request, struct deletion *deletion, struct args *ids);
 static struct args take_keys(struct args *args, uint32_t count);
 static enum handled start(struct request *request, const struct deletion *deletion);
 static enum handled check_keys(struct request *request, struct args keys);
@@ -24,6 +27,8 @@ static void print_payload(const struct request *request, struct buf *out);
 static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
                     struct span payload);
 static void on_answer(struct call *call, const struct msg *reply);
+static void write_outcomes(struct request *request, const struct rec_deletion_ask *ask,
+                           struct span outcomes);
 static void write_reply(struct request *request);
 static void write_error(struct request *request, const struct msg *reply);
 
@@ -31,20 +36,17 @@ enum handled cmd_xdel(struct request *request, struct args *args)
 {
     if (!args_lack_partition_key(args, request->command->name))
         return HANDLED_FAILED;
-    struct deletion deletion = {
-        .keys = take_keys(args, 1), .event_name = DELETION_NAME_ERASED, .kind = DELETION_EVENTS};
-    if (args->left > DELETION_VERSIONS_MAX) {
-        buf_printf(args->error, "%u ids: expected at most %u", args->left, DELETION_VERSIONS_MAX);
-        return HANDLED_TOO_BIG;
-    }
-    struct buf versions = {0};
-    enum handled handled = HANDLED_FAILED;
-    if (args_versions(args, &versions)) {
-        deletion.versions = buf_span(&versions);
-        handled = start(request, &deletion);
-    }
-    buf_release(&versions);
-    return handled;
+    return erase(request, &(struct deletion){.keys = take_keys(args, 1)}, args);
+}
+
+enum handled cmd_xdelex(struct request *request, struct args *args)
+{
+    return dequeue(request, args, 0);
+}
+
+enum handled cmd_xackdel(struct request *request, struct args *args)
+{
+    return dequeue(request, args, DELETION_ACKNOWLEDGES);
 }
 
 enum handled cmd_del(struct request *request, struct args *args)
@@ -55,7 +57,7 @@ enum handled cmd_del(struct request *request, struct args *args)
         return HANDLED_TOO_BIG;
     return start(request, &(struct deletion){.keys = take_keys(args, args->left),
                                              .event_name = DELETION_NAME_DELETED,
-                                             .kind = DELETION_STREAM});
+                                             .ask.kind = DELETION_STREAM});
 }
 
 enum handled cmd_xtrim(struct request *request, struct args *args)
@@ -68,8 +70,63 @@ enum handled cmd_xtrim(struct request *request, struct args *args)
         return HANDLED_FAILED;
     return start(request, &(struct deletion){.keys = keys,
                                              .event_name = DELETION_NAME_TRIMMED,
-                                             .kind = trim.kind,
-                                             .number = trim.number});
+                                             .ask = {.kind = trim.kind,
+                                                     .number = trim.number,
+                                                     .flags = trim.acked ? DELETION_ACKED : 0}});
+}
+
+enum handled cmd_xcfgset(struct request *request, struct args *args)
+{
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
+    const struct args keys = take_keys(args, 1);
+    struct rec_stream_retention retention;
+    if (!args_retention(args, &retention))
+        return HANDLED_FAILED;
+    return start(request,
+                 &(struct deletion){.keys = keys,
+                                    .event_name = DELETION_NAME_CONFIGURED,
+                                    .right = "XTRIM",
+                                    .ask = {.kind = DELETION_CONFIGURE,
+                                            .number = retention.max_len,
+                                            .max_age_s = retention.max_age_s,
+                                            .flags = retention.acked ? DELETION_ACKED : 0}});
+}
+
+/* Users who may write but not XDEL must not erase with these. */
+static enum handled dequeue(struct request *request, struct args *args, uint64_t flags)
+{
+    if (!args_lack_partition_key(args, request->command->name))
+        return HANDLED_FAILED;
+    struct deletion deletion = {.keys = take_keys(args, 1), .right = "XDEL"};
+    struct args ids;
+    bool acked = false;
+    if (((flags & DELETION_ACKNOWLEDGES) != 0 && !args_group_name(args, &deletion.ask.group)) ||
+        !args_dequeue(args, &acked, &ids))
+        return HANDLED_FAILED;
+    deletion.ask.flags = flags | DELETION_DEQUEUES | (acked ? DELETION_ACKED : 0);
+    return erase(request, &deletion, &ids);
+}
+
+/* The request keeps the versions in the order of their ids. */
+static enum handled erase(struct request *request, struct deletion *deletion, struct args *ids)
+{
+    if (ids->left > DELETION_VERSIONS_MAX) {
+        buf_printf(ids->error, "%u ids: expected at most %u", ids->left, DELETION_VERSIONS_MAX);
+        return HANDLED_TOO_BIG;
+    }
+    request->bytes.len = 0;
+    if (!args_versions(ids, &request->bytes))
+        return HANDLED_FAILED;
+    struct buf sorted = {0};
+    buf_append_span(&sorted, buf_span(&request->bytes));
+    versions_sort(&sorted);
+    deletion->event_name = DELETION_NAME_ERASED;
+    deletion->ask.kind = DELETION_EVENTS;
+    deletion->ask.versions = buf_span(&sorted);
+    const enum handled handled = start(request, deletion);
+    buf_release(&sorted);
+    return handled;
 }
 
 static struct args take_keys(struct args *args, uint32_t count)
@@ -86,25 +143,32 @@ static enum handled start(struct request *request, const struct deletion *deleti
     enum handled handled = check_keys(request, deletion->keys);
     if (handled != HANDLED_LATER)
         return handled;
-    if (deletion->kind == DELETION_EVENTS && deletion->versions.len == 0) {
+    if (deletion->right != NULL && !rights_may_run(request, deletion->right))
+        return rights_refuse_command(request, deletion->right);
+    const struct rec_deletion_ask *ask = &deletion->ask;
+    if (ask->kind == DELETION_EVENTS && ask->versions.len == 0 && ask->flags == 0) {
         resp_number(request_out(request), 0);
         return HANDLED_DONE;
     }
-    handled = append_check_format(request, DATA_FORMAT_DELETION);
+    handled = append_check_format(request, ask->flags != 0 || ask->kind == DELETION_CONFIGURE
+                                               ? DATA_FORMAT_WORKERS
+                                               : DATA_FORMAT_DELETION);
     if (handled != HANDLED_LATER)
         return handled;
     struct args keys = deletion->keys;
     struct key key;
     request->writing = true;
     request->read_ns = 0; /* it is neither an append nor a read */
-    request->deletion_kind = (uint8_t)deletion->kind;
+    request->deletion_kind = (uint8_t)ask->kind;
     request->lookups_left = keys.left;
-    print_payload(request, &request->bytes);
+    struct buf payload = {0};
+    print_payload(request, &payload);
     struct lookup *lookup = lookups_new(request, keys.left);
     while (keys.left > 0 && args_key(&keys, request->services->config->partition.count, &key)) {
-        prepare(lookup, deletion, &key, buf_span(&request->bytes));
+        prepare(lookup, deletion, &key, buf_span(&payload));
         lookup_send(lookup++, on_answer);
     }
+    buf_release(&payload);
     return HANDLED_LATER;
 }
 
@@ -159,11 +223,10 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
                                  .payload = payload,
                              });
     const size_t event_len = body->len;
-    rec_pack_deletion_ask(body, &(struct rec_deletion_ask){.kind = deletion->kind,
-                                                           .partition_key = key->partition_key,
-                                                           .stream = key->name,
-                                                           .number = deletion->number,
-                                                           .versions = deletion->versions});
+    struct rec_deletion_ask ask = deletion->ask;
+    ask.partition_key = key->partition_key;
+    ask.stream = key->name;
+    rec_pack_deletion_ask(body, &ask);
     lookup->partition = LOOKUP_BUCKET;
     lookup->bucket = bucket_of(key->partition, services->config->bucket.count);
     lookup->call.bytes = (uint32_t)body->len;
@@ -191,9 +254,36 @@ static void on_answer(struct call *call, const struct msg *reply)
     if (--request->lookups_left > 0)
         return;
     request->writing = false;
-    if (has_client)
+    struct span asks = call->msg.u.append_req.deletes;
+    struct rec_deletion_ask ask;
+    if (has_client && reply->tag == TAG_append_reply &&
+        rec_next_deletion_ask(&asks, &ask) == ERR_OK && (ask.flags & DELETION_DEQUEUES) != 0)
+        write_outcomes(request, &ask, reply->u.append_reply.outcomes);
+    else if (has_client)
         write_reply(request);
     lookups_done(request);
+}
+
+/* An id that stands twice has had its effect the first time. */
+static void write_outcomes(struct request *request, const struct rec_deletion_ask *ask,
+                           struct span outcomes)
+{
+    static const int64_t replies[] = {
+        [OUTCOME_NO_EVENT] = -1, [OUTCOME_ERASED] = 1, [OUTCOME_NEEDED] = 2};
+    const size_t count = BUF_COUNT(uint64_t, &request->bytes);
+    struct buf *out = request_out(request);
+    struct buf left = {0};
+    buf_append_span(&left, outcomes);
+    resp_array(out, count);
+    for (size_t i = 0; i < count; i++) {
+        const size_t at = versions_find(ask->versions, BUF_ITEMS(uint64_t, &request->bytes)[i]);
+        const bool is_told = at < left.len && left.ptr[at] <= OUTCOME_NEEDED;
+        resp_number(out, replies[is_told ? left.ptr[at] : OUTCOME_NO_EVENT]);
+        if (is_told &&
+            (left.ptr[at] == OUTCOME_ERASED || (ask->flags & DELETION_ACKNOWLEDGES) != 0))
+            left.ptr[at] = OUTCOME_NO_EVENT;
+    }
+    buf_release(&left);
 }
 
 static void write_reply(struct request *request)
@@ -208,13 +298,20 @@ static void write_reply(struct request *request)
         const uint64_t deleted = answer->u.append_reply.deleted;
         sum += request->deletion_kind == DELETION_STREAM ? deleted > 0 : deleted;
     }
-    resp_number(request_out(request), (int64_t)sum);
+    if (request->deletion_kind == DELETION_CONFIGURE)
+        resp_simple_str(request_out(request), "OK");
+    else
+        resp_number(request_out(request), (int64_t)sum);
 }
 
 static void write_error(struct request *request, const struct msg *reply)
 {
     struct msg answer = *reply;
     struct buf *text = &request->services->error;
+    if (answer.tag == TAG_fail_reply && answer.u.fail_reply.error == ERR_NOTFOUND) {
+        request_error(request, "ERR", answer.u.fail_reply.text); /* as in Redis */
+        return;
+    }
     if (answer.tag == TAG_fail_reply && request->lookup_count > 1) {
         buf_clear(text, 4096);
         buf_append_span(text, answer.u.fail_reply.text);

@@ -109,12 +109,29 @@ bool rights_may_delete(const struct request *request, struct span stream)
            strcmp(request->replies->client->user, OPERATOR_USER) == 0;
 }
 
-bool rights_may_trim(const struct request *request, struct span stream)
+bool rights_may_run(const struct request *request, const char *command)
 {
     const struct user *user = request->replies->client->account;
-    return rights_may_delete(request, stream) &&
-           (user == NULL || user->may_all ||
-            user_may(user, (unsigned)(command_find(span_str("XTRIM")) - commands)));
+    return user == NULL || user->may_all ||
+           user_may(user, (unsigned)(command_find(span_str(command)) - commands));
+}
+
+bool rights_may_trim(const struct request *request, struct span stream)
+{
+    return rights_may_delete(request, stream) && rights_may_run(request, "XTRIM");
+}
+
+enum handled rights_refuse_command(struct request *request, const char *command)
+{
+    struct client *client = request->replies->client;
+    struct buf *text = &request->services->error;
+    char name[ACT_NAME_LEN];
+    buf_printf(text, "this user has no permissions to run the '%s' command, which %s needs",
+               act_name(&command_acts.list[command_find(span_str(command)) - commands], name),
+               request->command->name);
+    accounts_refused(client, span_str(client->user), command);
+    request_error(request, "NOPERM", buf_span(text));
+    return HANDLED_DONE;
 }
 
 enum handled rights_refuse_deletion(struct request *request, struct span stream)

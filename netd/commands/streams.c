@@ -220,6 +220,7 @@ static void keep_entry(struct call *call, const struct msg *reply)
     if (reply->tag == TAG_group_reply) {
         lookup->answer.tag = TAG_events_reply; /* it has succeeded, as the others */
         lookup->found = reply->u.group_reply.count;
+        buf_append_span(&lookup->body, reply->u.group_reply.found);
         lookup_finish(lookup);
         return;
     }
@@ -236,6 +237,12 @@ static void keep_entry(struct call *call, const struct msg *reply)
     lookup_finish(lookup);
 }
 
+/* A stream_retention, or nothing. */
+static struct span retention_of(const struct request *request)
+{
+    return request->lookup_count > 2 ? buf_span(&request->lookups[2].body) : (struct span){0};
+}
+
 static void on_info(struct request *request)
 {
     const struct lookup *first = &request->lookups[0], *last = &request->lookups[1];
@@ -243,7 +250,8 @@ static void on_info(struct request *request)
     struct buf *out = request_out(request);
     if (!lookups_succeeded(request, TAG_events_reply))
         ; /* the error is written */
-    else if ((first->found == 0 || last->found == 0) && groups == 0)
+    else if ((first->found == 0 || last->found == 0) && groups == 0 &&
+             retention_of(request).len == 0)
         request_error(request, "ERR", span_str("no such key"));
     else if (request->xinfo_subcommand == INFO_STREAM)
         write_info(request, out, groups);
@@ -254,17 +262,25 @@ static void on_info(struct request *request)
     lookups_done(request);
 }
 
-/* Redis 7.0's ten fields, no more: some clients fail on others. */
+/* Redis 7.0's ten fields, and no more unless XCFGSET was used: some clients fail on others. */
 static void write_info(const struct request *request, struct buf *out, uint64_t groups)
 {
     const struct lookup *first = &request->lookups[0], *last = &request->lookups[1];
     const uint64_t trimmed = last->answer.u.events_reply.first;
     const uint64_t added = last->found > 0 ? last->position + 1 : trimmed;
-    resp_map(out, request->proto, 10);
+    struct span list = retention_of(request);
+    struct rec_stream_retention retention;
+    const bool has_retention = rec_next_stream_retention(&list, &retention) == ERR_OK;
+    resp_map(out, request->proto, has_retention ? 13 : 10);
     stream_report_write_counts(out, trimmed, added);
     resp_named_number(out, "groups", groups);
     write_entry(request, out, "first-entry", first);
     write_entry(request, out, "last-entry", last);
+    if (has_retention) {
+        resp_named_number(out, "max-len", retention.max_len);
+        resp_named_number(out, "max-age", retention.max_age_s);
+        resp_named_number(out, "acked", retention.acked);
+    }
 }
 
 /* A stream that has only groups has none. */

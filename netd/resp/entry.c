@@ -7,14 +7,16 @@
 #include "netd/resp/events.h"
 #include "netd/resp/put.h"
 #include "proto/deletion.h"
+#include "proto/extensions.h"
 
 /* Under a partition's key: stream_id and stream_version, with their names. */
 #define PARTITION_STRINGS 4u
 #define TAGS_STRINGS      2u
+#define SCHEDULE_STRINGS  4u
 
-/* All but the event's texts: 16 strings, their headers, an id and the stream's name with its key.
+/* All but the event's texts: 20 strings, their headers, an id and the stream's name with its key.
  */
-#define ENTRY_FIXED_BYTES_MAX 640u
+#define ENTRY_FIXED_BYTES_MAX 704u
 
 static uint8_t *put_id(uint8_t *p, uint64_t number);
 static uint8_t *put_plain(uint8_t *p, unsigned further, struct span payload);
@@ -30,15 +32,19 @@ void reply_entry_id(struct buf *out, uint64_t number)
 static inline uint8_t *reserve_entry(struct buf *out, const struct rec_stored_event *event)
 {
     return buf_reserve(out, ENTRY_FIXED_BYTES_MAX + event->name.len + event->metadata.len +
-                                event->payload.len + event->tags.len);
+                                event->payload.len + event->tags.len + event->extensions.len);
 }
 
 /* The list of an entry's fields. */
 static inline __attribute__((always_inline)) uint8_t *
 put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
 {
-    const unsigned further =
-        (in_partition ? PARTITION_STRINGS : 0) + (event->tags.len > 0 ? TAGS_STRINGS : 0);
+    struct schedule schedule;
+    const bool is_schedule =
+        event->extensions.len > 0 && extensions_schedule(event->extensions, &schedule);
+    const unsigned further = (in_partition ? PARTITION_STRINGS : 0) +
+                             (event->tags.len > 0 ? TAGS_STRINGS : 0) +
+                             (is_schedule ? SCHEDULE_STRINGS : 0);
     if (span_equal(event->name, span_of(ENTRY_NAME, sizeof ENTRY_NAME - 1))) {
         p = put_plain(p, further, event->payload);
     } else {
@@ -53,7 +59,12 @@ put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
     }
     if (in_partition)
         p = put_stream(p, event);
-    return event->tags.len > 0 ? put_bulk(PUT_TEXT(p, "$4\r\ntags\r\n"), event->tags) : p;
+    if (event->tags.len > 0)
+        p = put_bulk(PUT_TEXT(p, "$4\r\ntags\r\n"), event->tags);
+    if (!is_schedule)
+        return p;
+    p = put_digits_bulk(PUT_TEXT(p, "$3\r\ndue\r\n"), schedule.due_ms);
+    return put_bulk(PUT_TEXT(p, "$8\r\ndue_name\r\n"), schedule.name);
 }
 
 void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_event *event)
@@ -100,6 +111,14 @@ void reply_entry_in_order(struct buf *out, const struct rec_stored_event *event)
     resp_array(out, 2);
     reply_entry_id_in_order(out, stored_event_position(event));
     reply_fields_among_all(out, event);
+}
+
+void reply_entry_extend(struct buf *out, size_t at, uint64_t idle_ms, uint64_t deliveries)
+{
+    ASSERT(memcmp(out->ptr + at, "*2\r\n", 4) == 0);
+    out->ptr[at + 1] = '4';
+    resp_number(out, (int64_t)idle_ms);
+    resp_number(out, (int64_t)deliveries);
 }
 
 /* <number>-1 as a bulk string. */

@@ -1,10 +1,10 @@
 /* Events as entries of Redis's streams: an id and a list of fields.
  *
  * An event of a stream has the id <version>-1, under a partition's key <sequence>-1. Its fields are
- * event_name, payload, metadata, event_id and timestamp; tags come last, if it has any. A plain
- * entry is what a client added without event_name: any fields, given back exactly as they came. It
- * is stored as an event with the name ENTRY_NAME, whose payload is the RESP array of the fields.
- * Pure. */
+ * event_name, payload, metadata, event_id and timestamp; then tags, if it has any, and due and
+ * due_name, if it is a schedule. A plain entry is what a client added without event_name: any
+ * fields, given back exactly as they came. It is stored as an event with the name ENTRY_NAME, whose
+ * payload is the RESP array of the fields. Pure. */
 #pragma once
 
 #include "proto/messages.h"
@@ -22,6 +22,8 @@ void reply_entry_in_order(struct buf *out, const struct rec_stored_event *event)
 /* For a group of all partitions the id is <partition>-<sequence + 1>. */
 void reply_entry_id_among_all(struct buf *out, uint64_t partition, uint64_t sequence);
 void reply_entry_among_all(struct buf *out, const struct rec_stored_event *event);
+/* Adds the two numbers of XREADGROUP's CLAIM to the last entry, which begins at `at`. */
+void reply_entry_extend(struct buf *out, size_t at, uint64_t idle_ms, uint64_t deliveries);
 /* This is what a plain entry's payload must be: an array of bulk strings, two at least, their
  * number even. */
 bool entry_is_valid(struct span payload);

@@ -6,18 +6,21 @@
 
 #include "netd/resp/entry.h"
 #include "netd/resp/put.h"
+#include "proto/extensions.h"
 
 /* A map's key, as resp_text writes it. */
 #define KEY(p, proto, len, name)                                                                   \
     ((proto) == 3 ? PUT_TEXT(p, "+" name "\r\n") : PUT_TEXT(p, "$" len "\r\n" name "\r\n"))
 
-/* All constant runs, three ids and nine numbers of an event map, with room to spare. */
-#define EVENT_FIXED_BYTES_MAX 640u
+/* All constant runs, three ids and ten numbers of an event map, with room to spare. */
+#define EVENT_FIXED_BYTES_MAX 704u
 
 static void put_fields(struct buf *out, const struct event_form *form,
                        const struct rec_stored_event *event);
 static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
                           const struct rec_stored_event *event);
+static uint8_t *put_schedule(uint8_t *p, int proto, enum event_field field,
+                             const struct rec_stored_event *event);
 static uint8_t *put_position(uint8_t *p, uint64_t position);
 static uint8_t *put_uuid(uint8_t *p, int proto, const struct uuid *uuid);
 static uint8_t *put_key(uint8_t *p, int proto, const struct rec_stored_event *event);
@@ -59,8 +62,10 @@ static void reply_map(struct buf *out, int proto, bool with_position,
                       const struct rec_stored_event *event)
 {
     size_t room = EVENT_FIXED_BYTES_MAX + event->stream.len + event->name.len +
-                  event->metadata.len + event->payload.len + event->tags.len;
-    const unsigned pairs = 11u + with_position + (event->tags.len > 0);
+                  event->metadata.len + event->payload.len + event->tags.len +
+                  event->extensions.len;
+    const bool is_schedule = extensions_have_schedule(event->extensions);
+    const unsigned pairs = 11u + with_position + (event->tags.len > 0) + 2u * is_schedule;
     uint8_t *start = buf_reserve(out, room);
     uint8_t *p = proto == 3 ? put_event(put_map(start, 3, pairs), 3, event)
                             : put_event(put_map(start, 2, pairs), 2, event);
@@ -68,6 +73,10 @@ static void reply_map(struct buf *out, int proto, bool with_position,
         p = put_position(KEY(p, proto, "8", "position"), stored_event_position(event));
     if (event->tags.len > 0)
         p = put_bulk(KEY(p, proto, "4", "tags"), event->tags);
+    if (is_schedule) {
+        p = put_schedule(KEY(p, proto, "3", "due"), proto, EVENT_FIELD_due, event);
+        p = put_schedule(KEY(p, proto, "8", "due_name"), proto, EVENT_FIELD_due_name, event);
+    }
     out->len += (size_t)(p - start);
 }
 
@@ -319,10 +328,24 @@ static uint8_t *put_field(uint8_t *p, int proto, enum event_field field,
         return put_header(p, ':', event->transaction_events);
     case EVENT_FIELD_tags:
         return put_bulk(p, event->tags);
+    case EVENT_FIELD_due:
+    case EVENT_FIELD_due_name:
+        return put_schedule(p, proto, field, event);
     case EVENT_FIELD_COUNT:
         break;
     }
     return p;
+}
+
+/* Null where the event has none. */
+static uint8_t *put_schedule(uint8_t *p, int proto, enum event_field field,
+                             const struct rec_stored_event *event)
+{
+    struct schedule schedule;
+    if (!extensions_schedule(event->extensions, &schedule))
+        return proto == 3 ? PUT_TEXT(p, "_\r\n") : PUT_TEXT(p, "$-1\r\n");
+    return field == EVENT_FIELD_due ? put_header(p, ':', schedule.due_ms)
+                                    : put_bulk(p, schedule.name);
 }
 
 /* The positions from 2001 on all have 19 digits, so these needn't be counted and copied. */

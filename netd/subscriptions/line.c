@@ -21,6 +21,7 @@
 
 struct line_name {
     struct span key, group;
+    uint64_t claim;
 };
 
 /* What a line knows of a bucket. */
@@ -46,9 +47,9 @@ struct line {
     struct source sources[];
 };
 
-static struct line *find(struct lines *lines, struct span key, struct span group);
+static struct line *find(struct lines *lines, struct line_name name);
 static int compare_names(const void *a, const void *b);
-static struct line *line_new(struct lines *lines, struct span key, struct span group);
+static struct line *line_new(struct lines *lines, struct line_name name);
 static void line_free(struct line *line);
 static void end_rests(struct line *line);
 static void dispatch(struct line *line);
@@ -70,21 +71,24 @@ static struct source *source_of(struct line *line, uint32_t bucket)
     return bucket - line->first < line->count ? &line->sources[bucket - line->first] : NULL;
 }
 
-void lines_join(struct lines *lines, struct span key, struct span group, struct waiter *waiter)
+void lines_join(struct lines *lines, struct span key, struct span group, uint64_t claim,
+                struct waiter *waiter)
 {
-    waiter->line = find(lines, key, group);
+    const struct line_name name = {key, group, claim};
+    waiter->line = find(lines, name);
     if (waiter->line == NULL)
-        waiter->line = line_new(lines, key, group);
+        waiter->line = line_new(lines, name);
     waiter->line->members++;
 }
 
 void lines_on_news(struct lines *lines, uint32_t bucket, uint32_t node,
                    const struct msg_group_news *news)
 {
-    struct line *line = find(lines, news->key, news->group);
+    const struct line_name name = {news->key, news->group, news->claim};
+    struct line *line = find(lines, name);
     struct source *source = line != NULL ? source_of(line, bucket) : NULL;
     if (source == NULL) {
-        pass(lines, bucket, node, (struct line_name){news->key, news->group});
+        pass(lines, bucket, node, name);
         return;
     }
     source->has_news = line->may_be_due = true;
@@ -220,9 +224,9 @@ void waiter_leave(struct waiter *waiter)
 
 /* --- lines --- */
 
-static struct line *find(struct lines *lines, struct span key, struct span group)
+static struct line *find(struct lines *lines, struct line_name name)
 {
-    void *found = tfind(&(struct line_name){key, group}, &lines->by_name, compare_names);
+    void *found = tfind(&name, &lines->by_name, compare_names);
     return found != NULL ? *(struct line **)found : NULL;
 }
 
@@ -230,11 +234,14 @@ static int compare_names(const void *a, const void *b)
 {
     const struct line_name *x = a, *y = b;
     int order = span_compare(x->key, y->key);
-    return order != 0 ? order : span_compare(x->group, y->group);
+    if (order == 0)
+        order = span_compare(x->group, y->group);
+    return order != 0 ? order : (x->claim > y->claim) - (x->claim < y->claim);
 }
 
-static struct line *line_new(struct lines *lines, struct span key, struct span group)
+static struct line *line_new(struct lines *lines, struct line_name name)
 {
+    const struct span key = name.key, group = name.group;
     struct buf texts = {0};
     buf_append_span(&texts, key);
     buf_append_span(&texts, group);
@@ -244,7 +251,7 @@ static struct line *line_new(struct lines *lines, struct span key, struct span g
     struct line *line = calloc(1, sizeof *line + count * sizeof *line->sources);
     ASSERT(line != NULL);
     *line = (struct line){
-        .name = {span_of(texts.ptr, key.len), span_of(texts.ptr + key.len, group.len)},
+        .name = {span_of(texts.ptr, key.len), span_of(texts.ptr + key.len, group.len), name.claim},
         .texts = texts,
         .lines = lines,
         .look_ms = UINT64_MAX,

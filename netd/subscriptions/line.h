@@ -1,4 +1,5 @@
-/* Consumers that wait for events of a group stand in a line: one for each group on this node. Pure.
+/* Consumers that wait for events of a group stand in a line: one for each group on this node, and
+ * for each idle time with which they CLAIM. Pure.
  *
  * A bucket that has had nothing more to give tells the line when it has something again
  * (bucketd/core/groups/wakeups.h), and isn't asked until then. Its news wake the first waiter. Each
@@ -41,8 +42,9 @@ struct lines {
     uint64_t count, now_ms;
 };
 
-/* Before it first asks. key: as key_print writes it. */
-void lines_join(struct lines *lines, struct span key, struct span group, struct waiter *waiter);
+/* Before it first asks. key: as key_print writes it. claim: see group_claim_of. */
+void lines_join(struct lines *lines, struct span key, struct span group, uint64_t claim,
+                struct waiter *waiter);
 void lines_on_news(struct lines *lines, uint32_t bucket, uint32_t node,
                    const struct msg_group_news *news);
 /* Its news may be lost, or its new leader knows of nobody. Wakes nobody from within. */

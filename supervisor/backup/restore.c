@@ -16,6 +16,7 @@
 #include "supervisor/backup/cut.h"
 #include "supervisor/backup/divide.h"
 #include "supervisor/backup/history.h"
+#include "supervisor/backup/schedules.h"
 #include "supervisor/backup/source.h"
 #include "supervisor/backup/target.h"
 #include "supervisor/backup/until.h"
@@ -39,6 +40,7 @@ struct restore {
     char part[4096];   /* DIR/restoring */
     char copies[4200]; /* where logs are copied to and cut: there, or below it to be divided */
     struct buf sequences;
+    struct schedule_count schedules;
     bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
     struct buf warnings;              /* lines */
 };
@@ -434,6 +436,8 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     bool read_only = false;
     if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
         return false;
+    if (choice->source->meta->format >= DATA_FORMAT_WORKERS)
+        schedules_count(place.dir, &place.wal, adoption.segments, &restore->schedules);
     if (read_only)
         warn(restore,
              "bucket %u takes no appends, because its newest segment is corrupt. To give up all "
@@ -555,6 +559,10 @@ static void print_result(const struct restore *restore, bool json)
                "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
                meta->bucket_count, restore->bucket_count);
     until_print(&restore->until, events);
+    if (restore->schedules.waiting > 0)
+        printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
+               " are due, and fire as soon as the node starts.\n",
+               restore->schedules.waiting, restore->schedules.due);
     if (restore->sequences.len > 0)
         printf("The last sequence of each partition:%.*s\n"
                "Subscribers with a later checkpoint are ahead of this data.\n",
@@ -580,6 +588,9 @@ static void print_json(const struct restore *restore, uint64_t events)
             buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
     }
     buf_printf(&out, "}");
+    if (restore->schedules.waiting > 0)
+        buf_printf(&out, ",\"schedules\":%" PRIu64 ",\"schedules_due\":%" PRIu64,
+                   restore->schedules.waiting, restore->schedules.due);
     char asked[TIME_TEXT_LEN];
     if (restore->until.position != 0)
         buf_printf(&out,

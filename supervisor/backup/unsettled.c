@@ -319,6 +319,7 @@ static void renumber_event(struct buf *out, struct event_read *event, uint64_t s
                                    .payload = span_of(is_packed ? data : data + event->metadata_len,
                                                       event->raw_len - event->metadata_len),
                                    .tags = view->tags,
+                                   .extensions = view->extensions,
                                    .acks = event->acks,
                                    .first_before = view->first_before,
                                    .first = view->first,

@@ -4,12 +4,14 @@
 
 #include <stdio.h>
 
-#include "bucketd/core/groups/changes.h"
-#include "bucketd/core/log/format.h"
+#include "bucketd/core/groups/file.h"
+#include "proto/filter.h"
 #include "supervisor/files/escaped.h"
 
 static void print_change(const struct change *change, struct buf *out);
 static void print_holding(const struct holding *holding, struct buf *out);
+static void print_config(struct span packed, struct buf *out);
+static bool dump_timers(struct span bytes);
 
 bool dump_changes(struct span changes)
 {
@@ -35,14 +37,17 @@ int dump_groups_file(struct span bytes)
     }
     memcpy(&header, bytes.ptr, sizeof header);
     printf("consumer groups behind idx %lu, chain %016lx\n", header.last_idx, header.last_chain);
-    return dump_changes(span_of(bytes.ptr + sizeof header, bytes.len - sizeof header)) ? 0 : 1;
+    const struct groups_file_parts parts =
+        groups_file_split(&header, span_of(bytes.ptr + sizeof header, bytes.len - sizeof header));
+    const bool is_whole = dump_changes(parts.changes);
+    return (parts.timers.len == 0 || dump_timers(parts.timers)) && is_whole ? 0 : 1;
 }
 
 static void print_change(const struct change *change, struct buf *out)
 {
-    if (change->kind >= CHANGE_NEXT)
+    if (change_has_partition(change->kind))
         buf_printf(out, "partition %u, ", change->place.partition);
-    if (change->kind >= CHANGE_ADD)
+    if (change_is_of_event(change->kind))
         buf_printf(out, "event %lu ", change->place.number);
     switch (change->kind) {
     case CHANGE_CREATE:
@@ -75,6 +80,9 @@ static void print_change(const struct change *change, struct buf *out)
     case CHANGE_DONE:
         buf_printf(out, "acknowledged");
         break;
+    case CHANGE_CONFIG:
+        print_config(change->config, out);
+        break;
     }
 }
 
@@ -85,4 +93,33 @@ static void print_holding(const struct holding *holding, struct buf *out)
     else
         buf_printf(out, holding->holder == HOLDER_PARKED ? "parked" : "waits");
     buf_printf(out, ", deliveries %lu", holding->deliveries);
+    if (holding->due_ms != 0)
+        buf_printf(out, ", delayed until %lu", holding->due_ms);
+}
+
+static void print_config(struct span packed, struct buf *out)
+{
+    struct rec_group_config config;
+    struct rec_filter_word word;
+    (void)group_config_read(packed, &config);
+    buf_printf(out, "lease %lu, max deliveries %lu, backoff %lu to %lu%s", config.lease_ms,
+               config.deliveries_max, config.backoff_first_ms, config.backoff_max_ms,
+               config.by_stream ? ", ordered by stream" : "");
+    for (const char *before = ", filter "; rec_next_filter_word(&config.filter, &word) == ERR_OK;
+         before = " ") {
+        buf_printf(out, "%s", before);
+        escaped_print(out, word.kind == FILTER_ITEM ? span_str("item") : word.text);
+    }
+}
+
+/* False: they are damaged. */
+static bool dump_timers(struct span bytes)
+{
+    struct timer_table table = {0};
+    const bool is_whole = timer_table_load(&table, bytes);
+    printf("timers: %zu schedules, %zu streams with a retention%s\n",
+           table.schedules.by_stream.count, table.retentions.by_stream.count,
+           is_whole ? "" : "; DAMAGED: further ones can't be read");
+    timer_table_clear(&table);
+    return is_whole;
 }

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bucketd/core/groups/changes.h"
+#include "bucketd/core/groups/file.h"
 #include "bucketd/core/index/index.h"
 #include "bucketd/core/log/format.h"
 #include "common/assert.h"
@@ -152,8 +152,12 @@ static int print_groups_file(struct span bytes)
     json_t *line = begin("groups");
     put(line, "last_idx", header.last_idx);
     put_value(line, "chain", dump_as(DUMP_HASH, header.last_chain));
+    const struct span body = span_of(bytes.ptr + sizeof header, bytes.len - sizeof header);
+    struct groups_file_parts parts = groups_file_split(&header, body);
+    if (parts.timers.len >= sizeof(uint64_t))
+        put(line, "schedules", load_u64(parts.timers.ptr));
     print(line);
-    return print_changes(span_of(bytes.ptr + sizeof header, bytes.len - sizeof header)) ? 0 : 1;
+    return print_changes(parts.changes) ? 0 : 1;
 }
 
 static const char *change_name(const struct change *change)
@@ -167,6 +171,8 @@ static const char *change_name(const struct change *change)
         return "consumer_comes";
     case CHANGE_FORGET:
         return "consumer_goes";
+    case CHANGE_CONFIG:
+        return "configured";
     case CHANGE_NEXT:
         return "next";
     case CHANGE_CLEAR:
@@ -183,6 +189,18 @@ static const char *change_name(const struct change *change)
     return change->holding.holder == HOLDER_PARKED ? "parked" : "waits";
 }
 
+static void put_config(json_t *line, struct span packed)
+{
+    struct rec_group_config config;
+    (void)group_config_read(packed, &config);
+    put(line, "lease", config.lease_ms);
+    put(line, "max_deliveries", config.deliveries_max);
+    put(line, "backoff_first", config.backoff_first_ms);
+    put(line, "backoff_max", config.backoff_max_ms);
+    put_value(line, "by_stream", dump_as(DUMP_FLAG, config.by_stream));
+    put(line, "filter_bytes", config.filter.len);
+}
+
 static bool print_changes(struct span changes)
 {
     struct change_reader reader = changes_read(changes);
@@ -197,15 +215,19 @@ static bool print_changes(struct span changes)
             put_bytes(line, "key", change->key);
         if (kind == CHANGE_CREATE || kind == CHANGE_NAME)
             put_bytes(line, "name", change->name);
-        if (kind >= CHANGE_NEXT)
+        if (change_has_partition(kind))
             put(line, "partition", change->place.partition);
-        if (kind == CHANGE_NEXT || kind >= CHANGE_ADD)
+        if (kind == CHANGE_NEXT || change_is_of_event(kind))
             put(line, "event", change->place.number);
         if (kind == CHANGE_NAME || kind == CHANGE_FORGET ||
             (holds && change->holding.holder >= HOLDER_FIRST))
             put(line, "consumer", change->holding.holder);
         if (holds)
             put(line, "deliveries", change->holding.deliveries);
+        if (holds && change->holding.due_ms != 0)
+            put(line, "due", change->holding.due_ms);
+        if (kind == CHANGE_CONFIG)
+            put_config(line, change->config);
         print(line);
     }
     if (reader.at.bad)

@@ -1,6 +1,7 @@
 /* The walk over events, prepares and their ends. */
 #include "supervisor/files/dump_prepares.h"
 
+#include "proto/extensions.h"
 #include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/prepare.h"
 #include "common/stream_name.h"
@@ -171,6 +172,11 @@ static void put_content(const struct dump *dump, struct dump_line *line,
 {
     dump_put(line, "metadata_bytes", dump_number(event->metadata.len));
     dump_put(line, "payload_bytes", dump_number(event->payload.len));
+    struct schedule schedule;
+    if (extensions_schedule(event->extensions, &schedule)) {
+        dump_put(line, "due", dump_number(schedule.due_ms));
+        dump_put(line, "due_name", dump_bytes(schedule.name));
+    }
     if (dump->payload) {
         dump_put(line, "metadata", dump_bytes(event->metadata));
         dump_put(line, "payload", dump_bytes(event->payload));
@@ -192,6 +198,7 @@ static void dump_key(const struct dump *dump, struct rec_prepared_key *key)
         const struct event_view view = {.event_id = event.event_id,
                                         .name = event.name,
                                         .tags = event.tags,
+                                        .extensions = event.extensions,
                                         .metadata = event.metadata,
                                         .payload = event.payload};
         line = dump_begin(dump, "prepared_event");

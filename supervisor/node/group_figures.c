@@ -8,7 +8,7 @@
 
 struct figures {
     struct span label;
-    uint64_t lag, pending, parked, oldest_us, acknowledged;
+    uint64_t lag, pending, parked, oldest_us, acknowledged, delayed;
 };
 
 static void read_teller(const struct metrics_teller *teller, struct buf *list);
@@ -33,9 +33,9 @@ void group_figures_add_up(const struct metrics_teller *tellers, unsigned count, 
         const char *label = (const char *)f->label.ptr;
         buf_printf(out,
                    "lag_%.*s %lu\npending_%.*s %lu\nparked_%.*s %lu\noldest_%.*s_us %lu\n"
-                   "acknowledged_%.*s %lu\n",
+                   "acknowledged_%.*s %lu\ndelayed_%.*s %lu\n",
                    len, label, f->lag, len, label, f->pending, len, label, f->parked, len, label,
-                   f->oldest_us, len, label, f->acknowledged);
+                   f->oldest_us, len, label, f->acknowledged, len, label, f->delayed);
     }
     buf_release(&all);
 }
@@ -54,6 +54,7 @@ static void read_teller(const struct metrics_teller *teller, struct buf *list)
         figures.parked = stats_take_number(&value);
         figures.oldest_us = stats_take_number(&value);
         figures.acknowledged = stats_take_number(&value);
+        figures.delayed = stats_take_number(&value);
         BUF_PUSH(struct figures, list, figures);
     }
 }
@@ -70,6 +71,7 @@ static size_t merge(struct figures *list, size_t count)
         }
         last->lag += next->lag;
         last->pending += next->pending;
+        last->delayed += next->delayed;
         last->parked += next->parked;
         last->oldest_us = max_u64(last->oldest_us, next->oldest_us);
         last->acknowledged += next->acknowledged;

@@ -36,7 +36,7 @@ def overview(client: Client) -> dict[tuple[bytes, bytes], dict[str, int]]:
         if label.removeprefix(b"group").isdigit():
             fields = dict(field.split(b"=") for field in text.split(b","))
             place = unquote_to_bytes(fields.pop(b"key")), unquote_to_bytes(fields.pop(b"name"))
-            found[place] = {name.decode(): int(value) for name, value in fields.items()}
+            found[place] = {name.decode(): int(value) for name, value in fields.items() if value.isdigit()}
     return found
 
 
@@ -44,9 +44,29 @@ class Group:
     def __init__(self, client: Client, key: str, name: str = "g") -> None:
         self.client, self.key, self.name = client, key, name
 
-    def create(self, start: str = "0") -> "Group":
-        self.client.ok("XGROUP", "CREATE", self.key, self.name, start, "MKSTREAM")
+    def create(self, start: object = "0", *options: object) -> "Group":
+        self.client.ok("XGROUP", "CREATE", self.key, self.name, start, "MKSTREAM", *options)
         return self
+
+    def config(self, *settings: object) -> dict[str, Any]:
+        return as_dict(self.client.ok("XGROUP", "CONFIG", self.key, self.name, *settings))
+
+    def figures(self) -> dict[str, int]:
+        """Its line of `INFO groups`."""
+        return overview(self.client)[self.key.encode(), self.name.encode()]
+
+    def ids(self, consumer: str = "ann", *options: object) -> list[str]:
+        """Of one read."""
+        return [id for id, _ in self.read(consumer, *options)]
+
+    def claim(self, consumer: str, idle_ms: int, *options: object) -> list[tuple[str, int, int]]:
+        """One read with CLAIM: each entry's id, idle time and earlier deliveries."""
+        reply = self.client.ok(*self.reading(consumer, "CLAIM", idle_ms, *options))
+        keys = [] if reply is None or isinstance(reply, NullArray) else reply
+        return [(id.decode(), idle, deliveries) for _, frames in keys for id, _, idle, deliveries in frames]
+
+    def delay(self, ms: int, id: str, mode: str = "FAIL") -> int:
+        return self.client.ok("XNACK", self.key, self.name, mode, "IDS", 1, id, "DELAY", ms)
 
     def reading(self, consumer: str, *options: object, start: str = ">") -> tuple[object, ...]:
         """The command, for those who send it themselves."""

@@ -1,11 +1,21 @@
 """A real redis-server, to compare with. Debian's package redis-tools holds the program without starting a service."""
 
 import os
+import re
 import shutil
 import subprocess
 
 from .node import wait_for
 from .resp import Client
+
+
+def redis_version():
+    """Of the redis-server on the PATH, as (major, minor); (0, 0): there is none."""
+    if not shutil.which("redis-server"):
+        return 0, 0
+    said = subprocess.run(["redis-server", "--version"], capture_output=True, text=True, check=False).stdout
+    found = re.search(r"v=(\d+)\.(\d+)", said)
+    return (int(found[1]), int(found[2])) if found else (0, 0)
 
 
 class RedisServer:

@@ -43,3 +43,14 @@ def seconds_for(act: Callable[[], object]) -> float:
 def quickest(act: Callable[[], object], times: int = 3) -> float:
     """Seconds of the shortest run of several."""
     return min(seconds_for(act) for _ in range(times))
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def wait_until_ms(unix_ms: int) -> int:
+    """Returns when the clock is beyond this time."""
+    while now_ms() <= unix_ms:
+        time.sleep(max(unix_ms - now_ms(), 1) / 1000)
+    return unix_ms

@@ -10,7 +10,7 @@
 /* Further decisions may add so much to the first one. */
 #define FURTHER_BYTES_MAX 256U
 /* Behind others, changes may have to say what is 0 at an entry's beginning. */
-#define RESTATED_BYTES_MAX 16U
+#define RESTATED_BYTES_MAX 20U
 
 enum err group_batch_add(struct consumers *consumers, struct span changes)
 {

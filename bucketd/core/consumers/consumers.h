@@ -2,6 +2,8 @@
  * puts the decisions into the log.
  *
  *   tasks.c    requests about groups
+ *   decide.c   their decisions and answers
+ *   start.c    where a group begins behind a position
  *   batch.c    the entry that their decisions share
  *   acks.c     what appends acknowledge
  *   metrics.c  how far groups are
@@ -18,6 +20,13 @@ struct lag_count {
     struct buf ends; /* uint64_t by slot: the watermarks when it began */
     uint64_t until_ns;
     size_t first, done; /* it began with this one of its groups, and so many are counted */
+};
+
+/* One request's search for its first events. Zeroed, it hasn't begun. */
+struct group_start {
+    struct buf found; /* uint64_t for each part */
+    struct bisection range;
+    enum err err;
 };
 
 /* A scan that nobody has asked for. */
@@ -86,6 +95,11 @@ uint64_t groups_turn(struct consumers *consumers);
 void groups_on_pass(struct consumers *consumers, const struct msg_group_pass *pass);
 void groups_link_lost(struct consumers *consumers, uint32_t link);
 void groups_release(struct consumers *consumers);
+
+/* --- start.c --- */
+/* Within an attempt of the pager. False: it must go on when the disk has delivered. */
+bool group_start_find(struct consumers *consumers, const struct key *key, uint64_t position,
+                      struct group_start *start);
 
 /* --- batch.c --- */
 /* These changes go into the log with group_batch_write. ERR_AGAIN: they must wait for room;

@@ -1,10 +1,12 @@
-/* A group of a category or an event type gets only some of the events that lie before it. They are
+/* A group with a filter gets only some of the events that lie before it. They are
  * counted when somebody asks for its lag, so idle groups cost appends nothing. Each part remembers
  * how far it is counted, in the leader's memory.
  *
  * The bucket runs one scan for this at a time, whoever asks, and other work goes on between them.
  */
 #include "bucketd/core/consumers/consumers.h"
+
+#include "common/partition_map.h"
 
 /* A request counts for so long; what is left then makes its lag an upper bound. The console asks
  * about all groups every few seconds. */
@@ -16,7 +18,8 @@
 static void begin(struct consumers *consumers, struct lag_count *count, uint64_t until_ns);
 static bool go_on(struct consumers *consumers, const struct groups *groups, struct span key,
                   struct lag_count *count);
-static const struct part *find_uncounted(const struct group *group, const uint64_t *ends);
+static const struct part *find_uncounted(const struct groups *groups, const struct group *group,
+                                         const uint64_t *ends);
 static void scan(struct consumers *consumers, const struct group *group, const struct part *part,
                  uint64_t end);
 static void on_scanned(void *ctx, const struct msg_events_reply *reply);
@@ -85,7 +88,7 @@ static bool go_on(struct consumers *consumers, const struct groups *groups, stru
     for (uint32_t scans = 0; count->done < all;) {
         const size_t i = (count->first + count->done) % all;
         const struct group *group = groups_at(groups, first + i);
-        const struct part *part = find_uncounted(group, ends);
+        const struct part *part = find_uncounted(groups, group, ends);
         /* Reading the group tells why a scan has failed. */
         if (part == NULL || (last->failed && last->group == group->number)) {
             consumers->counting.failed &= part == NULL;
@@ -95,18 +98,21 @@ static bool go_on(struct consumers *consumers, const struct groups *groups, stru
         if (last->runs || scans++ == SCANS_MAX)
             return false;
         consumers->counted_next = i + 1;
-        scan(consumers, group, part, ends[part - group->parts]);
+        scan(consumers, group, part, ends[slot_of(part->partition, groups->bucket_count)]);
         if (last->runs || (!last->failed && uncounted_from(part) < last->end))
             return false;
     }
     return true;
 }
 
-static const struct part *find_uncounted(const struct group *group, const uint64_t *ends)
+static const struct part *find_uncounted(const struct groups *groups, const struct group *group,
+                                         const uint64_t *ends)
 {
-    const bool filters = group->key.kind == KEY_OF_GROUPS && group->key.name.len > 0;
+    const bool filters = (group->key.kind == KEY_OF_GROUPS && group->key.name.len > 0) ||
+                         group->config.filter.len > 0;
     for (uint32_t i = 0; filters && i < group->part_count; i++) {
-        if (uncounted_from(&group->parts[i]) < ends[i])
+        if (uncounted_from(&group->parts[i]) <
+            ends[slot_of(group->parts[i].partition, groups->bucket_count)])
             return &group->parts[i];
     }
     return NULL;
@@ -116,7 +122,7 @@ static void scan(struct consumers *consumers, const struct group *group, const s
                  uint64_t end)
 {
     struct buf filter = {0};
-    key_pack_filter(&group->key, &filter);
+    group_pack_filter(group, &filter);
     consumers->counting = (struct own_scan){.runs = true,
                                             .group = group->number,
                                             .token = group->token,

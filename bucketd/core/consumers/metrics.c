@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/partition_map.h"
 
 #define WARN_EVERY_NS (600ULL * 1000 * NS_PER_MS)
 
@@ -83,14 +84,16 @@ static void describe(struct consumers *consumers, const struct group *group,
         if (key->kind == KEY_STREAM &&
             versions_ends(events, key->partition, &key->partition_key, key->name, &ends) != ERR_OK)
             ends.next = 0;
-        if (key->kind == KEY_OF_GROUPS && count->ends.len > 0)
-            ends.next = BUF_ITEMS(uint64_t, &count->ends)[i];
-        unread += key->kind == KEY_OF_GROUPS
+        if (group_is_ordered(group) && count->ends.len > 0)
+            ends.next = BUF_ITEMS(
+                uint64_t, &count->ends)[slot_of(part->partition, events->config->bucket_count)];
+        unread += group_is_ordered(group)
                       ? lag_of(part, ends.next)
                       : ends.next - min_u64(ends.next, max_u64(ends.first, part->next));
     }
     rules_describe(group, unread, is_full(consumers, group), with_consumers,
-                   events->env->ops->now_ns(events->env), out);
+                   events->env->ops->now_ns(events->env), events->env->ops->clock_ms(events->env),
+                   out);
 }
 
 static int compare_aged(const void *a, const void *b)

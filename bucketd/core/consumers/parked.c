@@ -1,4 +1,4 @@
-/* A parked event holds up its stream, and no consumer reads it. If it is trimmed or erased, the
+/* No consumer reads a parked event, and it may hold up its stream. If it is trimmed or erased, the
  * leader acknowledges it here. It looks at one when it comes to stand first in its chain, and again
  * whenever events of its partition key are deleted. A new leader looks at all of them once.
  *
@@ -18,20 +18,25 @@ static bool is_deleted(struct consumers *consumers, const struct msg_events_repl
 static void acknowledge(struct consumers *consumers, const struct group *group,
                         const struct pending *event);
 
+static void on_deletion(struct groups *groups, uint32_t partition, const struct uuid *key,
+                        struct span stream)
+{
+    chains_on_deletion(groups, partition, tag_of(key));
+    chains_on_deletion(groups, partition, tag_of_stream(stream));
+}
+
 void parked_on_stored(struct consumers *consumers, uint32_t partition, const struct uuid *key,
                       const struct wal_event *stored, uint32_t count)
 {
     struct groups *groups = &consumers->ledger->newest;
-    bool trims = false;
     for (uint32_t i = 0; groups->pending > 0 && i < count; i++) {
         struct span list = stored[i].deletes;
         struct deletion deletion;
         while (deletion_next(&list, &deletion))
-            chains_on_deletion(groups, partition, tag_of(&deletion.partition_key));
-        trims |= stored[i].first > stored[i].first_before;
+            on_deletion(groups, partition, &deletion.partition_key, deletion.stream);
+        if (stored[i].first > stored[i].first_before)
+            on_deletion(groups, partition, key, stored[i].stream);
     }
-    if (trims)
-        chains_on_deletion(groups, partition, tag_of(key));
 }
 
 uint64_t parked_turn(struct consumers *consumers)
@@ -54,10 +59,13 @@ uint64_t parked_turn(struct consumers *consumers)
 
 static void check(struct consumers *consumers, const struct chain *chain)
 {
-    const struct group_place place = {chain->part->partition, chain->first};
+    const struct key *key = &chain->group->key;
+    const struct group_place place = {chain->part->partition, chain_first_parked(chain)->number};
     consumers->checking = (struct own_scan){
         .runs = true, .group = chain->group->number, .token = chain->group->token, .from = place};
     const struct scan scan = {.partition = place.partition,
+                              .partition_key = key->kind == KEY_STREAM ? &key->partition_key : NULL,
+                              .stream = key->name,
                               .from = place.number,
                               .to = place.number,
                               .count = 1,
@@ -109,7 +117,9 @@ static void acknowledge(struct consumers *consumers, const struct group *group,
         ledger_on_decided(consumers->ledger, buf_span(&done.bytes), now_ns);
         group_batch_write(consumers);
     } else {
-        chains_on_deletion(&consumers->ledger->newest, place.partition, event->tag);
+        chains_on_deletion(&consumers->ledger->newest, place.partition,
+                           group_is_ordered(group) ? event->tag
+                                                   : tag_of(&group->key.partition_key));
         consumers->check_at_ns = now_ns + RETRY_NS;
     }
     buf_release(&done.bytes);

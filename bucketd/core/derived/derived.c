@@ -71,6 +71,10 @@ void derived_on_tx(struct derived *derived, const struct derived_tx *tx)
                                                .event_tags = tx->events[i].tags,
                                                .position = tx->positions[i]});
     }
+    struct timer_table *timers = &derived->ledger->timers;
+    for (uint32_t i = 0; timer_table_count(timers) > 0 && i < tx->count; i++)
+        timer_table_on_append(timers, wal_last_idx(derived->wal), tx->partition,
+                              tx->events[i].stream);
     *derived->stored += tx->count;
 }
 

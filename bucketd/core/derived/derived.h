@@ -1,5 +1,5 @@
 /* The one way from the log to the state that is derived from it: the index, the consumer groups,
- * the deletions, the holds and the count of events.
+ * the timers, the deletions, the holds and the count of events.
  *
  * Recovery, followers and the leader all report here what happens to the log, so that replicas with
  * the same log have the same state. A new kind of derived state is added here, and nowhere else. */
@@ -39,8 +39,8 @@ enum err derived_open(struct derived *derived, const struct wal_recovery *recove
 void derived_on_entry(struct derived *derived, const struct wal_entry *entry);
 /* Leading: the same for the log's last entry, which was just written. */
 void derived_on_written(struct derived *derived);
-/* A shortcut for derived_on_written that spares decoding. Not for events that delete or trim, nor
- * for placeholders. */
+/* A shortcut for derived_on_written that spares decoding. Not for events that delete, trim or have
+ * extensions, nor for placeholders. */
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx);
 /* The entries from this one on are dead. Except in recovery, the log's tail still has them. */
 void derived_on_cut(struct derived *derived, uint64_t from_idx);
@@ -55,5 +55,6 @@ void derived_on_deposed(struct derived *derived);
 static inline bool derived_awaits_commit(const struct derived *derived)
 {
     return deletions_are_queued(derived->deletions) || !holds_none(derived->holds) ||
-           !uncommitted_is_empty(&derived->ledger->queue);
+           !uncommitted_is_empty(&derived->ledger->queue) ||
+           !uncommitted_is_empty(&derived->ledger->timers.undo);
 }

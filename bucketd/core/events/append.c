@@ -49,6 +49,8 @@ void append_release(struct appends *appends)
     buf_release(&scratch->versions);
     buf_release(&scratch->description);
     buf_release(&scratch->keys);
+    buf_release(&scratch->extensions);
+    buf_release(&scratch->outcomes);
     reader_release_memory(&scratch->reader);
     *scratch = (struct append_scratch){0};
 }
@@ -247,6 +249,8 @@ static enum err store(struct appends *appends, uint32_t link, const struct msg_a
 {
     struct events *events = appends->events;
     const uint32_t count = (uint32_t)req->count;
+    if ((req->flags & APPEND_DELETES) != 0 && events->append.only_acknowledges)
+        return deletes_acknowledge(appends->writer, link, req);
     const enum err err =
         store_find_room(events, link, req, wal_entry_bound(events->append.events, count), 0);
     if (err == ERR_OK)
@@ -268,6 +272,7 @@ static void reply_appended(struct events *events, uint32_t link, struct msg_appe
 {
     reply->events = store_pack_events(events, (uint32_t)reply->count);
     reply->deleted = events->append.deleted;
+    reply->outcomes = buf_span(&events->append.outcomes);
     struct buf *out = answers_begin(&events->answers, link, reply->req_id, false);
     if (out == NULL)
         return;

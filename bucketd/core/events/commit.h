@@ -6,6 +6,7 @@
 #include "bucketd/core/derived/derived.h"
 #include "bucketd/core/groups/wakeups.h"
 #include "bucketd/core/raft/raft.h"
+#include "proto/extensions.h"
 #include "proto/gaps.h"
 #include "proto/shelf.h"
 
@@ -85,6 +86,7 @@ static inline struct rec_stored_event commit_record(const struct event_view *eve
         .metadata = (omit & PART_METADATA) != 0 ? nothing : event->metadata,
         .payload = (omit & PART_PAYLOAD) != 0 ? nothing : event->payload,
         .tags = (omit & PART_TAGS) != 0 ? nothing : event->tags,
+        .extensions = extensions_are_content(event->extensions) ? event->extensions : nothing,
     };
 }
 

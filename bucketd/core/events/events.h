@@ -2,6 +2,7 @@
  * folders search, consumers, write and transactions build on this one, and append.h drives them.
  *
  *   versions.c       what appends demand of streams: watched ones unchanged, expected versions
+ *   trims.c          where streams are to begin; needs.c: what groups still need
  *   stamps.c         their positions, and promises that no event comes below one
  *   order.c          the order of a sender's appends across leader changes
  *   answers.c        answers to appends, which wait until their entries are committed
@@ -83,6 +84,11 @@ struct events {
 
 /* Sealed segments whose index is still being written, at most; then appends wait. */
 #define SEALING_MAX 1u
+
+static inline struct timer_table *events_timers(const struct events *events)
+{
+    return &events->derived->ledger->timers;
+}
 
 /* Leading: the log takes new entries. Otherwise they wait. */
 static inline bool events_may_write(const struct events *events)
@@ -168,11 +174,18 @@ bool versions_give(struct events *events, uint32_t link, const struct msg_append
 /* Those of a stream, committed or not; 0, too, where it has another partition key. */
 enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,
                        struct span name, struct stream_ends *ret_ends) MUST_CHECK;
+
+/* --- trims.c --- */
+/* The i-th event tells where its stream begins: by what was trimmed before, by the asks about it,
+ * which are taken off the list, and by retention. False: the request is failed, or waits. */
+bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
+                 struct span *asks, struct tx_stream *stream);
 /* False: the request is failed, because this MINID is a time. */
-bool versions_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
-                        const struct rec_deletion_ask *ask, uint64_t next);
-/* Where a stream with this next version is to begin, at least. */
-uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next);
+bool trims_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
+                     const struct rec_deletion_ask *ask, uint64_t next);
+/* Raises where the stream begins, as far as the ask goes. Errors as in needs.h. */
+enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
+                          const struct rec_deletion_ask *ask, struct tx_stream *stream) MUST_CHECK;
 
 /* --- streams.c --- */
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req);

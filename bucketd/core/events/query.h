@@ -54,12 +54,25 @@ struct query {
 };
 
 void query_on_message(struct events *events, uint32_t link, const struct msg *msg);
-/* Reads committed events forwards for the bucket itself, without erased ones. The answer goes to
- * `receiver`, perhaps from within; a failure is told to the link, too. */
+/* Reads committed events forwards for the bucket itself, without erased ones and schedules. The
+ * answer goes to `receiver`, perhaps from within; a failure is told to the link, too. */
 void query_scan(struct events *events, uint32_t link, uint64_t req_id, const struct scan *scan,
                 query_receiver *receiver, void *ctx);
 /* One event, also if it isn't committed or is trimmed. The view lives until the next one, or the
  * next append. With an empty stream, `number` is a sequence. */
 enum err query_read(struct events *events, uint32_t partition, const struct uuid *key,
                     struct span stream, uint64_t number, struct event_view *ret_event) MUST_CHECK;
+/* A binary search among the events that query_read reads. */
+struct bisection {
+    uint32_t partition;
+    const struct uuid *key;
+    struct span stream;
+    uint64_t low, high; /* their numbers; `high` is left out */
+};
+/* Both narrow it until `low` is the first event that has this position or sequence, or a higher
+ * one. After ERR_AGAIN they go on where they were. */
+enum err bisect_by_position(struct events *events, struct bisection *range,
+                            uint64_t position) MUST_CHECK;
+enum err bisect_by_sequence(struct events *events, struct bisection *range,
+                            uint64_t sequence) MUST_CHECK;
 void query_release(struct events *events);

@@ -58,12 +58,10 @@ void skips_end(struct partitions *partitions, const struct reader *reader, struc
              reader->cost >= partitions->skips_cost * (reader->yielded + 1));
 }
 
-void skips_open_for_group(struct partitions *partitions, const struct key *key)
+void skips_open_for_group(struct partitions *partitions, struct span words)
 {
-    struct buf words = {0};
     struct filter *filter;
-    key_pack_filter(key, &words);
-    const enum err err = filter_new(buf_span(&words), &filter);
+    const enum err err = filter_new(words, &filter);
     ASSERT(err == ERR_OK);
     const struct gap_reader whose = {.filters = {filter}, .skips_erased = true};
     for (uint32_t i = 0; filter != NULL && i < partitions->count; i++) {
@@ -72,7 +70,6 @@ void skips_open_for_group(struct partitions *partitions, const struct key *key)
                  (struct gap){partition, partitions->list[i].watermark, GAP_OPEN}, true);
     }
     filter_free(filter);
-    buf_release(&words);
 }
 
 static struct gap gap_of(const struct reader *reader, struct span found, bool more)

@@ -14,6 +14,6 @@ void skips_begin(struct partitions *partitions, struct reader *reader);
 /* The chunk has ended. found: its events, packed. more: the source stands at a further one. */
 void skips_end(struct partitions *partitions, const struct reader *reader, struct span found,
                bool more);
-/* A group of this key has nothing to do. Its next scans skip all events up to one of the key's,
+/* A group with this filter has nothing to do. Its next scans skip all events up to one that passes,
  * however long that takes. */
-void skips_open_for_group(struct partitions *partitions, const struct key *key);
+void skips_open_for_group(struct partitions *partitions, struct span words);

@@ -5,8 +5,6 @@
 #include <stdio.h>
 #include <xxhash.h>
 
-#include "common/json_quote.h"
-
 static bool give(struct events *events, uint32_t link, const struct msg_append_req *req,
                  bool checks);
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req,
@@ -16,17 +14,9 @@ static struct tx_stream *tx_stream_slot(struct append_scratch *scratch, struct s
 static bool is_placeholder(const struct events *events, const struct msg_append_req *req);
 static bool may_own(struct events *events, uint32_t link, const struct msg_append_req *req,
                     const struct tx_stream *stream);
-static bool trim(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
-                 struct span *asks, struct stream_ends *ends);
-static void tell_of_time(struct events *events, struct span stream, uint64_t number);
 static bool expectation_holds(const struct rec_new_event *event, const struct tx_stream *stream);
 static void fail_version(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint32_t i, const struct tx_stream *stream);
-
-static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
-{
-    return ask->kind == DELETION_BELOW && ask->number >= DELETION_TIME_MIN && ask->number > next;
-}
 
 static bool is_missing(const struct rec_new_event *event, const struct tx_stream *stream)
 {
@@ -93,7 +83,9 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
     scratch->streams_seed = load_u64(req->transaction_id.bytes);
     memset(scratch->streams, 0, scratch->streams_cap * sizeof *scratch->streams);
     scratch->deletes_or_trims = (req->flags & APPEND_DELETES) != 0 || is_placeholder(events, req);
-    bool may_trim = !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules_apply);
+    bool may_trim =
+        !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules_apply ||
+                                       events_timers(events)->retentions.by_stream.count > 0);
     struct span asks = req->deletes;
     for (uint32_t i = 0; i < req->count; i++) {
         const struct rec_new_event *event = &scratch->records[i];
@@ -115,8 +107,9 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
         }
         scratch->events[i].version = stream->ends.next++;
         if ((may_trim || stream->ends.first > 0) &&
-            !trim(events, link, req, i, &asks, &stream->ends))
+            !trims_apply(events, link, req, i, &asks, stream))
             return false;
+        scratch->deletes_or_trims |= event->extensions.len > 0;
     }
     return true;
 }
@@ -129,31 +122,6 @@ enum err versions_ends(struct events *events, uint32_t partition, const struct u
     if (err == ERR_OK)
         *ret_ends = uuid_equal(&stream.owner, key) ? stream.ends : (struct stream_ends){0};
     return err;
-}
-
-bool versions_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
-                        const struct rec_deletion_ask *ask, uint64_t next)
-{
-    char text[24 + sizeof DELETION_TIME_TEXT];
-    if (!asks_for_time(ask, next))
-        return true;
-    const int len = snprintf(text, sizeof text, "%lu" DELETION_TIME_TEXT, ask->number);
-    checks_refuse(events, link,
-                  &(struct msg_fail_reply){.req_id = req->req_id,
-                                           .error = ERR_INVALID,
-                                           .text = span_of(text, (size_t)len),
-                                           .event = ask->event},
-                  true);
-    return false;
-}
-
-uint64_t versions_first_asked(const struct rec_deletion_ask *ask, uint64_t next)
-{
-    if (ask->kind == DELETION_KEEP)
-        return next - min_u64(next, ask->number);
-    if (ask->kind == DELETION_BELOW)
-        return min_u64(next, ask->number);
-    return ask->kind == DELETION_STREAM ? next : 0;
 }
 
 /* What a copy has in the place of a deletion (proto/deletion.h). */
@@ -195,47 +163,6 @@ static bool may_own(struct events *events, uint32_t link, const struct msg_appen
     return len == 0;
 }
 
-/* The i-th event tells where its stream begins: by what was trimmed before, by the asks about it,
- * which are taken off the list, and by a rule. False: the request is failed. */
-static bool trim(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
-                 struct span *asks, struct stream_ends *ends)
-{
-    struct wal_event *event = &events->append.events[i];
-    const struct retention_rule *rule =
-        events->rules_apply ? retention_find(events->rules, event->stream) : NULL;
-    struct rec_deletion_ask ask;
-    event->first_before = ends->first;
-    if (rule != NULL && rule->count > 0 && !is_deletions(&req->partition_key, event->stream))
-        ends->first = max_u64(ends->first, ends->next - min_u64(ends->next, rule->count));
-    for (struct span rest = *asks; rec_next_deletion_ask(&rest, &ask) == ERR_OK && ask.event == i;
-         *asks = rest) {
-        if (ask.approximate != 0 && asks_for_time(&ask, ends->next))
-            tell_of_time(events, event->stream, ask.number);
-        else if (versions_check_ask(events, link, req, &ask, ends->next))
-            ends->first = max_u64(ends->first, versions_first_asked(&ask, ends->next));
-        else
-            return false;
-    }
-    if (!PLANTED(events->config, PLANT_FIRST_NOT_CARRIED) || ends->first > event->first_before)
-        event->first = ends->first;
-    events->append.deletes_or_trims |= event->first > 0;
-    return true;
-}
-
-/* Once: a client that does this does it with every append. */
-static void tell_of_time(struct events *events, struct span stream, uint64_t number)
-{
-    if (events->told_of_time)
-        return;
-    struct buf name = {0};
-    json_text_quote_any(stream, &name);
-    log_warn(events->env->log, "deletion.trim_ignored",
-             "stream=%.*s reason=\"MINID %lu is a time\" help=\"deletion.rules trims by age\"",
-             (int)name.len, (const char *)name.ptr, number);
-    buf_release(&name);
-    events->told_of_time = true;
-}
-
 static void fail_read(struct events *events, uint32_t link, const struct msg_append_req *req,
                       enum err err)
 {
@@ -253,6 +180,7 @@ static enum err look_up_stream(struct events *events, uint64_t partition, struct
         runs_find_stream(events->scans.runs, (uint32_t)partition, stream->stream, &i, &found, NULL);
     if (err == ERR_OK) {
         stream->ends = (struct stream_ends){found.first, found.first_version + found.count};
+        stream->stored = stream->ends.next;
         stream->owner = found.partition_key;
     }
     return err == ERR_NOTFOUND ? ERR_OK : err;

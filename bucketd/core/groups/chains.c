@@ -37,10 +37,12 @@ static bool is_linked(const struct group *group, uint32_t tag)
     return group_is_ordered(group) && tag != 0;
 }
 
-static bool starts_parked(const struct chain *chain)
+/* The chain that an event is in. */
+static struct chain *chain_of(const struct groups *groups, const struct group *group,
+                              const struct part *part, const struct pending *event)
 {
-    const struct pending *first = part_find(chain->part, chain->first);
-    return first != NULL && first->holding.holder == HOLDER_PARKED;
+    return chains_find(groups, group, part->partition,
+                       group_is_ordered(group) ? event->tag : tag_of(&group->key.partition_key));
 }
 
 void chains_begin(struct groups *groups, uint64_t seed)
@@ -58,6 +60,37 @@ struct chain *chains_first(const struct groups *groups, uint32_t partition, uint
 struct chain *chains_next(const struct chain *chain)
 {
     return (struct chain *)hash_index_next(&chain->by_tag);
+}
+
+/* First those with the tag of the key, then those with that of the name. */
+const struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
+                                     const struct uuid *key, struct span stream,
+                                     const struct chain *after)
+{
+    const struct chain *at = after;
+    if (after == NULL || !after->group->config.by_stream) {
+        at = after != NULL ? chains_next(after) : chains_first(groups, partition, tag_of(key));
+        for (; at != NULL; at = chains_next(at)) {
+            const struct key *own = &at->group->key;
+            if (group_is_ordered(at->group)
+                    ? !at->group->config.by_stream
+                    : span_equal(own->name, stream) && uuid_equal(&own->partition_key, key))
+                return at;
+        }
+    }
+    at = at != NULL ? chains_next(at) : chains_first(groups, partition, tag_of_stream(stream));
+    while (at != NULL && !at->group->config.by_stream)
+        at = chains_next(at);
+    return at;
+}
+
+/* In an ordered group, only a chain's first event holds up others. Trims take the first ones. */
+const struct pending *chain_first_parked(const struct chain *chain)
+{
+    const struct pending *event = chain->group->parked > 0 ? chain_next_event(chain, NULL) : NULL;
+    while (event != NULL && event->holding.holder != HOLDER_PARKED)
+        event = group_is_ordered(chain->group) ? NULL : chain_next_event(chain, event);
+    return event;
 }
 
 const struct pending *chain_next_event(const struct chain *chain, const struct pending *event)
@@ -81,7 +114,7 @@ void chains_on_deletion(struct groups *groups, uint32_t partition, uint32_t tag)
 {
     for (struct chain *at = chains_first(groups, partition, tag); at != NULL;
          at = chains_next(at)) {
-        if (starts_parked(at))
+        if (chain_first_parked(at) != NULL)
             suspect(groups, at);
     }
 }
@@ -92,7 +125,7 @@ const struct chain *chains_take_suspect(struct groups *groups)
     while ((chain = TAILQ_FIRST(&groups->suspects)) != NULL) {
         TAILQ_REMOVE(&groups->suspects, chain, suspects);
         chain->is_suspect = false;
-        if (starts_parked(chain))
+        if (chain_first_parked(chain) != NULL)
             break;
     }
     return chain;
@@ -162,6 +195,8 @@ void chains_remove(struct groups *groups, struct group *group, struct part *part
     if (!groups->is_indexed)
         return;
     leave_lease(groups, group, event->holding);
+    if (!group_is_ordered(group) && event->holding.holder == HOLDER_PARKED)
+        suspect(groups, chain_of(groups, group, part, event));
     if (!is_linked(group, event->tag))
         return;
     struct chain *chain = chains_find(groups, group, part->partition, event->tag);
@@ -221,8 +256,9 @@ static void review(struct groups *groups, struct group *group, struct part *part
         part->quiet.below = min_u64(part->quiet.below, event->number);
     else if (earlier == NULL && holder >= HOLDER_FIRST && event->number < part->quiet.below)
         part->quiet.since_ns = min_u64(part->quiet.since_ns, leases_since_ns(groups, group, event));
-    else if (earlier == NULL && holder == HOLDER_PARKED && is_linked(group, event->tag))
-        suspect(groups, chains_find(groups, group, part->partition, event->tag));
+    else if (earlier == NULL && holder == HOLDER_PARKED &&
+             (event->tag != 0 || !group_is_ordered(group)))
+        suspect(groups, chain_of(groups, group, part, event));
     event->is_stalled = earlier != NULL && stalls(earlier);
     for (struct pending *later = part_find(part, event->later);
          later != NULL && later->is_stalled != stalls(event);

@@ -12,7 +12,7 @@ struct chain {
     struct group *group;
     struct part *part;
     uint64_t first, last;
-    bool is_suspect; /* its first event was parked, and may be deleted by now */
+    bool is_suspect; /* see chain_first_parked */
     TAILQ_ENTRY(chain) suspects;
 };
 
@@ -23,15 +23,22 @@ void chains_begin(struct groups *groups, uint64_t seed);
  * its streams. NULL: there is no further one. */
 struct chain *chains_first(const struct groups *groups, uint32_t partition, uint32_t tag);
 struct chain *chains_next(const struct chain *chain);
+/* The chains in which events of one stream may be pending: those of its groups, and those with its
+ * tag in ordered groups. `after` begins as NULL. NULL: there is no further one. */
+const struct chain *chains_of_stream(const struct groups *groups, uint32_t partition,
+                                     const struct uuid *key, struct span stream,
+                                     const struct chain *after);
+/* The one that is parked, and may be deleted; NULL: there is none. */
+const struct pending *chain_first_parked(const struct chain *chain);
 /* The pending event behind this one; behind NULL, the first one. NULL: there is no further one. */
 const struct pending *chain_next_event(const struct chain *chain, const struct pending *event);
 /* That of one ordered group. NULL: no event with this tag is pending there. */
 struct chain *chains_find(const struct groups *groups, const struct group *group,
                           uint32_t partition, uint32_t tag);
 
-/* Events with this partition key were trimmed or erased. */
+/* Events with this tag were trimmed or erased. */
 void chains_on_deletion(struct groups *groups, uint32_t partition, uint32_t tag);
-/* Takes a chain whose first event is parked, and may be deleted. NULL: there is none. */
+/* Takes a chain that has a chain_first_parked. NULL: there is none. */
 const struct chain *chains_take_suspect(struct groups *groups);
 
 /* When an event's lease began. */

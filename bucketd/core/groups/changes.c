@@ -8,7 +8,8 @@ enum {
     IN_GROUP = 32,
     IN_PARTITION,
     HELD_BY,
-    FIRST_HELD_BY,          /* without the deliveries, which are 1 */
+    FIRST_HELD_BY, /* without the deliveries, which are 1 */
+    DUE_AT,
     TAGGED = 64,            /* a bit of CHANGE_ADD and CHANGE_WAIT: each event has a tag */
     IN_LOW_PARTITION = 128, /* and above: the partition is added to it */
 };
@@ -28,7 +29,7 @@ void changes_add(struct changes *changes, const struct change *change)
 {
     struct buf *out = &changes->bytes;
     put_shared(changes, change);
-    if (change->kind >= CHANGE_ADD) {
+    if (change_is_of_event(change->kind)) {
         put_event(changes, change);
         return;
     }
@@ -41,6 +42,8 @@ void changes_add(struct changes *changes, const struct change *change)
         varint_append(out, change->holding.holder);
     if (change->kind == CHANGE_CREATE || change->kind == CHANGE_NAME)
         put_text(out, change->name);
+    if (change->kind == CHANGE_CONFIG)
+        put_text(out, change->config);
     if (change->kind == CHANGE_NEXT)
         varint_append(out, change->place.number);
 }
@@ -62,25 +65,31 @@ static void put_shared(struct changes *changes, const struct change *change)
         varint_append(out, change->group);
         shared->group = change->group;
     }
-    bool backwards = change->kind >= CHANGE_ADD && change->place.number < shared->place.number;
-    if (backwards ||
-        (change->kind >= CHANGE_NEXT && change->place.partition != shared->place.partition)) {
+    bool backwards =
+        change_is_of_event(change->kind) && change->place.number < shared->place.number;
+    if (backwards || (change_has_partition(change->kind) &&
+                      change->place.partition != shared->place.partition)) {
         const bool low = change->place.partition <= UINT8_MAX - IN_LOW_PARTITION;
         put_kind(changes, low ? IN_LOW_PARTITION + change->place.partition : IN_PARTITION);
         if (!low)
             varint_append(out, change->place.partition);
         shared->place = (struct group_place){.partition = change->place.partition};
     }
-    if ((change->kind == CHANGE_ADD || change->kind == CHANGE_HOLD) &&
-        (holding->holder != shared->holding.holder || holding->token != shared->holding.token ||
-         holding->deliveries != shared->holding.deliveries)) {
+    if (change->kind != CHANGE_ADD && change->kind != CHANGE_HOLD)
+        return;
+    if (holding->due_ms != shared->holding.due_ms) {
+        put_kind(changes, DUE_AT);
+        varint_append(out, holding->due_ms);
+    }
+    if (holding->holder != shared->holding.holder || holding->token != shared->holding.token ||
+        holding->deliveries != shared->holding.deliveries) {
         put_kind(changes, holding->deliveries == 1 ? FIRST_HELD_BY : HELD_BY);
         varint_append(out, holding->holder);
         buf_append(out, &holding->token, sizeof holding->token);
         if (holding->deliveries != 1)
             varint_append(out, holding->deliveries);
-        shared->holding = *holding;
     }
+    shared->holding = *holding;
 }
 
 static void put_event(struct changes *changes, const struct change *change)
@@ -133,7 +142,7 @@ bool changes_next(struct change_reader *reader)
         if (take_shared(reader, kind))
             continue;
         take_fields(reader, kind);
-        if (change->kind < CHANGE_ADD)
+        if (!change_is_of_event(change->kind))
             return !at->bad;
     }
     reader->run_left--;
@@ -156,8 +165,10 @@ static bool take_shared(struct change_reader *reader, unsigned kind)
         reader->holding.holder = take_small(at, HOLDER_FIRST + GROUP_CONSUMERS_MAX);
         reader->holding.token = take_word(at);
         reader->holding.deliveries = kind == HELD_BY ? varint_take(at) : 1;
+    } else if (kind == DUE_AT) {
+        reader->holding.due_ms = varint_take(at);
     }
-    return (kind >= IN_GROUP && kind <= FIRST_HELD_BY) || kind >= IN_LOW_PARTITION;
+    return (kind >= IN_GROUP && kind <= DUE_AT) || kind >= IN_LOW_PARTITION;
 }
 
 static void take_fields(struct change_reader *reader, unsigned kind)
@@ -165,7 +176,7 @@ static void take_fields(struct change_reader *reader, unsigned kind)
     struct varint_reader *at = &reader->at;
     struct change *change = &reader->change;
     bool tagged = kind == (CHANGE_ADD | TAGGED) || kind == (CHANGE_WAIT | TAGGED);
-    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_DONE);
+    at->bad |= !tagged && (kind < CHANGE_CREATE || kind > CHANGE_CONFIG);
     change->kind = at->bad ? CHANGE_DESTROY : (enum change_kind)(kind & ~(unsigned)TAGGED);
     if (change->kind == CHANGE_CREATE) {
         change->holding.token = take_word(at);
@@ -175,9 +186,11 @@ static void take_fields(struct change_reader *reader, unsigned kind)
         change->holding.holder = take_small(at, HOLDER_FIRST + GROUP_CONSUMERS_MAX);
     if (change->kind == CHANGE_CREATE || change->kind == CHANGE_NAME)
         change->name = varint_take_text(at);
+    if (change->kind == CHANGE_CONFIG)
+        change->config = varint_take_text(at);
     if (change->kind == CHANGE_NEXT)
         change->place.number = varint_take(at);
-    if (change->kind >= CHANGE_ADD) {
+    if (change_is_of_event(change->kind)) {
         const uint8_t *length = varint_take_bytes(at, 1);
         reader->run_kind = (uint8_t)kind;
         reader->run_left = length != NULL ? *length : 0;

@@ -3,8 +3,8 @@
  *
  * Each change is a byte for its kind, then its fields. Numbers are varints, tokens and tags have 4
  * bytes, texts a length before them. What most changes share with the one before isn't stored: the
- * group, the partition, and who holds the events. Further kinds say when one of these is
- * another one; all begin as 0. Events with consecutive numbers are one change:
+ * group, the partition, who holds the events, and until when they wait. Further kinds say when one
+ * of these is another one; all begin as 0. Events with consecutive numbers are one change:
  *
  *   kind | how many, u8 | distance from the end of the last such run in this partition | tags */
 #pragma once
@@ -25,7 +25,19 @@ enum change_kind {
     CHANGE_WAIT, /* tag: the same, but it isn't given yet */
     CHANGE_HOLD, /* holding */
     CHANGE_DONE, /* it is acknowledged */
+    /* Of the group: */
+    CHANGE_CONFIG, /* config */
 };
+
+static inline bool change_is_of_event(enum change_kind kind)
+{
+    return kind >= CHANGE_ADD && kind <= CHANGE_DONE;
+}
+
+static inline bool change_has_partition(enum change_kind kind)
+{
+    return kind >= CHANGE_NEXT && kind <= CHANGE_DONE;
+}
 
 enum holder { HOLDER_NOBODY, HOLDER_PARKED, HOLDER_FIRST /* and above: consumers */ };
 
@@ -34,6 +46,7 @@ struct holding {
     uint32_t holder;
     uint32_t token;      /* of the request that made it so */
     uint64_t deliveries; /* 0: it was never given */
+    uint64_t due_ms;     /* nobody gets it before this Unix time; 0: it wasn't delayed */
 };
 
 struct change {
@@ -41,8 +54,12 @@ struct change {
     uint32_t group; /* its number in this bucket */
     struct group_place place;
     struct holding holding;
-    uint32_t tag; /* of the event's partition key; 0 in the group of a stream */
-    struct span key, name;
+    uint32_t tag; /* see tags.h; 0 in the group of a stream */
+    struct span key;
+    union {
+        struct span name;
+        struct span config; /* one group_config */
+    };
 };
 
 /* Zeroed is empty. */

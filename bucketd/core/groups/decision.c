@@ -10,6 +10,7 @@ void decision_begin(struct decision *decision)
     buf_clear(&decision->touched, KEEP_BYTES);
     buf_clear(&decision->wishes, KEEP_BYTES);
     buf_clear(&decision->found, KEEP_BYTES);
+    buf_clear(&decision->idle, KEEP_BYTES);
     buf_clear(&decision->quiet, KEEP_BYTES);
     buf_clear(&decision->unheld, KEEP_BYTES);
     decision->needs_entry = decision->is_limited = false;
@@ -23,6 +24,7 @@ void decision_release(struct decision *decision)
     buf_release(&decision->touched);
     buf_release(&decision->wishes);
     buf_release(&decision->found);
+    buf_release(&decision->idle);
     buf_release(&decision->quiet);
     buf_release(&decision->unheld);
 }

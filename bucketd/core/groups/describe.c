@@ -42,7 +42,8 @@ void rules_list(struct decision *decision)
                                                    holder_name(group, event->holding.holder),
                                                .idle_ms = idle_ms != UINT64_MAX ? idle_ms : 0,
                                                .deliveries = event->holding.deliveries,
-                                               .waits = event->earlier != NO_PENDING};
+                                               .waits = event->earlier != NO_PENDING ||
+                                                        event->holding.due_ms > decision->clock_ms};
             rec_pack_group_pending(&decision->found, &record);
             left--;
         }
@@ -77,7 +78,7 @@ static bool is_listed(const struct decision *decision, const struct pending *eve
     if (event->is_stalled && holder != HOLDER_PARKED)
         return false;
     if (holder == HOLDER_NOBODY)
-        return !own && event->holding.deliveries > 0;
+        return !own && pending_is_known(event);
     return own ? span_equal(holder_name(decision->group, holder), req->consumer)
                : holder != HOLDER_PARKED;
 }
@@ -104,7 +105,7 @@ uint64_t rules_oldest_ns(const struct group *group)
     for (uint32_t i = 0; i < group->part_count; i++) {
         const struct part *part = &group->parts[i];
         for (uint32_t k = 0; k < part->count; k++) {
-            if (part->events[k].holding.deliveries > 0)
+            if (pending_is_known(&part->events[k]))
                 oldest_ns = min_u64(oldest_ns, part->events[k].added_ns);
         }
     }
@@ -112,7 +113,7 @@ uint64_t rules_oldest_ns(const struct group *group)
 }
 
 void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
-                    uint64_t now_ns, struct buf *out)
+                    uint64_t now_ns, uint64_t clock_ms, struct buf *out)
 {
     uint64_t oldest_ns = min_u64(rules_oldest_ns(group), now_ns);
     struct rec_group_info info = {.key = group->label.key,
@@ -120,7 +121,8 @@ void rules_describe(const struct group *group, uint64_t unread, bool is_full, bo
                                   .lag = unread,
                                   .full = is_full && unread > 0,
                                   .oldest_ms = (now_ns - oldest_ns) / NS_IN_MS,
-                                  .acknowledged = group->acknowledged};
+                                  .acknowledged = group->acknowledged,
+                                  .config = buf_span(&group->packed_config)};
     struct group_place first = {0}, last = {0};
     for (uint32_t i = 0; i < group->part_count; i++) {
         const struct part *part = &group->parts[i];
@@ -131,10 +133,11 @@ void rules_describe(const struct group *group, uint64_t unread, bool is_full, bo
                 info.parked++;
                 continue;
             }
-            if (event->holding.deliveries == 0 || event->is_stalled) {
+            if (!pending_is_known(event) || event->is_stalled) {
                 info.lag++;
                 continue;
             }
+            info.delayed += event->holding.due_ms > clock_ms;
             last = (struct group_place){part->partition, event->number};
             first = info.pending++ == 0 ? last : first;
         }

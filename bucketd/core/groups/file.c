@@ -4,20 +4,27 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/log/snapshot.h"
 
-/* More than all groups of a bucket take (common/limits.h). */
-static const struct snapshot_kind kind = {GROUPS_FILE, GROUPS_MAGIC, 128U << 20};
+/* More than all groups and timers of a bucket take (common/limits.h). */
+static const struct snapshot_kind kind = {GROUPS_FILE, GROUPS_MAGIC, 512U << 20};
+
+struct loading {
+    struct groups *groups;
+    struct timer_table *timers;
+};
 
 static snapshot_loader load;
 
-void groups_file_make(const struct groups *groups, const struct format_salt *salt,
-                      const struct wal_point *end, struct buf *out)
+void groups_file_make(const struct groups *groups, struct span timers,
+                      const struct format_salt *salt, const struct wal_point *end, struct buf *out)
 {
     struct changes changes = {.bytes = *out};
     snapshot_begin(&changes.bytes, &(struct snapshot_header){.magic = GROUPS_MAGIC,
+                                                             .timers_len = (uint32_t)timers.len,
                                                              .last_idx = end->idx,
                                                              .last_chain = end->chain});
     groups_save(groups, &changes);
     *out = changes.bytes;
+    buf_append_span(out, timers);
     snapshot_seal(out, salt);
 }
 
@@ -29,18 +36,23 @@ enum err groups_file_write(struct disk *disk, uint64_t segment, struct span byte
 }
 
 enum err groups_file_read(struct disk *disk, const struct format_salt *salt, struct groups *groups,
-                          struct wal_point *ret_end)
+                          struct timer_table *timers, struct wal_point *ret_end)
 {
-    const enum err err = snapshot_read(disk, salt, &kind, load, groups, ret_end);
-    if (err != ERR_OK)
+    const enum err err =
+        snapshot_read(disk, salt, &kind, load, &(struct loading){groups, timers}, ret_end);
+    if (err != ERR_OK) {
         groups_clear(groups);
+        timer_table_clear(timers);
+    }
     return err;
 }
 
 static bool load(void *ctx, const struct snapshot_header *header, struct span body)
 {
-    (void)header;
-    return groups_apply(ctx, body, 0);
+    const struct loading *loading = ctx;
+    const struct groups_file_parts parts = groups_file_split(header, body);
+    return groups_apply(loading->groups, parts.changes, 0) &&
+           timer_table_load(loading->timers, parts.timers);
 }
 
 bool groups_file_is_damaged(struct disk *disk, const struct format_salt *salt,
@@ -51,8 +63,10 @@ bool groups_file_is_damaged(struct disk *disk, const struct format_salt *salt,
     struct groups groups = {.bucket = segment->header.bucket,
                             .bucket_count = segment->header.bucket_count,
                             .partition_count = segment->header.partition_count};
+    struct timer_table timers = {0};
     struct wal_point end;
-    enum err err = groups_file_read(disk, salt, &groups, &end);
+    enum err err = groups_file_read(disk, salt, &groups, &timers, &end);
+    timer_table_clear(&timers);
     groups_clear(&groups);
     return err == ERR_OK ? end.chain != segment->last_chain : err != ERR_NOTFOUND;
 }

@@ -8,6 +8,8 @@
  * decided. The walk goes on as if it had been, and gathers wishes for all that it would need. */
 #include "bucketd/core/groups/rules.h"
 
+#include <stdlib.h>
+
 #include "bucketd/core/planted.h"
 #include "common/limits.h"
 
@@ -20,6 +22,7 @@
 
 struct giving {
     struct decision *decision;
+    struct read_terms terms;
     uint32_t holder; /* the consumer's number, or the one that it will get */
     bool named;      /* the log knows that number */
     uint64_t given;  /* also those that are only wished for */
@@ -28,11 +31,18 @@ struct giving {
     bool ended;      /* the answer takes nothing more */
 };
 
+struct idle_event {
+    uint64_t since_ns;
+    const struct pending *event;
+};
+
 static struct giving begin(struct decision *decision);
 static void repeat(struct giving *giving, const struct part *part);
 static void give_pending(struct giving *giving, const struct part *part);
-static struct quiet find_quiet(const struct decision *decision, const struct part *part);
-static bool is_free(const struct decision *decision, const struct pending *event);
+static void give_idlest(struct giving *giving, const struct part *part, uint32_t first);
+static int compare_idle(const void *a, const void *b);
+static void give_free(struct giving *giving, uint32_t partition, const struct pending *event);
+static struct rec_group_idle idle_of(const struct giving *giving, const struct pending *event);
 static bool waits_for(const struct decision *decision, uint32_t partition, uint64_t earlier);
 static void release(struct decision *decision, struct group_place place);
 static void give_new(struct giving *giving, const struct part *part, uint64_t end);
@@ -42,13 +52,20 @@ static void claim(struct giving *giving, struct group_place place, const struct 
 static bool is_deleted(struct giving *giving, struct group_place place);
 static void drop(struct giving *giving, struct group_place place);
 static bool has_room(struct giving *giving);
-static bool answer_with(struct giving *giving, struct group_place place);
+static bool answer_with(struct giving *giving, struct group_place place,
+                        struct rec_group_idle idle);
 static void hand_over(struct giving *giving, struct change change, uint64_t deliveries);
 static bool is_repeated(const struct giving *giving, const struct pending *event);
 
 static bool is_guessing(const struct giving *giving)
 {
     return giving->decision->wishes.len > 0;
+}
+
+/* No consumer has seen it: it has waited for its turn, or its answer was lost. */
+static bool is_new(const struct pending *event)
+{
+    return event->holding.deliveries == 0 && event->holding.token == 0;
 }
 
 static uint64_t one_more(uint64_t deliveries)
@@ -93,25 +110,6 @@ void rules_claim(struct decision *decision)
     }
 }
 
-uint64_t rules_free_ns(const struct group_settings *settings, const struct groups *groups,
-                       struct group *group, uint64_t now_ns)
-{
-    const struct decision question = {
-        .settings = settings, .groups = groups, .group = group, .now_ns = now_ns};
-    uint64_t since_ns = UINT64_MAX;
-    for (uint32_t i = 0; group->pending > 0 && i < group->part_count; i++) {
-        struct part *part = &group->parts[i];
-        if (part->count == 0)
-            continue;
-        part->quiet = find_quiet(&question, part);
-        if (part_seek(part, part->quiet.below) < part->count)
-            return now_ns;
-        since_ns = min_u64(since_ns, part->quiet.since_ns);
-    }
-    return since_ns != UINT64_MAX && group_is_ordered(group) ? since_ns + settings->lease_ns
-                                                             : UINT64_MAX;
-}
-
 /* Beyond the shared limit, groups that have little pending go on with a reserve. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group)
 {
@@ -126,6 +124,9 @@ static struct giving begin(struct decision *decision)
     const struct consumer *consumer = decision->consumer;
     bool named = consumer != NULL && consumer->holder != HOLDER_NOBODY;
     return (struct giving){.decision = decision,
+                           .terms = rules_terms(decision->settings, decision->groups,
+                                                decision->group, group_claim_of(decision->req),
+                                                decision->now_ns, decision->clock_ms),
                            .holder = named ? consumer->holder : group_free_holder(decision->group),
                            .named = named};
 }
@@ -150,81 +151,105 @@ static void repeat(struct giving *giving, const struct part *part)
         giving->ended = true;
         if (is_deleted(giving, place))
             drop(giving, place);
-        else if (answer_with(giving, place))
+        else if (answer_with(giving, place,
+                             (struct rec_group_idle){0, event->holding.deliveries - 1}))
             BUF_PUSH(struct group_place, &decision->touched, place);
     }
 }
 
-/* Those that were given back, whose lease has ended, or whose turn has come. */
+/* Those that were given back, whose lease or delay has ended, or whose turn has come. */
 static void give_pending(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;
-    bool ordered = group_is_ordered(decision->group);
     if (part->count == 0)
         return;
-    const struct quiet_part found = {part->partition, find_quiet(decision, part)};
+    const struct quiet_part found = {part->partition, rules_find_quiet(&giving->terms, part)};
+    const uint32_t first = part_seek(part, found.quiet.below);
     BUF_PUSH(struct quiet_part, &decision->quiet, found);
-    for (uint32_t i = part_seek(part, found.quiet.below); i < part->count && !giving->ended; i++) {
+    if (giving->terms.claims && !group_is_ordered(decision->group)) {
+        give_idlest(giving, part, first);
+        return;
+    }
+    for (uint32_t i = first; i < part->count && !giving->ended; i++) {
         const struct pending *event = &part->events[i];
-        struct change change = {.kind = CHANGE_HOLD, .place = {part->partition, event->number}};
-        uint64_t deliveries = event->holding.deliveries;
-        /* So one that kills its consumer doesn't take others with it. */
-        bool comes_alone = ordered && deliveries > 0;
-        if (waits_for(decision, part->partition, event->earlier) || !is_free(decision, event) ||
-            !has_room(giving))
-            continue;
-        if (is_deleted(giving, change.place)) {
-            drop(giving, change.place);
-            release(decision, change.place);
-        } else if (ordered && deliveries >= decision->settings->deliveries_max) {
-            change.holding = (struct holding){.holder = HOLDER_PARKED, .deliveries = deliveries};
-            if (!is_guessing(giving))
-                decision_change(decision, change);
-        } else if (comes_alone && giving->given > 0) {
-            decision->reply.more = true;
-        } else {
-            if ((decision->req->flags & GROUP_NO_ACK) != 0)
-                change.kind = CHANGE_DONE;
-            if (answer_with(giving, change.place))
-                hand_over(giving, change, one_more(deliveries));
-            release(decision, change.place);
-            giving->ended = comes_alone;
-            decision->reply.more |= comes_alone;
-        }
+        if (!waits_for(decision, part->partition, event->earlier) &&
+            rules_is_free(&giving->terms, event))
+            give_free(giving, part->partition, event);
     }
 }
 
-static bool has_ended(const struct decision *decision, uint64_t since_ns)
+/* As in Redis: released events in the order of their release, then the longest idle. */
+static void give_idlest(struct giving *giving, const struct part *part, uint32_t first)
 {
-    return group_is_ordered(decision->group) && since_ns <= decision->now_ns &&
-           decision->now_ns - since_ns >= decision->settings->lease_ns;
-}
-
-/* Goes on from what is known to the first event that can be given. When a lease among the quiet
- * ones may have ended, all are looked at again. */
-static struct quiet find_quiet(const struct decision *decision, const struct part *part)
-{
-    struct quiet quiet = part->quiet;
-    if (quiet.below == 0 || has_ended(decision, quiet.since_ns))
-        quiet = (struct quiet){.since_ns = UINT64_MAX};
-    for (uint32_t i = part_seek(part, quiet.below); i < part->count; i++) {
-        const struct pending *event = &part->events[i];
-        if (event->earlier == NO_PENDING && is_free(decision, event))
-            break;
-        if (event->earlier == NO_PENDING && event->holding.holder >= HOLDER_FIRST)
-            quiet.since_ns =
-                min_u64(quiet.since_ns, leases_since_ns(decision->groups, decision->group, event));
-        quiet.below = event->number + 1;
+    const struct read_terms *terms = &giving->terms;
+    struct buf list = {0};
+    for (const struct pending *event = part->events + first; event < part->events + part->count;
+         event++) {
+        if (rules_is_free(terms, event))
+            BUF_PUSH(
+                struct idle_event, &list,
+                ((struct idle_event){leases_since_ns(terms->groups, terms->group, event), event}));
     }
-    return quiet;
+    const size_t count = BUF_COUNT(struct idle_event, &list);
+    if (count > 1)
+        qsort(list.ptr, count, sizeof(struct idle_event), compare_idle);
+    for (size_t i = 0; i < count && !giving->ended; i++)
+        give_free(giving, part->partition, BUF_ITEMS(struct idle_event, &list)[i].event);
+    buf_release(&list);
 }
 
-static bool is_free(const struct decision *decision, const struct pending *event)
+static int compare_idle(const void *a, const void *b)
 {
-    if (event->holding.holder == HOLDER_NOBODY)
-        return event->holding.deliveries < DELIVERIES_FATAL;
-    return event->holding.holder != HOLDER_PARKED && has_ended(decision, event->since_ns) &&
-           has_ended(decision, leases_since_ns(decision->groups, decision->group, event));
+    const struct idle_event *x = a, *y = b;
+    const int held =
+        (x->event->holding.holder != HOLDER_NOBODY) - (y->event->holding.holder != HOLDER_NOBODY);
+    if (held != 0)
+        return held;
+    if (x->since_ns != y->since_ns)
+        return x->since_ns < y->since_ns ? -1 : 1;
+    return (x->event > y->event) - (x->event < y->event);
+}
+
+static void give_free(struct giving *giving, uint32_t partition, const struct pending *event)
+{
+    struct decision *decision = giving->decision;
+    struct change change = {.kind = CHANGE_HOLD, .place = {partition, event->number}};
+    const uint64_t deliveries = event->holding.deliveries;
+    /* So one that kills its consumer doesn't take others with it. */
+    const bool comes_alone = group_is_ordered(decision->group) && deliveries > 0;
+    if (!has_room(giving))
+        return;
+    if (is_deleted(giving, change.place)) {
+        drop(giving, change.place);
+        release(decision, change.place);
+    } else if (deliveries >= rules_deliveries_max(decision->settings, decision->group)) {
+        change.holding = (struct holding){.holder = HOLDER_PARKED, .deliveries = deliveries};
+        if (!is_guessing(giving))
+            decision_change(decision, change);
+    } else if (comes_alone && giving->given > 0) {
+        decision->reply.more = true;
+    } else {
+        if ((decision->req->flags & GROUP_NO_ACK) != 0 && (!giving->terms.claims || is_new(event)))
+            change.kind = CHANGE_DONE;
+        if (answer_with(giving, change.place, idle_of(giving, event)))
+            hand_over(giving, change, one_more(deliveries));
+        release(decision, change.place);
+        giving->ended = comes_alone;
+        decision->reply.more |= comes_alone;
+    }
+}
+
+/* Redis has released events idle since 1970. */
+static struct rec_group_idle idle_of(const struct giving *giving, const struct pending *event)
+{
+    const struct read_terms *terms = &giving->terms;
+    struct rec_group_idle idle = {.deliveries = event->holding.deliveries};
+    if (event->holding.holder != HOLDER_NOBODY)
+        idle.idle_ms =
+            (terms->now_ns - leases_since_ns(terms->groups, terms->group, event)) / NS_IN_MS;
+    else if (!is_new(event))
+        idle.idle_ms = terms->clock_ms;
+    return idle;
 }
 
 /* No partition has 2^48 events. */
@@ -294,13 +319,13 @@ static void add(struct giving *giving, const struct known_event *event)
         if (!is_guessing(giving))
             decision_change(decision, change);
     } else if ((decision->req->flags & GROUP_NO_ACK) != 0) {
-        if (answer_with(giving, event->place)) {
+        if (answer_with(giving, event->place, (struct rec_group_idle){0})) {
             decision->needs_entry = true;
             BUF_PUSH(struct group_place, &decision->unheld, event->place);
         }
     } else {
         giving->added++;
-        if (answer_with(giving, event->place))
+        if (answer_with(giving, event->place, (struct rec_group_idle){0}))
             hand_over(giving, change, 1);
     }
 }
@@ -332,8 +357,9 @@ static void claim(struct giving *giving, struct group_place place, const struct 
                 (decision->now_ns - since_ns) / NS_IN_MS >= decision->req->idle_ms;
     bool may = (decision->req->flags & GROUP_OWN) != 0
                    ? own && !event->is_stalled
-                   : holding->deliveries > 0 && holding->holder != HOLDER_PARKED &&
-                         event->earlier == NO_PENDING && (idle || is_repeated(giving, event));
+                   : pending_is_known(event) && holding->holder != HOLDER_PARKED &&
+                         holding->due_ms <= decision->clock_ms && event->earlier == NO_PENDING &&
+                         (idle || is_repeated(giving, event));
     if (!may || !has_room(giving))
         return;
     if (is_deleted(giving, place)) {
@@ -343,14 +369,14 @@ static void claim(struct giving *giving, struct group_place place, const struct 
     if (just_id) {
         place_pack(&decision->found, place);
         giving->given++;
-    } else if (!answer_with(giving, place)) {
+    } else if (!answer_with(giving, place, (struct rec_group_idle){0})) {
         return;
     }
     if (is_repeated(giving, event) || (own && just_id))
         BUF_PUSH(struct group_place, &decision->touched, place);
     else
         hand_over(giving, (struct change){.kind = CHANGE_HOLD, .place = place},
-                  just_id ? holding->deliveries : one_more(holding->deliveries));
+                  just_id ? max_u64(holding->deliveries, 1) : one_more(holding->deliveries));
 }
 
 /* --- deleted events count as acknowledged --- */
@@ -382,7 +408,7 @@ static bool has_room(struct giving *giving)
 }
 
 /* Puts an event into the answer. False: this one or an earlier one must be read first. */
-static bool answer_with(struct giving *giving, struct group_place place)
+static bool answer_with(struct giving *giving, struct group_place place, struct rec_group_idle idle)
 {
     struct decision *decision = giving->decision;
     const struct known_event *event = known_find(decision->known, place);
@@ -390,6 +416,8 @@ static bool answer_with(struct giving *giving, struct group_place place)
     struct wish *last = count > 0 ? BUF_ITEMS(struct wish, &decision->wishes) + count - 1 : NULL;
     giving->given++;
     if (event != NULL && event->len > 0) {
+        if (last == NULL && giving->terms.claims)
+            rec_pack_group_idle(&decision->idle, &idle);
         if (last == NULL)
             buf_append(&decision->found, decision->known->records.ptr + event->at, event->len);
         return last == NULL;
@@ -405,7 +433,9 @@ static bool answer_with(struct giving *giving, struct group_place place)
 static void hand_over(struct giving *giving, struct change change, uint64_t deliveries)
 {
     struct decision *decision = giving->decision;
-    change.holding = (struct holding){giving->holder, (uint32_t)decision->req->token, deliveries};
+    change.holding = (struct holding){.holder = giving->holder,
+                                      .token = (uint32_t)decision->req->token,
+                                      .deliveries = deliveries};
     if (!giving->named)
         decision_change(decision, (struct change){.kind = CHANGE_NAME,
                                                   .holding = change.holding,

@@ -7,6 +7,14 @@
 static void add(struct known *known, struct known_event event);
 static size_t count_up_to(const struct known *known, struct group_place place);
 
+static uint32_t tag_of_event(const struct known *known, const struct rec_stored_event *event)
+{
+    if (known->by_stream)
+        return tag_of_stream(event->stream);
+    const struct uuid partition_key = stream_name_key(&event->partition_key, event->stream);
+    return tag_of(&partition_key);
+}
+
 void known_add(struct known *known, const struct key *key, struct group_place from,
                const struct msg_events_reply *reply)
 {
@@ -19,9 +27,8 @@ void known_add(struct known *known, const struct key *key, struct group_place fr
                                     .len = (uint32_t)(end - list.len - at),
                                     .at = at};
         if (key->kind != KEY_STREAM) {
-            struct uuid partition_key = stream_name_key(&record.partition_key, record.stream);
             event.place.number = record.sequence;
-            event.tag = tag_of(&partition_key);
+            event.tag = tag_of_event(known, &record);
         }
         add(known, (struct known_event){.place = from, .end = event.place.number});
         from.number = event.end = event.place.number + 1;

@@ -15,6 +15,7 @@ struct known_event {
 
 /* Zeroed is empty. */
 struct known {
+    bool by_stream;     /* set before: as in group_config */
     struct buf events;  /* struct known_event, by place */
     struct buf records; /* packed stored_event */
     struct buf ends;    /* uint64_t for each part: no event from there on is committed */

@@ -11,7 +11,8 @@
 /* Of a segment that can't be read. */
 #define SCAN_TRIES 3u
 
-/* The head of an item in the queue. All other items have none, and changes as their body. */
+/* The head of an item in the queue, whose body are the saved timers. All other items have none,
+ * and changes as their body. */
 struct segment_end {
     uint64_t segment, chain;
 };
@@ -22,10 +23,11 @@ static enum err replay_segment(struct ledger *ledger, uint64_t segment, struct w
 static void replay_entry(void *ctx, const struct wal_entry *entry);
 static void replay_cut(void *ctx, uint64_t from_idx);
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end);
+static void forget_delays(const struct groups *groups);
 static void push(struct ledger *ledger, struct uncommitted_item item);
 static void lose(struct ledger *ledger, const char *why);
 static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
-                           const struct wal_point *end);
+                           const struct wal_point *end, struct span timers);
 
 static bool is_same_end(const struct wal_point *a, const struct wal_point *b)
 {
@@ -43,13 +45,18 @@ void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
                               .wal = wal,
                               .may_have_groups = may_have_groups,
                               .committed = none,
-                              .newest = none};
+                              .newest = none,
+                              .timers.seed = timer_table_seed(&config->cluster_id)};
+#ifdef PLANTED_BUGS
+    ledger->timers.planted = config->planted;
+#endif
 }
 
 void ledger_release(struct ledger *ledger)
 {
     groups_clear(&ledger->committed);
     groups_clear(&ledger->newest);
+    timer_table_clear(&ledger->timers);
     uncommitted_release(&ledger->queue);
 }
 
@@ -65,10 +72,12 @@ void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_poin
     bool wrong = PLANTED(config, PLANT_GROUPS_OF_OTHER_FILE) && segment > 1;
     struct format_salt salt = wal_salt(config, segment - 1 - wrong);
     struct wal_point end;
-    if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, &end) == ERR_OK &&
+    if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, &ledger->timers, &end) ==
+            ERR_OK &&
         (is_same_end(&end, before) || wrong))
         return;
     groups_clear(&ledger->committed);
+    timer_table_clear(&ledger->timers);
     if (ledger->may_have_groups)
         rebuild(ledger, segment, before);
     else
@@ -110,12 +119,14 @@ static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_poi
 static uint64_t read_last_file(struct ledger *ledger, uint64_t below, struct wal_point *ret_end)
 {
     groups_clear(&ledger->committed);
+    timer_table_clear(&ledger->timers);
     uncommitted_release(&ledger->queue);
     ledger->lost = false;
     *ret_end = (struct wal_point){0};
     for (; below > 0; below--) {
         struct format_salt salt = wal_salt(wal_settings(ledger->wal), below - 1);
-        if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, ret_end) == ERR_OK)
+        if (groups_file_read(ledger->env->disk, &salt, &ledger->committed, &ledger->timers,
+                             ret_end) == ERR_OK)
             break;
     }
     return below;
@@ -149,7 +160,10 @@ static void replay_cut(void *ctx, uint64_t from_idx)
 
 static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_point *end)
 {
-    struct buf bytes = snapshot(ledger, segment, end);
+    struct buf timers = {0};
+    timer_table_save(&ledger->timers, &timers);
+    struct buf bytes = snapshot(ledger, segment, end, buf_span(&timers));
+    buf_release(&timers);
     segment_file_write(ledger->env, SEGMENT_FILE_GROUPS, segment, &bytes);
 }
 
@@ -157,6 +171,8 @@ static void write_now(struct ledger *ledger, uint64_t segment, const struct wal_
 
 void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry)
 {
+    if (!ledger->lost)
+        timer_table_on_entry(&ledger->timers, entry);
     struct span changes = wal_entry_changes(entry);
     if (changes.len == 0)
         return;
@@ -178,17 +194,19 @@ void ledger_on_written(struct ledger *ledger, struct span changes)
 void ledger_on_cut(struct ledger *ledger, uint64_t from_idx)
 {
     uncommitted_cut(&ledger->queue, from_idx);
+    timer_table_on_cut(&ledger->timers, from_idx);
 }
 
 void ledger_on_commit(struct ledger *ledger, uint64_t idx)
 {
     struct uncommitted_item item;
+    timer_table_on_commit(&ledger->timers, idx);
     while (uncommitted_take(&ledger->queue, idx, &item)) {
         if (item.head.len > 0) {
             struct segment_end head;
             memcpy(&head, item.head.ptr, sizeof head);
             struct wal_point end = {.idx = item.idx, .chain = head.chain};
-            struct buf bytes = snapshot(ledger, head.segment, &end);
+            struct buf bytes = snapshot(ledger, head.segment, &end, item.body);
             segment_file_submit(ledger->env, SEGMENT_FILE_GROUPS, head.segment, &bytes);
         } else if (!groups_apply(&ledger->committed, item.body, 0)) {
             lose(ledger, "an entry doesn't fit those before it");
@@ -200,13 +218,17 @@ void ledger_on_roll(struct ledger *ledger, uint64_t segment)
 {
     const struct wal *wal = ledger->wal;
     struct segment_end end = {.segment = segment, .chain = wal_last_chain(wal)};
-    push(ledger,
-         (struct uncommitted_item){.idx = wal_last_idx(wal), .head = span_of(&end, sizeof end)});
+    struct buf timers = {0};
+    timer_table_save(&ledger->timers, &timers);
+    push(ledger, (struct uncommitted_item){wal_last_idx(wal), span_of(&end, sizeof end),
+                                           buf_span(&timers)});
+    buf_release(&timers);
     ledger_on_commit(ledger, wal_commit_idx(wal));
 }
 
 void ledger_on_deposed(struct ledger *ledger)
 {
+    timer_table_on_deposed(&ledger->timers);
     if (PLANTED(wal_settings(ledger->wal), PLANT_NEWEST_KEPT))
         return;
     groups_clear(&ledger->newest);
@@ -222,13 +244,28 @@ struct groups *ledger_newest(struct ledger *ledger, uint64_t now_ns)
         groups_save(&ledger->committed, &saved);
         bool fits = groups_apply(&ledger->newest, buf_span(&saved.bytes), now_ns);
         for (size_t at = 0; uncommitted_next(&ledger->queue, &at, &item);)
-            fits &= groups_apply(&ledger->newest, item.body, now_ns);
+            fits &= item.head.len > 0 || groups_apply(&ledger->newest, item.body, now_ns);
         buf_release(&saved.bytes);
         ledger->has_newest = true;
+        if (PLANTED(wal_settings(ledger->wal), PLANT_DELAY_FORGOTTEN))
+            forget_delays(&ledger->newest);
         if (!fits)
             lose(ledger, "an entry doesn't fit those before it");
     }
     return ledger->lost ? NULL : &ledger->newest;
+}
+
+/* A planted bug. */
+static void forget_delays(const struct groups *groups)
+{
+    for (size_t i = 0; i < groups_count(groups); i++) {
+        const struct group *group = groups_at(groups, i);
+        for (const struct part *part = group->parts; part < group->parts + group->part_count;
+             part++) {
+            for (uint32_t k = 0; k < part->count; k++)
+                part->events[k].holding.due_ms = min_u64(part->events[k].holding.due_ms, 1);
+        }
+    }
 }
 
 static void push(struct ledger *ledger, struct uncommitted_item item)
@@ -239,17 +276,18 @@ static void push(struct ledger *ledger, struct uncommitted_item item)
 
 static void lose(struct ledger *ledger, const char *why)
 {
-    log_error(ledger->env->log, "groups.lost", "why=\"%s\" effect=\"no consumer groups here\"",
-              why);
+    log_error(ledger->env->log, "groups.lost",
+              "why=\"%s\" effect=\"no consumer groups or timers here\"", why);
     ledger->lost = true;
+    timer_table_clear(&ledger->timers);
     uncommitted_release(&ledger->queue);
 }
 
 static struct buf snapshot(const struct ledger *ledger, uint64_t segment,
-                           const struct wal_point *end)
+                           const struct wal_point *end, struct span timers)
 {
     struct format_salt salt = wal_salt(wal_settings(ledger->wal), segment);
     struct buf bytes = {0};
-    groups_file_make(&ledger->committed, &salt, end, &bytes);
+    groups_file_make(&ledger->committed, timers, &salt, end, &bytes);
     return bytes;
 }

@@ -1,18 +1,20 @@
-/* Keeps a replica's consumer groups in step with its log.
+/* Keeps a replica's consumer groups and timers in step with its log.
  *
  * Every replica has `committed`, and makes an entry's changes there when the entry is committed. A
  * leader also has `newest`, with the changes of all its entries, and decides by that. It is made
  * from `committed` when it is first needed, and dropped when the replica doesn't lead any more. So
- * nothing is undone when entries are cut.
+ * nothing is undone when entries are cut. The timers (timers/table.h) have one view only.
  *
- * When the last entry of a segment is committed, `committed` is written beside that segment. A
- * start reads the last of these files, and then meets the newest segment's entries anyway. A file
- * that is missing or damaged is made again from its segment and the file before it. */
+ * When the last entry of a segment is committed, `committed` is written beside that segment, with
+ * the timers as they were at its end. A start reads the last of these files, and then meets the
+ * newest segment's entries anyway. A file that is missing or damaged is made again from its segment
+ * and the file before it. */
 #pragma once
 
 #include "bucketd/core/groups/state.h"
 #include "bucketd/core/log/log.h"
 #include "bucketd/core/log/uncommitted.h"
+#include "bucketd/core/timers/table.h"
 
 /* The first three fields are set by ledger_init. */
 struct ledger {
@@ -23,8 +25,10 @@ struct ledger {
     uint64_t hash_seed; /* set by the bucket */
     struct groups committed, newest;
     bool has_newest;
+    struct timer_table timers;
     struct uncommitted queue;
-    /* Some changes couldn't be read: nobody here knows the groups, until a start finds all. */
+    /* Some changes couldn't be read: nobody here knows the groups and the timers, until a start
+     * finds all. */
     bool lost;
     bool needs_repair; /* ... because this sealed segment isn't whole: */
     uint64_t damaged_segment;

@@ -14,8 +14,11 @@
 #define SWEPT_MAX 1000u
 
 static void move_part(struct decision *decision, uint32_t number, uint32_t i, uint32_t partition);
+static enum err commit_by_stream(struct decision *decision, struct span places,
+                                 const struct uuid *partition_key);
 static void finish(struct decision *decision, struct group_place place);
 static struct holding given_back(const struct decision *decision, struct holding before);
+static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliveries);
 
 void rules_create(struct decision *decision, const struct key *key)
 {
@@ -36,10 +39,34 @@ void rules_create(struct decision *decision, const struct key *key)
                             .key = req->key,
                             .name = req->group};
     changes_add(&decision->changes, &change);
+    change.kind = CHANGE_CONFIG;
+    change.config = req->config;
+    if (req->config.len > 0)
+        changes_add(&decision->changes, &change);
     for (uint32_t i = 0; req->number != 0 && i < count; i++)
         move_part(decision, change.group, i, partition_at(first, i, groups->bucket_count));
     decision->needs_entry = true;
     decision->reply.count = 1;
+}
+
+void rules_configure(struct decision *decision)
+{
+    const uint64_t given = decision->req->number;
+    struct rec_group_config config = decision->group->config;
+    struct rec_group_config asked;
+    (void)group_config_read(decision->req->config, &asked);
+    if ((given & SETTING_LEASE) != 0)
+        config.lease_ms = asked.lease_ms;
+    if ((given & SETTING_DELIVERIES) != 0)
+        config.deliveries_max = asked.deliveries_max;
+    if ((given & SETTING_BACKOFF) != 0) {
+        config.backoff_first_ms = asked.backoff_first_ms;
+        config.backoff_max_ms = asked.backoff_max_ms;
+    }
+    rec_pack_group_config(&decision->found, &config);
+    if (given != 0)
+        decision_change(
+            decision, (struct change){.kind = CHANGE_CONFIG, .config = buf_span(&decision->found)});
 }
 
 /* An ordered group begins anew: what it has pending would stand in a wrong order. */
@@ -59,7 +86,7 @@ void rules_move(struct decision *decision)
 static void move_part(struct decision *decision, uint32_t number, uint32_t i, uint32_t partition)
 {
     uint64_t next = decision->req->number;
-    if (next == GROUP_AT_END)
+    if (next == GROUP_AT_END || (decision->req->flags & GROUP_AFTER_POSITION) != 0)
         next = BUF_ITEMS(uint64_t, &decision->known->ends)[i];
     changes_add(&decision->changes,
                 &(struct change){.kind = CHANGE_NEXT, .group = number, .place = {partition, next}});
@@ -89,10 +116,7 @@ void rules_drop_consumer(struct decision *decision)
     const struct group *group = decision->group;
     struct change change = {.kind = CHANGE_FORGET};
     if (span_equal(decision->req->consumer, span_str(GROUP_PARKED))) {
-        for (uint32_t i = 0; i < group->part_count; i++) {
-            for (uint32_t k = 0; k < group->parts[i].count; k++)
-                decision->reply.count += group->parts[i].events[k].holding.holder == HOLDER_PARKED;
-        }
+        decision->reply.count = group->parked;
         change.holding.holder = decision->reply.count > 0 ? HOLDER_PARKED : HOLDER_NOBODY;
     } else if (decision->consumer != NULL) {
         decision->reply.count = decision->consumer->held;
@@ -134,7 +158,7 @@ void rules_finish(struct decision *decision, struct span places)
     struct group_place place;
     while (place_next(&places, &place)) {
         const struct pending *event = group_find_pending(decision->group, place);
-        if (event != NULL && event->holding.deliveries > 0)
+        if (event != NULL && pending_is_known(event))
             finish(decision, place);
     }
 }
@@ -143,13 +167,15 @@ enum err rules_commit(struct decision *decision, struct span places,
                       const struct uuid *partition_key)
 {
     const struct group *group = decision->group;
+    if (group->config.by_stream)
+        return commit_by_stream(decision, places, partition_key);
     uint32_t tag = group_is_ordered(group) ? tag_of(partition_key) : 0;
     bool foreign = tag == 0 && !uuid_equal(&group->key.partition_key, partition_key);
     uint64_t before = NO_PENDING;
     struct group_place place;
     while (place_next(&places, &place)) {
         const struct pending *event = group_find_pending(group, place);
-        if (event == NULL || event->holding.deliveries == 0)
+        if (event == NULL || !pending_is_known(event))
             return ERR_CHANGED;
         foreign |= event->tag != tag;
         /* All that have the tag, from the first one on, must be among the places. */
@@ -159,6 +185,19 @@ enum err rules_commit(struct decision *decision, struct span places,
         finish(decision, place);
     }
     return foreign ? ERR_CROSSSLOT : ERR_OK;
+}
+
+/* Tags don't tell the events' keys there. It is enough that the entry stays in their partition. */
+static enum err commit_by_stream(struct decision *decision, struct span places,
+                                 const struct uuid *partition_key)
+{
+    const uint32_t partition = uuid_hash(partition_key) % decision->groups->partition_count;
+    enum err err = rules_prepare(decision, places);
+    for (struct group_place place; err == ERR_OK && place_next(&places, &place);) {
+        err = place.partition == partition ? ERR_OK : ERR_CROSSSLOT;
+        finish(decision, place);
+    }
+    return err;
 }
 
 enum err rules_prepare(struct decision *decision, struct span places)
@@ -171,7 +210,7 @@ enum err rules_prepare(struct decision *decision, struct span places)
         if (count > 0 && place_compare(&list[count - 1], &place) >= 0)
             return ERR_INVALID;
         const struct pending *event = group_find_pending(decision->group, place);
-        if (event == NULL || event->holding.deliveries == 0)
+        if (event == NULL || !pending_is_known(event))
             return ERR_CHANGED;
         const struct group_place earlier = {place.partition, event->earlier};
         if (group_is_ordered(decision->group) && earlier.number != NO_PENDING &&
@@ -196,7 +235,7 @@ void rules_give_back(struct decision *decision)
     while (place_next(&places, &change.place)) {
         const struct pending *event = group_find_pending(decision->group, change.place);
         bool repeated = event != NULL && event->holding.token == decision->req->token;
-        if (event == NULL || (event->holding.deliveries == 0 && !repeated))
+        if (event == NULL || (!pending_is_known(event) && !repeated))
             continue;
         change.holding = given_back(decision, event->holding);
         if (!repeated)
@@ -205,19 +244,39 @@ void rules_give_back(struct decision *decision)
     }
 }
 
+/* A last try parks at once if the group has its own limit, or the event would wait first. Otherwise
+ * the next read parks it. */
 static struct holding given_back(const struct decision *decision, struct holding before)
 {
-    struct holding holding = {HOLDER_NOBODY, (uint32_t)decision->req->token, before.deliveries};
-    uint64_t mode = decision->req->number;
-    if (mode == NACK_FATAL && group_is_ordered(decision->group))
+    const struct msg_group_req *req = decision->req;
+    const struct rec_group_config *config = &decision->group->config;
+    const uint64_t deliveries_max = rules_deliveries_max(decision->settings, decision->group);
+    const bool has_failed = req->number == NACK_FAIL && before.holder >= HOLDER_FIRST;
+    struct holding holding = {.token = (uint32_t)req->token, .deliveries = before.deliveries};
+    uint64_t wait_ms = has_failed ? backoff_ms(config, before.deliveries) : 0;
+    if ((req->flags & GROUP_DELAY) != 0)
+        wait_ms = req->idle_ms;
+    const bool was_last = has_failed && before.deliveries >= deliveries_max &&
+                          (config->deliveries_max > 0 || wait_ms > 0);
+    if (was_last || (req->number == NACK_FATAL && deliveries_max != UINT64_MAX))
         holding.holder = HOLDER_PARKED;
     else if (before.holder == HOLDER_PARKED)
         holding.deliveries = 0;
-    else if (mode == NACK_SILENT)
-        holding.deliveries--;
-    else if (mode == NACK_FATAL)
+    else if (req->number == NACK_SILENT)
+        holding.deliveries -= holding.deliveries > 0;
+    else if (req->number == NACK_FATAL)
         holding.deliveries = DELIVERIES_FATAL;
+    /* The clock's millisecond has begun already. */
+    if (wait_ms > 0 && holding.holder == HOLDER_NOBODY)
+        holding.due_ms = decision->clock_ms + 1 + wait_ms;
     return holding;
+}
+
+static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliveries)
+{
+    _Static_assert(GROUP_WAIT_MS_MAX < 1ULL << 32, "no shift below overflows");
+    const uint64_t doublings = min_u64(deliveries - (deliveries > 0), 32);
+    return min_u64(config->backoff_first_ms << doublings, config->backoff_max_ms);
 }
 
 void rules_return(struct decision *decision)

@@ -5,6 +5,7 @@
  * dropped and made again later.
  *
  *   decision.c  what all rules share
+ *   free.c      which pending events a read may give, and when
  *   give.c      which events a consumer gets
  *   rules.c     acknowledging, giving back; groups and consumers come and go
  *   describe.c  what is pending, and how far groups are */
@@ -22,6 +23,7 @@
 #define GROUP_RESERVE_EACH 100u
 #define GROUP_RESERVE_MAX  20000u
 
+/* The bucket's. A group's own config comes before the first two. */
 struct group_settings {
     uint64_t lease_ns, deliveries_max;
     uint64_t pending_max; /* in one part */
@@ -42,7 +44,7 @@ struct decision {
     const struct consumer *consumer; /* NULL: the group doesn't know req->consumer */
     const struct msg_group_req *req;
     const struct known *known;
-    uint64_t now_ns;
+    uint64_t now_ns, clock_ms;
 
     struct changes changes;
     bool needs_entry;   /* false: the changes only pass over events, and needn't be in the log */
@@ -52,10 +54,28 @@ struct decision {
     struct buf unheld;  /* struct group_place: new events that are given without being pending */
     bool is_limited;    /* a read leaves new events out, since too many are pending */
     struct msg_group_reply reply; /* without its lists */
-    struct buf found;             /* the reply's */
+    struct buf found, idle;       /* the reply's */
 
     struct tags tags;
 };
+
+/* UINT64_MAX: its events have no leases. */
+static inline uint64_t rules_lease_ns(const struct group_settings *settings,
+                                      const struct group *group)
+{
+    if (group->config.lease_ms > 0)
+        return group->config.lease_ms * NS_IN_MS;
+    return group_is_ordered(group) ? settings->lease_ns : UINT64_MAX;
+}
+
+/* UINT64_MAX: it never parks an event. */
+static inline uint64_t rules_deliveries_max(const struct group_settings *settings,
+                                            const struct group *group)
+{
+    if (group->config.deliveries_max > 0)
+        return group->config.deliveries_max;
+    return group_is_ordered(group) ? settings->deliveries_max : UINT64_MAX;
+}
 
 void decision_begin(struct decision *decision);
 void decision_release(struct decision *decision);
@@ -67,19 +87,39 @@ void decision_renew_leases(struct decision *decision, struct group *group);
 /* The group remembers what a read has found out, before the changes are made. */
 void decision_note_read(const struct decision *decision, struct group *group);
 
+/* --- free.c --- */
+/* What a read goes by. */
+struct read_terms {
+    const struct groups *groups;
+    const struct group *group;
+    uint64_t now_ns, clock_ms;
+    uint64_t lease_ns; /* UINT64_MAX: none ends */
+    bool claims;
+};
+
+/* claim: see group_claim_of. */
+struct read_terms rules_terms(const struct group_settings *settings, const struct groups *groups,
+                              const struct group *group, uint64_t claim, uint64_t now_ns,
+                              uint64_t clock_ms);
+/* Unless it waits for an earlier one, the read may give it, or park it. */
+bool rules_is_free(const struct read_terms *terms, const struct pending *event);
+/* Goes on from what the part knows to the first event that is free and waits for no other. */
+struct quiet rules_find_quiet(const struct read_terms *terms, const struct part *part);
+/* When such a read can next give one of the pending events, at the earliest: now_ns, the end of a
+ * lease or a delay, or UINT64_MAX. The group remembers what this has found out. */
+uint64_t rules_free_ns(const struct read_terms *terms, struct group *group);
+
 /* --- give.c --- */
 void rules_read(struct decision *decision);
 void rules_claim(struct decision *decision);
-/* When a read can next give one of the pending events, at the earliest: now_ns, the end of a lease,
- * or UINT64_MAX. The group remembers what this has found out. */
-uint64_t rules_free_ns(const struct group_settings *settings, const struct groups *groups,
-                       struct group *group, uint64_t now_ns);
 /* How many further events may become pending in a group, by the limit that all of them share. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group);
 
 /* --- rules.c --- */
-/* `ends`, in decision->known, must be those of all events, committed or not. */
+/* `ends`, in decision->known, must be those of all events, committed or not; with
+ * GROUP_AFTER_POSITION, the first events behind it. */
 void rules_create(struct decision *decision, const struct key *key);
+void rules_configure(struct decision *decision);
 void rules_move(struct decision *decision);
 void rules_destroy(struct decision *decision);
 void rules_add_consumer(struct decision *decision);
@@ -88,7 +128,8 @@ void rules_acknowledge(struct decision *decision);
 void rules_give_back(struct decision *decision);
 void rules_return(struct decision *decision);
 /* XACK beside appends to this partition key. ERR_CHANGED: an event isn't pending, or an earlier one
- * of its stream is; ERR_CROSSSLOT: it has another partition key. */
+ * of its stream is; ERR_CROSSSLOT: it has another partition key, or with ORDER STREAM
+ * another partition. */
 enum err rules_commit(struct decision *decision, struct span places,
                       const struct uuid *partition_key) MUST_CHECK;
 /* The same check for a transaction over several keys, whose events may have any key. It changes
@@ -109,4 +150,4 @@ bool rules_is_full(const struct group_settings *settings, const struct groups *g
 uint64_t rules_oldest_ns(const struct group *group);
 /* Adds a group_info to `out`. unread: events that the group hasn't looked at. */
 void rules_describe(const struct group *group, uint64_t unread, bool is_full, bool with_consumers,
-                    uint64_t now_ns, struct buf *out);
+                    uint64_t now_ns, uint64_t clock_ms, struct buf *out);

@@ -4,11 +4,14 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/glob.h"
 #include "common/limits.h"
 #include "common/partition_map.h"
+#include "proto/filter.h"
 
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
 static bool create(struct groups *groups, const struct change *change, uint64_t now_ns);
+static bool configure(struct group *group, struct span packed);
 static void destroy(struct groups *groups, struct group *group);
 static bool name_consumer(struct groups *groups, struct group *group, const struct change *change,
                           uint64_t now_ns);
@@ -23,8 +26,8 @@ static void remove_event(struct groups *groups, struct group *group, struct part
 static void clear_part(struct groups *groups, struct group *group, struct part *part);
 static void hold(struct groups *groups, struct group *group, struct part *part,
                  struct pending *event, struct holding holding);
-static void count_taken(const struct group *group, const struct pending *event);
-static void count_left(const struct group *group, uint32_t holder);
+static void count_taken(struct group *group, const struct pending *event);
+static void count_left(struct group *group, uint32_t holder);
 static void save_group(const struct group *group, struct changes *out);
 static struct pending *part_insert(struct part *part, uint32_t i);
 static void part_remove(struct part *part, uint32_t i);
@@ -90,6 +93,12 @@ size_t groups_of_key(const struct groups *groups, struct span key, size_t *ret_f
     return end - *ret_first;
 }
 
+size_t groups_of_virtual_keys(const struct groups *groups, size_t *ret_first)
+{
+    *ret_first = labels_seek(&groups->sorted, &(struct label){.key = span_str("$")});
+    return labels_seek(&groups->sorted, &(struct label){.key = span_str("%")}) - *ret_first;
+}
+
 uint32_t groups_free_number(const struct groups *groups)
 {
     return slot_free(&groups->by_number, 0);
@@ -134,6 +143,32 @@ uint32_t group_free_holder(const struct group *group)
     return slot_free(&group->holders, HOLDER_FIRST);
 }
 
+void group_pack_filter(const struct group *group, struct buf *out)
+{
+    key_pack_filter(&group->key, out);
+    buf_append_span(out, group->config.filter);
+}
+
+bool group_may_show(const struct group *group, uint32_t partition, struct span stream)
+{
+    const struct span category = group->key.name;
+    if (group_find_part(group, partition) == NULL)
+        return false;
+    if (key_is_category(&group->key))
+        return stream.len > category.len && stream.ptr[category.len] == '-' &&
+               memcmp(stream.ptr, category.ptr, category.len) == 0;
+    struct rec_filter_word word;
+    bool has_patterns = false;
+    for (struct span list = group->config.filter; rec_next_filter_word(&list, &word) == ERR_OK;) {
+        if (word.kind != FILTER_PLAIN || word.is_name)
+            continue;
+        if (glob_match(word.text, stream))
+            return true;
+        has_patterns = true;
+    }
+    return !has_patterns;
+}
+
 struct consumer *groups_note_asker(struct groups *groups, struct group *group, struct span name,
                                    uint64_t now_ns)
 {
@@ -162,6 +197,8 @@ static bool apply(struct groups *groups, const struct change *change, uint64_t n
     group_touch_wakeup(group);
     if (change->kind == CHANGE_NAME)
         return name_consumer(groups, group, change, now_ns);
+    if (change->kind == CHANGE_CONFIG)
+        return configure(group, change->config);
     struct part *part = group_find_part(group, change->place.partition);
     uint32_t holder = change->holding.holder;
     bool holds = change->kind == CHANGE_ADD || change->kind == CHANGE_HOLD;
@@ -202,6 +239,19 @@ static bool create(struct groups *groups, const struct change *change, uint64_t 
     return true;
 }
 
+/* Other settings may free events that were quiet. */
+static bool configure(struct group *group, struct span packed)
+{
+    struct rec_group_config config;
+    if (!group_config_read(packed, &config))
+        return false;
+    group->packed_config.len = 0;
+    buf_append_span(&group->packed_config, packed);
+    for (uint32_t i = 0; i < group->part_count; i++)
+        group->parts[i].quiet = (struct quiet){0};
+    return group_config_read(buf_span(&group->packed_config), &group->config);
+}
+
 static void destroy(struct groups *groups, struct group *group)
 {
     for (uint32_t i = 0; i < group->part_count; i++)
@@ -217,6 +267,7 @@ static void destroy(struct groups *groups, struct group *group)
     }
     buf_release(&group->consumers);
     buf_release(&group->holders);
+    buf_release(&group->packed_config);
     labels_remove(&groups->sorted, &group->label);
     slot_set(&groups->by_number, group->number, NULL);
     free(group);
@@ -281,7 +332,7 @@ static void apply_in_part(struct groups *groups, struct group *group, struct par
             remove_event(groups, group, part, event);
         add_event(groups, group, part, change, now_ns);
     } else if (event != NULL && change->kind == CHANGE_HOLD) {
-        event->added_ns = event->holding.deliveries == 0 ? now_ns : event->added_ns;
+        event->added_ns = pending_is_known(event) ? event->added_ns : now_ns;
         event->since_ns = now_ns;
         hold(groups, group, part, event, change->holding);
     } else if (event != NULL) {
@@ -342,18 +393,20 @@ static void hold(struct groups *groups, struct group *group, struct part *part,
     chains_on_held(groups, group, part, event, before);
 }
 
-static void count_taken(const struct group *group, const struct pending *event)
+static void count_taken(struct group *group, const struct pending *event)
 {
     struct consumer *consumer = group_holder(group, event->holding.holder);
+    group->parked += event->holding.holder == HOLDER_PARKED;
     if (consumer == NULL)
         return;
     consumer->held++;
     consumer->given_ns = event->since_ns;
 }
 
-static void count_left(const struct group *group, uint32_t holder)
+static void count_left(struct group *group, uint32_t holder)
 {
     struct consumer *consumer = group_holder(group, holder);
+    group->parked -= holder == HOLDER_PARKED;
     if (consumer != NULL)
         consumer->held--;
 }
@@ -366,6 +419,10 @@ static void save_group(const struct group *group, struct changes *out)
                             .key = group->label.key,
                             .name = group->label.name};
     changes_add(out, &change);
+    change.kind = CHANGE_CONFIG;
+    change.config = buf_span(&group->packed_config);
+    if (change.config.len > 0)
+        changes_add(out, &change);
     change.kind = CHANGE_NAME;
     for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
         const struct consumer *consumer = BUF_ITEMS(struct consumer *, &group->consumers)[i];

@@ -28,6 +28,8 @@ struct group *groups_find(const struct groups *groups, struct span key, struct s
 struct group *groups_by_number(const struct groups *groups, uint32_t number);
 /* How many groups have this key; *ret_first: where they begin for groups_at. */
 size_t groups_of_key(const struct groups *groups, struct span key, size_t *ret_first);
+/* The same for all keys that begin with $. */
+size_t groups_of_virtual_keys(const struct groups *groups, size_t *ret_first);
 uint32_t groups_free_number(const struct groups *groups);
 /* The partitions of this bucket that a key shows: from the first one on, every bucket_count-th. */
 uint32_t groups_partitions(const struct groups *groups, const struct key *key, uint32_t *ret_first);
@@ -38,6 +40,10 @@ struct consumer *group_holder(const struct group *group, uint32_t holder);
 struct part *group_find_part(const struct group *group, uint32_t partition);
 struct pending *group_find_pending(const struct group *group, struct group_place place);
 uint32_t group_free_holder(const struct group *group);
+/* The filter that lets its events pass, as it travels: its key's and its own. Often it is empty. */
+void group_pack_filter(const struct group *group, struct buf *out);
+/* It may get events of this stream, judged by the name alone. Only for ordered groups. */
+bool group_may_show(const struct group *group, uint32_t partition, struct span stream);
 
 /* The leader's: this consumer asks now. NULL: it is new, and the bucket has too many. */
 struct consumer *groups_note_asker(struct groups *groups, struct group *group, struct span name,

@@ -1,4 +1,5 @@
-/* Tags: hashes of partition keys. In an ordered group, events with one tag follow each other. */
+/* Tags: hashes of partition keys, or with ORDER STREAM of the names of streams. In an ordered
+ * group, events with one tag follow each other. */
 #pragma once
 
 #include <xxhash.h>
@@ -6,11 +7,16 @@
 #include "common/buf.h"
 #include "common/uuid.h"
 
-/* Never 0. It is stored, so it must stay as it is. */
+/* Neither is ever 0. They are stored, so they must stay as they are. */
+static inline uint32_t tag_of_stream(struct span name)
+{
+    const uint32_t tag = (uint32_t)XXH3_64bits(name.ptr, name.len);
+    return tag != 0 ? tag : 1;
+}
+
 static inline uint32_t tag_of(const struct uuid *partition_key)
 {
-    uint32_t tag = (uint32_t)XXH3_64bits(partition_key, sizeof *partition_key);
-    return tag != 0 ? tag : 1;
+    return tag_of_stream(span_of(partition_key, sizeof *partition_key));
 }
 
 /* A set of tags, or of other numbers that aren't 0. Zeroed is empty. */

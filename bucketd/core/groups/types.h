@@ -24,11 +24,13 @@ struct pending {
     uint64_t earlier, later; /* the numbers of its neighbours with its tag, or NO_PENDING */
 };
 
-/* Events of a part that a read needn't look at. Each of them waits for an earlier one, is parked,
- * or is held by a consumer. */
+/* Events of a part that a read needn't look at. Each of them waits for an earlier one, is parked or
+ * delayed, or is held by a consumer. */
 struct quiet {
     uint64_t below;    /* their numbers */
     uint64_t since_ns; /* no lease of those that don't wait began earlier */
+    uint64_t due_ms;   /* no delay of those ends earlier */
+    bool has_fatal;    /* some may be for claims only: see DELIVERIES_FATAL */
 };
 
 /* A group in one partition, or in its stream. */
@@ -69,9 +71,11 @@ struct group {
     uint32_t number;
     uint32_t token; /* of the request that created it */
     struct key key;
-    struct buf consumers; /* struct consumer *, by name */
-    struct buf holders;   /* the same by holder; NULL: a free number */
-    uint64_t pending;     /* in all parts */
+    struct rec_group_config config; /* its view is into ... */
+    struct buf packed_config;       /* ... this; empty: it never had one */
+    struct buf consumers;           /* struct consumer *, by name */
+    struct buf holders;             /* the same by holder; NULL: a free number */
+    uint64_t pending, parked;       /* in all parts; the first includes the second */
     /* The leader's: */
     struct wakeup_hook *wakeup; /* NULL: no consumer waits */
     uint64_t acknowledged;
@@ -96,10 +100,16 @@ struct groups {
     TAILQ_HEAD(, chain) suspects;
 };
 
-/* Its events wait for earlier ones of their partition key, and have leases. */
+/* Its events wait for earlier ones of their partition key or stream, and always have leases. */
 static inline bool group_is_ordered(const struct group *group)
 {
     return group->key.kind != KEY_STREAM;
+}
+
+/* Consumers know of it: it was given, or was released with a delay. */
+static inline bool pending_is_known(const struct pending *event)
+{
+    return event->holding.deliveries > 0 || event->holding.due_ms != 0;
 }
 
 static inline void group_touch_wakeup(const struct group *group)

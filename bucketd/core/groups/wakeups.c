@@ -18,6 +18,13 @@
  * many groups are woken for that at a time. */
 #define SWEEP_NS      (1000 * NS_PER_MS)
 #define SWEEP_WAKEUPS 50U
+#define ANY_CLAIM     UINT64_MAX
+
+/* The consumers of one netd that read alike. */
+struct sleeper {
+    uint32_t link;
+    uint64_t claim; /* see group_claim_of */
+};
 
 struct wakeup {
     struct wakeup_hook hook; /* first */
@@ -28,7 +35,7 @@ struct wakeup {
     struct filter *filter;
     struct buf texts;
     struct label label; /* in `texts` */
-    struct buf links;   /* uint32_t, the one that has waited longest first */
+    struct buf links;   /* struct sleeper, the one that has waited longest first */
 
     uint64_t news_idx, seen_idx; /* the last entry with an event of the key; that a read has seen */
     uint64_t due_ns;             /* from then on a read is wanted, whatever else there is */
@@ -44,9 +51,10 @@ struct wakeup {
 
 static struct wakeup *wakeup_new(struct wakeups *wakeups, struct group *group);
 static void wakeup_free(struct wakeup *wakeup);
-static void remove_link(struct wakeup *wakeup, uint32_t link);
+static void remove_link(struct wakeup *wakeup, uint32_t link, uint64_t claim);
 static void look(struct timer *timer, uint64_t now_ns);
 static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns);
+static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns, uint64_t clock_ms);
 static void wake(struct wakeup *wakeup, size_t count);
 static void sweep(struct timer *timer, uint64_t now_ns);
 
@@ -62,7 +70,7 @@ static void touch(struct wakeup *wakeup)
 
 static size_t link_count(const struct wakeup *wakeup)
 {
-    return BUF_COUNT(uint32_t, &wakeup->links);
+    return BUF_COUNT(struct sleeper, &wakeup->links);
 }
 
 static uint64_t stream_key(const struct wakeups *wakeups, uint32_t partition, struct span stream)
@@ -106,8 +114,9 @@ void wakeups_on_read(struct wakeups *wakeups, struct group *group, uint32_t link
         wakeup->news_idx = commit_idx;
     }
     if (waits) {
-        remove_link(wakeup, link);
-        BUF_PUSH(uint32_t, &wakeup->links, link);
+        const struct sleeper sleeper = {link, group_claim_of(decision->req)};
+        remove_link(wakeup, link, sleeper.claim);
+        BUF_PUSH(struct sleeper, &wakeup->links, sleeper);
     }
     wakeup->read_ns = decision->now_ns;
     wakeup->is_limited = decision->is_limited;
@@ -145,7 +154,7 @@ void wakeups_on_link_lost(struct wakeups *wakeups, uint32_t link)
     struct wakeup *wakeup;
     TAILQ_FOREACH(wakeup, &wakeups->all, all)
     {
-        remove_link(wakeup, link);
+        remove_link(wakeup, link, ANY_CLAIM);
         touch(wakeup);
     }
 }
@@ -204,7 +213,7 @@ static struct wakeup *wakeup_new(struct wakeups *wakeups, struct group *group)
                        stream_key(wakeups, key->partition, key->name));
     } else {
         struct buf packed = {0};
-        key_pack_filter(key, &packed);
+        group_pack_filter(group, &packed);
         if (filter_new(buf_span(&packed), &wakeup->filter) != ERR_OK)
             wakeup->filter = NULL; /* then its reads fail, too */
         buf_release(&packed);
@@ -236,15 +245,15 @@ static void wakeup_free(struct wakeup *wakeup)
     free(wakeup);
 }
 
-static void remove_link(struct wakeup *wakeup, uint32_t link)
+static void remove_link(struct wakeup *wakeup, uint32_t link, uint64_t claim)
 {
-    uint32_t *links = BUF_ITEMS(uint32_t, &wakeup->links);
+    struct sleeper *all = BUF_ITEMS(struct sleeper, &wakeup->links);
     size_t kept = 0;
     for (size_t i = 0; i < link_count(wakeup); i++) {
-        if (links[i] != link)
-            links[kept++] = links[i];
+        if (all[i].link != link || (all[i].claim != claim && claim != ANY_CLAIM))
+            all[kept++] = all[i];
     }
-    wakeup->links.len = kept * sizeof *links;
+    wakeup->links.len = kept * sizeof *all;
 }
 
 static void look(struct timer *timer, uint64_t now_ns)
@@ -274,21 +283,49 @@ static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
     const bool has_room = wakeup->is_limited && group->pending < wakeup->pending;
     if (has_room || wakeup->news_idx > wakeup->seen_idx || wakeup->due_ns <= now_ns)
         return now_ns;
-    return min_u64(wakeup->due_ns,
-                   rules_free_ns(wakeups->settings, wakeups->groups, group, now_ns));
+    const uint64_t clock_ms = wakeups->env->ops->clock_ms(wakeups->env);
+    const struct read_terms terms =
+        rules_terms(wakeups->settings, wakeups->groups, group, 0, now_ns, clock_ms);
+    const uint64_t due_ns = min_u64(wakeup->due_ns, rules_free_ns(&terms, group));
+    return due_ns <= now_ns ? due_ns : min_u64(due_ns, find_idle_ns(wakeup, now_ns, clock_ms));
+}
+
+/* When there is something for those who claim the soonest. If that is now, they are woken next. */
+static uint64_t find_idle_ns(struct wakeup *wakeup, uint64_t now_ns, uint64_t clock_ms)
+{
+    const struct wakeups *wakeups = wakeup->wakeups;
+    struct sleeper *all = BUF_ITEMS(struct sleeper, &wakeup->links);
+    size_t best = 0;
+    for (size_t i = 1; i < link_count(wakeup); i++) { /* 0, for none, wraps around */
+        if (all[i].claim - 1 < all[best].claim - 1)
+            best = i;
+    }
+    const struct sleeper soonest = all[best];
+    if (soonest.claim == 0)
+        return UINT64_MAX;
+    const struct read_terms terms = rules_terms(
+        wakeups->settings, wakeups->groups, wakeup->hook.group, soonest.claim, now_ns, clock_ms);
+    const uint64_t due_ns = rules_free_ns(&terms, wakeup->hook.group);
+    if (due_ns <= now_ns) {
+        memmove(all + 1, all, best * sizeof *all);
+        all[0] = soonest;
+    }
+    return due_ns;
 }
 
 static void wake(struct wakeup *wakeup, size_t count)
 {
     struct env *env = wakeup->wakeups->env;
-    const struct msg_group_news news = {.key = wakeup->label.key, .group = wakeup->label.name};
+    struct msg_group_news news = {.key = wakeup->label.key, .group = wakeup->label.name};
     for (size_t i = 0; i < count; i++) {
-        struct buf *out = env_reply_to(env, BUF_ITEMS(uint32_t, &wakeup->links)[i]);
+        const struct sleeper *sleeper = BUF_ITEMS(struct sleeper, &wakeup->links) + i;
+        struct buf *out = env_reply_to(env, sleeper->link);
+        news.claim = sleeper->claim;
         if (out != NULL)
             msg_pack_group_news(out, &news);
     }
     if (count > 0)
-        buf_consume(&wakeup->links, count * sizeof(uint32_t));
+        buf_consume(&wakeup->links, count * sizeof(struct sleeper));
 }
 
 static void sweep(struct timer *timer, uint64_t now_ns)

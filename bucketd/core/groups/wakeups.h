@@ -1,6 +1,7 @@
 /* The leader knows at which nodes a group's consumers wait, and wakes one of them when the group
  * has something to give: a new event of its key, one that was given back or whose turn has come, or
- * one whose lease has ended. So an event costs the same with any number of nodes, and nobody polls.
+ * one whose lease or delay has ended. So an event costs the same with any number of nodes, and
+ * nobody polls.
  *
  * A netd is woken once for each time that it has read with GROUP_WAKE. It reads again, or passes.
  * If it does neither soon, twice as many others are woken. None of this is in the log: a netd reads

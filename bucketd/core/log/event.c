@@ -38,18 +38,19 @@ static uint64_t position_at(uint64_t timestamp_ms, uint64_t distance)
 static unsigned more_of(const struct event_place *place, const struct wal_event *event)
 {
     if (((uintptr_t)place->chain | event->first | event->acks.len | event->deletes.len |
-         event->tags.len | event->events_in_all) == 0)
+         event->tags.len | event->events_in_all | event->extensions.len) == 0)
         return 0;
     return (place->chain != NULL ? MORE_EMPTIED : 0) | (event->first > 0 ? MORE_FIRST : 0) |
            (event->acks.len > 0 ? MORE_ACKS : 0) | (event->deletes.len > 0 ? MORE_DELETES : 0) |
            (event->position != 0 ? MORE_POSITION : 0) | (event->tags.len > 0 ? MORE_TAGS : 0) |
-           (event->events_in_all > 0 ? MORE_PART : 0);
+           (event->events_in_all > 0 ? MORE_PART : 0) |
+           (event->extensions.len > 0 ? MORE_EXTENSIONS : 0);
 }
 
 /* How many bytes put_more writes. */
 static size_t more_len(unsigned more, const struct wal_event *event)
 {
-    size_t len = more & MORE_EMPTIED ? 1 + sizeof(uint64_t) : 1;
+    size_t len = varint_len(more) + (more & MORE_EMPTIED ? sizeof(uint64_t) : 0);
     if (more & MORE_FIRST)
         len += varint_len(event->first_before) + varint_len(event->first - event->first_before);
     if (more & MORE_ACKS)
@@ -62,13 +63,15 @@ static size_t more_len(unsigned more, const struct wal_event *event)
         len += varint_len(event->tags.len) + event->tags.len;
     if (more & MORE_PART)
         len += varint_len(event->events_in_all);
+    if (more & MORE_EXTENSIONS)
+        len += varint_len(event->extensions.len) + event->extensions.len;
     return len;
 }
 
 static uint8_t *put_more(uint8_t *to, unsigned more, const struct event_place *place,
                          const struct wal_event *event)
 {
-    *to++ = (uint8_t)more;
+    to = varint_put(to, more);
     if (more & MORE_EMPTIED)
         to = put(to, span_of(place->chain, sizeof *place->chain));
     if (more & MORE_FIRST)
@@ -83,6 +86,8 @@ static uint8_t *put_more(uint8_t *to, unsigned more, const struct event_place *p
         to = put(varint_put(to, event->tags.len), event->tags);
     if (more & MORE_PART)
         to = varint_put(to, event->events_in_all);
+    if (more & MORE_EXTENSIONS)
+        to = put(varint_put(to, event->extensions.len), event->extensions);
     return to;
 }
 
@@ -161,6 +166,9 @@ size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t
                                    .timestamp_ms = view->timestamp_ms,
                                    .position = view->position,
                                    .stream = view->stream,
+                                   .extensions = extensions_are_content(view->extensions)
+                                                     ? (struct span){0}
+                                                     : view->extensions,
                                    .acks = event->acks,
                                    .first_before = view->first_before,
                                    .first = view->first,
@@ -222,7 +230,7 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
     view->more = 0;
     view->events_in_all = 0;
     view->first_before = view->first = view->position = 0;
-    ret->acks = view->deletes = view->tags = (struct span){0};
+    ret->acks = view->deletes = view->tags = view->extensions = (struct span){0};
     uint64_t more = 0, distance = 0;
     if ((flags & EVENT_MORE) && take_lone_position(at, &distance)) {
         more = MORE_POSITION;
@@ -239,6 +247,11 @@ static inline void take_flagged(struct varint_reader *at, unsigned flags, struct
             uint64_t events = varint_take(at);
             view->events_in_all = (uint32_t)events;
             at->bad |= events == 0 || events > UINT32_MAX || (flags & EVENT_SEVERAL) == 0;
+        }
+        if (more & MORE_EXTENSIONS) {
+            view->extensions = varint_take_text(at);
+            at->bad =
+                at->bad || view->extensions.len == 0 || !extensions_are_valid(view->extensions);
         }
     }
     ret->term = flags & EVENT_TERM ? varint_take(at) : 0;

@@ -11,6 +11,7 @@
 
 #include "bucketd/core/log/log.h"
 #include "proto/deletion.h"
+#include "proto/extensions.h"
 
 enum event_flag {
     EVENT_TERM = 1,      /* term, where it isn't that of the entry before */
@@ -19,7 +20,7 @@ enum event_flag {
     EVENT_KEY = 8,       /* partition key */
     EVENT_METADATA = 16, /* its length */
     EVENT_LZ4 = 32,      /* length of metadata and payload before both became one lz4 block */
-    EVENT_MORE = 64,     /* a byte of further flags | what they say, in their order */
+    EVENT_MORE = 64,     /* further flags (varint) | what they say, in their order */
     EVENT_FLAGS = 127,
 };
 
@@ -36,7 +37,8 @@ enum more_flag {
     /* How many events all parts of its transaction over several keys have. Only with
      * EVENT_SEVERAL. */
     MORE_PART = 64,
-    MORE_FLAGS = 127,
+    MORE_EXTENSIONS = 128, /* length | proto/extensions.h: all further fields go there */
+    MORE_FLAGS = 255,
 };
 
 /* More than its fields ever take. */
@@ -116,4 +118,6 @@ static inline void event_show_emptied(struct event_view *event)
     event->more = (uint8_t)((event->more & ~MORE_TAGS) | MORE_EMPTIED);
     event->name = span_str(ERASED_NAME);
     event->tags.len = event->metadata.len = event->payload.len = 0;
+    if (extensions_are_content(event->extensions))
+        event->extensions.len = 0;
 }

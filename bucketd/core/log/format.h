@@ -23,7 +23,9 @@
  * the segment has its name and before anything in it is acknowledged.
  *
  * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
- * end. It is a snapshot_header, and the changes that make them from nothing.
+ * end. It is a snapshot_header, and the changes that make them from nothing. Its last `timers_len`
+ * bytes are the timers: how many are schedules (u64), a stored_schedule for each of these, and for
+ * each of the others a stored_retention and its stream's name.
  *
  * Where the next segment's checkpoint has open prepares, `holds` stands there too: a
  * snapshot_header, and a stored_hold for each of them, ascending by idx.
@@ -212,10 +214,29 @@ _Static_assert(sizeof(struct newest_record) == 32, "fixed layout");
 struct snapshot_header {
     uint64_t magic;
     uint32_t crc; /* of the whole file with this field 0; salt: its segment, offset 0 */
-    uint32_t reserved;
+    uint32_t timers_len;
     uint64_t last_idx, last_chain; /* of the segment */
 };
 _Static_assert(sizeof(struct snapshot_header) == 32, "fixed layout");
+
+/* A schedule that waits. */
+struct stored_schedule {
+    uint64_t hash[2]; /* of its stream: see timers/table.h */
+    uint64_t due_ms;
+    uint64_t sequence : 48;
+    uint64_t partition : 16;
+};
+_Static_assert(sizeof(struct stored_schedule) == 32, "fixed layout");
+
+struct stored_retention {
+    uint64_t max_len, max_age_s;
+    uint64_t since_ms; /* when it was set */
+    struct uuid partition_key;
+    uint16_t partition;
+    uint8_t acked, stream_len;
+    uint32_t reserved;
+};
+_Static_assert(sizeof(struct stored_retention) == 48, "fixed layout");
 
 /* An open prepare, without content. Where it is damaged, this is enough to ask for its outcome. */
 struct stored_hold {

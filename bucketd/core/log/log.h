@@ -117,6 +117,7 @@ struct wal_event {
     uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
     struct span tags; /* common/event_tags.h */
+    struct span extensions; /* proto/extensions.h */
     struct span acks; /* a transaction's first event: what it acknowledges in consumer groups */
     /* Where its stream begins, before it and with it; both 0 unless it was ever trimmed. */
     uint64_t first_before, first;
@@ -164,6 +165,7 @@ struct event_view {
     uint64_t position; /* 0: none is stored */
     struct span stream, name, metadata, payload;
     struct span tags;             /* never compressed, so event_read has them */
+    struct span extensions;       /* nor these */
     uint64_t first_before, first; /* as in struct wal_event */
     struct span deletes;
     uint32_t events_in_all; /* as in struct wal_event */

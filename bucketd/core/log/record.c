@@ -24,7 +24,8 @@ uint64_t wal_entry_bound(const struct wal_event *events, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         const struct wal_event *event = &events[i];
         bound += EVENT_BYTES_BOUND + event->stream.len + event->name.len + event->metadata.len +
-                 event->payload.len + event->tags.len + event->acks.len + event->deletes.len;
+                 event->payload.len + event->tags.len + event->acks.len + event->deletes.len +
+                 event->extensions.len;
     }
     return bound;
 }

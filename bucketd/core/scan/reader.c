@@ -242,6 +242,12 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
     return err;
 }
 
+static bool is_hidden(const struct reader *reader, const struct event_view *event)
+{
+    return reader->skips_erased &&
+           ((event->more & MORE_EMPTIED) != 0 || extensions_have_schedule(event->extensions));
+}
+
 /* Errors as of find_deletion. */
 static enum err judge_by_query(struct scans *scans, struct reader *reader,
                                const struct event_view *event, bool *ret_is_wanted)
@@ -253,7 +259,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
     if (PLANTED(config, PLANT_KEY_IGNORED) && filter->has_key)
         judged.partition_key = filter->key;
     bool passes = filter_passes(filter, &judged);
-    bool is_deleted = is_erased && (filter->has_key || reader->skips_erased);
+    bool is_deleted = (is_erased && filter->has_key) || is_hidden(reader, event);
     if (PLANTED(config, is_erased ? PLANT_DELETED_MATCHES : PLANT_TERM_BELIEVED) &&
         filter->item_tag_count > 0 && filter->item_name_count == 0) {
         passes = true;
@@ -309,7 +315,7 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
 {
     const struct filter *filter = reader->filter;
     bool wanted = true;
-    if ((event->more & MORE_EMPTIED) != 0 && reader->skips_erased) {
+    if (is_hidden(reader, event)) {
         add_cost(reader, FILTER_COST_EVENT);
         wanted = false;
     } else if (filter != NULL) {

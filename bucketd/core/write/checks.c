@@ -11,6 +11,7 @@ static const char *request_problem(const struct events *events, const struct msg
 static const char *event_problem(const struct msg_append_req *req,
                                  const struct rec_new_event *event, uint64_t event_bytes_max);
 static const char *tags_problem(struct span tags, uint32_t *tags_in_all);
+static bool schedules_fit(struct writer *writer, uint32_t link, const struct msg_append_req *req);
 static bool repeats_an_id(struct append_scratch *scratch, uint32_t count);
 static int compare_ids(const void *a, const void *b);
 static void reserve_scratch(struct append_scratch *scratch, uint32_t count);
@@ -40,14 +41,20 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
     const char *problem = request_problem(events, req);
     if (problem != NULL)
         return problem;
-    uint32_t tags_in_all = 0;
-    scratch->bytes = scratch->deleted = 0;
+    uint32_t tags_in_all = scratch->schedules = 0;
+    scratch->bytes = scratch->deleted = scratch->outcomes.len = 0;
     reserve_scratch(scratch, (uint32_t)req->count);
     for (uint32_t i = 0; i < req->count; i++) {
         struct rec_new_event *event = &scratch->records[i];
         if (rec_next_new_event(&list, event) != ERR_OK)
             return "fewer events than the transaction says";
         problem = event_problem(req, event, event_bytes_max);
+        if (problem == NULL && event->extensions.len > 0) {
+            scratch->schedules++;
+            if (!extensions_are_content(event->extensions) ||
+                !extensions_are_valid(event->extensions))
+                return "an event's extensions are not valid";
+        }
         if (problem == NULL && event->tags.len > 0)
             problem = tags_problem(event->tags, &tags_in_all);
         if (problem != NULL)
@@ -62,6 +69,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
             .metadata = event->metadata,
             .payload = event->payload,
             .tags = event->tags,
+            .extensions = event->extensions,
             .events_in_all = req->events_in_all,
         };
     }
@@ -92,6 +100,8 @@ bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_ap
         return false;
     if (req->count == 0)
         return true;
+    if (events->append.schedules > 0 && !schedules_fit(writer, link, req))
+        return false;
     if (req->acks.len > 0 && !acks_check(writer->consumers, link, req))
         return false;
     return versions_check(events, link, req) &&
@@ -176,6 +186,20 @@ static const char *tags_problem(struct span tags, uint32_t *tags_in_all)
         return "an event's tags are not valid";
     *tags_in_all += count;
     return *tags_in_all > TRANSACTION_TAGS_MAX ? "a transaction has at most 100000 tags" : NULL;
+}
+
+/* One that replaces another needs no room. */
+static bool schedules_fit(struct writer *writer, uint32_t link, const struct msg_append_req *req)
+{
+    const struct events *events = writer->events;
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < req->count; i++) {
+        const struct wal_event *event = &events->append.events[i];
+        count += extensions_have_schedule(event->extensions) &&
+                 timer_table_schedule(events_timers(events), (uint32_t)req->partition,
+                                      event->stream) == NULL;
+    }
+    return firing_has_room(writer, link, req->req_id, count);
 }
 
 static bool repeats_an_id(struct append_scratch *scratch, uint32_t count)

@@ -1,4 +1,4 @@
-/* XDEL, DEL and XTRIM on the leader: what they ask is resolved against the end of the log, and
+/* Deletions on the leader: what they ask is resolved against the end of the log, and
  * becomes a part of their event in `$deletions` (proto/deletion.h). */
 #include "bucketd/core/write/write.h"
 
@@ -13,12 +13,11 @@
 #define PENDING_MAX 2000U
 
 static bool ask_is_valid(const struct msg_append_req *req, const struct rec_deletion_ask *ask);
-static enum err resolve(struct events *events, uint32_t partition,
+static void answer_without_event(struct events *events, uint32_t link, uint64_t req_id,
+                                 bool refusal);
+static enum err resolve(struct writer *writer, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion);
-static enum err pick_versions(struct events *events, uint32_t partition, struct span asked,
-                              struct deletion *deletion);
-static struct span acknowledge(struct writer *writer, uint32_t partition,
-                               const struct deletion *deletion);
+static void acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion);
 static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
                           const struct pending *pending, const struct deletion *deletion);
 static void describe_one(struct buf *text, const struct deletion *deletion);
@@ -52,9 +51,9 @@ static bool ask_is_valid(const struct msg_append_req *req, const struct rec_dele
         if (deletion_version(ask->versions, i - 1) >= deletion_version(ask->versions, i))
             return false;
     }
-    return ask->kind <= DELETION_EVENTS && ask->stream.len > 0 &&
-           ask->stream.len <= STREAM_ID_LEN_MAX && count <= DELETION_VERSIONS_MAX &&
-           count * sizeof(uint64_t) == ask->versions.len &&
+    return ask->kind <= DELETION_CONFIGURE && ask->max_age_s <= RETENTION_AGE_S_MAX &&
+           ask->stream.len > 0 && ask->stream.len <= STREAM_ID_LEN_MAX &&
+           count <= DELETION_VERSIONS_MAX && count * sizeof(uint64_t) == ask->versions.len &&
            !is_deletions(&ask->partition_key, ask->stream);
 }
 
@@ -62,13 +61,19 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
 {
     struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
+    struct decision *decision = &writer->consumers->decision;
+    struct wal_event *event = &scratch->events[0];
     const uint32_t partition = (uint32_t)req->partition;
     struct span list = req->deletes;
     struct rec_deletion_ask ask;
     struct deletion deletion;
+    decision_begin(decision);
+    decision->now_ns = events->env->ops->now_ns(events->env);
+    decision->groups = ledger_newest(writer->consumers->ledger, decision->now_ns);
+    scratch->extensions.len = scratch->deletes.len = 0;
     enum err err = rec_next_deletion_ask(&list, &ask);
     if (err == ERR_OK)
-        err = resolve(events, partition, &ask, &deletion);
+        err = resolve(writer, partition, &ask, &deletion);
     if (append_must_wait(events, err))
         return false;
     if (err != ERR_OK) {
@@ -76,15 +81,17 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
                      "can't determine what to delete: stored data is corrupt");
         return false;
     }
-    if (!versions_check_ask(events, link, req, &ask, deletion.next))
+    if (!trims_check_ask(events, link, req, &ask, deletion.next) ||
+        !retention_check(writer, link, req, &ask, &deletion))
         return false;
-    if (deletion.first == deletion.first_before && !deletion_erases(&deletion)) {
-        struct buf *out = answers_begin(&events->answers, link, req->req_id, true);
-        if (out != NULL)
-            msg_pack_append_reply(out, &(struct msg_append_reply){.req_id = req->req_id});
-        answers_end(&events->answers);
+    scratch->only_acknowledges = deletion.first == deletion.first_before &&
+                                 !deletion_erases(&deletion) && scratch->extensions.len == 0;
+    if (scratch->only_acknowledges && decision->changes.bytes.len == 0) {
+        answer_without_event(events, link, req->req_id, true);
         return false;
     }
+    if (scratch->only_acknowledges)
+        return true;
     if (deletion_erases(&deletion) && deletions_fullness(events->deletions) >= 100) {
         request_fail(events->env, link, req->req_id, ERR_ERASING,
                      "bucket %u: too many erasures are waiting for compaction",
@@ -92,23 +99,57 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
         return false;
     }
     scratch->deleted = deletion.count;
-    scratch->deletes.len = 0;
-    deletion_write(&scratch->deletes, &deletion);
-    scratch->events[0].acks = acknowledge(writer, partition, &deletion);
+    acknowledge(writer, partition, &deletion);
     if (scratch->waits)
         return false;
-    deletes_describe(events, buf_span(&scratch->deletes), &scratch->events[0]);
+    if (scratch->outcomes.len > 0)
+        extensions_add(&scratch->extensions, EXTENSION_OUTCOMES, buf_span(&scratch->outcomes));
+    if (deletion.next > 0)
+        deletion_write(&scratch->deletes, &deletion);
+    event->acks = buf_span(&decision->changes.bytes);
+    event->extensions = buf_span(&scratch->extensions);
+    deletes_describe(events, buf_span(&scratch->deletes), event);
     return true;
 }
 
-static enum err resolve(struct events *events, uint32_t partition,
+enum err deletes_acknowledge(struct writer *writer, uint32_t link, const struct msg_append_req *req)
+{
+    struct consumers *consumers = writer->consumers;
+    const struct span changes = buf_span(&consumers->decision.changes.bytes);
+    const enum err err =
+        store_find_room(writer->events, link, req, WAL_GROUP_BOUND + changes.len, 0);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
+    ledger_on_decided(consumers->ledger, changes, consumers->decision.now_ns);
+    (void)wal_append_group(writer->events->wal, changes);
+    derived_on_written(writer->events->derived);
+    answer_without_event(writer->events, link, req->req_id, false);
+    return ERR_OK;
+}
+
+/* refusal: as in answers.h. */
+static void answer_without_event(struct events *events, uint32_t link, uint64_t req_id,
+                                 bool refusal)
+{
+    struct buf *out = answers_begin(&events->answers, link, req_id, refusal);
+    if (out != NULL)
+        msg_pack_append_reply(
+            out, &(struct msg_append_reply){.req_id = req_id,
+                                            .outcomes = buf_span(&events->append.outcomes)});
+    answers_end(&events->answers);
+}
+
+static enum err resolve(struct writer *writer, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion)
 {
+    struct events *events = writer->events;
     struct stream_ends ends;
-    const enum err err = versions_ends(events, partition, &ask->partition_key, ask->stream, &ends);
+    enum err err = versions_ends(events, partition, &ask->partition_key, ask->stream, &ends);
     if (err != ERR_OK)
         return err;
-    const uint64_t first = max_u64(ends.first, versions_first_asked(ask, ends.next));
+    struct tx_stream stream = {.stream = ask->stream, .ends = ends, .stored = ends.next};
+    err = trims_find_first(events, partition, &ask->partition_key, ask, &stream);
+    const uint64_t first = stream.ends.first;
     *ret_deletion = (struct deletion){.stream = ask->stream,
                                       .partition_key = ask->partition_key,
                                       .next = ends.next,
@@ -116,70 +157,31 @@ static enum err resolve(struct events *events, uint32_t partition,
                                       .first = first,
                                       .erased_below = ask->kind == DELETION_STREAM ? first : 0,
                                       .count = first - ends.first};
-    if (ask->kind != DELETION_EVENTS)
-        return ERR_OK;
-    return pick_versions(events, partition, ask->versions, ret_deletion);
-}
-
-/* Those that may have content on some disk. Trimmed ones may, too, but clients don't see them. */
-static enum err pick_versions(struct events *events, uint32_t partition, struct span asked,
-                              struct deletion *deletion)
-{
-    struct buf *versions = &events->append.versions;
-    versions->len = 0;
-    for (size_t i = 0; i < deletion_version_count(asked); i++) {
-        const uint64_t version = deletion_version(asked, i);
-        if (version >= deletion->next)
-            break;
-        if (version >= deletion->first) {
-            struct event_view event;
-            const enum err err = query_read(events, partition, &deletion->partition_key,
-                                            deletion->stream, version, &event);
-            /* The other events that must come from the disk are read in the same round trip. */
-            if (append_must_wait(events, err) && !pager_is_full(events->scans.pager))
-                continue;
-            if (err != ERR_OK)
-                return events->append.waits ? ERR_AGAIN : err;
-            if ((event.more & MORE_EMPTIED) != 0 ||
-                deletions_will_take(events->deletions, partition, deletion->stream, version))
-                continue;
-            deletion->count++;
-        }
-        store_u64(buf_extend(versions, sizeof version), version);
-    }
-    deletion->versions = buf_span(versions);
-    return events->append.waits ? ERR_AGAIN : ERR_OK;
+    if (err != ERR_OK || ask->kind != DELETION_EVENTS)
+        return err;
+    return picks_choose(writer, partition, ask, ret_deletion);
 }
 
 /* --- consumer groups --- */
 
 /* Its events count as acknowledged. A parked one would else hold up its stream for ever. */
-static struct span acknowledge(struct writer *writer, uint32_t partition,
-                               const struct deletion *deletion)
+static void acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion)
 {
-    struct events *events = writer->events;
     struct decision *decision = &writer->consumers->decision;
-    const uint32_t tag = tag_of(&deletion->partition_key);
-    decision_begin(decision);
-    decision->now_ns = events->env->ops->now_ns(events->env);
-    const struct groups *groups = ledger_newest(writer->consumers->ledger, decision->now_ns);
     uint32_t looked = 0;
-    for (const struct chain *chain = groups != NULL ? chains_first(groups, partition, tag) : NULL;
-         chain != NULL; chain = chains_next(chain)) {
-        const struct group *group = decision->group = chain->group;
-        if (!group_is_ordered(group) &&
-            (!span_equal(group->key.name, deletion->stream) ||
-             !uuid_equal(&group->key.partition_key, &deletion->partition_key)))
-            continue;
+    for (const struct chain *chain = NULL;
+         decision->groups != NULL &&
+         (chain = chains_of_stream(decision->groups, partition, &deletion->partition_key,
+                                   deletion->stream, chain)) != NULL;) {
+        decision->group = chain->group;
         for (const struct pending *pending = chain_next_event(chain, NULL);
              pending != NULL && looked < PENDING_MAX; pending = chain_next_event(chain, pending)) {
             looked++;
-            if (takes_pending(events, partition, group, pending, deletion))
+            if (takes_pending(writer->events, partition, chain->group, pending, deletion))
                 decision_change(decision, (struct change){.kind = CHANGE_DONE,
                                                           .place = {partition, pending->number}});
         }
     }
-    return buf_span(&decision->changes.bytes);
 }
 
 static bool takes_pending(struct events *events, uint32_t partition, const struct group *group,
@@ -203,14 +205,25 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
     /* That may add entries, and so it can't be left to the search for room. */
     if (raft_is_alone(events->raft))
         (void)raft_begin_alone(events->raft);
+    struct retention_change change = {0};
+    const bool configures = extensions_retention(event->extensions, &change);
     text->len = 0;
-    buf_printf(text, "{\"entry\":%" PRIu64 ",\"streams\":", wal_last_idx(events->wal) + 1);
+    buf_printf(text, "{\"entry\":%" PRIu64 ",\"streams\":[", wal_last_idx(events->wal) + 1);
     event->deletes = deletes;
-    for (char before = '['; deletion_next(&deletes, &deletion); before = ',') {
-        buf_append(text, &before, 1);
+    if (deletes.len == 0) /* the stream has had no event yet */
+        describe_one(text, &(struct deletion){.stream = change.stream,
+                                              .partition_key = change.partition_key});
+    while (deletion_next(&deletes, &deletion)) {
         describe_one(text, &deletion);
+        if (deletes.len > 0)
+            buf_printf(text, ",");
     }
-    buf_printf(text, "]}");
+    buf_printf(text, "]");
+    if (configures)
+        buf_printf(text, ",\"max_len\":%" PRIu64 ",\"max_age\":%" PRIu64 ",\"acked\":%s",
+                   change.retention.max_len, change.retention.max_age_s,
+                   change.retention.acked ? "true" : "false");
+    buf_printf(text, "}");
     event->metadata = buf_span(text);
 }
 
@@ -221,7 +234,7 @@ static void describe_one(struct buf *text, const struct deletion *deletion)
     buf_printf(text, "{\"stream\":");
     json_text_quote_any(buf_span(&name), text);
     buf_release(&name);
-    if (deletion->versions.len == 0)
+    if (deletion->versions.len == 0 || deletion->first > deletion->first_before)
         buf_printf(text, ",\"first\":%" PRIu64, deletion->first);
     if (deletion->erased_below > 0)
         buf_printf(text, ",\"erased_below\":%" PRIu64, deletion->erased_below);

@@ -6,6 +6,7 @@
 #include "common/stream_name.h"
 
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
+static bool same_schedule(struct span asked, struct span stored);
 
 enum err duplicates_find(struct events *events, const struct msg_append_req *req,
                          struct duplicate *found)
@@ -42,6 +43,9 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
         scratch->events[i].position = stored.position;
         for (struct deletion deletion; deletion_next(&stored.deletes, &deletion);)
             scratch->deleted += deletion.count;
+        struct span outcomes;
+        if (extensions_find(stored.extensions, EXTENSION_OUTCOMES, &outcomes))
+            buf_append_span(&scratch->outcomes, outcomes);
         if (!same)
             break;
     }
@@ -76,9 +80,21 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
 /* A late retry must not bring erased content back. Of a deletion, the leader wrote a part. */
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored)
 {
-    if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0)
+    if ((stored->more & (MORE_EMPTIED | MORE_DELETES)) != 0 ||
+        (stored->extensions.len > 0 && !extensions_are_content(stored->extensions)))
         return span_equal(asked->stream, stored->stream);
     return span_equal(asked->stream, stored->stream) && span_equal(asked->name, stored->name) &&
            span_equal(asked->metadata, stored->metadata) &&
-           span_equal(asked->payload, stored->payload) && span_equal(asked->tags, stored->tags);
+           span_equal(asked->payload, stored->payload) && span_equal(asked->tags, stored->tags) &&
+           same_schedule(asked->extensions, stored->extensions);
+}
+
+/* A retry with a delay is due later than its first try. */
+static bool same_schedule(struct span asked, struct span stored)
+{
+    struct schedule one;
+    struct schedule other;
+    if (!extensions_schedule(asked, &one))
+        return !extensions_have_schedule(stored);
+    return extensions_schedule(stored, &other) && span_equal(one.name, other.name);
 }

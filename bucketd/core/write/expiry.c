@@ -20,6 +20,8 @@
 #define HOUR_NS (3600ULL * 1000 * NS_PER_MS)
 /* A clock that moves so much more or less than time passes may be wrong: rules pause for a day. */
 #define JUMP_MS_MAX (600ULL * 1000)
+/* A jump is noticed when it happens, not when a rule first needs the clock. */
+#define WATCH_EVERY_NS (60000 * NS_PER_MS)
 /* 2023: no file is older. Machines that have lost their time begin in 1970, or in 2000. */
 #define CLOCK_MS_MIN 1672531200000ULL
 /* Streams that are looked at in one step, and so the most that one deletion trims. */
@@ -47,6 +49,8 @@ void expiry_init(struct writer *writer, uint64_t now)
     const struct retention_rules *rules = events->rules;
     *expiry = (struct expiry){
         .shortest_ms = UINT64_MAX, .rule = rules->count, .wait.link = PAGER_NO_LINK};
+    expiry->watched_ns = now;
+    expiry->watched_ms = events->env->ops->clock_ms(events->env);
     for (uint32_t i = 0; i < rules->count; i++) {
         if (rules->list[i].age_ms > 0)
             expiry->shortest_ms = min_u64(expiry->shortest_ms, rules->list[i].age_ms);
@@ -67,6 +71,8 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
     const struct retention_rules *rules = events->rules;
+    if (now - expiry->watched_ns >= WATCH_EVERY_NS)
+        (void)expiry_is_paused(writer, now);
     if (expiry->wait.pending)
         return UINT64_MAX;
     if (now < expiry->next_ns)
@@ -100,22 +106,32 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
     return expiry->next_ns;
 }
 
+bool expiry_is_paused(struct writer *writer, uint64_t now)
+{
+    struct expiry *expiry = &writer->expiry;
+    struct env *env = writer->events->env;
+    const uint64_t clock_ms = env->ops->clock_ms(env);
+    const uint64_t due_ms = expiry->watched_ms + (now - expiry->watched_ns) / NS_PER_MS;
+    expiry->watched_ns = now;
+    expiry->watched_ms = clock_ms;
+    if (max_u64(clock_ms, due_ms) - min_u64(clock_ms, due_ms) > JUMP_MS_MAX) {
+        log_warn(env->log, "deletion.clock_jumped",
+                 "by_s=%" PRId64 " effect=\"rules by age pause for a day\"",
+                 (int64_t)(clock_ms - due_ms) / 1000);
+        expiry->paused_until_ns = now + 24 * HOUR_NS;
+    }
+    return now < expiry->paused_until_ns;
+}
+
 /* At the clock, and at the age of the newest segment. False: no rule may be applied now. */
 static bool look(struct writer *writer, uint64_t now)
 {
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
     const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
-    const uint64_t due_ms = expiry->looked_ms + (now - expiry->looked_ns) / NS_PER_MS;
     expiry->looked_ns = now;
     expiry->looked_ms = clock_ms;
-    if (max_u64(clock_ms, due_ms) - min_u64(clock_ms, due_ms) > JUMP_MS_MAX) {
-        log_warn(events->env->log, "deletion.clock_jumped",
-                 "by_s=%" PRId64 " effect=\"rules by age pause for a day\"",
-                 (int64_t)(clock_ms - due_ms) / 1000);
-        expiry->paused_until_ns = now + 24 * HOUR_NS;
-    }
-    if (now < expiry->paused_until_ns || !events->rules_apply || raft_is_damaged(events->raft))
+    if (expiry_is_paused(writer, now) || !events->rules_apply || raft_is_damaged(events->raft))
         return false;
     const struct lsn end = wal_durable(events->wal);
     const uint64_t begun = begun_ms(events, end.segment);
@@ -365,9 +381,7 @@ static bool passes_over(struct writer *writer, const struct stream_cursor *curso
 {
     struct events *events = writer->events;
     struct expiry *expiry = &writer->expiry;
-    const struct uuid own = deletions_key(cursor->partition);
-    const bool held = events->holds->lost || holds_of_key(events->holds, &own) != NULL ||
-                      holds_of_key(events->holds, &cursor->stream.partition_key) != NULL;
+    const bool held = expiry_must_wait(events, cursor->partition, &cursor->stream.partition_key);
     if (!held || PLANTED(events->config, PLANT_DELETION_PASSES_HOLD))
         return false;
     if (expiry->held_in[expiry->rule] == 0)
@@ -375,19 +389,35 @@ static bool passes_over(struct writer *writer, const struct stream_cursor *curso
     return true;
 }
 
+bool expiry_must_wait(const struct events *events, uint32_t partition, const struct uuid *key)
+{
+    const struct uuid own = deletions_key(partition);
+    return events->holds->lost || holds_of_key(events->holds, &own) != NULL ||
+           holds_of_key(events->holds, key) != NULL;
+}
+
 static enum err store(struct writer *writer, uint32_t partition, struct span deletes)
 {
-    struct events *events = writer->events;
-    const struct retention_rule *rule = &events->rules->list[writer->expiry.rule];
-    const struct uuid key = deletions_key(partition);
-    const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
-    struct buf text = {0}, payload = {0};
-    uint8_t random[16];
-    events->env->ops->random(events->env, random, sizeof random);
+    const struct retention_rule *rule = &writer->events->rules->list[writer->expiry.rule];
+    struct buf text = {0};
     buf_append_span(&text, rule->pattern);
     buf_printf(&text, "=%" PRIu64 "d", (uint64_t)(rule->age_ms / RETENTION_DAY_MS));
+    const enum err err = expiry_store(writer, partition, deletes, buf_span(&text));
+    buf_release(&text);
+    return err;
+}
+
+enum err expiry_store(struct writer *writer, uint32_t partition, struct span deletes,
+                      struct span rule)
+{
+    struct events *events = writer->events;
+    const struct uuid key = deletions_key(partition);
+    const uint64_t clock_ms = events->env->ops->clock_ms(events->env);
+    struct buf payload = {0};
+    uint8_t random[16];
+    events->env->ops->random(events->env, random, sizeof random);
     buf_printf(&payload, "{\"rule\":");
-    json_text_quote_any(buf_span(&text), &payload);
+    json_text_quote_any(rule, &payload);
     buf_printf(&payload, "}");
     struct wal_event event = {.event_id = uuid_event_id(clock_ms, uuid_hash(&key), random),
                               .timestamp_ms = clock_ms,
@@ -396,7 +426,6 @@ static enum err store(struct writer *writer, uint32_t partition, struct span del
                               .payload = buf_span(&payload)};
     deletes_describe(events, deletes, &event);
     const enum err err = store_own(writer, partition, &key, &event);
-    buf_release(&text);
     buf_release(&payload);
     return err;
 }

@@ -5,7 +5,12 @@
  *   conditions.c  what they demand of their key: no match of a query since some position
  *   store.c       room for them, and their encoding
  *   deletes.c     XDEL, DEL and XTRIM
- *   expiry.c      what goes by its age */
+ *   picks.c       which of the events that a deletion names are erased
+ *   expiry.c      what goes by the ages in deletion.rules
+ *   firing.c      when timers are served, and by which clock
+ *   retention.c   XCFGSET
+ *   max_age.c     what goes by the age that it sets
+ *   schedules.c   the copies of scheduled events */
 #pragma once
 
 #include "bucketd/core/consumers/consumers.h"
@@ -13,7 +18,8 @@
 struct expiry {
     uint64_t shortest_ms; /* of the ages */
     uint64_t started_ns, every_ns, next_ns, paused_until_ns;
-    uint64_t looked_ns, looked_ms; /* when the clock was last looked at, and what it said */
+    uint64_t looked_ns, looked_ms;   /* when the clock was last looked at, and what it said */
+    uint64_t watched_ns, watched_ms; /* the same, for jumps */
     /* The leader's: */
     uint64_t term;
     uint64_t done_below[RETENTION_RULES_MAX]; /* for each rule: segments that it has trimmed */
@@ -28,12 +34,28 @@ struct expiry {
     bool told_unproven;
 };
 
+/* The leader's work on one kind of timer. */
+struct firing {
+    struct pager_wait wait;
+    uint64_t last_idx; /* that it has written */
+    uint64_t rest_until_ns, warn_at_ns;
+};
+
+/* What the clocks of a majority of the nodes had reached, and when that was; 0: it wasn't told. */
+struct cluster_time {
+    uint64_t time_ms, at_ns;
+};
+
 struct writer {
     struct events *events;
     struct consumers *consumers;
     uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
     struct expiry expiry;
+    uint64_t timers_max;
+    struct firing schedules, ages;
+    struct cluster_time cluster_time;
+    struct buf copy; /* of the schedule that fires */
 };
 
 /* --- store.c --- */
@@ -103,12 +125,59 @@ struct span conditions_strip(struct span keys, struct buf *scratch);
 const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events);
 /* APPEND_DELETES: completes the request's event. False: the request is answered. */
 bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append_req *req);
+/* For a deletion that `only_acknowledges`: answers it, or returns ERR_AGAIN. */
+enum err deletes_acknowledge(struct writer *writer, uint32_t link,
+                             const struct msg_append_req *req) MUST_CHECK;
 /* Gives these deletions to the event that is stored next, and its metadata, which tells of them. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event);
 /* Reads the committed deletions that aren't carried out yet. */
 void deletes_load(struct events *events);
 
+/* --- picks.c --- */
+/* Completes a deletion of DELETION_EVENTS, with its outcomes in the scratch, and what it
+ * acknowledges in the consumers' decision. */
+enum err picks_choose(struct writer *writer, uint32_t partition, const struct rec_deletion_ask *ask,
+                      struct deletion *deletion) MUST_CHECK;
+
 /* --- expiry.c --- */
 void expiry_init(struct writer *writer, uint64_t now);
 /* Returns the next wanted time. */
 uint64_t expiry_turn(struct writer *writer, uint64_t now);
+/* The clock has jumped within the last day, so nothing may be trimmed by its age. */
+bool expiry_is_paused(struct writer *writer, uint64_t now);
+/* A transaction relies on the streams of this key. */
+bool expiry_must_wait(const struct events *events, uint32_t partition, const struct uuid *key);
+/* As store_own: records these trims, which this rule has asked for. */
+enum err expiry_store(struct writer *writer, uint32_t partition, struct span deletes,
+                      struct span rule) MUST_CHECK;
+
+/* --- firing.c --- */
+/* The time that timers go by: this node's clock, unless that is ahead of most others. 0: in a
+ * cluster, it isn't known yet. */
+uint64_t firing_time_ms(const struct writer *writer, uint64_t now_ns);
+/* False: the request is failed, because the bucket can't take so many further timers. */
+bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count);
+/* Deals with a timer that is due: it ends, or is set for later. Adds the bytes that it has written.
+ * ERR_AGAIN: the disk must deliver, or the log must have room; ERR_FULL. */
+typedef enum err timer_server(struct writer *writer, struct timer *timer, uint64_t time_ms,
+                              uint64_t *bytes);
+/* Leading: serves some of the timers that are due. Returns the next wanted time. */
+uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers *timers,
+                     timer_server *serve);
+/* The timer's events can't be read: it is tried again much later. */
+void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
+                    struct timer *timer, uint64_t time_ms);
+
+/* --- schedules.c --- */
+/* Returns the next wanted time. */
+uint64_t schedules_turn(struct writer *writer);
+
+/* --- retention.c --- */
+/* If the deletion sets or ends its stream's retention, adds that to the extensions in the scratch.
+ * False: the request is failed. */
+bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
+                     const struct rec_deletion_ask *ask, const struct deletion *deletion);
+
+/* --- max_age.c --- */
+/* Returns the next wanted time. */
+uint64_t max_age_turn(struct writer *writer);

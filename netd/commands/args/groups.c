@@ -9,7 +9,6 @@
 static bool is_one_tag(struct args *args, struct span tag);
 static bool take_name(struct args *args, const char *what, struct span *ret_name);
 static struct group_place place_from(const struct key *key, struct entry_id id);
-static bool group_start_options(struct args *args, struct msg_group_req *req);
 
 bool args_group_key(struct args *args, uint32_t partition_count, struct key *ret_key)
 {
@@ -133,47 +132,6 @@ static struct group_place place_from(const struct key *key, struct entry_id id)
 
 /* --- options --- */
 
-bool args_group_start(struct args *args, const struct key *key, struct msg_group_req *req)
-{
-    struct args id = *args;
-    struct group_place first = {0};
-    bool moves = req->op == GROUP_MOVE;
-    args->at++;
-    args->left--;
-    if (!group_start_options(args, req))
-        return false;
-    req->number = GROUP_AT_END;
-    if (args_take_word(&id, "$") || (moves && args_take_word(&id, "+")))
-        return true;
-    if (!(moves && args_take_word(&id, "-")) && !args_place_after(&id, key, &first))
-        return false;
-    req->number = first.number;
-    return key->kind != KEY_OF_GROUPS || (first.partition == 0 && first.number == 0) ||
-           args_fail(args, "a group of all partitions begins at 0 or at $: each partition has "
-                           "ids of its own");
-}
-
-/* ENTRIESREAD tells nothing new: numbers have no gaps. */
-static bool group_start_options(struct args *args, struct msg_group_req *req)
-{
-    int64_t read;
-    while (args->left > 0) {
-        if (req->op == GROUP_CREATE && args_take_word(args, "MKSTREAM")) {
-            req->flags |= GROUP_MAKE_STREAM;
-        } else if (args->left < 2 || !args_take_word(args, "ENTRIESREAD")) {
-            buf_printf(args->error,
-                       "unknown subcommand or wrong number of arguments for '%s'. Try XGROUP HELP.",
-                       req->op == GROUP_CREATE ? "CREATE" : "SETID");
-            return false;
-        } else if (!args_integer(args, NULL, &read)) {
-            return false;
-        } else if (read < -1) {
-            return args_fail(args, "value for ENTRIESREAD must be positive or -1");
-        }
-    }
-    return true;
-}
-
 static bool fail_nack_option(struct args *args, struct span word)
 {
     buf_printf(args->error, "Unrecognized XNACK option ");
@@ -184,17 +142,31 @@ static bool fail_nack_option(struct args *args, struct span word)
     return false;
 }
 
-bool args_nack(struct args *args, uint64_t *ret_mode)
+/* DELAY may stand before IDS, or behind the ids. */
+static bool nack_delay(struct args *args, struct msg_group_req *req)
+{
+    if ((req->flags & GROUP_DELAY) != 0 || !args_take_word(args, "DELAY"))
+        return true;
+    if (req->number == NACK_FATAL)
+        return args_fail(args, "DELAY goes with SILENT or FAIL: after FATAL there is no retry");
+    req->flags |= GROUP_DELAY;
+    return args_bounded(args, "DELAY in milliseconds (7 days at most)", 0, GROUP_WAIT_MS_MAX,
+                        &req->idle_ms);
+}
+
+bool args_nack(struct args *args, struct msg_group_req *req, struct args *ret_ids)
 {
     int64_t count;
     if (args_take_word(args, "SILENT"))
-        *ret_mode = NACK_SILENT;
+        req->number = NACK_SILENT;
     else if (args_take_word(args, "FAIL"))
-        *ret_mode = NACK_FAIL;
+        req->number = NACK_FAIL;
     else if (args_take_word(args, "FATAL"))
-        *ret_mode = NACK_FATAL;
+        req->number = NACK_FATAL;
     else
         return args_fail(args, "mode must be SILENT, FAIL, or FATAL");
+    if (!nack_delay(args, req))
+        return false;
     if (!args_take_word(args, "IDS"))
         return fail_nack_option(args, args->at->value);
     static const char no_count[] = "numids must be a positive integer";
@@ -202,9 +174,13 @@ bool args_nack(struct args *args, uint64_t *ret_mode)
         return false;
     if (count < 1)
         return args_fail(args, no_count);
-    if (count < args->left)
-        return fail_nack_option(args, args->at[count].value);
-    return count == args->left || args_fail(args, "number of IDs doesn't match numids");
+    if (count > args->left)
+        return args_fail(args, "number of IDs doesn't match numids");
+    *ret_ids = *args;
+    ret_ids->left = (uint32_t)count;
+    args->at += count;
+    args->left -= (uint32_t)count;
+    return nack_delay(args, req) && (args->left == 0 || fail_nack_option(args, args->at->value));
 }
 
 bool args_claimer(struct args *args, const char *command, struct msg_group_req *req)

@@ -28,11 +28,8 @@ bool args_place_after(struct args *args, const struct key *key, struct group_pla
 bool args_place_from(struct args *args, const struct key *key, struct group_place *ret_place);
 bool args_place_to(struct args *args, const struct key *key, struct group_place *ret_place);
 
-/* What follows the group's name in XGROUP CREATE and SETID: sets number and flags of the request,
- * whose op is set. */
-bool args_group_start(struct args *args, const struct key *key, struct msg_group_req *req);
-/* XNACK's mode and IDS with their number; the ids follow. */
-bool args_nack(struct args *args, uint64_t *ret_mode);
+/* XNACK's arguments behind the group. *ret_ids: those that are ids. */
+bool args_nack(struct args *args, struct msg_group_req *req, struct args *ret_ids);
 /* XCLAIM's and XAUTOCLAIM's consumer and least idle time. */
 bool args_claimer(struct args *args, const char *command, struct msg_group_req *req);
 /* XCLAIM's ids and options. */

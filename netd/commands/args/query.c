@@ -58,6 +58,11 @@ bool args_eunless(struct args *args, uint32_t partition_count, struct query_size
                                  "[TAGS a,b] [OR ...]");
 }
 
+bool args_query(struct args *args, struct buf *filter)
+{
+    return parse_query(args, &(struct query_size){0}, filter);
+}
+
 /* A bare name is refused: `cart-1{acme}` would look like a query of one stream. No event has the
  * nil key. */
 static bool parse_key(struct args *args, uint32_t partition_count, struct query_args *query)

@@ -39,6 +39,8 @@ struct eunless_args {
 
 /* All arguments behind the command's name. The results are zeroed by the caller. */
 bool args_equery(struct args *args, uint32_t partition_count, struct equery_args *equery);
+/* A query without a key, as far as there is one: adds it to the filter. */
+bool args_query(struct args *args, struct buf *filter);
 /* size: of the transaction's earlier conditions; this one is added. */
 bool args_eunless(struct args *args, uint32_t partition_count, struct query_size *size,
                   struct eunless_args *eunless);

@@ -1,10 +1,14 @@
 /* XGROUP, XACK, XNACK. Each bucket does its own part, and doing it twice changes nothing. */
 #include "common/data_format.h"
 #include "netd/commands/append.h"
+#include "netd/commands/args/group_config.h"
 #include "netd/commands/groups/work.h"
 
 static group_starter start_group, start_ack, start_nack;
-static group_step on_created, on_changed, on_acknowledged, on_given_back;
+static group_step on_created, on_configured, on_changed, on_acknowledged, on_given_back;
+static bool has_come(const struct group_work *work, struct buf *error);
+static enum handled check_format(const struct group_work *work);
+static void add_word(void *ctx, struct span word);
 static bool is_complete(struct group_work *work);
 
 enum handled cmd_xgroup(struct request *request, struct args *args)
@@ -26,32 +30,69 @@ enum handled cmd_xnack(struct request *request, struct args *args)
 
 static enum handled start_group(struct group_work *work, struct args *args)
 {
-    enum { HELP = GROUP_DROP_CONSUMER + 1 };
-    static const struct subcommand subcommands[] = {[GROUP_CREATE] = {"CREATE", 3, 6},
+    enum { CONFIG = GROUP_DROP_CONSUMER + 1, HELP };
+    static const struct subcommand subcommands[] = {[GROUP_CREATE] = {"CREATE", 3, UINT32_MAX},
                                                     [GROUP_MOVE] = {"SETID", 3, 5},
                                                     [GROUP_DESTROY] = {"DESTROY", 2, 2},
                                                     [GROUP_ADD_CONSUMER] = {"CREATECONSUMER", 3, 3},
                                                     [GROUP_DROP_CONSUMER] = {"DELCONSUMER", 3, 3},
+                                                    [CONFIG] = {"CONFIG", 2, UINT32_MAX},
                                                     [HELP] = {"HELP", 0, 0},
                                                     {0}};
-    struct request *request = work->request;
     struct msg_group_req *req = &work->req;
     int op = args_subcommand(args, "xgroup", subcommands);
     if (op == HELP)
-        return command_help(request);
-    req->op = (uint64_t)op;
+        return command_help(work->request);
+    req->op = op == CONFIG ? GROUP_CONFIGURE : (uint64_t)op;
     if (op < 0 || !group_take_names(work, args) ||
-        (op <= GROUP_MOVE && !args_group_start(args, &work->key, req)) ||
+        (op <= GROUP_MOVE && !args_group_start(args, &work->key, req, &work->packed)) ||
+        (op == CONFIG && !args_group_settings(args, req, &work->packed)) ||
         (op == GROUP_ADD_CONSUMER && !args_consumer(args, &req->consumer)) ||
-        (op == GROUP_DROP_CONSUMER && !args_holder(args, &req->consumer)))
+        (op == GROUP_DROP_CONSUMER && !args_holder(args, &req->consumer)) ||
+        ((req->flags & GROUP_AFTER_POSITION) != 0 && !has_come(work, args->error)))
         return HANDLED_FAILED;
-    enum handled handled = op == GROUP_CREATE
-                               ? append_check_format(request, group_format(&work->key))
-                           : group_nodes_know(work) ? HANDLED_LATER
-                                                    : HANDLED_DONE;
+    const enum handled handled = check_format(work);
     if (handled == HANDLED_LATER)
-        group_ask(work, op == GROUP_CREATE ? on_created : on_changed);
+        group_ask(work, op == GROUP_CREATE ? on_created
+                        : op == CONFIG     ? on_configured
+                                           : on_changed);
     return handled;
+}
+
+/* A position that another node has shown may lie a little ahead of what this one knows. A time ends
+ * in zeros. */
+static bool has_come(const struct group_work *work, struct buf *error)
+{
+    const struct services *services = work->request->services;
+    const uint64_t position = work->req.number;
+    const uint64_t now_ms = max_u64(max_u64(services_wall_ms(services), services_time_ms(services)),
+                                    router_clock(services->router)->position / POSITIONS_PER_MS);
+    const uint64_t ahead = position % POSITIONS_PER_MS != 0 ? 2 * POSITION_BOUND_AHEAD_QUIET : 0;
+    if (position <= (now_ms * POSITIONS_PER_MS) + ahead)
+        return true;
+    buf_printf(error,
+               "%lu is a time in the future (it is %lu now): a group begins at $ at the latest",
+               position / POSITIONS_PER_MS, now_ms);
+    return false;
+}
+
+/* As append_check_format: for what is stored, and for what other nodes must only understand. */
+static enum handled check_format(const struct group_work *work)
+{
+    const struct msg_group_req *req = &work->req;
+    const bool has_position = (req->flags & GROUP_AFTER_POSITION) != 0;
+    const bool stores_config = req->op == GROUP_CONFIGURE ? req->number != 0 : req->config.len > 0;
+    uint32_t stored = req->op == GROUP_CREATE ? group_format(&work->key) : 0;
+    if (stores_config || (req->flags & GROUP_DELAY) != 0)
+        stored = DATA_FORMAT_WORKERS;
+    else if (has_position && stored < DATA_FORMAT_ORDER)
+        stored = DATA_FORMAT_ORDER;
+    if ((has_position || req->op == GROUP_CONFIGURE) &&
+        !lookup_nodes_know(work->request, DATA_FORMAT_WORKERS))
+        return HANDLED_DONE;
+    if (stored != 0)
+        return append_check_format(work->request, stored);
+    return group_nodes_know(work) ? HANDLED_LATER : HANDLED_DONE;
 }
 
 static void on_created(struct group_work *work)
@@ -64,6 +105,40 @@ static void on_created(struct group_work *work)
     else
         resp_simple_str(request_out(request), "OK");
     group_end(work);
+}
+
+static void on_configured(struct group_work *work)
+{
+    struct request *request = work->request;
+    struct rec_group_config config;
+    if (!is_complete(work) || !group_succeeded(work)) {
+        group_end(work);
+        return;
+    }
+    (void)group_config_read(group_answer(work, 0)->found, &config);
+    filter_each_word(config.filter, add_word, work);
+    struct buf *out = request_out(request);
+    resp_map(out, request->proto, 6);
+    resp_named_number(out, "lease", config.lease_ms);
+    resp_named_number(out, "max-deliveries", config.deliveries_max);
+    resp_named_number(out, "backoff-first", config.backoff_first_ms);
+    resp_named_number(out, "backoff-max", config.backoff_max_ms);
+    resp_bulk_str(out, "filter");
+    resp_array(out, work->entry_count);
+    buf_append_span(out, buf_span(&work->entries));
+    resp_bulk_str(out, "order");
+    if (work->key.kind == KEY_STREAM)
+        resp_bulk_str(out, "none");
+    else
+        resp_bulk_str(out, config.by_stream ? "stream" : "key");
+    group_end(work);
+}
+
+static void add_word(void *ctx, struct span word)
+{
+    struct group_work *work = ctx;
+    resp_bulk(&work->entries, word);
+    work->entry_count++;
 }
 
 static void on_changed(struct group_work *work)
@@ -129,13 +204,14 @@ static void on_acknowledged(struct group_work *work)
 static enum handled start_nack(struct group_work *work, struct args *args)
 {
     work->req.op = GROUP_NACK;
-    if (!group_take_names(work, args) || !args_nack(args, &work->req.number) ||
-        !args_places(args, &work->key, &work->places))
+    struct args ids;
+    if (!group_take_names(work, args) || !args_nack(args, &work->req, &ids) ||
+        !args_places(&ids, &work->key, &work->places))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
-    group_ask_places(work, on_given_back);
-    return HANDLED_LATER;
+    const enum handled handled = check_format(work);
+    if (handled == HANDLED_LATER)
+        group_ask_places(work, on_given_back);
+    return handled;
 }
 
 static void on_given_back(struct group_work *work)

@@ -2,6 +2,7 @@
  * part of a group is added up here. */
 #include <stdlib.h>
 
+#include "netd/commands/args/group_config.h"
 #include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
 
@@ -18,6 +19,9 @@ struct summing {
 static group_starter start_groups, start_consumers;
 static group_step on_groups, on_consumers, on_summary, on_section;
 static bool has_key(struct group_work *work, uint64_t *ret_outcome);
+static void print_config(struct buf *out, const struct rec_group_info *sum);
+static void join_word(void *ctx, struct span word);
+static void print_schedules(const struct group_work *work, struct buf *out);
 static struct summing summing_begin(const struct group_work *work);
 static bool summing_next(struct summing *summing);
 static void add_part(struct summing *summing, const struct rec_group_info *part);
@@ -215,10 +219,12 @@ static void on_section(struct group_work *work)
         group_print_word(out, sum->key);
         buf_printf(out, ",name=");
         group_print_word(out, sum->group);
-        buf_printf(out, ",consumers=%lu,lag=%lu,pending=%lu,parked=%lu,oldest_ms=%lu%s\r\n",
+        buf_printf(out, ",consumers=%lu,lag=%lu,pending=%lu,parked=%lu,oldest_ms=%lu%s",
                    count_consumers(&summing, 0), sum->lag, sum->pending, sum->parked,
                    sum->oldest_ms, sum->full ? ",full=1" : "");
+        print_config(out, sum);
     }
+    print_schedules(work, out);
     for (uint32_t i = 0; i < request->lookup_count; i++)
         silent += request->lookups[i].answer.tag != TAG_group_reply;
     if (silent > 0)
@@ -228,6 +234,54 @@ static void on_section(struct group_work *work)
     void (*then)(struct request *) = work->then;
     group_free(work);
     then(request);
+}
+
+/* Ends a group's line with what isn't 0 or the default. */
+static void print_config(struct buf *out, const struct rec_group_info *sum)
+{
+    struct rec_group_config config;
+    struct buf words = {0};
+    (void)group_config_read(sum->config, &config);
+    if (sum->delayed > 0)
+        buf_printf(out, ",delayed=%lu", sum->delayed);
+    if (config.lease_ms > 0)
+        buf_printf(out, ",lease=%lu", config.lease_ms);
+    if (config.deliveries_max > 0)
+        buf_printf(out, ",max_deliveries=%lu", config.deliveries_max);
+    if (config.backoff_max_ms > 0)
+        buf_printf(out, ",backoff_first=%lu,backoff_max=%lu", config.backoff_first_ms,
+                   config.backoff_max_ms);
+    if (config.by_stream)
+        buf_printf(out, ",order=stream");
+    filter_each_word(config.filter, join_word, &words);
+    if (words.len > 0) {
+        buf_printf(out, ",filter=");
+        group_print_word(out, buf_span(&words));
+    }
+    buf_printf(out, "\r\n");
+    buf_release(&words);
+}
+
+static void join_word(void *ctx, struct span word)
+{
+    struct buf *words = ctx;
+    if (words->len > 0)
+        buf_append(words, " ", 1);
+    buf_append_span(words, word);
+}
+
+static void print_schedules(const struct group_work *work, struct buf *out)
+{
+    uint64_t waiting = 0, next_due_ms = UINT64_MAX;
+    for (uint32_t i = 0; i < work->request->lookup_count; i++) {
+        const struct msg_group_reply *reply = group_answer(work, i);
+        if (work->request->lookups[i].answer.tag != TAG_group_reply || reply->schedules == 0)
+            continue;
+        waiting += reply->schedules;
+        next_due_ms = min_u64(next_due_ms, reply->next_due_ms);
+    }
+    if (waiting > 0)
+        buf_printf(out, "schedules:waiting=%lu,next_due_ms=%lu\r\n", waiting, next_due_ms);
 }
 
 /* --- sums --- */
@@ -293,6 +347,8 @@ static void add_part(struct summing *summing, const struct rec_group_info *part)
     sum->lag += part->lag;
     sum->pending += part->pending;
     sum->parked += part->parked;
+    sum->delayed += part->delayed;
+    sum->config = part->config;
     sum->full |= part->full;
     sum->oldest_ms = max_u64(sum->oldest_ms, part->oldest_ms);
     while (rec_next_group_consumer(&consumers, &consumer) == ERR_OK)

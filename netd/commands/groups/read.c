@@ -11,6 +11,7 @@
 #include "common/data_format.h"
 #include "netd/commands/block.h"
 #include "netd/commands/groups/work.h"
+#include "netd/resp/entry.h"
 
 /* A read that blocks for less asks all buckets: their news might come too late for it. */
 #define NEWS_MS_MAX 100u
@@ -30,7 +31,7 @@ struct gift {
 };
 
 struct group_reading {
-    uint64_t count, flags, token;
+    uint64_t count, flags, token, idle_ms;
     struct buf out; /* the keys that have an answer */
     uint32_t found;
     struct buf gifts; /* struct gift */
@@ -120,6 +121,10 @@ static enum handled start(struct group_work *work, struct args *args)
         group_refuse(work, GROUP_NO_GROUP);
         return HANDLED_DONE;
     }
+    if (xread.claims && !lookup_nodes_know(request, DATA_FORMAT_WORKERS))
+        return HANDLED_DONE;
+    reading->flags |= xread.claims ? GROUP_TAKE_IDLE : 0;
+    reading->idle_ms = (uint64_t)xread.idle_ms;
     request->expires_ms = block_until(services, (uint64_t)xread.block_ms);
     request->blocks = xread.block;
     reading->flags |= xread.block ? GROUP_WAKE : 0;
@@ -129,7 +134,7 @@ static enum handled start(struct group_work *work, struct args *args)
         group_set_key(work, &reading->sources[i].key);
         if (reading->sources[i].is_new)
             lines_join(&services->lines, work->req.key, work->req.group,
-                       &reading->sources[i].waiter);
+                       xread.claims ? reading->idle_ms + 1 : 0, &reading->sources[i].waiter);
     }
     begin_round(work, 0, count);
     return HANDLED_LATER;
@@ -185,6 +190,7 @@ static void read_source(struct group_work *work)
     work->req.token = reading->token + reading->at;
     work->req.bytes = bytes_max - min_u64(bytes_max - 1, reading->out.len);
     if (!source->is_new) {
+        work->req.idle_ms = 0;
         /* In an ordered group, what comes again comes alone. */
         work->wanted = source->key.kind == KEY_STREAM ? reading->count : 1;
         group_claim_own(work, source->from, on_own);
@@ -238,6 +244,7 @@ static void ask_next_bucket(struct group_work *work)
     work->req.op = GROUP_READ;
     work->req.flags = reading->flags;
     work->req.count = reading->count;
+    work->req.idle_ms = reading->idle_ms;
     work->req.places = (struct span){0};
     request->writing = true;
     request->call.done = on_answer;
@@ -293,8 +300,14 @@ static void on_events(struct group_work *work, const struct msg_group_reply *rep
     for (struct span list = reply->found; rec_next_stored_event(&list, &event) == ERR_OK;)
         count++;
     begin_entries(work, count);
-    for (struct span list = reply->found; rec_next_stored_event(&list, &event) == ERR_OK;)
+    struct span idle_list = reply->idle;
+    for (struct span list = reply->found; rec_next_stored_event(&list, &event) == ERR_OK;) {
+        const size_t at = reading->out.len;
+        struct rec_group_idle idle;
         group_write_event(work, &reading->out, &event);
+        if (rec_next_group_idle(&idle_list, &idle) == ERR_OK)
+            reply_entry_extend(&reading->out, at, idle.idle_ms, idle.deliveries);
+    }
     /* An earlier question to this bucket that has failed was repeated by this one. */
     struct gift *gifts = BUF_ITEMS(struct gift, &reading->gifts);
     for (size_t i = 0; i < BUF_COUNT(struct gift, &reading->gifts); i++)

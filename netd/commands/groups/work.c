@@ -255,7 +255,8 @@ void group_refuse(struct group_work *work, uint64_t outcome)
                    "the groups of a bucket have at most %u consumers: XGROUP DELCONSUMER those "
                    "that have left",
                    GROUP_CONSUMERS_MAX);
-    } else if (outcome == GROUP_NO_KEY && req->op <= GROUP_DROP_CONSUMER) {
+    } else if (outcome == GROUP_NO_KEY &&
+               (req->op <= GROUP_DROP_CONSUMER || req->op == GROUP_CONFIGURE)) {
         code = "ERR";
         buf_printf(text, "The XGROUP subcommand requires the key to exist. Note that for CREATE "
                          "you may want to use the MKSTREAM option to create an empty stream "

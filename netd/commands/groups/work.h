@@ -21,7 +21,7 @@ struct group_work {
     struct buf key_text;      /* as buckets know it */
     struct msg_group_req req; /* what they are asked */
     struct buf places;        /* struct group_place: the events that it is about */
-    struct buf packed;        /* places, as they travel */
+    struct buf packed;        /* places or a config, as they travel */
     group_step *answered;     /* all buckets that were asked have */
 
     /* Claims: */

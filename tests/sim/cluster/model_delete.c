@@ -232,6 +232,7 @@ static uint64_t first_asked(const struct tx_ask *ask, uint64_t first, uint64_t n
     case DELETION_STREAM:
         return next;
     case DELETION_EVENTS:
+    case DELETION_CONFIGURE:
         break;
     }
     return first;

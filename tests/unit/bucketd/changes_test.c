@@ -141,25 +141,30 @@ START_TEST(a_file_with_any_fault_is_refused)
     snprintf(path, sizeof path, "%s/" GROUPS_FILE, wal_segment_dir(SEGMENT, dir));
     ck_assert(disk->ops->mkdir(disk, "segments") == ERR_OK &&
               disk->ops->mkdir(disk, dir) == ERR_OK);
-    ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &end), ERR_NOTFOUND);
+    ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &(struct timer_table){0}, &end),
+                     ERR_NOTFOUND);
 
     make_groups(&prng, &groups);
-    groups_file_make(&groups, &salt, &(struct wal_point){.idx = 7, .chain = 8}, &bytes);
+    groups_file_make(&groups, (struct span){0}, &salt, &(struct wal_point){.idx = 7, .chain = 8},
+                     &bytes);
     ck_assert_int_eq(groups_file_write(disk, SEGMENT, buf_span(&bytes)), ERR_OK);
-    ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &end), ERR_OK);
+    ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &(struct timer_table){0}, &end), ERR_OK);
     ck_assert(end.idx == 7 && end.chain == 8);
     assert_same_groups(&groups, &copy);
     groups_clear(&copy);
 
-    ck_assert_int_eq(groups_file_read(disk, &foreign, &copy, &end), ERR_CORRUPT);
+    ck_assert_int_eq(groups_file_read(disk, &foreign, &copy, &(struct timer_table){0}, &end),
+                     ERR_CORRUPT);
     for (size_t len = bytes.len; len-- > 0;) {
         mem_disk_bytes(mem, path)->ptr[len] ^= 4;
-        ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &end), ERR_CORRUPT);
+        ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &(struct timer_table){0}, &end),
+                         ERR_CORRUPT);
         mem_disk_bytes(mem, path)->ptr[len] ^= 4;
     }
     for (size_t len = bytes.len; len-- > 0;) {
         mem_disk_resize(mem, path, len);
-        ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &end), ERR_CORRUPT);
+        ck_assert_int_eq(groups_file_read(disk, &salt, &copy, &(struct timer_table){0}, &end),
+                         ERR_CORRUPT);
     }
     ck_assert_uint_eq(groups_count(&copy), 0);
     buf_release(&bytes);

@@ -53,7 +53,7 @@ static void begin(struct world *world, unsigned count, struct msg_group_reply re
                                       .pass = pass}};
     for (unsigned i = 0; i < count; i++) {
         world->waiters[i].woken = woken;
-        lines_join(&world->lines, KEY, GROUP, &world->waiters[i]);
+        lines_join(&world->lines, KEY, GROUP, 0, &world->waiters[i]);
         for (uint32_t bucket = 0; i == 0 && bucket < BUCKETS; bucket++) {
             ck_assert_uint_eq(waiter_pick(&world->waiters[i], none_done, bucket), bucket);
             waiter_ask(&world->waiters[i], bucket);
@@ -155,7 +155,7 @@ START_TEST(news_that_nobody_is_free_for_go_back_and_are_remembered)
     ck_assert_uint_eq(world.passes, 0);
     answer(&world, 0, EVENT);
     ck_assert_uint_eq(world.passes, 1);
-    lines_join(&world.lines, KEY, GROUP, &world.waiters[0]);
+    lines_join(&world.lines, KEY, GROUP, 0, &world.waiters[0]);
     ck_assert_uint_eq(waiter_pick(&world.waiters[0], none_done, 0), 2);
     waiter_leave(&world.waiters[0]);
     lines_tick(&world.lines, 60000); /* the line is gone */
@@ -185,7 +185,7 @@ START_TEST(a_bucket_that_has_failed_is_asked_after_a_second_and_by_new_commands)
     waiter_note(&world.waiters[0], NULL);
     waiter_has_asked(&world.waiters[0]);
     waiter_sleep(&world.waiters[0]);
-    lines_join(&world.lines, KEY, GROUP, &world.waiters[1]);
+    lines_join(&world.lines, KEY, GROUP, 0, &world.waiters[1]);
     ck_assert_uint_eq(waiter_pick(&world.waiters[1], none_done, 0), 2);
     lines_tick(&world.lines, 950);
     ck_assert_uint_eq(asking(&world), 0);

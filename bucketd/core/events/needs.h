@@ -1,0 +1,31 @@
+/* Which events of a stream its consumer groups still need, for ACKED: those that a group hasn't
+ * reached, and those that are pending in one. Groups on virtual keys count if the stream's name may
+ * pass their filter. Only a leader asks. */
+#pragma once
+
+#include "bucketd/core/groups/chains.h"
+
+struct events;
+
+/* The first three fields are set before needs_begin. It is valid until a group changes. */
+struct needs {
+    uint32_t partition;
+    const struct uuid *key;
+    struct span stream;
+
+    const struct groups *groups;
+    /* Some group hasn't reached the events from these on; UINT64_MAX: there is no such group. */
+    uint64_t version, sequence;
+};
+
+/* ERR_READ: the groups are lost. */
+enum err needs_begin(struct events *events, struct needs *needs) MUST_CHECK;
+
+/* In these two, `stored` is the stream's next version in the log. Errors as of query_read. */
+/* Lowers *end to the first version from `first` on that is needed. */
+enum err needs_limit(struct events *events, const struct needs *needs, uint64_t first,
+                     uint64_t stored, uint64_t *end) MUST_CHECK;
+/* What is pending in `acknowledging` doesn't count; that may be NULL. */
+enum err needs_event(struct events *events, const struct needs *needs, uint64_t version,
+                     uint64_t stored, const struct group *acknowledging,
+                     bool *ret_is_needed) MUST_CHECK;

@@ -1,0 +1,111 @@
+/* Where a stream is to begin: by what a request asks, by the stream's own retention, and by
+ * deletion.rules. The strictest wins. */
+#include "bucketd/core/events/events.h"
+
+#include <stdio.h>
+
+#include "bucketd/core/events/needs.h"
+#include "common/json_quote.h"
+
+static bool raise_first(struct events *events, uint32_t link, const struct msg_append_req *req,
+                        const struct rec_deletion_ask *ask, struct tx_stream *stream);
+static void tell_of_time(struct events *events, struct span stream, uint64_t number);
+
+static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
+{
+    return ask->kind == DELETION_BELOW && ask->number >= DELETION_TIME_MIN && ask->number > next;
+}
+
+bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
+                 struct span *asks, struct tx_stream *stream)
+{
+    struct wal_event *event = &events->append.events[i];
+    struct stream_ends *ends = &stream->ends;
+    const struct retention_rule *rule =
+        events->rules_apply ? retention_find(events->rules, event->stream) : NULL;
+    const struct retention_timer *own = timer_table_retention(
+        events_timers(events), (uint32_t)req->partition, &req->partition_key, event->stream);
+    struct rec_deletion_ask ask;
+    event->first_before = ends->first;
+    if (rule != NULL && rule->count > 0 && !is_deletions(&req->partition_key, event->stream))
+        ends->first = max_u64(ends->first, ends->next - min_u64(ends->next, rule->count));
+    if (own != NULL) {
+        ask = (struct rec_deletion_ask){.kind = DELETION_CONFIGURE,
+                                        .number = own->stored.max_len,
+                                        .flags = own->stored.acked ? DELETION_ACKED : 0};
+        if (!raise_first(events, link, req, &ask, stream))
+            return false;
+    }
+    for (struct span rest = *asks; rec_next_deletion_ask(&rest, &ask) == ERR_OK && ask.event == i;
+         *asks = rest) {
+        if (ask.approximate != 0 && asks_for_time(&ask, ends->next))
+            tell_of_time(events, event->stream, ask.number);
+        else if (!raise_first(events, link, req, &ask, stream))
+            return false;
+    }
+    if (!PLANTED(events->config, PLANT_FIRST_NOT_CARRIED) || ends->first > event->first_before)
+        event->first = ends->first;
+    events->append.deletes_or_trims |= event->first > 0;
+    return true;
+}
+
+/* Where nobody can tell what is needed, the event is appended and nothing is trimmed: a committed
+ * part can't be refused. */
+static bool raise_first(struct events *events, uint32_t link, const struct msg_append_req *req,
+                        const struct rec_deletion_ask *ask, struct tx_stream *stream)
+{
+    return trims_check_ask(events, link, req, ask, stream->ends.next) &&
+           !append_must_wait(events, trims_find_first(events, (uint32_t)req->partition,
+                                                      &req->partition_key, ask, stream));
+}
+
+bool trims_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
+                     const struct rec_deletion_ask *ask, uint64_t next)
+{
+    char text[24 + sizeof DELETION_TIME_TEXT];
+    if (!asks_for_time(ask, next))
+        return true;
+    const int len = snprintf(text, sizeof text, "%lu" DELETION_TIME_TEXT, ask->number);
+    checks_refuse(events, link,
+                  &(struct msg_fail_reply){.req_id = req->req_id,
+                                           .error = ERR_INVALID,
+                                           .text = span_of(text, (size_t)len),
+                                           .event = ask->event},
+                  true);
+    return false;
+}
+
+enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
+                          const struct rec_deletion_ask *ask, struct tx_stream *stream)
+{
+    struct stream_ends *ends = &stream->ends;
+    uint64_t first = ask->kind == DELETION_STREAM ? ends->next : 0;
+    if (ask->kind == DELETION_KEEP || (ask->kind == DELETION_CONFIGURE && ask->number > 0))
+        first = ends->next - min_u64(ends->next, ask->number);
+    else if (ask->kind == DELETION_BELOW)
+        first = min_u64(ends->next, ask->number);
+    enum err err = ERR_OK;
+    if (first > ends->first && (ask->flags & DELETION_ACKED) != 0) {
+        struct needs needs = {.partition = partition, .key = key, .stream = stream->stream};
+        err = needs_begin(events, &needs);
+        if (err == ERR_OK)
+            err = needs_limit(events, &needs, ends->first, stream->stored, &first);
+    }
+    if (err == ERR_OK)
+        ends->first = max_u64(ends->first, first);
+    return err;
+}
+
+/* Once: a client that does this does it with every append. */
+static void tell_of_time(struct events *events, struct span stream, uint64_t number)
+{
+    if (events->told_of_time)
+        return;
+    struct buf name = {0};
+    json_text_quote_any(stream, &name);
+    log_warn(events->env->log, "deletion.trim_ignored",
+             "stream=%.*s reason=\"MINID %lu is a time\" help=\"deletion.rules trims by age\"",
+             (int)name.len, (const char *)name.ptr, number);
+    buf_release(&name);
+    events->told_of_time = true;
+}

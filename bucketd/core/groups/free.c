@@ -1,0 +1,83 @@
+/* Which pending events a read may give: those that were released and aren't delayed, and those
+ * whose lease has ended. CLAIM is a shorter lease for one read. */
+#include "bucketd/core/groups/rules.h"
+
+#include "common/limits.h"
+
+static bool has_ended(const struct read_terms *terms, uint64_t since_ns)
+{
+    return since_ns <= terms->now_ns && terms->now_ns - since_ns >= terms->lease_ns;
+}
+
+struct read_terms rules_terms(const struct group_settings *settings, const struct groups *groups,
+                              const struct group *group, uint64_t claim, uint64_t now_ns,
+                              uint64_t clock_ms)
+{
+    struct read_terms terms = {.groups = groups,
+                               .group = group,
+                               .now_ns = now_ns,
+                               .clock_ms = clock_ms,
+                               .lease_ns = rules_lease_ns(settings, group),
+                               .claims = claim > 0};
+    if (claim > 0 && claim - 1 < terms.lease_ns / NS_IN_MS)
+        terms.lease_ns = (claim - 1) * NS_IN_MS;
+    return terms;
+}
+
+bool rules_is_free(const struct read_terms *terms, const struct pending *event)
+{
+    const struct holding *holding = &event->holding;
+    if (holding->holder == HOLDER_NOBODY)
+        return holding->due_ms <= terms->clock_ms &&
+               (holding->deliveries < DELIVERIES_FATAL || terms->claims ||
+                terms->group->config.deliveries_max > 0);
+    return holding->holder != HOLDER_PARKED && has_ended(terms, event->since_ns) &&
+           has_ended(terms, leases_since_ns(terms->groups, terms->group, event));
+}
+
+/* When one of the quiet events may be free by now, all are looked at again. */
+struct quiet rules_find_quiet(const struct read_terms *terms, const struct part *part)
+{
+    struct quiet quiet = part->quiet;
+    if (quiet.below == 0 || has_ended(terms, quiet.since_ns) || quiet.due_ms <= terms->clock_ms ||
+        (quiet.has_fatal && terms->claims))
+        quiet = (struct quiet){.since_ns = UINT64_MAX, .due_ms = UINT64_MAX};
+    for (uint32_t i = part_seek(part, quiet.below); i < part->count; i++) {
+        const struct pending *event = &part->events[i];
+        const struct holding *holding = &event->holding;
+        if (event->earlier == NO_PENDING) {
+            if (rules_is_free(terms, event))
+                break;
+            if (holding->holder >= HOLDER_FIRST)
+                quiet.since_ns =
+                    min_u64(quiet.since_ns, leases_since_ns(terms->groups, terms->group, event));
+            else if (holding->due_ms > terms->clock_ms)
+                quiet.due_ms = min_u64(quiet.due_ms, holding->due_ms);
+            else
+                quiet.has_fatal |= holding->holder == HOLDER_NOBODY;
+        }
+        quiet.below = event->number + 1;
+    }
+    return quiet;
+}
+
+uint64_t rules_free_ns(const struct read_terms *terms, struct group *group)
+{
+    uint64_t since_ns = UINT64_MAX;
+    uint64_t due_ms = UINT64_MAX;
+    for (uint32_t i = 0; group->pending > 0 && i < group->part_count; i++) {
+        struct part *part = &group->parts[i];
+        if (part->count == 0)
+            continue;
+        part->quiet = rules_find_quiet(terms, part);
+        if (part_seek(part, part->quiet.below) < part->count)
+            return terms->now_ns;
+        since_ns = min_u64(since_ns, part->quiet.since_ns);
+        due_ms = min_u64(due_ms, part->quiet.due_ms);
+    }
+    const uint64_t lease_end_ns = since_ns + min_u64(terms->lease_ns, UINT64_MAX - since_ns);
+    if (due_ms == UINT64_MAX)
+        return lease_end_ns;
+    const uint64_t wait_ms = min_u64(due_ms - terms->clock_ms, GROUP_WAIT_MS_MAX);
+    return min_u64(lease_end_ns, terms->now_ns + (wait_ms * NS_IN_MS));
+}

@@ -1,0 +1,339 @@
+/* Each change remembers the saved form of what it has replaced, until it is committed. */
+#include "bucketd/core/timers/table.h"
+
+#include <stdlib.h>
+
+#include "bucketd/core/log/decode.h"
+#include "bucketd/core/log/deletion.h"
+#include "bucketd/core/log/event.h"
+#include "bucketd/core/planted.h"
+#include "common/assert.h"
+#include "common/xxhash_inline.h"
+
+/* A stream's place in one of the two sets. It is the head of an item that undoes a change. */
+struct slot {
+    uint64_t hash[2];
+    uint64_t is_retention;
+};
+
+static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event);
+static void on_retention(struct timer_table *table, uint64_t idx, const struct event_view *event,
+                         const struct retention_change *changed);
+static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
+                   struct span saved);
+static void replace(struct timer_table *table, const struct slot *slot, struct span saved);
+static void add_schedule(struct timer_table *table, const struct stored_schedule *stored);
+static bool add_retention(struct timer_table *table, struct span *saved);
+static void save_one(const struct stream_timer *timer, bool is_retention, struct buf *out);
+static void clear_set(struct timer_set *set);
+
+static struct slot slot_of_stream(const struct timer_table *table, uint32_t partition,
+                                  struct span stream, bool is_retention)
+{
+    const XXH128_hash_t hash =
+        XXH3_128bits_withSeed(stream.ptr, stream.len, table->seed + partition);
+    return (struct slot){{hash.low64, hash.high64}, is_retention};
+}
+
+static struct stream_timer *timer_of(struct hash_entry *entry)
+{
+    return (struct stream_timer *)((char *)entry - offsetof(struct stream_timer, entry));
+}
+
+static struct stream_timer *find(const struct timer_table *table, const struct slot *slot)
+{
+    const struct timer_set *set = slot->is_retention ? &table->retentions : &table->schedules;
+    struct hash_entry *entry = hash_index_first(&set->by_stream, slot->hash[0]);
+    while (entry != NULL && timer_of(entry)->check != slot->hash[1])
+        entry = hash_index_next(entry);
+    return entry != NULL ? timer_of(entry) : NULL;
+}
+
+/* The leader is to look at the age of its stream's events. */
+static void arm(struct timer_table *table, struct stream_timer *retention)
+{
+    if (((struct retention_timer *)retention)->stored.max_age_s > 0)
+        timers_set(&table->retentions.by_time, &retention->timer, 0);
+}
+
+void timer_table_clear(struct timer_table *table)
+{
+    clear_set(&table->schedules);
+    clear_set(&table->retentions);
+    uncommitted_release(&table->undo);
+}
+
+const struct schedule_timer *timer_table_schedule(const struct timer_table *table,
+                                                  uint32_t partition, struct span stream)
+{
+    const struct slot slot = slot_of_stream(table, partition, stream, false);
+    return (const struct schedule_timer *)find(table, &slot);
+}
+
+const struct retention_timer *timer_table_retention(const struct timer_table *table,
+                                                    uint32_t partition, const struct uuid *key,
+                                                    struct span stream)
+{
+    if (table->retentions.by_stream.count == 0)
+        return NULL;
+    const struct slot slot = slot_of_stream(table, partition, stream, true);
+    const struct retention_timer *found = (const struct retention_timer *)find(table, &slot);
+    return found != NULL && uuid_equal(&found->stored.partition_key, key) ? found : NULL;
+}
+
+uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms)
+{
+    const struct buf *heap = &table->schedules.by_time.heap;
+    uint64_t count = 0;
+    for (size_t i = 0; i < BUF_COUNT(struct timer *, heap); i++)
+        count += BUF_ITEMS(const struct schedule_timer *, heap)[i]->due_ms <= time_ms;
+    return count;
+}
+
+/* --- the log goes on --- */
+
+void timer_table_on_entry(struct timer_table *table, const struct wal_entry *entry)
+{
+    struct span rest = entry->bytes;
+    struct event_read event;
+    for (uint32_t left = entry->head->count; left > 0; left--) {
+        if ((timer_table_count(table) > 0 || event_has_more(rest)) && event_read(rest, &event)) {
+            timer_table_on_commit(table, entry->commit_idx);
+            on_event(table, entry->head->idx, &event.view);
+        }
+        const uint64_t len = left > 1 ? wal_record_len(rest) : 0;
+        rest = span_of(rest.ptr + len, rest.len - len);
+    }
+}
+
+void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t partition,
+                           struct span stream)
+{
+    struct slot slot = slot_of_stream(table, partition, stream, false);
+    if (!PLANTED(table, PLANT_SCHEDULE_TWICE))
+        change(table, idx, &slot, (struct span){0});
+    slot.is_retention = true;
+    struct stream_timer *retention = find(table, &slot);
+    if (retention != NULL && retention->timer.place == 0)
+        arm(table, retention);
+}
+
+static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event)
+{
+    struct schedule schedule;
+    struct retention_change retention;
+    struct deletion deletion;
+    if (timer_table_count(table) > 0)
+        timer_table_on_append(table, idx, event->partition, event->stream);
+    if (extensions_schedule(event->extensions, &schedule) && event->first <= event->version) {
+        const struct slot slot = slot_of_stream(table, event->partition, event->stream, false);
+        const struct stored_schedule stored = {.hash = {slot.hash[0], slot.hash[1]},
+                                               .due_ms = schedule.due_ms,
+                                               .sequence = event->sequence & MARK_NUMBER_MAX,
+                                               .partition = (uint16_t)event->partition};
+        change(table, idx, &slot, span_of(&stored, sizeof stored));
+    }
+    for (struct span list = event->deletes; deletion_next(&list, &deletion);) {
+        const struct slot slot = slot_of_stream(table, event->partition, deletion.stream, false);
+        if (deletion_takes(&deletion, deletion.next - 1))
+            change(table, idx, &slot, (struct span){0});
+    }
+    if (extensions_retention(event->extensions, &retention))
+        on_retention(table, idx, event, &retention);
+}
+
+static void on_retention(struct timer_table *table, uint64_t idx, const struct event_view *event,
+                         const struct retention_change *changed)
+{
+    const struct slot slot = slot_of_stream(table, event->partition, changed->stream, true);
+    const struct stored_retention stored = {.max_len = changed->retention.max_len,
+                                            .max_age_s = changed->retention.max_age_s,
+                                            .since_ms = event->timestamp_ms,
+                                            .partition_key = changed->partition_key,
+                                            .partition = (uint16_t)event->partition,
+                                            .acked = changed->retention.acked,
+                                            .stream_len = (uint8_t)changed->stream.len};
+    struct buf saved = {0};
+    if (retention_is_set(&changed->retention)) {
+        buf_append(&saved, &stored, sizeof stored);
+        buf_append_span(&saved, changed->stream);
+    }
+    change(table, idx, &slot, buf_span(&saved));
+    buf_release(&saved);
+}
+
+/* The newest change is undone first. */
+void timer_table_on_cut(struct timer_table *table, uint64_t from_idx)
+{
+    struct buf dead = {0};
+    struct uncommitted_item item;
+    for (size_t at = 0; uncommitted_next(&table->undo, &at, &item);) {
+        if (item.idx >= from_idx)
+            BUF_PUSH(struct uncommitted_item, &dead, item);
+    }
+    for (size_t i = BUF_COUNT(struct uncommitted_item, &dead); i-- > 0;) {
+        struct slot slot;
+        item = BUF_ITEMS(struct uncommitted_item, &dead)[i];
+        memcpy(&slot, item.head.ptr, sizeof slot);
+        replace(table, &slot, item.body);
+    }
+    buf_release(&dead);
+    uncommitted_cut(&table->undo, from_idx);
+}
+
+void timer_table_on_commit(struct timer_table *table, uint64_t idx)
+{
+    struct uncommitted_item item;
+    while (uncommitted_take(&table->undo, idx, &item))
+        continue;
+}
+
+void timer_table_on_deposed(struct timer_table *table)
+{
+    for (struct hash_entry *entry = NULL;
+         (entry = hash_index_each(&table->retentions.by_stream, entry)) != NULL;)
+        arm(table, timer_of(entry));
+}
+
+/* saved: what the slot has afterwards; empty: nothing. */
+static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
+                   struct span saved)
+{
+    const struct stream_timer *old = find(table, slot);
+    if (old == NULL && saved.len == 0)
+        return;
+    struct buf before = {0};
+    if (old != NULL)
+        save_one(old, slot->is_retention, &before);
+    uncommitted_push(&table->undo, &(struct uncommitted_item){idx, span_of(slot, sizeof *slot),
+                                                              buf_span(&before)});
+    buf_release(&before);
+    replace(table, slot, saved);
+}
+
+static void replace(struct timer_table *table, const struct slot *slot, struct span saved)
+{
+    struct timer_set *set = slot->is_retention ? &table->retentions : &table->schedules;
+    struct stream_timer *old = find(table, slot);
+    struct stored_schedule stored;
+    if (old != NULL) {
+        timers_set(&set->by_time, &old->timer, UINT64_MAX);
+        hash_index_remove(&set->by_stream, &old->entry);
+        free(old);
+    }
+    if (saved.len > 0 && slot->is_retention) {
+        const bool is_whole = add_retention(table, &saved);
+        ASSERT(is_whole);
+    } else if (saved.len > 0) {
+        memcpy(&stored, saved.ptr, sizeof stored);
+        add_schedule(table, &stored);
+    }
+}
+
+/* Within a millisecond they mostly fire in the order of their events, which are then read in one
+ * sweep. */
+static void add_schedule(struct timer_table *table, const struct stored_schedule *stored)
+{
+    struct schedule_timer *schedule = malloc(sizeof *schedule);
+    ASSERT(schedule != NULL);
+    *schedule = (struct schedule_timer){.base.check = stored->hash[1],
+                                        .due_ms = stored->due_ms,
+                                        .sequence = stored->sequence,
+                                        .partition = stored->partition};
+    hash_index_add(&table->schedules.by_stream, &schedule->base.entry, stored->hash[0]);
+    timers_set(&table->schedules.by_time, &schedule->base.timer,
+               (stored->due_ms * NS_PER_MS) + ((uint64_t)stored->sequence % NS_PER_MS));
+}
+
+/* Takes it off `saved`. False: it is cut short. */
+static bool add_retention(struct timer_table *table, struct span *saved)
+{
+    struct stored_retention stored;
+    if (saved->len < sizeof stored)
+        return false;
+    memcpy(&stored, saved->ptr, sizeof stored);
+    const size_t len = sizeof stored + stored.stream_len;
+    if (saved->len < len)
+        return false;
+    struct retention_timer *retention = calloc(1, sizeof *retention + stored.stream_len);
+    ASSERT(retention != NULL);
+    retention->stored = stored;
+    memcpy(retention->stream, saved->ptr + sizeof stored, stored.stream_len);
+    const struct slot slot =
+        slot_of_stream(table, stored.partition, retention_timer_stream(retention), true);
+    retention->base.check = slot.hash[1];
+    hash_index_add(&table->retentions.by_stream, &retention->base.entry, slot.hash[0]);
+    arm(table, &retention->base);
+    *saved = span_of(saved->ptr + len, saved->len - len);
+    return true;
+}
+
+/* --- snapshots --- */
+
+/* Schedules stand in the order of their heap, which then builds without a move. */
+void timer_table_save(const struct timer_table *table, struct buf *out)
+{
+    const struct buf *heap = &table->schedules.by_time.heap;
+    const size_t count = BUF_COUNT(struct timer *, heap);
+    ASSERT(count == table->schedules.by_stream.count);
+    if (timer_table_count(table) == 0)
+        return;
+    store_u64(buf_extend(out, sizeof(uint64_t)), count);
+    for (size_t i = 0; i < count; i++)
+        save_one(BUF_ITEMS(const struct stream_timer *, heap)[i], false, out);
+    for (struct hash_entry *entry = NULL;
+         (entry = hash_index_each(&table->retentions.by_stream, entry)) != NULL;)
+        save_one(timer_of(entry), true, out);
+}
+
+bool timer_table_load(struct timer_table *table, struct span bytes)
+{
+    struct stored_schedule stored;
+    if (bytes.len < sizeof(uint64_t))
+        return bytes.len == 0;
+    const uint64_t count = load_u64(bytes.ptr);
+    bytes = span_of(bytes.ptr + sizeof count, bytes.len - sizeof count);
+    if (count > bytes.len / sizeof stored)
+        return false;
+    hash_index_reserve(&table->schedules.by_stream, count);
+    for (uint64_t i = 0; i < count; i++) {
+        memcpy(&stored, bytes.ptr + (i * sizeof stored), sizeof stored);
+        if (stored.due_ms >= POSITION_MAX / NS_PER_MS)
+            return false;
+        if (!PLANTED(table, PLANT_SCHEDULE_NOT_LOADED))
+            add_schedule(table, &stored);
+    }
+    bytes = span_of(bytes.ptr + (count * sizeof stored), bytes.len - (count * sizeof stored));
+    while (bytes.len > 0) {
+        if (!add_retention(table, &bytes))
+            return false;
+    }
+    return true;
+}
+
+static void save_one(const struct stream_timer *timer, bool is_retention, struct buf *out)
+{
+    if (is_retention) {
+        const struct retention_timer *retention = (const struct retention_timer *)timer;
+        buf_append(out, &retention->stored, sizeof retention->stored);
+        buf_append_span(out, retention_timer_stream(retention));
+        return;
+    }
+    const struct schedule_timer *schedule = (const struct schedule_timer *)timer;
+    const struct stored_schedule stored = {.hash = {timer->entry.key, timer->check},
+                                           .due_ms = schedule->due_ms,
+                                           .sequence = schedule->sequence,
+                                           .partition = schedule->partition};
+    buf_append(out, &stored, sizeof stored);
+}
+
+static void clear_set(struct timer_set *set)
+{
+    for (struct hash_entry *entry = hash_index_each(&set->by_stream, NULL), *next; entry != NULL;
+         entry = next) {
+        next = hash_index_each(&set->by_stream, entry);
+        free(timer_of(entry));
+    }
+    hash_index_release(&set->by_stream);
+    timers_release(&set->by_time);
+}

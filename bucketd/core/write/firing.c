@@ -1,0 +1,98 @@
+/* A leader serves the timers that are due in small batches, one for each flush, so that appends go
+ * on between them. Nothing runs while none is due. */
+#include "bucketd/core/write/write.h"
+
+#define BATCH_TIMERS_MAX 256U
+#define BATCH_BYTES_MAX  (256U << 10)
+/* Beyond so many entries that await a quorum, the log is left to clients. */
+#define UNCOMMITTED_MAX 16384U
+/* What was told of the cluster's time may be so much behind when it arrives. */
+#define TOLD_LATE_MS  20U
+#define RETRY_NS      (10 * NS_PER_MS)
+#define FULL_RETRY_NS (200 * NS_PER_MS)
+#define UNREADABLE_MS 5000U
+#define WARN_EVERY_NS (600000 * NS_PER_MS)
+/* The clock may be set meanwhile. */
+#define SLEEP_MS_MAX 60000U
+
+uint64_t firing_time_ms(const struct writer *writer, uint64_t now_ns)
+{
+    struct env *env = writer->events->env;
+    const struct cluster_time *told = &writer->cluster_time;
+    const uint64_t clock_ms = env->ops->clock_ms(env);
+    if (raft_is_alone(writer->events->raft) && told->time_ms == 0)
+        return clock_ms;
+    if (told->time_ms == 0)
+        return 0;
+    return min_u64(clock_ms, told->time_ms + ((now_ns - told->at_ns) / NS_PER_MS) + TOLD_LATE_MS);
+}
+
+bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count)
+{
+    struct events *events = writer->events;
+    if (writer->consumers->ledger->lost) {
+        request_fail(events->env, link, req_id, ERR_READ,
+                     "bucket %u can't load its timers: a part of its log is corrupt; see sierradb "
+                     "verify",
+                     events->config->bucket);
+        return false;
+    }
+    if (count == 0 || timer_table_count(events_timers(events)) + count <= writer->timers_max)
+        return true;
+    request_fail(events->env, link, req_id, ERR_MAXSIZE,
+                 "bucket %u has %lu timers, which is the limit: cancel schedules, or replace "
+                 "XCFGSET by deletion.rules",
+                 events->config->bucket, writer->timers_max);
+    return false;
+}
+
+uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers *timers,
+                     timer_server *serve)
+{
+    struct events *events = writer->events;
+    const struct wal *wal = events->wal;
+    /* Whatever ends one of these waits brings a turn. */
+    if (!timers_are_set(timers) || !raft_leads(events->raft) || raft_is_damaged(events->raft) ||
+        firing->wait.pending ||
+        wal_durable_idx(wal) < min_u64(firing->last_idx, wal_last_idx(wal)) ||
+        wal_last_idx(wal) - wal_commit_idx(wal) > UNCOMMITTED_MAX)
+        return UINT64_MAX;
+    const uint64_t now_ns = events->env->ops->now_ns(events->env);
+    const uint64_t time_ms = firing_time_ms(writer, now_ns);
+    const uint64_t early_ms = PLANTED(events->config, PLANT_SCHEDULE_EARLY) ? 100 : 0;
+    if (now_ns < firing->rest_until_ns || time_ms == 0)
+        return time_ms == 0 ? UINT64_MAX : firing->rest_until_ns;
+    firing->last_idx = 0;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < BATCH_TIMERS_MAX && bytes < BATCH_BYTES_MAX; i++) {
+        struct timer *timer = timers_first(timers);
+        if (timer == NULL)
+            return UINT64_MAX;
+        const uint64_t due_ms = timer->at_ns / NS_PER_MS;
+        if (due_ms > time_ms + early_ms)
+            return now_ns + (min_u64(due_ms - time_ms - early_ms, SLEEP_MS_MAX) * NS_PER_MS);
+        const enum err err =
+            events_may_write(events) ? serve(writer, timer, time_ms, &bytes) : ERR_AGAIN;
+        if (bytes > 0)
+            firing->last_idx = wal_last_idx(wal);
+        if (err == ERR_AGAIN)
+            return firing->wait.pending ? UINT64_MAX : now_ns + RETRY_NS;
+        if (err != ERR_OK)
+            return firing->rest_until_ns = now_ns + FULL_RETRY_NS;
+    }
+    return bytes > 0 ? UINT64_MAX : now_ns;
+}
+
+void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
+                    struct timer *timer, uint64_t time_ms)
+{
+    struct env *env = writer->events->env;
+    const uint64_t now_ns = env->ops->now_ns(env);
+    timers_set(timers, timer, (time_ms + UNREADABLE_MS) * NS_PER_MS);
+    if (now_ns < firing->warn_at_ns)
+        return;
+    firing->warn_at_ns = now_ns + WARN_EVERY_NS;
+    log_warn(env->log, "timers.unreadable",
+             "effect=\"a schedule or a trim waits\" help=\"sierradb verify shows which part of the "
+             "log is corrupt\"");
+}

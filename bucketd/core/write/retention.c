@@ -1,0 +1,48 @@
+/* The retention of one stream. XCFGSET is a deletion whose event also changes the setting in the
+ * table of timers. Appends apply MAXLEN (events/trims.c), and max_age.c applies MAXAGE. */
+#include "bucketd/core/write/write.h"
+
+#include "bucketd/core/events/needs.h"
+
+static bool has_groups(struct events *events, uint32_t partition,
+                       const struct rec_deletion_ask *ask);
+
+bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
+                     const struct rec_deletion_ask *ask, const struct deletion *deletion)
+{
+    struct events *events = writer->events;
+    const uint32_t partition = (uint32_t)req->partition;
+    struct retention_change change = {.partition_key = ask->partition_key, .stream = ask->stream};
+    const bool had_one = timer_table_retention(events_timers(events), partition,
+                                               &ask->partition_key, ask->stream) != NULL;
+    if (ask->kind == DELETION_CONFIGURE) {
+        change.retention = (struct rec_stream_retention){ask->number, ask->max_age_s,
+                                                         (ask->flags & DELETION_ACKED) != 0};
+        if (!firing_has_room(writer, link, req->req_id,
+                             !had_one && retention_is_set(&change.retention)))
+            return false;
+        if (!had_one && deletion->first_before == deletion->next &&
+            !has_groups(events, partition, ask)) {
+            checks_refuse(events, link,
+                          &(struct msg_fail_reply){.req_id = req->req_id,
+                                                   .error = ERR_NOTFOUND,
+                                                   .text = span_str("no such key")},
+                          true);
+            return false;
+        }
+    } else if (ask->kind != DELETION_STREAM) {
+        return true;
+    }
+    if (had_one || retention_is_set(&change.retention))
+        extensions_add_retention(&events->append.extensions, &change);
+    return true;
+}
+
+/* XGROUP CREATE with MKSTREAM makes a stream without events. */
+static bool has_groups(struct events *events, uint32_t partition,
+                       const struct rec_deletion_ask *ask)
+{
+    struct needs needs = {
+        .partition = partition, .key = &ask->partition_key, .stream = ask->stream};
+    return needs_begin(events, &needs) == ERR_OK && needs.version != UINT64_MAX;
+}

@@ -1,0 +1,126 @@
+/* When a schedule is due, the leader appends a copy of its event, with the real type. That is an
+ * append like any other, so it ends the schedule (timers/table.h), and retention applies to it. */
+#include "bucketd/core/write/write.h"
+
+#include "bucketd/core/log/event.h"
+#include "common/stream_name.h"
+
+#define HELD_RETRY_MS 10U
+/* After a miss, the events of so many further schedules come in the same round trip. */
+#define READ_AHEAD_MAX 64U
+#define KEEP_BYTES     (64U << 10)
+
+static timer_server fire;
+static enum err prepare_copy(struct writer *writer, const struct schedule_timer *schedule,
+                             uint64_t time_ms, struct msg_append_req *ret_req);
+static void read_ahead(struct events *events, uint64_t time_ms);
+
+static enum err read_event(struct events *events, const struct schedule_timer *schedule,
+                           struct event_view *ret_event)
+{
+    return query_read(events, schedule->partition, &(struct uuid){{0}}, (struct span){0},
+                      schedule->sequence, ret_event);
+}
+
+uint64_t schedules_turn(struct writer *writer)
+{
+    return firing_turn(writer, &writer->schedules,
+                       &events_timers(writer->events)->schedules.by_time, fire);
+}
+
+static enum err fire(struct writer *writer, struct timer *timer, uint64_t time_ms, uint64_t *bytes)
+{
+    struct events *events = writer->events;
+    struct timers *timers = &events_timers(events)->schedules.by_time;
+    struct msg_append_req req;
+    pager_enter(events->scans.pager, &writer->schedules.wait);
+    enum err err = prepare_copy(writer, (const struct schedule_timer *)timer, time_ms, &req);
+    if (err == ERR_AGAIN)
+        read_ahead(events, time_ms);
+    pager_leave(events->scans.pager, err == ERR_AGAIN);
+    if (err == ERR_HELD)
+        timers_set(timers, timer, (time_ms + HELD_RETRY_MS) * NS_PER_MS);
+    else if (err != ERR_OK && err != ERR_AGAIN)
+        firing_put_off(writer, &writer->schedules, timers, timer, time_ms);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
+    const uint64_t bound = wal_entry_bound(events->append.events, 1);
+    if (bound > wal_entry_max(events->wal)) { /* segments were made smaller */
+        firing_put_off(writer, &writer->schedules, timers, timer, time_ms);
+        return ERR_OK;
+    }
+    err = events_find_room(events, bound);
+    if (err == ERR_OK) {
+        (void)store_events(writer, &req);
+        *bytes += bound;
+    }
+    buf_clear(&writer->copy, KEEP_BYTES);
+    return err;
+}
+
+/* Into the scratch. ERR_HELD: a transaction holds its key. */
+static enum err prepare_copy(struct writer *writer, const struct schedule_timer *schedule,
+                             uint64_t time_ms, struct msg_append_req *ret_req)
+{
+    struct events *events = writer->events;
+    struct event_view event;
+    struct schedule found;
+    uint8_t random[16];
+    const enum err err = read_event(events, schedule, &event);
+    if (err != ERR_OK || !extensions_schedule(event.extensions, &found))
+        return err != ERR_OK ? err : ERR_CORRUPT;
+    const struct uuid key = stream_name_key(&event.partition_key, event.stream);
+    if (events->holds->lost || holds_of_key(events->holds, &key) != NULL)
+        return ERR_HELD;
+    events->env->ops->random(events->env, random, sizeof random);
+    writer->copy.len = 0;
+    rec_pack_new_event(&writer->copy, &(struct rec_new_event){.event_id = uuid_event_id(
+                                                                  time_ms, uuid_hash(&key), random),
+                                                              .timestamp_ms = time_ms,
+                                                              .stream = event.stream,
+                                                              .name = found.name,
+                                                              .metadata = event.metadata,
+                                                              .payload = event.payload,
+                                                              .tags = event.tags});
+    *ret_req =
+        (struct msg_append_req){.flags = uuid_is_nil(&event.partition_key) ? APPEND_NAMES_KEY : 0,
+                                .partition = schedule->partition,
+                                .partition_key = key,
+                                .count = 1,
+                                .events = buf_span(&writer->copy),
+                                .proposal = time_ms * POSITIONS_PER_MS};
+    events->append.waits = false;
+    if (checks_unpack(events, ret_req, UINT64_MAX) != NULL ||
+        !versions_give(events, PAGER_NO_LINK, ret_req))
+        return events->append.waits ? ERR_AGAIN : ERR_CORRUPT;
+    const bool follows = events->append.events[0].version == event.version + 1;
+    return follows || PLANTED(events->config, PLANT_SCHEDULE_TWICE) ? ERR_OK : ERR_CORRUPT;
+}
+
+/* The heap shows only its first timer, so the others are taken out for a moment. */
+static void read_ahead(struct events *events, uint64_t time_ms)
+{
+    struct timers *timers = &events_timers(events)->schedules.by_time;
+    struct {
+        struct timer *timer;
+        uint64_t at_ns;
+    } taken[READ_AHEAD_MAX];
+    uint32_t count = 0;
+    for (struct timer *timer;
+         count < READ_AHEAD_MAX && !pager_is_full(events->scans.pager) &&
+         (timer = timers_first(timers)) != NULL && timer->at_ns / NS_PER_MS <= time_ms;
+         count++) {
+        const struct schedule_timer *schedule = (const struct schedule_timer *)timer;
+        struct event_view event;
+        struct stream_ends ends;
+        taken[count].timer = timer;
+        taken[count].at_ns = timer->at_ns;
+        timers_set(timers, timer, UINT64_MAX);
+        if (count > 0 && read_event(events, schedule, &event) == ERR_OK &&
+            versions_ends(events, schedule->partition, &event.partition_key, event.stream, &ends) ==
+                ERR_AGAIN)
+            continue;
+    }
+    while (count-- > 0)
+        timers_set(timers, taken[count].timer, taken[count].at_ns);
+}

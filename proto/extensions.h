@@ -1,0 +1,63 @@
+/* What only some events have: a list of tagged extensions. Requests, the log and replies carry it
+ * as the same bytes, so a further field of an event needs only a kind here, and those who use it.
+ *
+ *   kind u8 | length (varint) | its bytes | ...
+ *
+ * An event has content or bookkeeping, never both. Pure. */
+#pragma once
+
+#include "common/buf.h"
+#include "common/uuid.h"
+#include "proto/messages.h"
+
+/* The type of an event with a schedule. Clients may give it to others, too. */
+#define SCHEDULED_NAME "$scheduled"
+
+enum extension_kind {
+    /* Content: readers get it, and an erasure takes it. */
+    EXTENSION_SCHEDULE = 1, /* due_ms u64 | the type of the copy */
+    /* Bookkeeping, in `$deletions`: */
+    EXTENSION_RETENTION = 64, /* max_len u64 | max_age_s u64 | acked u8 | partition key | stream */
+    EXTENSION_OUTCOMES = 65,  /* as in append_reply, for a request that is repeated */
+};
+
+/* Of an event's content: replies have 16 bits for the length. */
+#define EXTENSIONS_CONTENT_BYTES_MAX 4096U
+
+struct schedule {
+    uint64_t due_ms;
+    struct span name;
+};
+
+struct retention_change {
+    struct rec_stream_retention retention;
+    struct uuid partition_key;
+    struct span stream;
+};
+
+void extensions_add(struct buf *list, enum extension_kind kind, struct span bytes);
+void extensions_add_schedule(struct buf *list, const struct schedule *schedule);
+void extensions_add_retention(struct buf *list, const struct retention_change *change);
+
+/* This version knows each of them, and can read it. */
+bool extensions_are_valid(struct span list);
+/* These are false where there is none. The results have views into the list. */
+bool extensions_find(struct span list, enum extension_kind kind, struct span *ret_bytes);
+bool extensions_schedule(struct span list, struct schedule *ret_schedule);
+bool extensions_retention(struct span list, struct retention_change *ret_change);
+
+static inline bool extensions_are_content(struct span list)
+{
+    return list.len > 0 && list.ptr[0] < EXTENSION_RETENTION;
+}
+
+static inline bool extensions_have_schedule(struct span list)
+{
+    struct span bytes;
+    return list.len > 0 && extensions_find(list, EXTENSION_SCHEDULE, &bytes);
+}
+
+static inline bool retention_is_set(const struct rec_stream_retention *retention)
+{
+    return retention->max_len > 0 || retention->max_age_s > 0;
+}

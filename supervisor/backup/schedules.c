@@ -1,0 +1,50 @@
+/* Finds a log's timers as a start does: from the newest snapshot, and the segments behind it. */
+#include "supervisor/backup/schedules.h"
+
+#include <time.h>
+
+#include "bucketd/core/groups/file.h"
+#include "bucketd/core/log/segment.h"
+#include "bucketd/core/log/snapshot.h"
+#include "supervisor/files/disk_read.h"
+
+static void on_entry(void *ctx, const struct wal_entry *entry)
+{
+    timer_table_on_entry(ctx, entry);
+}
+
+static void on_cut(void *ctx, uint64_t from_idx)
+{
+    timer_table_on_cut(ctx, from_idx);
+}
+
+/* The last segment may have been cut, so its own snapshot doesn't count. */
+void schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
+                     struct schedule_count *count)
+{
+    struct disk *disk = disk_read_open(dir);
+    struct timer_table table = {.seed = timer_table_seed(&config->cluster_id)};
+    struct groups groups = {.bucket = config->bucket,
+                            .bucket_count = config->bucket_count,
+                            .partition_count = config->partition_count};
+    struct wal_point end;
+    uint64_t segment = segments - 1;
+    for (; segment > 0; segment--) {
+        const struct format_salt salt = wal_salt(config, segment - 1);
+        if (groups_file_read(disk, &salt, &groups, &table, &end) == ERR_OK)
+            break;
+    }
+    const struct snapshot_replay replay = {.ctx = &table, .on_entry = on_entry, .on_cut = on_cut};
+    enum err err = ERR_OK;
+    for (struct wal_scan_result result; err == ERR_OK && segment < segments; segment++)
+        err = snapshot_replay(disk, config, segment, &replay, &result);
+    struct timespec now;
+    if (err == ERR_OK && clock_gettime(CLOCK_REALTIME, &now) == 0) {
+        count->waiting += table.schedules.by_stream.count;
+        count->due += timer_table_count_due(&table, ((uint64_t)now.tv_sec * 1000) +
+                                                        ((uint64_t)now.tv_nsec / NS_PER_MS));
+    }
+    groups_clear(&groups);
+    timer_table_clear(&table);
+    disk_read_close(disk);
+}
