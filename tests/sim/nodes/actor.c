@@ -189,6 +189,10 @@ bool actor_next_entry(const struct actor *actor, size_t *at, struct entry *ret_e
         text = items[*at + 1].text;
         if (span_equal(items[*at].text, span_str("stream_version"))) {
             entry.version = take_number(&text);
+        } else if (span_equal(items[*at].text, span_str("event_name"))) {
+            entry.type = text;
+        } else if (span_equal(items[*at].text, span_str("timestamp"))) {
+            entry.timestamp = take_number(&text);
         } else if (span_equal(items[*at].text, span_str("payload"))) {
             entry.stream = (uint32_t)take_number(&text);
             entry.token = take_number(&text);

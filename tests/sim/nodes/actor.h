@@ -24,9 +24,9 @@ struct actor {
 
 /* An event in a reply. */
 struct entry {
-    struct span id;
+    struct span id, type;
     uint32_t stream; /* as its payload says */
-    uint64_t version, token;
+    uint64_t version, token, timestamp;
 };
 
 struct actor *actor_begin(struct world *world, actor_role *role, uint32_t node);

@@ -27,8 +27,8 @@ void faults_draw(struct world *world)
         const bool lasts =
             prng_chance(&world->prng, i < FAULT_SLOW_LINK ? LASTING_CHANCE : OVERLOAD_CHANCE);
         world->faults[i] = (is_drawn || options->with[i]) && !options->without[i];
-        world->lasting[i] =
-            i >= FAULT_HUNG_DISK && (lasts || options->with[i]) && !options->without[i];
+        world->lasting[i] = i >= FAULT_HUNG_DISK && (lasts || options->with[i]) &&
+                            !options->without[i] && (i < FAULT_SLOW_LINK || !options->has_workers);
         if (world->lasting[i] && i != FAULT_HOT_KEY && i != FAULT_COLD_LOADS)
             world->node_count = (uint32_t)max_u64(world->node_count, 3);
     }

@@ -64,6 +64,8 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     config->groups.lease_ms = 2000;
     config->groups.max_deliveries = 1000;
     config->network.linearizable_reads = world->is_linearizable;
+    if (world->options.has_workers)
+        config->deletion.streams = strdup("*");
     config->network.mdns = false;
     config->cluster.secret = strdup("the simulator's own secret");
     for (uint32_t i = 0; world->node_count > 1 && i < world->node_count; i++)

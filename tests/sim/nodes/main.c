@@ -12,8 +12,9 @@
 /* Each planted bug must be found within so many. */
 #define PLANT_SEEDS 100U
 
-static const char *const plant_names[] = {"dollar-too-early", "first-guard-dropped",
-                                          "delivery-forgotten"};
+static const char *const plant_names[] = {
+    "dollar-too-early", "first-guard-dropped", "delivery-forgotten", "schedule-early",
+    "delay-forgotten",  "schedule-not-loaded", "schedule-twice",     "pending-not-needed"};
 #define PLANTS (sizeof plant_names / sizeof *plant_names)
 
 struct command_line {
@@ -31,7 +32,7 @@ struct outcome {
 _Noreturn static void usage(const char *wrong)
 {
     fprintf(stderr,
-            "nodes-sim: unknown: %s\nnodes-sim [--seed S] [--seeds N] [--trace] "
+            "nodes-sim: unknown: %s\nnodes-sim [--seed S] [--seeds N] [--trace] [--workers] "
             "[--check-determinism] [--plant NAME|list] [--with CLASS,...] [--without CLASS,...]\n"
             "classes:",
             wrong);
@@ -61,11 +62,15 @@ static int find_plant(const char *name)
 
 static struct command_line parse(int argc, char **argv)
 {
-    static const struct option known[] = {
-        {"seed", required_argument, NULL, 's'},        {"seeds", required_argument, NULL, 'n'},
-        {"plant", required_argument, NULL, 'p'},       {"with", required_argument, NULL, '+'},
-        {"without", required_argument, NULL, '-'},     {"trace", no_argument, NULL, 't'},
-        {"check-determinism", no_argument, NULL, 'd'}, {0}};
+    static const struct option known[] = {{"seed", required_argument, NULL, 's'},
+                                          {"seeds", required_argument, NULL, 'n'},
+                                          {"plant", required_argument, NULL, 'p'},
+                                          {"with", required_argument, NULL, '+'},
+                                          {"without", required_argument, NULL, '-'},
+                                          {"trace", no_argument, NULL, 't'},
+                                          {"check-determinism", no_argument, NULL, 'd'},
+                                          {"workers", no_argument, NULL, 'w'},
+                                          {0}};
     struct command_line line = {.options.seed = 1, .seeds = 1};
     for (int key; (key = getopt_long(argc, argv, "", known, NULL)) != -1;) {
         bool *classes = key == '+' ? line.options.with : line.options.without;
@@ -78,6 +83,7 @@ static struct command_line parse(int argc, char **argv)
         for (char *name; (key == '+' || key == '-') && (name = strsep(&optarg, ",")) != NULL;)
             classes[find_name(name, fault_names, FAULT_CLASSES)] = true;
         line.options.trace |= key == 't';
+        line.options.has_workers |= key == 'w' || line.options.plant >= PLANT_SCHEDULE_EARLY;
         line.checks_determinism |= key == 'd';
     }
     return line;

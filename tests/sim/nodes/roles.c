@@ -9,7 +9,6 @@
  */
 #define PROGRESS_NS       (5 * SECOND)
 #define PROBE_PATIENCE_NS SECOND
-#define PADDING_BYTES_MAX 20000U
 /* Longer than the end of a run waits for a delivery, so that only the bucket's news can end it. */
 #define LONG_BLOCK_MS 20000U
 #define ID_LEN        48U
@@ -19,7 +18,7 @@ static uint64_t now_of(const struct actor *actor)
     return actor->world->sched.now_ns;
 }
 
-static void think(struct actor *actor, uint64_t ns_max)
+void roles_think(struct actor *actor, uint64_t ns_max)
 {
     actor_sleep(actor, prng_below(&actor->prng, PICK(&actor->prng, MS, ns_max)));
 }
@@ -31,8 +30,7 @@ static void make_way(struct actor *actor)
         actor_sleep(actor, SECOND);
 }
 
-/* Now and then it moves to another node. */
-static void wander(struct actor *actor)
+void roles_wander(struct actor *actor)
 {
     if (!prng_chance(&actor->prng, 30000))
         return;
@@ -84,20 +82,21 @@ static uint64_t load(struct actor *actor, uint32_t stream)
     return length;
 }
 
-static uint64_t version_of(struct span id)
+char *roles_padding(struct actor *actor, size_t len)
 {
-    return strtoull((const char *)id.ptr, NULL, 10);
+    char *text = calloc(len + 1, 1);
+    ASSERT(text != NULL);
+    prng_fill(&actor->prng, text, len);
+    for (size_t i = 0; i < len; i++)
+        text[i] = (char)('@' + (text[i] & 63));
+    return text;
 }
 
 bool roles_append(struct actor *actor, uint32_t stream, const char *id, size_t padding)
 {
     struct oracle *oracle = &actor->world->oracle;
     const uint64_t token = oracle_send(oracle, stream);
-    char *text = malloc(padding + 1);
-    ASSERT(text != NULL);
-    prng_fill(&actor->prng, text, padding);
-    for (size_t i = 0; i < padding; i++)
-        text[i] = (char)('@' + (text[i] & 63));
+    char *text = roles_padding(actor, padding);
     const bool is_stored = actor_ask(actor, "XADD %s %s event_name Noted payload %u:%lu:%.*s",
                                      name_of(actor, stream), id, stream, token, (int)padding, text);
     free(text);
@@ -113,7 +112,7 @@ bool roles_append(struct actor *actor, uint32_t stream, const char *id, size_t p
 /* Load, decide, append. */
 static void keep_orders(struct actor *actor)
 {
-    for (; actor->world->phase == PHASE_WORK; think(actor, 600 * MS), wander(actor)) {
+    for (; actor->world->phase == PHASE_WORK; roles_think(actor, 600 * MS), roles_wander(actor)) {
         make_way(actor);
         const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
         const uint64_t length = load(actor, stream);
@@ -181,7 +180,7 @@ static bool transfer(struct actor *actor, const uint32_t accounts[static 2])
 
 static void keep_accounts(struct actor *actor)
 {
-    for (; actor->world->phase == PHASE_WORK; think(actor, 600 * MS), wander(actor)) {
+    for (; actor->world->phase == PHASE_WORK; roles_think(actor, 600 * MS), roles_wander(actor)) {
         const uint64_t from = prng_below(&actor->prng, ORACLE_ACCOUNTS);
         const uint64_t to = from + prng_range(&actor->prng, 1, ORACLE_ACCOUNTS - 1);
         const uint32_t accounts[] = {(uint32_t)(ORACLE_ORDERS + from),
@@ -252,7 +251,7 @@ static void probe(struct actor *actor)
 /* From the end of a stream on, for a while. */
 static void follow_stream(struct actor *actor)
 {
-    for (; actor->world->phase == PHASE_WORK; think(actor, 100 * MS), wander(actor)) {
+    for (; actor->world->phase == PHASE_WORK; roles_think(actor, 100 * MS), roles_wander(actor)) {
         const uint32_t stream = (uint32_t)prng_below(&actor->prng, ORACLE_ORDERS);
         const char *name = name_of(actor, stream);
         const uint64_t due = due_length(actor, stream);
@@ -285,7 +284,7 @@ static void follow_all(struct actor *actor)
     uint64_t next[ORACLE_STREAMS] = {0};
     char checkpoint[ID_LEN] = "0-0";
     struct entry entry;
-    for (; !has_all(world, next); think(actor, 200 * MS), wander(actor)) {
+    for (; !has_all(world, next); roles_think(actor, 200 * MS), roles_wander(actor)) {
         make_way(actor);
         actor_ask(actor, "XREAD COUNT %lu BLOCK 1000 STREAMS $all %s",
                   PICK(&actor->prng, 1, 10, 1000), checkpoint);
@@ -342,7 +341,7 @@ static void consume(struct actor *actor)
     while (!actor_ask(actor, "XGROUP CREATE $all work 0") && !actor_got(actor, "BUSYGROUP"))
         actor_sleep(actor, 100 * MS);
     for (uint64_t life = 0; world->phase != PHASE_AUDITED || !roles_have_handled_all(world);
-         think(actor, 100 * MS), wander(actor)) {
+         roles_think(actor, 100 * MS), roles_wander(actor)) {
         make_way(actor);
         const uint64_t asked_ns = now_of(actor);
         ids.len = list.len = 0;
@@ -385,9 +384,21 @@ static void begin(struct world *world, actor_role *role, uint32_t count)
         actor_begin(world, role, world->actors % world->node_count);
 }
 
+static void begin_workers(struct world *world)
+{
+    begin(world, deadlines_keep, (uint32_t)prng_range(&world->prng, 1, 3));
+    begin(world, queues_produce, (uint32_t)prng_range(&world->prng, 1, 2));
+    world->writers = world->actors;
+    begin(world, queues_consume, (uint32_t)prng_range(&world->prng, 2, 4));
+}
+
 void roles_begin(struct world *world)
 {
     begin(world, probe, world->node_count);
+    if (world->options.has_workers) {
+        begin_workers(world);
+        return;
+    }
     begin(world, keep_orders, (uint32_t)prng_range(&world->prng, 1, 4));
     begin(world, keep_accounts, (uint32_t)prng_range(&world->prng, 2, 5));
     world->writers = world->actors;
@@ -398,5 +409,5 @@ void roles_begin(struct world *world)
 
 void roles_audit(struct world *world)
 {
-    begin(world, audit, 1);
+    begin(world, world->options.has_workers ? queues_audit : audit, 1);
 }

@@ -52,7 +52,8 @@ void world_pass(struct world *world, uint64_t ns)
 
 void world_expect_deliveries(struct world *world)
 {
-    if (world->sched.now_ns <= world->delivered_ns + DELIVERY_NS || roles_have_handled_all(world))
+    if (world->options.has_workers || world->sched.now_ns <= world->delivered_ns + DELIVERY_NS ||
+        roles_have_handled_all(world))
         return;
     const uint64_t before_ns = world->delivered_ns;
     world_pass(world, DELIVERY_NS);

@@ -1,0 +1,101 @@
+/* Clients that schedule events, replace and cancel them. No copy comes early, twice or never. */
+#include <stdlib.h>
+
+#include "tests/sim/nodes/roles.h"
+
+#define DELAY_MS_MAX 12000U
+/* A client comes back to its last few streams. */
+#define RECENT 4U
+
+struct deadline {
+    uint64_t length; /* that was acknowledged */
+    bool may_be_trimmed;
+};
+
+/* Checks the last reply, which is a whole stream. A token is the earliest time of its schedule.
+ * Returns the stream's length. */
+static uint64_t judge(struct actor *actor, uint64_t number, bool *ret_waits)
+{
+    struct entry entry, before = {0};
+    uint64_t length = 0;
+    for (size_t at = 0; actor_next_entry(actor, &at, &entry); before = entry) {
+        length = entry.version + 1;
+        if (!span_equal(entry.type, span_str("Due")))
+            continue;
+        if (!span_equal(before.type, span_str("$scheduled")) || before.token != entry.token)
+            trace_fail(&actor->world->trace,
+                       "deadline-%u-%lu has a copy at version %lu, whose schedule had ended",
+                       actor->number, number, entry.version);
+        const uint64_t came_ms = min_u64(entry.timestamp, time_of_day_ms(actor));
+        if (came_ms < entry.token)
+            trace_fail(&actor->world->trace, "deadline-%u-%lu comes %lu ms early", actor->number,
+                       number, entry.token - came_ms);
+    }
+    *ret_waits = span_equal(before.type, span_str("$scheduled"));
+    return length;
+}
+
+static bool load(struct actor *actor, uint64_t number)
+{
+    return actor_ask(actor, "XRANGE deadline-%u-%lu - +", actor->number, number);
+}
+
+static bool schedule(struct actor *actor, uint64_t number)
+{
+    const uint64_t delay_ms = prng_below(&actor->prng, PICK(&actor->prng, 5, 500, DELAY_MS_MAX));
+    const uint64_t due_ms = time_of_day_ms(actor) + delay_ms;
+    const bool is_relative = prng_chance(&actor->prng, 500000);
+    char *padding = roles_padding(actor, PICK(&actor->prng, 0, 100, PADDING_BYTES_MAX));
+    const bool is_stored = actor_ask(
+        actor, "XADD deadline-%u-%lu * event_name Due %s %lu payload 0:%lu:%s", actor->number,
+        number, is_relative ? "delay" : "due", is_relative ? delay_ms : due_ms, due_ms, padding);
+    free(padding);
+    return is_stored;
+}
+
+static void change(struct actor *actor, uint64_t number, struct deadline *deadline)
+{
+    const uint64_t choice = deadline->length == 0 ? 0 : prng_below(&actor->prng, 8);
+    bool waits;
+    if (choice < 3 ? schedule(actor, number)
+                   : choice < 5 && actor_ask(actor, "XADD deadline-%u-%lu * event_name Paid",
+                                             actor->number, number)) {
+        deadline->length = version_of(actor_item(actor).text) + 1;
+    } else if (choice == 5) {
+        deadline->may_be_trimmed = true;
+        actor_ask(actor, "XTRIM deadline-%u-%lu MAXLEN 0", actor->number, number);
+    } else if (choice > 5) {
+        actor_ask(actor, "XREAD BLOCK 500 STREAMS deadline-%u-%lu %lu-1", actor->number, number,
+                  deadline->length - 1);
+        if (load(actor, number))
+            judge(actor, number, &waits);
+    }
+}
+
+static void audit(struct actor *actor, uint64_t number, const struct deadline *deadline)
+{
+    bool waits = false;
+    const uint64_t length = load(actor, number) ? judge(actor, number, &waits) : UINT64_MAX;
+    if (length == UINT64_MAX || waits || (length < deadline->length && !deadline->may_be_trimmed))
+        trace_fail(&actor->world->trace, "the schedule of deadline-%u-%lu is lost", actor->number,
+                   number);
+    actor->world->totals.events += length;
+}
+
+void deadlines_keep(struct actor *actor)
+{
+    struct world *world = actor->world;
+    struct buf list = {0};
+    for (; world->phase == PHASE_WORK; roles_think(actor, 600 * MS), roles_wander(actor)) {
+        if (list.len == 0 || prng_chance(&actor->prng, 400000))
+            BUF_PUSH(struct deadline, &list, (struct deadline){0});
+        const uint64_t count = BUF_COUNT(struct deadline, &list);
+        const uint64_t number = count - 1 - prng_below(&actor->prng, min_u64(count, RECENT));
+        change(actor, number, &BUF_ITEMS(struct deadline, &list)[number]);
+    }
+    world->writers--;
+    while (world->phase != PHASE_AUDITED)
+        actor_sleep(actor, SECOND);
+    for (uint64_t i = 0; i < BUF_COUNT(struct deadline, &list); i++)
+        audit(actor, i, &BUF_ITEMS(struct deadline, &list)[i]);
+}
