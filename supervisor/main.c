@@ -17,6 +17,8 @@
 #include "supervisor/operator/deletions.h"
 #include "supervisor/operator/events.h"
 #include "supervisor/operator/find.h"
+#include "supervisor/operator/group_show.h"
+#include "supervisor/operator/groups.h"
 #include "supervisor/operator/help.h"
 #include "supervisor/operator/manual.h"
 #include "supervisor/operator/operate.h"
@@ -130,7 +132,8 @@ static int refuse_unknown(const char *word)
     const struct operator_command *longer = commands_find_begun(word);
     const struct operator_command *near = commands_find_near(word);
     if (longer != NULL)
-        fprintf(stderr, "sierradb: expected `sierradb %s`\n", longer->name);
+        fprintf(stderr, "sierradb: expected `sierradb %s`, or another in `sierradb --help`\n",
+                longer->name);
     else if (near != NULL)
         fprintf(stderr, "sierradb: unknown command '%s'; did you mean `sierradb %s`?\n", word,
                 near->name);

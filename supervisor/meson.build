@@ -11,7 +11,7 @@ supervisor_files_lib = static_library('supervisor_files',
   'operator/event_line.c', 'operator/json_text.c', 'operator/progress.c', 'operator/reply_text.c',
   'operator/status.c', 'operator/table.c', 'operator/terminal.c', 'operator/text.c',
   'operator/time_text.c', 'operator/deletion_row.c', 'operator/leaving.c',
-  'operator/event_fields.c', 'operator/paths.c', 'operator/placeholders.c',
+  'operator/event_fields.c', 'operator/group_list.c', 'operator/paths.c', 'operator/placeholders.c',
   include_directories: root, dependencies: [jansson], link_with: [proto_lib, common_lib])
 # Asks a running node, and writes its answers as JSON.
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',
@@ -36,6 +36,7 @@ sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_di
   'operator/selection.c', 'operator/sources.c', 'operator/tail.c', 'operator/top.c', 'operator/verify.c',
   'operator/deletion_log.c',
   'operator/deletions.c', 'operator/events.c', 'operator/find.c', 'operator/metrics_json.c',
+  'operator/group_show.c', 'operator/group_target.c', 'operator/groups.c',
   'operator/search.c', 'operator/streams.c', 'operator/transactions.c',
   c_args: '-DSIERRADB_LIBEXEC_DIR="' + get_option('prefix') / get_option('libexecdir') / 'sierradb' + '"',
   include_directories: root, dependencies: [uv, jansson, threads, crypto],

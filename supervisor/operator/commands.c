@@ -32,9 +32,10 @@ const struct operator_command *commands_find(char *const words[], unsigned count
     for (unsigned i = 0; i < operator_commands_count; i++) {
         const struct operator_command *command = &operator_commands[i];
         unsigned length = commands_name_words(command);
-        if (count < length)
+        if (count == 0)
             continue;
-        snprintf(name, sizeof name, length == 2 ? "%s %s" : "%s", words[0], words[length - 1]);
+        snprintf(name, sizeof name, length == 2 ? "%s %s" : "%s", words[0],
+                 count > 1 ? words[1] : "list");
         if (strcmp(name, command->name) == 0)
             return command;
     }
