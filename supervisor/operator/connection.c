@@ -22,7 +22,7 @@ static bool connect_within(struct connection *connection, unsigned ms_max);
 static bool knows_options(struct connection *connection);
 static uint64_t now_ms(void);
 static enum err log_in(struct connection *connection, struct buf *why);
-static enum err log_in_here(struct connection *connection, struct buf *why);
+static enum err log_in_here(struct connection *connection, unsigned ms_max, struct buf *why);
 static void take_hello(struct connection *connection, struct span hello);
 static struct span value_of(struct span hello, const char *name);
 
@@ -52,6 +52,22 @@ void connection_close(struct connection *connection)
 {
     resp_client_close(&connection->client);
     config_release(&connection->config);
+}
+
+bool connection_peek(const struct config *config, struct span address, unsigned ms_max,
+                     struct resp_client *ret_client)
+{
+    struct connection connection = {.config.run_dir = config->run_dir};
+    struct buf why = {0};
+    snprintf(connection.address, sizeof connection.address, "%.*s", (int)address.len,
+             (const char *)address.ptr);
+    const bool is_open = log_in_here(&connection, ms_max, &why) == ERR_OK;
+    buf_release(&why);
+    if (is_open) {
+        resp_client_limit(&connection.client, ms_max);
+        *ret_client = connection.client;
+    }
+    return is_open;
 }
 
 /* The node itself knows where it listens: its command line may have said so. */
@@ -116,7 +132,7 @@ static enum err log_in(struct connection *connection, struct buf *why)
 {
     struct span hello;
     if (options_get(connection->options, "connect") == NULL)
-        return log_in_here(connection, why);
+        return log_in_here(connection, LOGIN_MS_MAX, why);
     enum err err =
         remote_log_in(connection->options, &connection->config, &connection->client, &hello, why);
     if (err != ERR_OK)
@@ -126,7 +142,7 @@ static enum err log_in(struct connection *connection, struct buf *why)
     return ERR_OK;
 }
 
-static enum err log_in_here(struct connection *connection, struct buf *why)
+static enum err log_in_here(struct connection *connection, unsigned ms_max, struct buf *why)
 {
     struct resp_client *client = &connection->client;
     char key[OPERATOR_KEY_LEN + 1] = "";
@@ -140,7 +156,7 @@ static enum err log_in_here(struct connection *connection, struct buf *why)
         buf_printf(why, "%s", strerror(error));
         return ERR_DOWN;
     }
-    resp_client_limit(client, LOGIN_MS_MAX);
+    resp_client_limit(client, ms_max);
     resp_command(&command, hello, has_key ? 5 : 2);
     bool answered =
         resp_client_send(client, buf_span(&command)) && resp_client_read(client, &reply) == ERR_OK;

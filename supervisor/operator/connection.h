@@ -23,3 +23,7 @@ bool connection_open(const struct options *options, struct connection *ret_conne
  * long; a message went to stderr. */
 bool connection_renew(struct connection *connection);
 void connection_close(struct connection *connection);
+/* For a question that may stay unanswered: one silent attempt at this machine's node, on which
+ * each read fails after ms_max. The caller closes *ret_client. */
+bool connection_peek(const struct config *config, struct span address, unsigned ms_max,
+                     struct resp_client *ret_client);

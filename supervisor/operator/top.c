@@ -13,6 +13,7 @@
 #include "common/histogram.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/control_client.h"
+#include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/status.h"
 #include "supervisor/operator/terminal.h"
 
@@ -175,6 +176,7 @@ static bool show(const struct options *options, struct control_client *client, j
     if (!control_client_ask(client, &(struct msg){.tag = TAG_status_req}, &answer))
         return false;
     json_t *status = status_json(&answer.u.status_reply);
+    parked_notes_set_own(status, &answer.u.status_reply);
     compare(status, before);
     if (options_get(options, "json") != NULL) {
         json_dumpf(status, stdout, JSON_COMPACT);
