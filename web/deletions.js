@@ -1,21 +1,22 @@
 // Who erased, deleted or trimmed what: the deletion logs of all partitions, newest first.
 
 import {sierradb, textOf} from "./node.js";
-import {clockSeconds, count, make, show, table, visible} from "./parts.js";
+import {clockSeconds, count, make, show, some, table, visible} from "./parts.js";
 import {progress, Search} from "./search.js";
 
 export const title = "Deletions";
 export const unlisted = true;
 export const shell = stream => sierradb("deletions", ...(stream ? ["--stream", stream] : []));
 const ROWS = 50;
+const TYPES = ["Erased", "Deleted", "Trimmed", "Configured"];
 const VERSIONS_MAX = 5;  // of one XDEL are named
 
-// A search that adds to `rows`: {timestamp, user, address, stream, erased, first, erased_below}. One record may name
-// many streams. stream: only this one, unless it is empty.
+// A search that adds to `rows`: {timestamp, user, address, type, retention, stream, erased, first, erased_below}. One
+// record may name many streams. stream: only this one, unless it is empty.
 export function searchDeletions(stream, rows, changed) {
   // The text only narrows the search, so it may end before a character that JSON escapes.
   const text = stream.match(/^[\w{}.:@-]{0,64}/)[0];
-  const args = ["MATCH", "$deletions", "EVENT", 3, "Erased", "Deleted", "Trimmed", ...(text ? ["TEXT", text] : [])];
+  const args = ["MATCH", "$deletions", "EVENT", TYPES.length, ...TYPES, ...(text ? ["TEXT", text] : [])];
   const take = page => page.flat().forEach(row => (!stream || row.stream === stream) && rows.push(row));
   return new Search(["EFIND", ...args, "COUNT", ROWS], take, changed, events => Promise.all(events.map(rowsOf)));
 }
@@ -23,8 +24,9 @@ export function searchDeletions(stream, rows, changed) {
 async function rowsOf(event) {
   const whole = typeof event.metadata === "string" ? event.metadata :
                                                      new TextDecoder().decode(await textOf(event.event_id, "metadata"));
-  const {user, address} = parsed(event.payload), {streams} = parsed(whole);
-  return Array.isArray(streams) ? streams.map(done => ({...done, user, address, timestamp: event.timestamp})) : [];
+  const {user, address} = parsed(event.payload), {streams, ...retention} = parsed(whole);
+  const common = {user, address, retention, type: event.event_name, timestamp: event.timestamp};
+  return Array.isArray(streams) ? streams.map(done => ({...done, ...common})) : [];
 }
 
 // Clients of the first release could write anything to a stream of this name.
@@ -36,12 +38,25 @@ function parsed(text) {
   }
 }
 
-function what({erased, erased_below: below, first}) {
+function kept({max_len: length, max_age: age, acked}) {
+  const limits = [length > 0 && some(length, "event"), age > 0 && some(age, "second")].filter(Boolean);
+  if (limits.length === 0) return "Retention removed";
+  return `Retention set: at most ${limits.join(" and ")}${acked ? ", and all that groups need" : ""}`;
+}
+
+function what({type, retention, erased, erased_below: below, first}) {
+  if (type === "Configured") return kept(retention);
+  if (type === "Erased" && below != null)
+    return `Erased all before version ${count(below)}${erased?.length ? ", and " + versions(erased) : ""}`;
   if (!erased)
     return below != null ? `Deleted: erased all before version ${count(below)}` :
                            `Trimmed: starts at version ${count(first)}`;
+  return "Erased " + versions(erased);
+}
+
+function versions(erased) {
   const more = erased.length > VERSIONS_MAX ? ` and ${count(erased.length - VERSIONS_MAX)} more` : "";
-  return `Erased version${erased.length === 1 ? "" : "s"} ${erased.slice(0, VERSIONS_MAX).join(", ")}${more}`;
+  return `version${erased.length === 1 ? "" : "s"} ${erased.slice(0, VERSIONS_MAX).join(", ")}${more}`;
 }
 
 // Retention policies have no user.

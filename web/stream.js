@@ -201,7 +201,7 @@ function nothing(stream, isShown) {
   const told = make("p", {role: "status"}, "This stream has no events. The first append creates it:");
   const element = make(
     "div.empty", told, make("p.line", copyable(redisCli("EAPPEND", stream, "Happened", "EXPECTED_VERSION", "empty"))));
-  const rows = [], last = () => rows.find(row => row.first != null);
+  const rows = [], last = () => rows.find(row => row.first != null && row.type !== "Configured");
   const search = searchDeletions(stream, rows, () => {
     const row = last();
     if (row)

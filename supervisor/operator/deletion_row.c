@@ -7,9 +7,11 @@
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 
+static void add_retention(json_t *row, const json_t *done);
 static bool is_named(const json_t *stream, const char *pattern);
 static bool has_copy_left(const json_t *row, const struct msg_cluster_reply *cluster,
                           uint64_t bucket, uint64_t node);
+static void print_retention(const json_t *row, struct buf *out);
 static void print_word(struct span word, struct buf *out);
 
 static json_int_t number_of(const json_t *object, const char *name)
@@ -40,11 +42,23 @@ bool deletion_rows_add(json_t *rows, const struct deletion_event *event, const c
         ASSERT(row != NULL);
         json_object_update_missing(row, asked);
         json_object_update_missing(row, stream);
+        add_retention(row, done);
         json_array_append_new(rows, row);
     }
     json_decref(asked);
     json_decref(done);
     return is_whole;
+}
+
+/* XCFGSET's record has the new setting beside its streams. */
+static void add_retention(json_t *row, const json_t *done)
+{
+    static const char *const names[] = {"max_len", "max_age", "acked"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        json_t *value = json_object_get(done, names[i]);
+        if (value != NULL)
+            json_object_set(row, names[i], value);
+    }
 }
 
 /* A name may have characters that mean something in a pattern, and a partition key before it. */
@@ -111,7 +125,17 @@ void deletion_row_print_disk(const json_t *row, struct buf *out)
 void deletion_row_print_command(const json_t *row, struct buf *out)
 {
     const json_t *erased = json_object_get(row, "erased");
-    const bool is_del = json_object_get(row, "erased_below") != NULL;
+    const bool has_below = json_object_get(row, "erased_below") != NULL;
+    /* These erase a stream's first events, and move its start. DEL would take the later ones too.
+     */
+    const bool moves_start =
+        has_below && (span_equal(text_of(row, "command"), span_str("XDELEX")) ||
+                      span_equal(text_of(row, "command"), span_str("XACKDEL")));
+    const bool is_del = has_below && !moves_start;
+    if (span_equal(text_of(row, "command"), span_str("XCFGSET"))) {
+        print_retention(row, out);
+        return;
+    }
     if (erased != NULL)
         buf_printf(out, "XDEL ");
     else
@@ -119,8 +143,26 @@ void deletion_row_print_command(const json_t *row, struct buf *out)
     print_word(text_of(row, "stream"), out);
     for (size_t i = 0; i < json_array_size(erased); i++)
         buf_printf(out, " %lld-1", json_integer_value(json_array_get(erased, i)));
-    if (erased == NULL && !is_del)
+    if (erased != NULL && moves_start) {
+        buf_printf(out, "; XTRIM ");
+        print_word(text_of(row, "stream"), out);
+    }
+    if (moves_start || (erased == NULL && !is_del))
         buf_printf(out, " MINID %lld", number_of(row, "first"));
+}
+
+static void print_retention(const json_t *row, struct buf *out)
+{
+    buf_printf(out, "XCFGSET ");
+    print_word(text_of(row, "stream"), out);
+    if (number_of(row, "max_len") > 0)
+        buf_printf(out, " MAXLEN %lld", number_of(row, "max_len"));
+    if (number_of(row, "max_age") > 0)
+        buf_printf(out, " MAXAGE %lld", number_of(row, "max_age"));
+    if (number_of(row, "max_len") == 0 && number_of(row, "max_age") == 0)
+        buf_printf(out, " PERSIST");
+    else if (json_is_true(json_object_get(row, "acked")))
+        buf_printf(out, " ACKED");
 }
 
 static void print_word(struct span word, struct buf *out)

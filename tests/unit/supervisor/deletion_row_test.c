@@ -52,6 +52,44 @@ START_TEST(every_copy_counts)
 }
 END_TEST
 
+static const struct {
+    const char *command, *stream, *rest, *text;
+} records[] = {
+    {"XDEL", "\"erased\":[3,5]", "", "XDEL q 3-1 5-1"},
+    {"DEL", "\"first\":6,\"erased_below\":6", "", "DEL q"},
+    {"XTRIM", "\"first\":6", "", "XTRIM q MINID 6"},
+    {"XDELEX", "\"erased\":[3]", "", "XDEL q 3-1"},
+    {"XACKDEL", "\"first\":2,\"erased_below\":2", "", "XTRIM q MINID 2"},
+    {"XDELEX", "\"first\":2,\"erased_below\":2,\"erased\":[4]", "", "XDEL q 4-1; XTRIM q MINID 2"},
+    {"XCFGSET", "\"first\":0", ",\"max_len\":9,\"max_age\":0,\"acked\":false",
+     "XCFGSET q MAXLEN 9"},
+    {"XCFGSET", "\"first\":3", ",\"max_len\":0,\"max_age\":60,\"acked\":true",
+     "XCFGSET q MAXAGE 60 ACKED"},
+    {"XCFGSET", "\"first\":3", ",\"max_len\":0,\"max_age\":0,\"acked\":false", "XCFGSET q PERSIST"},
+};
+
+START_TEST(the_command_deletes_no_more_than_the_record)
+{
+    struct buf payload = {0};
+    struct buf metadata = {0};
+    struct buf text = {0};
+    json_t *rows = json_array();
+    buf_printf(&payload, "{\"command\":\"%s\"}", records[_i].command);
+    buf_printf(&metadata, "{\"entry\":9,\"streams\":[{\"stream\":\"q\",%s}]%s}", records[_i].stream,
+               records[_i].rest);
+    const struct deletion_event event = {.payload = buf_span(&payload),
+                                         .metadata = buf_span(&metadata)};
+    ck_assert(deletion_rows_add(rows, &event, NULL));
+    deletion_row_print_command(json_array_get(rows, 0), &text);
+    buf_append_zeros(&text, 1);
+    ck_assert_str_eq((char *)text.ptr, records[_i].text);
+    json_decref(rows);
+    buf_release(&payload);
+    buf_release(&metadata);
+    buf_release(&text);
+}
+END_TEST
+
 START_TEST(nothing_is_guessed)
 {
     const struct deletion_event event = {
@@ -68,6 +106,8 @@ int main(void)
 {
     TCase *tcase = tcase_create("deletion_row");
     tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
+    tcase_add_loop_test(tcase, the_command_deletes_no_more_than_the_record, 0,
+                        sizeof records / sizeof *records);
     tcase_add_test(tcase, nothing_is_guessed);
     return run_case(tcase);
 }
