@@ -3,7 +3,7 @@
 
 import {indented, isJson, membersOf} from "./json.js";
 import {run, textOf} from "./node.js";
-import {bytes, clock, copying, count, make, stamp, visible} from "./parts.js";
+import {bytes, clock, clockSeconds, copying, count, make, stamp, visible} from "./parts.js";
 
 const WHOLE_BYTES = 256 * 1024;  // so much comes without being asked for
 const COLOURED_CHARS = 256 * 1024, BLOCK_CHARS = 16 * 1024;
@@ -115,7 +115,9 @@ export function eventRow(e, stream, wanted) {
   const what = [
     make("span.version", {title: "version"}, e.stream_version),
     !isEntry && (e.event_name ? make("span.name", visible(e.event_name)) : make("span.name.dim", "without a name")),
-    make(isEntry ? "span.payload.fields" : "span.payload", isCut(e.payload) && bytes(e.payload.bytes) + "  ", text)
+    make(isEntry ? "span.payload.fields" : "span.payload",
+      e.due != null && make("span.due", `${visible(words(e.due_name))} due ${clockSeconds(e.due)}`, " "),
+      isCut(e.payload) && bytes(e.payload.bytes) + "  ", text)
   ];
   const row = make("details.event",
     make("summary", stream ? [time, make("span.stream", visible(words(e.stream_id))), what] : [what, time]));
@@ -148,7 +150,8 @@ function inside(e, stream) {
     e.event_name.length > 20 && ["Event type", visible(e.event_name)], stream && ["Stream", streamLink(e)],
     ["Event id", e.event_id], ["Transaction", transactionOf(e)],
     ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`], e.position && ["Position", e.position],
-    ["Stored", clock(e.timestamp)]
+    ["Stored", clock(e.timestamp)], e.due != null && ["Due", clock(e.due)],
+    e.due != null && ["Due as", `${visible(words(e.due_name))}, if this is then the last event of its stream`]
   ];
   return make("div.inside", e.tags && tagList(e),
     e.event_name === ENTRY ? part(e, "payload", "Fields") : size(e.payload) > 0 && part(e, "payload", "Payload"),

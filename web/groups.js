@@ -1,14 +1,16 @@
-// The consumer groups of the cluster; of one of them, its consumers and its parked events.
+// The consumer groups of the cluster; of one of them, its settings, consumers, and delayed and parked events.
 
 import {eventRow} from "./events.js";
 import {pairs, redisCli} from "./node.js";
-import {copyable, count, decoded, make, seconds, show, some, table, visible} from "./parts.js";
+import {clockSeconds, copyable, count, decoded, fromNow, make, seconds, show, some, table, visible} from "./parts.js";
 import {command, overview, PARKED, textOf, trouble} from "./workers.js";
 
 export const title = "Groups";
 const PARKED_MAX = 50, CONSUMERS_MAX = 200;  // so many are shown
 const LATE_MAX = 5;                          // so many warnings are spelled out
 const GROUPS_STEP = 500;                     // so many at first, and with each click
+const DELAYED_MAX = 50;                      // so many are shown
+const EVER_MS = 1e15;                        // only an event without a consumer counts as idle for so long
 
 // An address names a group as INFO does: key and name with their escapes, and a space between them.
 const groupOf = address => address.split(" ").map(decoded);
@@ -51,14 +53,15 @@ class List {
   }
 
   async read() {
-    const {groups, silent} = await overview();
+    const {groups, silent, schedules} = await overview();
     groups.sort((a, b) => !a.parked - !b.parked || byName(a.name, b.name) || byName(a.key, b.key));
     const more = () => {
       this.shown += GROUPS_STEP;
       this.look();
     };
     return () => show(this.main, make("h1", title), silent > 0 && incomplete(silent),
-             groups.length ? listed(groups, this.shown, more) : silent === 0 && nothing());
+             groups.length ? listed(groups, this.shown, more) : silent === 0 && nothing(),
+             schedules && scheduled(schedules));
   }
 
   fail(error) {
@@ -71,16 +74,18 @@ function listed(groups, shown, more) {
   const who = group => make("span.who", make("span.sign." + level(group)),
     make("a.row", {href: "#groups/" + encodeURIComponent(group.address)}, visible(group.name) || "without a name"),
     make("small", visible(group.key)));
-  const row =
-    group => [who(group), count(group.lag), count(group.pending), parked(group), oldest(group), count(group.consumers)];
+  const hasDelays = groups.some(group => group.delayed), delayed = cell => (hasDelays ? [cell] : []);
+  const row = group => [who(group), count(group.lag), count(group.pending), ...delayed(count(group.delayed)),
+    parked(group), oldest(group), count(group.consumers)];
   const late = groups.filter(group => level(group) === "soon");
   return [
     make("p.lead", stuck ? `${some(stuck, "group has", "groups have")} parked events, which need your attention. ` : "",
-      "Lag counts events not yet delivered; pending counts those delivered but not acknowledged."),
+      "Lag counts events not yet delivered; pending counts those delivered but not acknowledged.",
+      hasDelays && " Delayed events are pending, and wait for their next delivery."),
     late.length > 0 &&
       make("ul.late-groups", late.slice(0, LATE_MAX).map(g => make("li", `${visible(g.name)} ${trouble(g)}.`)),
         late.length > LATE_MAX && make("li", `${some(late.length - LATE_MAX, "more group")} with a warning.`)),
-    table("Consumer groups", ["Group", "Lag#", "Pending#", "Parked#", "Oldest#", "Consumers#"],
+    table("Consumer groups", ["Group", "Lag#", "Pending#", ...delayed("Delayed#"), "Parked#", "Oldest#", "Consumers#"],
       groups.slice(0, shown).map(row)),
     groups.length > shown &&
       make("p.act", make("span.dim", `These are the first ${count(shown)} of ${count(groups.length)}.`),
@@ -95,20 +100,29 @@ const nothing = () => make("div.empty", make("h2", "There are no groups yet"),
   make("p", "A consumer group shares events among workers, and the server keeps its checkpoint:"),
   make("p.line", copyable(redisCli("XGROUP", "CREATE", "$ce-order", "billing", 0))));
 
+const scheduled = ({waiting, next_due_ms: due}) => make("section.schedules", make("h2", "Scheduled events"),
+  make("p",
+    `${some(waiting, "event waits", "events wait")}. The next is due ${fromNow(due)}, at ${clockSeconds(due)}. `,
+    make("a", {href: "#events/" + encodeURIComponent("$scheduled")}, "The latest schedules"),
+    " include those that have fired or were cancelled."));
+
 // --- one group ---
 
 class Detail {
   constructor(main, key, name, look) {
     Object.assign(this, {key, name: name ?? "", look});
-    this.items = new Map();  // by id: a parked event's element stays, so that it stays open
+    this.items = new Map();          // by id: a parked event's element stays, so that it stays open
+    this.delayedEvents = new Map();  // by id: each is read once
     this.facts = make("div");
     this.parkedHead = make("div");
     this.refusal = make("div");
     this.parked = make("div.events");
+    this.delayed = make("div");
     this.consumers = make("div");
+    this.settings = make("div");
     main.append(make("p", make("a", {href: "#groups"}, "All groups")), make("h1", visible(this.name)),
-      make("p.dim", "consumes ", make("code", visible(key))), this.facts, this.parkedHead, this.refusal, this.parked,
-      this.consumers);
+      make("p.dim", "consumes ", make("code", visible(key))), this.facts, this.settings, this.parkedHead, this.refusal,
+      this.parked, this.delayed, this.consumers);
   }
 
   async read() {
@@ -119,27 +133,40 @@ class Detail {
     ]);
     const items = await Promise.all(held.map(async ([id, , , tries]) => [id, await this.item(id, tries)]));
     const group = all?.groups.find(group => group.key === key && group.name === name);
+    const waiting = group?.delayed ? await this.readDelayed(right) : [];
     return () => {
       show(this.facts, group && facts(group),
         group && level(group) === "soon" && make("p.wrong", {role: "status"}, `This group ${trouble(group)}.`));
       this.drawParked(new Map(items), group?.parked ?? items.length);
+      show(this.delayed, waiting.length > 0 && delayedEvents(waiting, group.delayed));
       show(this.consumers, make("h2", "Consumers"), workers(consumers.map(pairs).filter(c => c.name !== PARKED)));
+      show(this.settings, group && settings(group));
     };
+  }
+
+  // [[id, deliveries, event]]; the event is null if this user may not read it.
+  async readDelayed(right) {
+    const {key, name, delayedEvents: known} = this;
+    const lines = await command(right, "XPENDING", key, name, "IDLE", EVER_MS, "-", "+", DELAYED_MAX);
+    this.delayedEvents = new Map(lines.map(([id]) => [id, known.get(id) ?? eventOf(key, id).catch(() => null)]));
+    const events = await Promise.all(this.delayedEvents.values());
+    return lines.map(([id, , , tries], i) => [id, tries, events[i]]);
   }
 
   fail(error) {
     const isGone = /^(NOGROUP|ERR no such key)/.test(error.message);
     show(this.facts, isGone ? make("p.empty", "There is no such group.") : problem(error));
-    for (const place of [this.parkedHead, this.parked, this.consumers]) place.replaceChildren();
+    for (const place of [this.parkedHead, this.parked, this.delayed, this.consumers, this.settings])
+      place.replaceChildren();
   }
 
   drawParked(items, total) {
     const again = () => this.act("XGROUP", "DELCONSUMER", this.key, this.name, PARKED);
     const shown = items.size < total ? ` These are the first ${items.size} of ${count(total)}.` : "";
+    const effect = isOrdered(this.key) ? "They block later events of their streams." : "They block no other event.";
     show(this.parkedHead, items.size > 0 && [
       make("h2", "Parked events"),
-      make("p.act",
-        make("span.dim", "The group has given up on them. They block later events of their streams." + shown),
+      make("p.act", make("span.dim", "The group has given up on them. " + effect + shown),
         total > 1 && make("button.quiet", {type: "button", onclick: again}, "Retry all"))
     ]);
     const wanted = [...items.values()];
@@ -175,16 +202,59 @@ class Detail {
   }
 }
 
-// Only groups of keys with $ park events. Those of one partition have other ids than those of many.
+const isOrdered = key => /^\$(?!deletions-)/.test(key);
+
+// Groups of a stream, of one partition and of many have different ids.
 async function eventOf(key, id) {
   const [first, second] = id.split("-").map(Number), [, only] = key.match(/^\$partition-(\d+)$/) ?? [];
+  if (!isOrdered(key)) return pairs(pairs(await command("", "ESCAN", key, first, first)).events[0]);
   const [partition, sequence] = only ? [only, first] : [first, second - 1];
   return pairs(pairs(await command("", "EPSCAN", partition, sequence, sequence)).events[0]);
 }
 
-const facts = group => make("dl.facts", [
-  ["Lag", count(group.lag)], ["Pending", count(group.pending)], ["Parked", parked(group)], ["Oldest", oldest(group)]
-].map(([name, value]) => make("div", make("dt", name), make("dd", value))));
+const terms = list => list.filter(Boolean).map(([name, value]) => make("div", make("dt", name), make("dd", value)));
+
+const facts = group => make("dl.facts", terms([
+  ["Lag", count(group.lag)], ["Pending", count(group.pending)], group.delayed > 0 && ["Delayed", count(group.delayed)],
+  ["Parked", parked(group)], ["Oldest", oldest(group)]
+]));
+
+// Not rounded, since it is a setting.
+function exact(ms) {
+  const units = [[86400000, "day"], [3600000, "hour"], [60000, "minute"], [1000, "second"]];
+  const [size, word] = units.find(([size]) => ms >= size && ms % size === 0) ?? [];
+  return word ? some(ms / size, word) : `${count(ms)} ms`;
+}
+
+function settings(group) {
+  const {lease, max_deliveries: most, backoff_first: first = 0, backoff_max: max, order, filter} = group;
+  const ordered = isOrdered(group.key), byDefault = (key, none) => (ordered ? `default (groups.${key})` : none);
+  return [
+    make("h2", "Settings"), make("dl.facts.settings", terms([
+      ["Order",
+        !ordered             ? "none" :
+          order === "stream" ? "per stream" :
+                               "per partition key"],
+      ["Lease", lease ? exact(lease) : byDefault("lease_ms", "none")],
+      ["Max deliveries", most ? count(most) : byDefault("max_deliveries", "no limit")],
+      ["Backoff", max ? `${exact(first)}, doubling up to ${exact(max)}` : "none"],
+      ["Filter", filter ? make("code", visible(filter)) : "none"]
+    ]))
+  ];
+}
+
+// XPENDING doesn't tell a delayed event from one that was released without a delay.
+function delayedEvents(events, total) {
+  const shown = events.length < total ? ` These are the first ${events.length} of ${count(total)}.` : "";
+  const released = events.length > total ? " The list also has released events, which the next read gets." : "";
+  const row = ([id, tries,
+    e]) => [make("code", id), e && visible(textOf(e.stream_id)), e && visible(textOf(e.event_name)), count(tries)];
+  return [
+    make("h2", "Delayed events"),
+    make("p.dim", "No consumer gets them until their backoff or delay has passed." + shown + released),
+    table("Delayed events", ["Event", "Stream", "Type", "Deliveries#"], events.map(row))
+  ];
+}
 
 function workers(consumers) {
   if (consumers.length === 0) return make("p.dim", "No consumer has been active in the last day.");

@@ -10,6 +10,7 @@ export const node = {
   cluster: null,
   samples: JSON.parse(sessionStorage.samples ?? "[]"),
   groupProblems: [],
+  schedules: null,
   lost: null
 };
 addEventListener("pagehide", () => (sessionStorage.samples = JSON.stringify(node.samples)));

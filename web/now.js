@@ -79,9 +79,14 @@ function columns() {
 
 // --- below ---
 
+const scheduled = () => node.schedules ?
+  [["Scheduled events", make("a", {href: "#groups"}, `${count(node.schedules.waiting)} waiting`)]] :
+  [];
+
 const small = () => make("dl.facts", [
   ["Node", `${node.status.node}, ${node.status.client_address}`], ["Version", node.status.version],
-  ["Clients", count(netd()?.stats?.clients ?? 0)], ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)], ...facts()
+  ["Clients", count(netd()?.stats?.clients ?? 0)], ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)], ...facts(),
+  ...scheduled()
 ].map(([name, value]) => make("div", make("dt", name), make("dd", value))));
 
 const first = () => make("section.first", make("h2", "Append your first event"),

@@ -121,6 +121,12 @@ export function ago(ms) {
   return s < -60 ? clockSeconds(ms) : s < 5 ? "just now" : seconds(Math.floor(s)) + " ago";
 }
 
+// "in 5 minutes", or "5 minutes ago".
+export function fromNow(ms) {
+  const s = Math.round((ms - Date.now()) / 1000);
+  return s > 0 ? "in " + seconds(s) : s < 0 ? seconds(-s) + " ago" : "now";
+}
+
 // --- pieces ---
 
 // A value for each of the times, in seconds; null: not known. from: the left edge.

@@ -24,23 +24,27 @@ export function textOf(value) {
   return new TextDecoder().decode(Uint8Array.from(value.hex.match(/../g), digits => parseInt(digits, 16)));
 }
 
-// {groups: [{address, key, name, consumers, lag, pending, parked, oldest_ms, full, idle_ms}], silent: buckets that
-// aren't counted}. idle_ms: since any consumer has read; known only of groups whose events wait.
+// {groups: [{address, idle_ms, and the fields of INFO}], silent: buckets that aren't counted, schedules: {waiting,
+// next_due_ms} or null}. idle_ms: since any consumer has read; known only of groups whose events wait.
 export async function overview() {
   const text = textOf(await command("", "INFO", "groups"));
   const groups = [...text.matchAll(/(?<=\n)group\d+:([^\r]*)\r\n/g)].map(([, line]) => figuresOf(line));
   await addIdle(groups.filter(g => hasWork(g) && g.consumers > 0 && g.consumers <= CONSUMERS_MAX).slice(0, ASKED_MAX));
-  return {groups, silent: Number(text.match(/\nbuckets_not_counted:(\d+)/)?.[1] ?? 0)};
+  const [, waiting, next] = text.match(/\nschedules:waiting=(\d+),next_due_ms=(\d+)/) ?? [];
+  const schedules = waiting ? {waiting: Number(waiting), next_due_ms: Number(next)} : null;
+  return {groups, schedules, silent: Number(text.match(/\nbuckets_not_counted:(\d+)/)?.[1] ?? 0)};
 }
 
 function figuresOf(line) {
-  const {key, name, ...numbers} = Object.fromEntries(line.split(",").map(field => field.split("=")));
+  const {key, name, order, filter = "", ...numbers} =
+    Object.fromEntries(line.split(",").map(field => field.split("=")));
   const figures = Object.entries(numbers).map(([field, value]) => [field, Number(value)]);
-  return {address: `${key} ${name}`, key: decoded(key), name: decoded(name), ...Object.fromEntries(figures)};
+  const texts = {address: `${key} ${name}`, key: decoded(key), name: decoded(name), order, filter: decoded(filter)};
+  return {delayed: 0, ...texts, ...Object.fromEntries(figures)};
 }
 
 // A worker that blocks on an idle group doesn't read either, so only waiting events tell that it has ended.
-const hasWork = group => group.lag > 0 || group.pending > 0;
+const hasWork = group => group.lag > 0 || group.pending > group.delayed;
 
 let mayAskConsumers = true;  // each refusal is a line in the node's log
 
@@ -60,19 +64,21 @@ export function trouble(group) {
   if (group.full) return "delivers no new events, because too many are pending";
   if (hasWork(group) && group.consumers === 0) return "has no worker";
   if (group.idle_ms > IDLE_MS) return `has had no active worker for ${seconds(group.idle_ms / 1000)}`;
+  if (group.delayed > 0 && group.delayed === group.pending) return null;  // they are meant to wait
   return group.oldest_ms > OLD_MS ? `has had an event pending for ${seconds(group.oldest_ms / 1000)}` : null;
 }
 
 let asking = false, refused = false;
 
-// Sets node.groupProblems. If the node doesn't answer, they stay: its status says why.
+// Sets node.groupProblems and node.schedules. If the node doesn't answer, they stay: its status says why.
 export async function lookAtGroups() {
   if (asking || refused) return;
   asking = true;
   try {
-    node.groupProblems = (await overview())
-                           .groups.filter(trouble)
-                           .map(group => `the group ${visible(group.name)} on ${visible(group.key)} ${trouble(group)}`);
+    const {groups, schedules} = await overview();
+    node.schedules = schedules;
+    node.groupProblems = groups.filter(trouble).map(
+      group => `the group ${visible(group.name)} on ${visible(group.key)} ${trouble(group)}`);
   } catch (error) {
     refused = error.message.startsWith("This user");
   }

@@ -1,5 +1,6 @@
 """Transactions over several keys in the console."""
 
+from support.command_line import json_lines
 from support.held import SOURCE, held_transfer
 from test_console import findings, go
 
@@ -11,6 +12,8 @@ def test_a_held_transaction(start, open_page, tmp_path):
             row = page.locator(".holds tbody tr")
             row.wait_for()
             assert row.inner_text().split()[-3:] == ["0", "1", SOURCE]
+            [hold] = json_lines(node, "transactions")
+            assert row.inner_text().split()[0] == hold["transaction_id"]
             page.screenshot(path=tmp_path / "held.png")
             assert findings(page, None) == []
         row.wait_for(state="detached")

@@ -1,0 +1,101 @@
+"""The console with a group's settings and delays, scheduled events, and a stream's retention."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.groups import Group
+from support.node import Node
+from test_console import findings, go
+from test_groups import rows
+
+LOOKS = pytest.mark.parametrize("scheme, width", [("light", 1280), ("dark", 390)])
+
+
+@pytest.fixture(scope="module")
+def shop(start: Callable[..., Node]) -> Iterator[Node]:
+    with start({"deletion.streams": "*"}) as node:
+        with node.client() as client:
+            settings = "LEASE", 3600000, "MAXDELIVERIES", 3, "BACKOFF", 600000, 7200000, "ORDER", "STREAM"
+            client.ok("XGROUP", "CREATE", "$all", "billing", 0, *settings, "MATCH", "order-*", "MATCH", "<b>refund-*")
+            client.pipeline([("EAPPEND", f"order-{number}", "OrderPaid") for number in range(3)])
+            billing = Group(client, "$all", "billing")
+            billing.nack("FAIL", *[id for id, _ in billing.read_all("worker-1")][1:])
+            client.pipeline([("EAPPEND", "mails", "MailOrdered", "PAYLOAD", "to ann")] * 6)
+            client.ok("XGROUP", "CREATE", "mails", "senders", 0, "MAXDELIVERIES", 1)
+            senders = Group(client, "mails", "senders")
+            senders.read("mailer")
+            senders.nack("FAIL", "5-1")
+            client.ok("XACKDEL", "mails", "senders", "IDS", 2, "0-1", "2-1")
+            client.ok("XCFGSET", "mails", "MAXLEN", 1000, "MAXAGE", 86400, "ACKED")
+            client.ok("XCFGSET", "order-1", "MAXLEN", 1)
+            client.ok("XCFGSET", "order-1", "PERSIST")
+            for order, hours in (17, 2.5), (18, 5):
+                event = "event_name", "PaymentOverdue", "payload", '{"amount":12.5}', "delay", int(hours * 3600000)
+                client.ok("XADD", f"deadline-{order}", "*", *event)
+        yield node
+
+
+def check(page: Any, picture: Path) -> None:
+    page.screenshot(path=picture)
+    assert findings(page, None if page.viewport_size["width"] > 390 else ["scrollable-region-focusable"]) == []
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+
+
+def settings_of(page: Any) -> list[str]:
+    page.wait_for_selector(".settings")
+    return page.locator(".settings dd").all_inner_texts()
+
+
+@LOOKS
+def test_groups(shop: Node, open_page: Callable[..., Any], tmp_path: Path, scheme: str, width: int) -> None:
+    page = open_page(shop.url, width, 1000, color_scheme=scheme, reduced_motion="reduce")
+    go(page, "groups")
+    page.wait_for_selector("th:text('Delayed')")
+    assert [row[:6] for row in rows(page)] == [
+        ["senders", "mails", "0", "3", "0", "1"],
+        ["billing", "$all", "0", "3", "2", "0"],
+    ]
+    check(page, tmp_path / "groups.png")
+    page.click("a >> text=billing")
+    backoff, words = "10 minutes, doubling up to 2 hours", "MATCH order-* MATCH <b>refund-*"
+    assert settings_of(page) == ["per stream", "1 hour", "3", backoff, words]
+    with shop.client() as client:
+        delayed = [held.id for held in Group(client, "$all", "billing").pending() if not held.consumer]
+    assert len(delayed) == 2
+    assert [(id, stream[:6], *rest) for id, stream, *rest in rows(page)[:-1]] == [
+        (id, "order-", "OrderPaid", "1") for id in delayed
+    ]
+    check(page, tmp_path / "billing.png")
+    go(page, "groups/mails%20senders")
+    page.wait_for_selector(".parked summary:has-text('MailOrdered') .version:text-is('5')")
+    assert settings_of(page) == ["none", "none", "1", "none", "none"]
+    assert "They block no other event" in page.inner_text("main") and "Delayed" not in page.inner_text("main")
+    check(page, tmp_path / "senders.png")
+
+
+@LOOKS
+def test_schedules(shop: Node, open_page: Callable[..., Any], tmp_path: Path, scheme: str, width: int) -> None:
+    page = open_page(shop.url, width, 1000, color_scheme=scheme, reduced_motion="reduce")
+    page.wait_for_selector("text=2 waiting")
+    check(page, tmp_path / "overview.png")
+    page.click("text=2 waiting")
+    page.wait_for_selector("text=2 events wait. The next is due in 2 hours")
+    go(page, "streams/deadline-17")
+    page.click("summary:has-text('PaymentOverdue due')")
+    page.wait_for_selector("dd:has-text('PaymentOverdue, if this is then the last event')")
+    check(page, tmp_path / "scheduled.png")
+
+
+def test_deletions(shop: Node, open_page: Callable[..., Any], tmp_path: Path) -> None:
+    page = open_page(shop.url, reduced_motion="reduce")
+    go(page, "deletions")
+    page.wait_for_selector("tbody tr >> nth=3")
+    assert sorted(row.replace("\n", "").split("\t")[:2] for row in page.locator("tbody tr").all_inner_texts()) == [
+        ["mails", "Erased all before version 1, and version 2"],
+        ["mails", "Retention set: at most 1,000 events and 86,400 seconds, and all that groups need"],
+        ["order-1", "Retention removed"],
+        ["order-1", "Retention set: at most 1 event"],
+    ]
+    check(page, tmp_path / "deletions.png")
