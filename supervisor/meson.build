@@ -12,7 +12,7 @@ supervisor_files_lib = static_library('supervisor_files',
   'operator/status.c', 'operator/table.c', 'operator/terminal.c', 'operator/text.c',
   'operator/time_text.c', 'operator/deletion_row.c', 'operator/leaving.c',
   'operator/event_fields.c', 'operator/group_list.c', 'operator/paths.c', 'operator/placeholders.c',
-  'operator/parked_notes.c', 'node/stats.c',
+  'operator/parked_notes.c', 'operator/schedules.c', 'node/stats.c',
   include_directories: root, dependencies: [jansson], link_with: [proto_lib, common_lib])
 # Asks a running node, and writes its answers as JSON.
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',

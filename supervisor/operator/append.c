@@ -24,6 +24,7 @@
 #include "supervisor/operator/paths.h"
 #include "supervisor/operator/placeholders.h"
 #include "supervisor/operator/progress.h"
+#include "supervisor/operator/schedules.h"
 
 #define READ_BYTES      (256u << 10)
 #define BATCH_LINES_MAX 1000u
@@ -51,6 +52,7 @@ struct append {
     uint64_t untyped;   /* lines with a field event_name that have no type of their own */
     uint64_t old_lines; /* those that an older version has stored so */
     struct placeholders placeholders;
+    struct schedules schedules;
     struct line batch[BATCH_LINES_MAX];
     unsigned count;
     struct buf commands, old_forms; /* of the batch */
@@ -112,6 +114,7 @@ int append_run(const struct options *options)
     fflush(stdout);
     done = warn(append) && done;
     placeholders_release(&append->placeholders);
+    schedules_release(&append->schedules);
     buf_release(&append->old_forms);
     connection_close(&append->connection);
     buf_release(&append->commands);
@@ -198,6 +201,8 @@ static bool add_line(struct append *append, struct span text)
                                : "stream is missing: name it there, or after append");
         ok = false;
     }
+    const bool is_due = ok && (event.due_ms != EVENT_NOT_GIVEN || event.due_name.ptr != NULL);
+    ok = ok && schedules_take(&append->schedules, event.stream, event.name, is_due, &error);
     if (ok && is_deletion) {
         ok = add_deletion(append, &event);
     } else if (ok) {
@@ -428,6 +433,8 @@ static bool warn(const struct append *append)
         is_unused && append->line == 0 &&
         (paths_is_url(stream) || (stat(stream, &file) == 0 && S_ISREG(file.st_mode)));
     placeholders_print(&append->placeholders, &text);
+    if (append->error.len == 0)
+        schedules_warn(&append->schedules, &text);
     if (append->untyped > 0)
         buf_printf(&text,
                    "sierradb: warning: %lu line%s with event_name among fields that XADD refuses "
@@ -522,6 +529,8 @@ static void print_json(const struct append *append)
     for (unsigned i = 0; i < append->count; i++)
         stored += append->batch[i].outcome == STORED;
     buf_printf(&out, "{\"stored\":%lu", stored);
+    if (append->error.len == 0 && append->schedules.waiting.count > 0)
+        buf_printf(&out, ",\"lost_timers\":%zu", append->schedules.waiting.count);
     if (append->error.len > 0) {
         buf_printf(&out, ",\"line\":%lu,\"error\":", append->error_line);
         json_text_quote_any(buf_span(&append->error), &out);

@@ -180,6 +180,9 @@ static void take_hello(struct connection *connection, struct span hello)
     const struct span positions = value_of(hello, "positions");
     connection->has_positions = span_equal(positions, span_str("on"));
     connection->knows_tags = positions.len > 0; /* no release has only one of the two */
+    const struct span version = value_of(hello, "sierradb_version");
+    const bool is_0_3 = version.len >= 4 && memcmp(version.ptr, "0.3.", 4) == 0;
+    connection->knows_due = connection->knows_tags && !is_0_3;
 }
 
 /* Empty where the node doesn't send this field. */

@@ -13,6 +13,7 @@
 #include "proto/resp_reply.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
+#include "supervisor/operator/schedules.h"
 #include "supervisor/operator/time_text.h"
 
 /* The head of a RESP array, as *4\r\n. */
@@ -84,6 +85,7 @@ void event_line_print_json(const struct event_line *event, struct buf *out)
     buf_printf(out, ",\"timestamp\":%lu", event->timestamp_ms);
     if (event->position != 0) /* a string: JavaScript and jq would round the number */
         buf_printf(out, ",\"position\":\"%lu\"", event->position);
+    schedules_print_json(event->due_ms, event->due_name, out);
     print_tags(event->tags, out);
     print_content(event, out);
     print_bytes("metadata", event->metadata, out);
@@ -232,6 +234,7 @@ void event_line_print_text(const struct event_line *event, bool in_colours, size
         utf8_put_visible(out, event->name);
         buf_printf(out, "%s", end);
     }
+    schedules_print_text(event->due_ms, event->due_name, out);
     if (event->tags.len > 0) {
         buf_printf(out, " %stags=", dim);
         utf8_put_visible(out, event->tags);
@@ -288,7 +291,8 @@ bool event_line_parse(struct span line, struct event_memory *memory, struct even
     const char *wanted;
     size_t column;
     struct span value, members, name;
-    *ret_event = (struct event_line){.version = EVENT_NOT_GIVEN, .timestamp_ms = EVENT_NOT_GIVEN};
+    *ret_event = (struct event_line){
+        .version = EVENT_NOT_GIVEN, .timestamp_ms = EVENT_NOT_GIVEN, .due_ms = EVENT_NOT_GIVEN};
     if (!text_is_utf8(line)) {
         buf_printf(error, "this isn't UTF-8: save the file with this encoding");
         return false;
@@ -343,9 +347,9 @@ static bool is_begun(struct span line)
 /* Serializers write null for what has no value. */
 static bool is_left_out(struct span name, struct span value)
 {
-    static const char *const names[] = {"stream",       "name",    "id",       "version",
-                                        "timestamp",    "payload", "metadata", "payload_hex",
-                                        "metadata_hex", "fields",  "tags"};
+    static const char *const names[] = {
+        "stream",      "name",         "id",     "version", "timestamp", "payload", "metadata",
+        "payload_hex", "metadata_hex", "fields", "tags",    "due",       "due_name"};
     if (!span_equal(value, span_str("null")))
         return false;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
@@ -381,6 +385,10 @@ static bool take_member(struct span name, struct span value, struct event_memory
         return parse_fields(name, value, memory, &event->payload, error);
     if (span_equal(name, span_str("tags")))
         return take_tags(name, value, memory, &event->tags, error);
+    if (span_equal(name, span_str("due")))
+        return take_time(name, value, &event->due_ms, error);
+    if (span_equal(name, span_str("due_name")))
+        return take_text(name, value, memory, &event->due_name, error);
     if (span_equal(name, span_str("position")))
         return true; /* the store that takes the event gives it a new one */
     buf_printf(error, "unknown: '");

@@ -19,6 +19,8 @@ struct event_line {
     struct span payload, metadata;
     struct span tags;               /* common/event_tags.h */
     uint64_t version, timestamp_ms; /* or EVENT_NOT_GIVEN */
+    uint64_t due_ms;                /* of a scheduled event; else 0 or EVENT_NOT_GIVEN */
+    struct span due_name;           /* the type that it gets then */
     uint64_t position;              /* only printed; 0: the line has none */
     bool has_only_fields;           /* only read: they stand in the line without a name */
 };

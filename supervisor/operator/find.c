@@ -14,10 +14,10 @@
 #define TERMINAL_BYTES_MAX 2000u
 
 /* What is asked of each event, in this order. */
-enum { KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, TAGS, FIELDS };
-static const char *const fields[FIELDS] = {"partition_key", "stream_id", "stream_version",
-                                           "event_name",    "event_id",  "timestamp",
-                                           "metadata",      "payload",   "tags"};
+enum { KEY, STREAM, VERSION, NAME, ID, TIMESTAMP, METADATA, PAYLOAD, TAGS, DUE, DUE_NAME, FIELDS };
+static const char *const fields[FIELDS] = {
+    "partition_key", "stream_id", "stream_version", "event_name", "event_id", "timestamp",
+    "metadata",      "payload",   "tags",           "due",        "due_name"};
 
 static bool find_id(struct search *search, const char *text);
 static void tell_of_stream(struct search *search, const char *text);
@@ -150,7 +150,8 @@ static bool find_events(struct search *search, const char *text, const char *pat
         search_add(search, "MATCH", pattern);
     snprintf(count, sizeof count, "%lu", min_u64(search->rows_max, FIND_COUNT_MAX));
     search_add(search, "COUNT", count);
-    search_add_fields(search, fields, search->connection.knows_tags ? FIELDS : TAGS);
+    const struct connection *node = &search->connection;
+    search_add_fields(search, fields, node->knows_due ? FIELDS : node->knows_tags ? DUE : TAGS);
     return search_run(search, "EFIND", print, search);
 }
 
@@ -168,6 +169,8 @@ static void print(void *ctx, const struct span event[SEARCH_VALUES_MAX])
                                     .id = event[ID],
                                     .metadata = event[METADATA],
                                     .tags = event[TAGS],
+                                    .due_ms = resp_text_number(event[DUE]),
+                                    .due_name = event[DUE_NAME],
                                     .payload = event[PAYLOAD]};
     if (search->json)
         event_line_print_json(&line, &search->out);

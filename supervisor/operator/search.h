@@ -5,7 +5,7 @@
 #include "supervisor/operator/connection.h"
 
 /* The most values that a row is asked for. */
-#define SEARCH_VALUES_MAX 9u
+#define SEARCH_VALUES_MAX 11u
 
 struct search {
     struct connection connection;

@@ -34,7 +34,8 @@
 #define SILENCE_MS 200
 
 /* What is asked of each event, in this order. NUMBER: its position, or else its sequence. */
-enum { PARTITION, NUMBER, KEY, STREAM, VERSION, NAME, ID, TIME, METADATA, PAYLOAD, TAGS, FIELDS };
+enum { PARTITION, NUMBER, KEY, STREAM, VERSION, NAME, ID, TIME, METADATA, PAYLOAD, TAGS };
+enum { DUE = TAGS + 1, DUE_NAME, FIELDS };
 
 struct tail {
     struct connection connection;
@@ -230,12 +231,18 @@ static bool check_after(const struct tail *tail)
 
 static enum err print_sources(struct tail *tail, enum source_kind kind)
 {
-    static const char *const fields[FIELDS] = {
-        [PARTITION] = "partition_id", [KEY] = "partition_key",
-        [STREAM] = "stream_id",       [VERSION] = "stream_version",
-        [NAME] = "event_name",        [ID] = "event_id",
-        [TIME] = "timestamp",         [METADATA] = "metadata",
-        [PAYLOAD] = "payload",        [TAGS] = "tags"};
+    static const char *const fields[FIELDS] = {[PARTITION] = "partition_id",
+                                               [KEY] = "partition_key",
+                                               [STREAM] = "stream_id",
+                                               [VERSION] = "stream_version",
+                                               [NAME] = "event_name",
+                                               [ID] = "event_id",
+                                               [TIME] = "timestamp",
+                                               [METADATA] = "metadata",
+                                               [PAYLOAD] = "payload",
+                                               [TAGS] = "tags",
+                                               [DUE] = "due",
+                                               [DUE_NAME] = "due_name"};
     enum err err;
     sources_release(&tail->sources);
     newest_release(&tail->newest);
@@ -265,7 +272,7 @@ static enum err print_all(struct tail *tail)
 /* A node may be upgraded while the connection is lost. */
 static unsigned fields_count(const struct tail *tail)
 {
-    return tail->connection.knows_tags ? FIELDS : TAGS;
+    return tail->connection.knows_due ? FIELDS : tail->connection.knows_tags ? DUE : TAGS;
 }
 
 /* Finds where the sources end. The last events of a single one without gaps need no search. */
@@ -558,6 +565,8 @@ static void print(void *ctx, const struct span event[])
                               .payload = event[PAYLOAD],
                               .metadata = event[METADATA],
                               .tags = event[TAGS],
+                              .due_ms = resp_text_number(event[DUE]),
+                              .due_name = event[DUE_NAME],
                               .version = resp_text_number(event[VERSION]),
                               .timestamp_ms = resp_text_number(event[TIME])};
     if (tail->selection.needs_order)
