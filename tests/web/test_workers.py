@@ -88,6 +88,14 @@ def test_schedules(shop: Node, open_page: Callable[..., Any], tmp_path: Path, sc
     check(page, tmp_path / "scheduled.png")
 
 
+def test_the_link_to_the_schedules(shop: Node, open_page: Callable[..., Any], tmp_path: Path) -> None:
+    page = open_page(shop.url, reduced_motion="reduce")
+    go(page, "groups")
+    page.click("text=The latest schedules")
+    page.wait_for_selector("summary:has-text('deadline-18'):has-text('PaymentOverdue due')")
+    check(page, tmp_path / "schedules.png")
+
+
 def test_deletions(shop: Node, open_page: Callable[..., Any], tmp_path: Path) -> None:
     page = open_page(shop.url, reduced_motion="reduce")
     go(page, "deletions")

@@ -87,6 +87,13 @@ def test_tail_shows_what_is_due(node: Node, client: Client) -> None:
     assert sierradb(node, "groups").stderr.endswith(waits)
 
 
+def test_find_shows_what_is_due(node: Node, client: Client) -> None:
+    client.ok("XADD", "sought", "*", "event_name", "Overdue", "payload", "tea-18", "due", DUE)
+    [line] = json_lines(node, "find", "tea-18")
+    assert (line["name"], line["due"], line["due_name"]) == ("$scheduled", DUE, "Overdue")
+    client.ok("XADD", "sought", "*", "event_name", "Cancelled")
+
+
 @pytest.mark.slow
 def test_an_import_has_no_timers_and_counts_those_that_waited(start: Callable[..., Node]) -> None:
     source, target = start({"bucket.count": 1}), start({"bucket.count": 1})
