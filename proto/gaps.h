@@ -20,7 +20,7 @@
 /* Whose gaps they are. */
 struct gap_reader {
     const struct filter *filters[2]; /* the second may be NULL; with one, no gap is open */
-    bool skips_erased;
+    bool skips_erased;               /* and schedules, as consumer groups do */
 };
 
 /* No event from `from` on and below `to` is wanted. */

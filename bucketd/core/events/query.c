@@ -103,7 +103,7 @@ static void start(struct events *events, struct query *query, uint64_t count, bo
         see_committed(events, &query->reader.source);
     query->stale = query_is_stale(events);
     query->reader.filter = query->filter;
-    query->reader.skips_erased = query->receiver != NULL;
+    query->reader.skips_erased = query->reader.skips_schedules = query->receiver != NULL;
     reader_begin(&events->scans, &query->reader, count, query->bytes, gentle);
     if (query->filter != NULL && !query->reader.positions.is_used)
         skips_begin(&events->partitions, &query->reader);

@@ -244,8 +244,8 @@ static enum err skip_to_candidate(struct scans *scans, struct reader *reader)
 
 static bool is_hidden(const struct reader *reader, const struct event_view *event)
 {
-    return reader->skips_erased &&
-           ((event->more & MORE_EMPTIED) != 0 || extensions_have_schedule(event->extensions));
+    return (reader->skips_erased && (event->more & MORE_EMPTIED) != 0) ||
+           (reader->skips_schedules && extensions_have_schedule(event->extensions));
 }
 
 /* Errors as of find_deletion. */

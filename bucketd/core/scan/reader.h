@@ -23,8 +23,8 @@ struct reader {
     struct position_range positions;
     /* NULL: all events are wanted. If it has a key, no deleted event is. */
     const struct filter *filter;
-    bool skips_erased; /* and schedules: consumer groups get neither */
-    uint64_t count;    /* of the events that it may still yield; its owner may lower that */
+    bool skips_erased, skips_schedules;
+    uint64_t count; /* of the events that it may still yield; its owner may lower that */
 
     bool is_background;        /* see reader_begin_background */
     uint64_t scans_ahead;      /* events that are read at a time; 0: no more than it may yield */
