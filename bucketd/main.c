@@ -24,6 +24,7 @@
 #define LINKS_MAX 8
 /* Answers that netd hasn't taken; beyond it no request is taken in. */
 #define ANSWERS_WAITING_BYTES_MAX (8u << 20)
+#define STEPS_NS_MAX              (NS_PER_MS / 2)
 
 struct daemon;
 
@@ -324,15 +325,25 @@ static void open_bucket(struct daemon *d)
 
 /* --- Turns --- */
 
+/* Each job that ends at once brings a further step. Work that feeds itself, such as firing
+ * schedules onto a fast disk, would go on like this while requests stay unread. */
+static uint64_t take_steps(struct daemon *d)
+{
+    const uint64_t end_ns = uv_hrtime() + STEPS_NS_MAX;
+    env_posix_begin_step(&d->env);
+    do {
+        const uint64_t next_ns = bucket_turn(d->bucket);
+        send_packed(d);
+        if (!env_posix_do_jobs(&d->env, bucket_awaits_flush(d->bucket)))
+            return next_ns;
+    } while (uv_hrtime() < end_ns);
+    return 0;
+}
+
 static void end_turn(void *ctx)
 {
     struct daemon *d = ctx;
-    uint64_t next_ns;
-    env_posix_begin_step(&d->env);
-    do {
-        next_ns = bucket_turn(d->bucket);
-        send_packed(d);
-    } while (env_posix_do_jobs(&d->env, bucket_awaits_flush(d->bucket)));
+    uint64_t next_ns = take_steps(d);
     if (d->has_shelf && shelf_return_memory(&d->shelf))
         next_ns = 0; /* one piece in each turn, so that requests don't wait */
     uint64_t now_ns = uv_hrtime();

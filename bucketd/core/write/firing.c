@@ -2,7 +2,7 @@
  * on between them. Nothing runs while none is due. */
 #include "bucketd/core/write/write.h"
 
-#define BATCH_TIMERS_MAX 256U
+#define BATCH_TIMERS_MAX 64U
 #define BATCH_BYTES_MAX  (256U << 10)
 /* Beyond so many entries that await a quorum, the log is left to clients. */
 #define UNCOMMITTED_MAX 16384U
@@ -37,7 +37,10 @@ bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint
                      events->config->bucket);
         return false;
     }
-    if (count == 0 || timer_table_count(events_timers(events)) + count <= writer->timers_max)
+    struct timer_table *table = events_timers(events);
+    if (count > 0 && timer_table_count(table) + count > writer->timers_max)
+        timer_table_catch_up(table, UINT64_MAX);
+    if (count == 0 || timer_table_count(table) + count <= writer->timers_max)
         return true;
     request_fail(events->env, link, req_id, ERR_MAXSIZE,
                  "bucket %u has %lu timers, which is the limit: cancel schedules, or replace "
