@@ -23,6 +23,7 @@
 #define UNCOMMITTED_DEFAULT    (64ull << 20)
 #define LARGE_ENTRY_DEFAULT    (4ull << 20)
 #define SCRUB_PAUSE_DEFAULT    (7 * 24 * 3600 * 1000 * NS_PER_MS)
+#define TIMERS_PER_TURN        2048U
 #define INDEX_OPEN_DEFAULT     (12ull << 20)
 
 static void fill_defaults(struct bucket_config *config);
@@ -199,13 +200,15 @@ static void init_events(struct bucket *bucket)
 static void init_appends(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;
-    bucket->writer = (struct writer){.events = &bucket->events,
-                                     .consumers = &bucket->consumers,
-                                     .event_bytes_max = config->event_bytes_max,
-                                     .transaction_bytes_max = config->transaction_bytes_max,
-                                     .timers_max = or_default(config->timers_max, TIMERS_MAX),
-                                     .schedules.wait.link = PAGER_NO_LINK,
-                                     .ages.wait.link = PAGER_NO_LINK};
+    bucket->writer =
+        (struct writer){.events = &bucket->events,
+                        .consumers = &bucket->consumers,
+                        .event_bytes_max = config->event_bytes_max,
+                        .transaction_bytes_max = config->transaction_bytes_max,
+                        .timers_max = or_default(config->timers_max, TIMERS_MAX),
+                        .timers_per_turn = or_default(config->timers_per_turn, TIMERS_PER_TURN),
+                        .schedules.wait.link = PAGER_NO_LINK,
+                        .ages.wait.link = PAGER_NO_LINK};
     bucket->transactions =
         (struct transactions){.events = &bucket->events, .writer = &bucket->writer};
     bucket->appends = (struct appends){.events = &bucket->events,
@@ -221,6 +224,7 @@ static void init_groups(struct bucket *bucket)
     struct consumers *groups = &bucket->consumers;
     ledger_init(&bucket->ledger, bucket->env, bucket->wal, config->may_have_groups);
     bucket->ledger.hash_seed = bucket->hash_seed;
+    bucket->ledger.timers.defers_from = or_default(config->timers_per_turn, TIMERS_PER_TURN);
     groups->events = &bucket->events;
     groups->ledger = &bucket->ledger;
     groups->settings = (struct group_settings){.lease_ns = config->lease_ns,

@@ -173,7 +173,9 @@ static enum err describe(struct group_task *task, const struct groups *groups)
         if ((req->flags & GROUP_ALL) != 0 || group == decision->group)
             group_metrics_describe(task->consumers, group, &task->lag, &decision->found);
     }
-    const struct timer_table *timers = &task->consumers->ledger->timers;
+    struct timer_table *timers = &task->consumers->ledger->timers;
+    if (req->key.len == 0)
+        timer_table_catch_up(timers, UINT64_MAX);
     decision->reply.schedules = timers->schedules.by_stream.count;
     if (decision->reply.schedules > 0)
         decision->reply.next_due_ms = timer_table_next_schedule(timers)->due_ms;

@@ -56,5 +56,5 @@ static inline bool derived_awaits_commit(const struct derived *derived)
 {
     return deletions_are_queued(derived->deletions) || !holds_none(derived->holds) ||
            !uncommitted_is_empty(&derived->ledger->queue) ||
-           !uncommitted_is_empty(&derived->ledger->timers.undo);
+           timer_table_awaits_commit(&derived->ledger->timers);
 }

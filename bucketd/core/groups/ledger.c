@@ -88,6 +88,7 @@ void ledger_open(struct ledger *ledger, bool damaged)
 {
     if (damaged && ledger->may_have_groups)
         lose(ledger, "the newest segment is damaged");
+    ledger->timers.defers_from = 0;
     ledger_on_commit(ledger, wal_commit_idx(ledger->wal));
 }
 

@@ -19,6 +19,9 @@ struct slot {
 static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event);
 static void on_retention(struct timer_table *table, uint64_t idx, const struct event_view *event,
                          const struct retention_change *changed);
+static void undo(struct timer_table *table, struct timer_set *set, uint64_t from_idx);
+static void change_schedule(struct timer_table *table, const struct deferred_change *changed);
+static void apply(struct timer_table *table, const struct deferred_change *changed);
 static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
                    struct span saved);
 static void replace(struct timer_table *table, const struct slot *slot, struct span saved);
@@ -60,7 +63,8 @@ void timer_table_clear(struct timer_table *table)
 {
     clear_set(&table->schedules);
     clear_set(&table->retentions);
-    uncommitted_release(&table->undo);
+    buf_release(&table->backlog);
+    table->applied = table->commit_idx = 0;
 }
 
 const struct schedule_timer *timer_table_schedule(const struct timer_table *table,
@@ -90,7 +94,33 @@ uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms
     return count;
 }
 
+void timer_table_catch_up(struct timer_table *table, uint64_t count)
+{
+    for (; count > 0 && timer_table_backlog(table) > 0; count--)
+        apply(table, &BUF_ITEMS(struct deferred_change, &table->backlog)[table->applied++]);
+    if (timer_table_backlog(table) == 0) {
+        buf_release(&table->backlog);
+        table->applied = 0;
+    }
+}
+
 /* --- the log goes on --- */
+
+static void end_schedule(struct timer_table *table, uint64_t idx, const struct slot *slot)
+{
+    change_schedule(table,
+                    &(struct deferred_change){
+                        idx, {.hash = {slot->hash[0], slot->hash[1]}, .due_ms = UINT64_MAX}});
+}
+
+/* The stream has a new event. */
+static void watch_age(struct timer_table *table, struct slot slot)
+{
+    slot.is_retention = true;
+    struct stream_timer *retention = find(table, &slot);
+    if (retention != NULL && retention->timer.place == 0)
+        arm(table, retention);
+}
 
 void timer_table_on_entry(struct timer_table *table, const struct wal_entry *entry)
 {
@@ -109,13 +139,10 @@ void timer_table_on_entry(struct timer_table *table, const struct wal_entry *ent
 void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t partition,
                            struct span stream)
 {
-    struct slot slot = slot_of_stream(table, partition, stream, false);
+    const struct slot slot = slot_of_stream(table, partition, stream, false);
     if (!PLANTED(table, PLANT_SCHEDULE_TWICE))
-        change(table, idx, &slot, (struct span){0});
-    slot.is_retention = true;
-    struct stream_timer *retention = find(table, &slot);
-    if (retention != NULL && retention->timer.place == 0)
-        arm(table, retention);
+        end_schedule(table, idx, &slot);
+    watch_age(table, slot);
 }
 
 static void on_event(struct timer_table *table, uint64_t idx, const struct event_view *event)
@@ -123,20 +150,21 @@ static void on_event(struct timer_table *table, uint64_t idx, const struct event
     struct schedule schedule;
     struct retention_change retention;
     struct deletion deletion;
-    if (timer_table_count(table) > 0)
-        timer_table_on_append(table, idx, event->partition, event->stream);
     if (extensions_schedule(event->extensions, &schedule) && event->first <= event->version) {
         const struct slot slot = slot_of_stream(table, event->partition, event->stream, false);
         const struct stored_schedule stored = {.hash = {slot.hash[0], slot.hash[1]},
                                                .due_ms = schedule.due_ms,
                                                .sequence = event->sequence & MARK_NUMBER_MAX,
                                                .partition = (uint16_t)event->partition};
-        change(table, idx, &slot, span_of(&stored, sizeof stored));
+        change_schedule(table, &(struct deferred_change){idx, stored});
+        watch_age(table, slot);
+    } else if (timer_table_count(table) > 0) {
+        timer_table_on_append(table, idx, event->partition, event->stream);
     }
     for (struct span list = event->deletes; deletion_next(&list, &deletion);) {
         const struct slot slot = slot_of_stream(table, event->partition, deletion.stream, false);
         if (deletion_takes(&deletion, deletion.next - 1))
-            change(table, idx, &slot, (struct span){0});
+            end_schedule(table, idx, &slot);
     }
     if (extensions_retention(event->extensions, &retention))
         on_retention(table, idx, event, &retention);
@@ -162,12 +190,24 @@ static void on_retention(struct timer_table *table, uint64_t idx, const struct e
     buf_release(&saved);
 }
 
-/* The newest change is undone first. */
 void timer_table_on_cut(struct timer_table *table, uint64_t from_idx)
+{
+    const struct deferred_change *backlog = BUF_ITEMS(struct deferred_change, &table->backlog);
+    while (timer_table_backlog(table) > 0 &&
+           backlog[BUF_COUNT(struct deferred_change, &table->backlog) - 1].idx >= from_idx)
+        table->backlog.len -= sizeof *backlog;
+    timer_table_catch_up(table, 0);
+    table->commit_idx = min_u64(table->commit_idx, from_idx - 1);
+    undo(table, &table->schedules, from_idx);
+    undo(table, &table->retentions, from_idx);
+}
+
+/* The newest change is undone first. */
+static void undo(struct timer_table *table, struct timer_set *set, uint64_t from_idx)
 {
     struct buf dead = {0};
     struct uncommitted_item item;
-    for (size_t at = 0; uncommitted_next(&table->undo, &at, &item);) {
+    for (size_t at = 0; uncommitted_next(&set->undo, &at, &item);) {
         if (item.idx >= from_idx)
             BUF_PUSH(struct uncommitted_item, &dead, item);
     }
@@ -178,13 +218,15 @@ void timer_table_on_cut(struct timer_table *table, uint64_t from_idx)
         replace(table, &slot, item.body);
     }
     buf_release(&dead);
-    uncommitted_cut(&table->undo, from_idx);
+    uncommitted_cut(&set->undo, from_idx);
 }
 
 void timer_table_on_commit(struct timer_table *table, uint64_t idx)
 {
     struct uncommitted_item item;
-    while (uncommitted_take(&table->undo, idx, &item))
+    table->commit_idx = max_u64(table->commit_idx, idx);
+    while (uncommitted_take(&table->schedules.undo, idx, &item) ||
+           uncommitted_take(&table->retentions.undo, idx, &item))
         continue;
 }
 
@@ -195,6 +237,27 @@ void timer_table_on_deposed(struct timer_table *table)
         arm(table, timer_of(entry));
 }
 
+/* After the start, each change takes two out of the backlog, which so ends under any load. */
+static void change_schedule(struct timer_table *table, const struct deferred_change *changed)
+{
+    const bool defers = table->defers_from > 0;
+    if (timer_table_backlog(table) == 0 &&
+        (!defers || table->schedules.by_stream.count < table->defers_from)) {
+        apply(table, changed);
+        return;
+    }
+    BUF_PUSH(struct deferred_change, &table->backlog, *changed);
+    if (!defers)
+        timer_table_catch_up(table, 2);
+}
+
+static void apply(struct timer_table *table, const struct deferred_change *changed)
+{
+    const struct stored_schedule *stored = &changed->schedule;
+    change(table, changed->idx, &(struct slot){{stored->hash[0], stored->hash[1]}, false},
+           span_of(stored, stored->due_ms != UINT64_MAX ? sizeof *stored : 0));
+}
+
 /* saved: what the slot has afterwards; empty: nothing. */
 static void change(struct timer_table *table, uint64_t idx, const struct slot *slot,
                    struct span saved)
@@ -202,12 +265,15 @@ static void change(struct timer_table *table, uint64_t idx, const struct slot *s
     const struct stream_timer *old = find(table, slot);
     if (old == NULL && saved.len == 0)
         return;
-    struct buf before = {0};
-    if (old != NULL)
-        save_one(old, slot->is_retention, &before);
-    uncommitted_push(&table->undo, &(struct uncommitted_item){idx, span_of(slot, sizeof *slot),
-                                                              buf_span(&before)});
-    buf_release(&before);
+    if (idx > table->commit_idx) {
+        struct buf before = {0};
+        if (old != NULL)
+            save_one(old, slot->is_retention, &before);
+        uncommitted_push(
+            slot->is_retention ? &table->retentions.undo : &table->schedules.undo,
+            &(struct uncommitted_item){idx, span_of(slot, sizeof *slot), buf_span(&before)});
+        buf_release(&before);
+    }
     replace(table, slot, saved);
 }
 
@@ -271,8 +337,9 @@ static bool add_retention(struct timer_table *table, struct span *saved)
 /* --- snapshots --- */
 
 /* Schedules stand in the order of their heap, which then builds without a move. */
-void timer_table_save(const struct timer_table *table, struct buf *out)
+void timer_table_save(struct timer_table *table, struct buf *out)
 {
+    timer_table_catch_up(table, UINT64_MAX);
     const struct buf *heap = &table->schedules.by_time.heap;
     const size_t count = BUF_COUNT(struct timer *, heap);
     ASSERT(count == table->schedules.by_stream.count);
@@ -301,7 +368,7 @@ bool timer_table_load(struct timer_table *table, struct span bytes)
         if (stored.due_ms >= POSITION_MAX / NS_PER_MS)
             return false;
         if (!PLANTED(table, PLANT_SCHEDULE_NOT_LOADED))
-            add_schedule(table, &stored);
+            change_schedule(table, &(struct deferred_change){.schedule = stored});
     }
     bytes = span_of(bytes.ptr + (count * sizeof stored), bytes.len - (count * sizeof stored));
     while (bytes.len > 0) {
@@ -336,4 +403,5 @@ static void clear_set(struct timer_set *set)
     }
     hash_index_release(&set->by_stream);
     timers_release(&set->by_time);
+    uncommitted_release(&set->undo);
 }

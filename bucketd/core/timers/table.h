@@ -6,7 +6,8 @@
  * isn't deleted. So the copy that a leader appends ends it, and none fires twice.
  *
  * A schedule knows its stream only by a hash of 128 bits, so that a million of them are small and
- * load quickly. */
+ * load quickly. A start doesn't wait even for that: changes of many schedules are put into a
+ * backlog, which is worked off between requests. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -35,17 +36,27 @@ struct retention_timer {
     uint8_t stream[];
 };
 
+struct deferred_change {
+    uint64_t idx;
+    struct stored_schedule schedule; /* with the time UINT64_MAX: its stream has none */
+};
+
 struct timer_set {
     struct hash_index by_stream;
     struct timers by_time;
+    struct uncommitted undo;
 };
 
-/* Zeroed but for the first two fields, it is empty. */
+/* Zeroed but for the first three fields, it is empty. */
 struct timer_table {
     uint64_t seed; /* timer_table_seed */
     int planted;   /* enum planted */
+    /* While it has so many schedules, further changes go into the backlog. 0: none does. */
+    uint64_t defers_from;
     struct timer_set schedules, retentions;
-    struct uncommitted undo;
+    struct buf backlog; /* struct deferred_change, in the order of the log ... */
+    size_t applied;     /* ... of which so many are done */
+    uint64_t commit_idx;
 };
 
 /* Snapshots have hashes, so it is the same at each start. */
@@ -67,14 +78,30 @@ void timer_table_on_commit(struct timer_table *table, uint64_t idx);
 /* What the leader has found out about ages may rest on entries that will be cut. */
 void timer_table_on_deposed(struct timer_table *table);
 
+/* Applies at most so many changes of the backlog. Until it is empty, `schedules` is out of date. */
+void timer_table_catch_up(struct timer_table *table, uint64_t count);
+
+static inline uint64_t timer_table_backlog(const struct timer_table *table)
+{
+    return BUF_COUNT(struct deferred_change, &table->backlog) - table->applied;
+}
+
+static inline bool timer_table_awaits_commit(const struct timer_table *table)
+{
+    return table->backlog.len + table->schedules.undo.bytes.len + table->retentions.undo.bytes.len >
+           0;
+}
+
 /* As log/format.h says. An empty table has no bytes. */
-void timer_table_save(const struct timer_table *table, struct buf *out);
+void timer_table_save(struct timer_table *table, struct buf *out);
 /* Into an empty table. False: these aren't such bytes, and only some were taken. */
 bool timer_table_load(struct timer_table *table, struct span bytes) MUST_CHECK;
 
+/* With a backlog, an upper bound. */
 static inline uint64_t timer_table_count(const struct timer_table *table)
 {
-    return table->schedules.by_stream.count + table->retentions.by_stream.count;
+    return table->schedules.by_stream.count + table->retentions.by_stream.count +
+           timer_table_backlog(table);
 }
 
 /* The schedules that are due by then. It looks at all. */

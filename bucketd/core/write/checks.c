@@ -193,6 +193,8 @@ static bool schedules_fit(struct writer *writer, uint32_t link, const struct msg
 {
     const struct events *events = writer->events;
     uint64_t count = 0;
+    if (timer_table_count(events_timers(events)) + req->count > writer->timers_max)
+        timer_table_catch_up(events_timers(events), UINT64_MAX);
     for (uint32_t i = 0; i < req->count; i++) {
         const struct wal_event *event = &events->append.events[i];
         count += extensions_have_schedule(event->extensions) &&

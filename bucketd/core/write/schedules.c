@@ -6,6 +6,8 @@
 #include "common/stream_name.h"
 
 #define HELD_RETRY_MS 10U
+/* After a start, requests and the recovery of other buckets need the processors more. */
+#define BACKLOG_REST_NS (2 * NS_PER_MS)
 /* After a miss, the events of so many further schedules come in the same round trip. */
 #define READ_AHEAD_MAX 64U
 #define KEEP_BYTES     (64U << 10)
@@ -24,8 +26,16 @@ static enum err read_event(struct events *events, const struct schedule_timer *s
 
 uint64_t schedules_turn(struct writer *writer)
 {
-    return firing_turn(writer, &writer->schedules,
-                       &events_timers(writer->events)->schedules.by_time, fire);
+    struct timer_table *table = events_timers(writer->events);
+    struct firing *firing = &writer->schedules;
+    if (timer_table_backlog(table) == 0)
+        return firing_turn(writer, firing, &table->schedules.by_time, fire);
+    struct env *env = writer->events->env;
+    if (env->ops->now_ns(env) >= firing->rest_until_ns) {
+        timer_table_catch_up(table, writer->timers_per_turn);
+        firing->rest_until_ns = env->ops->now_ns(env) + BACKLOG_REST_NS;
+    }
+    return firing->rest_until_ns;
 }
 
 static enum err fire(struct writer *writer, struct timer *timer, uint64_t time_ms, uint64_t *bytes)

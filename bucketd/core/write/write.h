@@ -52,7 +52,7 @@ struct writer {
     uint64_t event_bytes_max; /* tags + metadata + payload of one event */
     uint64_t transaction_bytes_max;
     struct expiry expiry;
-    uint64_t timers_max;
+    uint64_t timers_max, timers_per_turn;
     struct firing schedules, ages;
     struct cluster_time cluster_time;
     struct buf copy; /* of the schedule that fires */

@@ -192,6 +192,7 @@ void replica_start(struct replica *replica)
     settings_of_bucket(&config, &args, OPEN_FILES, &process->config);
     shelf_clear(&replica->shelf);
     process->config.shelf = &replica->shelf;
+    process->config.timers_per_turn = 1;
     process->config.planted = machine->world->options.plant;
     const struct relay_ops ops = {.ctx = replica,
                                   .netd_outbox = netd_outbox,

@@ -1,0 +1,193 @@
+/* Schedules and MAXAGE in virtual time: to the millisecond, at the limit of timers, on a full disk,
+ * and with a clock that is set. */
+#include "bucketd/core/timers/table.h"
+#include "common/xxhash_inline.h"
+#include "tests/sim/prng.h"
+#include "tests/unit/bucketd/deletion_run.h"
+#include "tests/unit/run.h"
+
+#define DAY_NS  (24 * HOUR_NS)
+#define STREAMS 200U
+
+static uint64_t time_ms(const struct bucket_run *run)
+{
+    return run->clock_ms + run->now_ns / NS_PER_MS;
+}
+
+static struct msg schedule(struct bucket_run *run, const char *stream, uint64_t delay_ms)
+{
+    struct buf list = {0};
+    extensions_add_schedule(&list, &(struct schedule){time_ms(run) + delay_ms, span_str("Due")});
+    const struct msg reply = store(run, bucket_run_key(0), run->appended++,
+                                   (struct rec_new_event){.stream = span_str(stream),
+                                                          .name = span_str(SCHEDULED_NAME),
+                                                          .payload = span_str("p"),
+                                                          .extensions = buf_span(&list)},
+                                   NULL);
+    buf_release(&list);
+    return reply;
+}
+
+static struct msg set_max_age(struct bucket_run *run, const char *stream, uint64_t seconds)
+{
+    const struct rec_deletion_ask wanted = {.kind = DELETION_CONFIGURE,
+                                            .partition_key = bucket_run_key(0),
+                                            .stream = span_str(stream),
+                                            .max_age_s = seconds};
+    return store(run, deletions_key(0), run->appended++,
+                 (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
+}
+
+static void check_refused(struct msg reply)
+{
+    ck_assert_int_eq(reply.tag, TAG_fail_reply);
+    ck_assert_int_eq((enum err)reply.u.fail_reply.error, ERR_MAXSIZE);
+}
+
+START_TEST(it_fires_at_its_time_also_after_a_restart)
+{
+    struct bucket_run *run = open_run("");
+    const uint64_t due_ms = time_ms(run) + 3600000;
+    schedule(run, "s", 3600000);
+    for (int i = 0; i < _i * 20; i++)
+        append(run, "filler");
+    restart(run);
+    let_pass(run, (due_ms - time_ms(run) - 1) * NS_PER_MS);
+    check_stream(run, "s", 0, "e");
+    let_pass(run, 3 * NS_PER_MS);
+    check_stream(run, "s", 0, "ee");
+    restart(run);
+    let_pass(run, HOUR_NS);
+    check_stream(run, "s", 0, "ee");
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(the_limit_refuses_only_further_timers)
+{
+    struct bucket_run *run = open_run("");
+    run->config.timers_max = 2;
+    run->config.timers_per_turn = 1;
+    restart(run);
+    append(run, "plain");
+    ck_assert_int_eq(schedule(run, "a", 1000).tag, TAG_append_reply);
+    ck_assert_int_eq(schedule(run, "b", 5000).tag, TAG_append_reply);
+    restart(run);
+    check_refused(schedule(run, "c", 1000));
+    check_refused(set_max_age(run, "plain", 60));
+    check_stream(run, "c", 0, "");
+    ck_assert_int_eq(schedule(run, "a", 2000).tag, TAG_append_reply);
+    append(run, "a");
+    ck_assert_int_eq(schedule(run, "c", 1000).tag, TAG_append_reply);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(it_waits_for_disk_space)
+{
+    struct bucket_run *run = open_run("");
+    char name[16];
+    for (unsigned i = 0; i < 200; i++) {
+        snprintf(name, sizeof name, "s%u", i);
+        schedule(run, name, 60000);
+    }
+    run->no_room_in = "segments";
+    let_pass(run, 120000 * NS_PER_MS);
+    ck_assert_uint_gt(stats_of(run).timers, 0);
+    run->no_room_in = NULL;
+    let_pass(run, 60000 * NS_PER_MS);
+    for (unsigned i = 0; i < 200; i++) {
+        snprintf(name, sizeof name, "s%u", i);
+        check_stream(run, name, 0, "ee");
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(a_clock_that_is_set_back_delays_it)
+{
+    struct bucket_run *run = open_run("");
+    schedule(run, "s", 1000);
+    run->clock_ms -= 3600000;
+    let_pass(run, HOUR_NS);
+    check_stream(run, "s", 0, "e");
+    let_pass(run, 1002 * NS_PER_MS);
+    check_stream(run, "s", 0, "ee");
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(max_age_pauses_after_the_clock_has_jumped)
+{
+    struct bucket_run *run = open_run("");
+    run->event_ms = time_ms(run);
+    append(run, "s");
+    ck_assert_int_eq(set_max_age(run, "s", 7200).tag, TAG_append_reply);
+    let_pass(run, HOUR_NS);
+    run->clock_ms += 365 * RETENTION_DAY_MS;
+    let_pass(run, DAY_NS - HOUR_NS);
+    check_stream(run, "s", 0, "e");
+    let_pass(run, 3 * HOUR_NS);
+    ck_assert_str_eq(read_stream(run, "s").events, "");
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A stream's name is one byte. */
+static void load_all_streams(struct timer_table *table)
+{
+    struct buf bytes = {0};
+    store_u64(buf_extend(&bytes, sizeof(uint64_t)), STREAMS);
+    for (uint8_t stream = 0; stream < STREAMS; stream++) {
+        const XXH128_hash_t hash = XXH3_128bits_withSeed(&stream, 1, table->seed);
+        BUF_PUSH(struct stored_schedule, &bytes,
+                 ((struct stored_schedule){{hash.low64, hash.high64}, 1000U + stream, stream, 0}));
+    }
+    ck_assert(timer_table_load(table, buf_span(&bytes)));
+    buf_release(&bytes);
+}
+
+START_TEST(appends_and_cuts_count_while_the_table_is_loading)
+{
+    struct prng prng = {.state = (uint64_t)_i};
+    struct timer_table table = {.defers_from = 5};
+    uint8_t log[STREAMS];
+    uint64_t last = 0, committed = 0;
+    load_all_streams(&table);
+    ck_assert_uint_eq(timer_table_backlog(&table), STREAMS - 5);
+    table.defers_from = _i % 2 == 0 ? 0 : 5;
+    for (unsigned step = 1; step < STREAMS; step++) {
+        const uint64_t choice = prng_below(&prng, 10);
+        if (choice < 6) {
+            log[++last] = (uint8_t)prng_below(&prng, STREAMS);
+            timer_table_on_append(&table, last, 0, span_of(&log[last], 1));
+        } else if (choice == 6) {
+            last = prng_range(&prng, committed, last);
+            timer_table_on_cut(&table, last + 1);
+        } else if (choice == 7) {
+            committed = prng_range(&prng, committed, last);
+            timer_table_on_commit(&table, committed);
+        } else {
+            timer_table_catch_up(&table, prng_below(&prng, 14));
+        }
+    }
+    timer_table_catch_up(&table, UINT64_MAX);
+    for (uint8_t stream = 0; stream < STREAMS; stream++)
+        ck_assert_int_eq(timer_table_schedule(&table, 0, span_of(&stream, 1)) == NULL,
+                         memchr(log + 1, stream, last) != NULL);
+    timer_table_clear(&table);
+}
+END_TEST
+
+int main(void)
+{
+    TCase *tcase = tcase_create("firing");
+    tcase_set_timeout(tcase, 60);
+    tcase_add_loop_test(tcase, it_fires_at_its_time_also_after_a_restart, 0, 2);
+    tcase_add_test(tcase, the_limit_refuses_only_further_timers);
+    tcase_add_test(tcase, it_waits_for_disk_space);
+    tcase_add_test(tcase, a_clock_that_is_set_back_delays_it);
+    tcase_add_test(tcase, max_age_pauses_after_the_clock_has_jumped);
+    tcase_add_loop_test(tcase, appends_and_cuts_count_while_the_table_is_loading, 0, 10);
+    return run_case(tcase);
+}
