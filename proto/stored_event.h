@@ -166,6 +166,7 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
         .metadata = span_of(metadata, head.metadata_len),
         .payload = span_of(payload, head.payload_len),
         .tags = span_of(tags, tags_len),
+        .extensions = span_of(tags, 0),
     };
     if (tags_len >= STORED_EXTENSIONS_HEAD && tags[0] == 0) {
         const size_t taken = STORED_EXTENSIONS_HEAD + (tags[1] | (size_t)tags[2] << 8);

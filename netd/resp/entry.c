@@ -35,16 +35,31 @@ static inline uint8_t *reserve_entry(struct buf *out, const struct rec_stored_ev
                                 event->payload.len + event->tags.len + event->extensions.len);
 }
 
+/* The strings of the fields that most events lack. */
+static unsigned count_optional(const struct rec_stored_event *event)
+{
+    return (event->tags.len > 0 ? TAGS_STRINGS : 0) +
+           (extensions_have_schedule(event->extensions) ? SCHEDULE_STRINGS : 0);
+}
+
+static uint8_t *put_optional(uint8_t *p, const struct rec_stored_event *event)
+{
+    struct schedule schedule;
+    if (event->tags.len > 0)
+        p = put_bulk(PUT_TEXT(p, "$4\r\ntags\r\n"), event->tags);
+    if (!extensions_schedule(event->extensions, &schedule))
+        return p;
+    p = put_digits_bulk(PUT_TEXT(p, "$3\r\ndue\r\n"), schedule.due_ms);
+    return put_bulk(PUT_TEXT(p, "$8\r\ndue_name\r\n"), schedule.name);
+}
+
 /* The list of an entry's fields. */
 static inline __attribute__((always_inline)) uint8_t *
 put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
 {
-    struct schedule schedule;
-    const bool is_schedule =
-        event->extensions.len > 0 && extensions_schedule(event->extensions, &schedule);
-    const unsigned further = (in_partition ? PARTITION_STRINGS : 0) +
-                             (event->tags.len > 0 ? TAGS_STRINGS : 0) +
-                             (is_schedule ? SCHEDULE_STRINGS : 0);
+    const bool has_optional = (event->tags.len | event->extensions.len) != 0;
+    const unsigned further =
+        (in_partition ? PARTITION_STRINGS : 0) + (has_optional ? count_optional(event) : 0);
     if (span_equal(event->name, span_of(ENTRY_NAME, sizeof ENTRY_NAME - 1))) {
         p = put_plain(p, further, event->payload);
     } else {
@@ -59,12 +74,7 @@ put_fields(uint8_t *p, bool in_partition, const struct rec_stored_event *event)
     }
     if (in_partition)
         p = put_stream(p, event);
-    if (event->tags.len > 0)
-        p = put_bulk(PUT_TEXT(p, "$4\r\ntags\r\n"), event->tags);
-    if (!is_schedule)
-        return p;
-    p = put_digits_bulk(PUT_TEXT(p, "$3\r\ndue\r\n"), schedule.due_ms);
-    return put_bulk(PUT_TEXT(p, "$8\r\ndue_name\r\n"), schedule.name);
+    return has_optional ? put_optional(p, event) : p;
 }
 
 void reply_entry(struct buf *out, bool in_partition, const struct rec_stored_event *event)

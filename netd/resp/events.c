@@ -64,16 +64,18 @@ static void reply_map(struct buf *out, int proto, bool with_position,
     size_t room = EVENT_FIXED_BYTES_MAX + event->stream.len + event->name.len +
                   event->metadata.len + event->payload.len + event->tags.len +
                   event->extensions.len;
-    const bool is_schedule = extensions_have_schedule(event->extensions);
-    const unsigned pairs = 11u + with_position + (event->tags.len > 0) + 2u * is_schedule;
+    const bool has_optional = (event->tags.len | event->extensions.len) != 0;
+    unsigned pairs = 11u + with_position;
+    if (has_optional)
+        pairs += (event->tags.len > 0) + 2u * extensions_have_schedule(event->extensions);
     uint8_t *start = buf_reserve(out, room);
     uint8_t *p = proto == 3 ? put_event(put_map(start, 3, pairs), 3, event)
                             : put_event(put_map(start, 2, pairs), 2, event);
     if (with_position)
         p = put_position(KEY(p, proto, "8", "position"), stored_event_position(event));
-    if (event->tags.len > 0)
+    if (has_optional && event->tags.len > 0)
         p = put_bulk(KEY(p, proto, "4", "tags"), event->tags);
-    if (is_schedule) {
+    if (has_optional && extensions_have_schedule(event->extensions)) {
         p = put_schedule(KEY(p, proto, "3", "due"), proto, EVENT_FIELD_due, event);
         p = put_schedule(KEY(p, proto, "8", "due_name"), proto, EVENT_FIELD_due_name, event);
     }
