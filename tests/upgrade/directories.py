@@ -41,7 +41,7 @@ def archives(release: Release) -> Iterator[tuple[str, str]]:
 def about(archive: str) -> dict[str, Any]:
     """config, nodes: how to start it. joined: nodes that came later. format: of its data. unacknowledged: ids by the
     key of each group. marks_kept: those of support/marks.py that aren't erased. placed: the replicas' nodes and
-    their zones."""
+    their zones. schedules: how many wait."""
     with tarfile.open(archive) as file:
         return {"format": 1, "joined": [], "unacknowledged": {}} | json.load(file.extractfile("about.ndjson"))
 
@@ -119,6 +119,10 @@ class Directory:
             self.result.expect(node.data_format() == self.about["format"], f"node {node.index} keeps its format")
             if "placed" in self.about:
                 self.result.expect(placement(node) == self.about["placed"], f"node {node.index} moves no replica")
+        if "schedules" in self.about:
+            with self.cluster.nodes[0].client() as client:
+                said = client.ok("INFO", "groups")
+            self.result.expect(b"schedules:waiting=%d," % self.about["schedules"] in said, f"schedules wait: {said}")
         self.drain_groups()
 
     def drain_groups(self) -> None:

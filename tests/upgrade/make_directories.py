@@ -351,6 +351,30 @@ def merged(build: str, port: int, folder: str) -> None:
         maker.pack("merged", answers)
 
 
+def timed(build: str, port: int, folder: str) -> None:
+    """Format 14: schedules, retention, and groups with settings, in snapshots and in the log. The schedules wait for
+    ten years, or have ended."""
+    config = SMALL | {"bucket.count": 1, "segment.compression": False, "deletion.streams": "*"}
+    with Maker(build, port, folder, config=config) as maker:
+        node, questions = maker.cluster.nodes[0], []
+        with node.client() as client:
+            for place in "snapshot", "log":
+                maker.store([["XADD", "filler", "*", "payload", "." * 20_000]] for _ in range(8))
+                for name, delay in ("waiting", 3650 * 86_400_000), ("cancelled", 60_000), ("fired", 0):
+                    client.ok("XADD", f"{name}-{place}", "*", "event_name", "Due", "delay", delay)
+                client.ok("XADD", f"cancelled-{place}", "*", "event_name", "Paid")
+                wait_for("the copy", lambda place=place: client.ok("XLEN", f"fired-{place}") == 2)
+                group = Group(client, "$all", place).create(0, "LEASE", 604_800_000, "MAXDELIVERIES", 3, "BACKOFF", 50,
+                                                            900, "ORDER", "STREAM", "MATCH", f"queue-{place}")
+                maker.store([["XADD", f"queue-{place}", "*", "event_name", "Job"]] for _ in range(4))
+                group.delay(604_800_000, *group.ids("ann", "COUNT", 1))
+                client.ok("XCFGSET", f"queue-{place}", "MAXLEN", 2, "ACKED")
+                questions += [["XGROUP", "CONFIG", "$all", place], ["XINFO", "STREAM", f"queue-{place}"]]
+            answers = [*maker.answers(), *((words, ask(client, words)) for words in questions)]
+        node.kill()
+        maker.pack("timed", answers, schedules=2)
+
+
 def placement(node: ClusterNode) -> list[list[list[object]]]:
     """Of each bucket, the nodes that should hold it, with their zones. The first one should lead."""
     report = wait_for("a report", node.report)
@@ -360,5 +384,5 @@ def placement(node: ClusterNode) -> list[list[list[object]]]:
 
 def make(build: str, port: int, folder: str) -> None:
     for kind in (single, sealed, cluster, long_names, groups, grown, deletions, ordered, zoned, transactions, tagged,
-                 merged):
+                 merged, timed):
         kind(build, port, folder)

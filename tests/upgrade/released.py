@@ -58,4 +58,5 @@ UNRELEASED = [
     Release("format-11", "7f3162e3ff25173a07f1f0c01ed589822c6252dc"),
     Release("format-12", "87bcb6800e3a79b06d2f3ec4f808f990396fc6e2"),
     Release("format-13", "496096d22dcc379ebad2c22aeec4c3b2ef1437f6"),
+    Release("format-14", "617d34053674fc4b9c3cae1db83945d8c54c81c9"),
 ]

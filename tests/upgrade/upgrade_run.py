@@ -18,6 +18,7 @@ import rolling
 import runs
 import tags
 import transactions
+import workers
 import zones
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
 from support.node import build_dir, first_port
@@ -25,10 +26,10 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "transactions",
-         "tags", "runs", "mixed"]
+         "tags", "runs", "workers", "mixed"]
 QUICK_PARTS = PARTS[:2]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
-BEFORE_RUNS = BY_VERSION["0.3.0"]
+BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
 # Its name, the release that it must build, and what it does.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -76,6 +77,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{BEFORE_TAGS.version}/tags", BEFORE_TAGS, tags.run, BEFORE_TAGS)
         case "runs":
             yield case(f"{BEFORE_RUNS.version}/runs", BEFORE_RUNS, runs.run, BEFORE_RUNS)
+        case "workers":
+            yield case(f"{BEFORE_WORKERS.version}/workers", BEFORE_WORKERS, workers.run, BEFORE_WORKERS)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:
