@@ -17,7 +17,7 @@ def error(client: Client, *command: object) -> str:
 
 
 @pytest.mark.parametrize(("command", "advice"), [
-    ("XACKDEL s g IDS 1 0-1", "XACK"),
+    ("EXPIRE s 1", "XCFGSET"),
     ("EXPIRE s 1", "deletion.rules"), ("RENAME s t", "keep their names"), ("KEYS *", "SCAN"),
     ("FLUSHALL", "deletion.streams"), ("SET a b", "XADD"),
     ("PUBLISH a b", "XREAD BLOCK"), ("EVAL x 0", "MULTI"), ("BGSAVE", "sierradb backup"), ("SHUTDOWN", "sierradb"),

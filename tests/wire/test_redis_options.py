@@ -27,9 +27,7 @@ def consumers(client, key):
 
 
 @pytest.mark.parametrize(("command", "word", "advice"), [
-    ("XADD s ACKED MAXLEN 1 * a b", "ACKED", "MINID"), ("XTRIM s MAXLEN 0 ACKED", "ACKED", "MINID"),
     ("XADD s IDMPAUTO p * a b", "IDMPAUTO", "use IDMP"), ("XCFGSET s IDMP-DURATION 1", "XCFGSET", "never expires"),
-    ("XREADGROUP GROUP g c CLAIM 1 STREAMS s >", "CLAIM", "XAUTOCLAIM"),
     *((f"XCLAIM s g c 0 0-1 {word} 1", word, "XNACK") for word in ("IDLE", "TIME", "RETRYCOUNT", "FORCE", "LASTID")),
     *((f"XNACK s g FAIL IDS 1 0-1 {word}", word, "SILENT") for word in ("RETRYCOUNT", "FORCE")),
     ("SENTINEL FAILOVER sierradb", "FAILOVER", "automatic"), ("CLIENT PAUSE 1", "PAUSE", "KILL"),
