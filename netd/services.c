@@ -23,7 +23,6 @@ struct clock_reading services_read_clocks(const struct services *services)
 
 uint64_t services_time_ms(const struct services *services)
 {
-    const struct clock_reading now = services_read_clocks(services);
-    const uint64_t time_ns = node_clock_time_ns(router_clock(services->router), now);
-    return (time_ns != 0 ? time_ns : now.wall_ns) / POSITIONS_PER_MS;
+    return node_clock_now_ns(router_clock(services->router), services_read_clocks(services)) /
+           POSITIONS_PER_MS;
 }

@@ -63,7 +63,7 @@ static inline uint64_t services_wall_ms(const struct services *services)
 
 /* This machine's clocks, for the router's. */
 struct clock_reading services_read_clocks(const struct services *services);
-/* The time that most nodes' clocks have reached; this node's, while that isn't known. */
+/* This node's clock, unless most nodes' clocks prove it wrong (node_clock_now_ns). */
 uint64_t services_time_ms(const struct services *services);
 
 /* From a refilled buffer. */

@@ -45,8 +45,8 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
         groups_on_pass(&bucket->consumers, &msg->u.group_pass);
         break;
     case TAG_cluster_time:
-        bucket->writer.cluster_time = (struct cluster_time){msg->u.cluster_time.time_ms,
-                                                            bucket->env->ops->now_ns(bucket->env)};
+        bucket->env->core.cluster_time = (struct cluster_time){
+            msg->u.cluster_time.time_ms, bucket->env->ops->now_ns(bucket->env)};
         break;
     case TAG_shown:
         bucket->events.counts.reads += msg->u.shown.count;

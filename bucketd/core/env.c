@@ -1,5 +1,9 @@
-/* What the core adds to its environment: the list of running jobs, and `reached` in replies. */
+/* What the core adds to its environment: the list of running jobs, `reached` in replies, and the
+ * cluster's time. */
 #include "bucketd/core/env.h"
+
+/* More than any message is delayed. */
+#define CLOCK_ERROR_MS_MAX 10000U
 
 static void on_done(struct job *job);
 static void tell(struct env *env, uint32_t link, struct buf *out);
@@ -88,4 +92,20 @@ static void tell(struct env *env, uint32_t link, struct buf *out)
     env->core.told_link = link;
     env->core.told = *env->core.reached;
     msg_pack_reached(out, &(struct msg_reached){.position = env->core.told});
+}
+
+uint64_t env_cluster_time_ms(const struct env *env, uint64_t now_ns)
+{
+    const struct cluster_time *told = &env->core.cluster_time;
+    return told->time_ms != 0 ? told->time_ms + ((now_ns - told->at_ns) / NS_PER_MS) : 0;
+}
+
+uint64_t env_time_ms(struct env *env)
+{
+    const uint64_t clock_ms = env->ops->clock_ms(env);
+    if (env->core.cluster_time.time_ms == 0)
+        return clock_ms;
+    const uint64_t time_ms = env_cluster_time_ms(env, env->ops->now_ns(env));
+    return max_u64(clock_ms, time_ms) - min_u64(clock_ms, time_ms) > CLOCK_ERROR_MS_MAX ? time_ms
+                                                                                        : clock_ms;
 }

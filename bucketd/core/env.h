@@ -130,6 +130,10 @@ struct env_core {
     /* What was told last. Answers to one link mostly follow one another. */
     uint64_t told;
     uint32_t told_link;
+    /* What the clocks of a majority of the nodes had reached, and when; 0: it wasn't told. */
+    struct cluster_time {
+        uint64_t time_ms, at_ns;
+    } cluster_time;
 };
 
 struct env {
@@ -138,6 +142,11 @@ struct env {
     const struct log *log;
     struct env_core core;
 };
+
+/* That time, now. It is low by the delay of the messages that have told it. 0: not known. */
+uint64_t env_cluster_time_ms(const struct env *env, uint64_t now_ns);
+/* For timers: this machine's clock, or the cluster's time where that proves it wrong. */
+uint64_t env_time_ms(struct env *env);
 
 struct env_ops {
     /* Monotonic time in nanoseconds; drives timers only. Jobs may ask for it, too. */

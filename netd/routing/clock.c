@@ -64,6 +64,14 @@ uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now)
                    time_at(clock->latest_ns, now.monotonic_ns));
 }
 
+uint64_t node_clock_now_ns(struct node_clock *clock, struct clock_reading now)
+{
+    const uint64_t time_ns = node_clock_time_ns(clock, now);
+    if (time_ns == 0)
+        return now.wall_ns;
+    return min_u64(max_u64(now.wall_ns, time_ns), time_ns + delay_ns_max(clock));
+}
+
 uint64_t node_clock_propose(struct node_clock *clock, struct lane lane, uint64_t count,
                             struct clock_reading now)
 {

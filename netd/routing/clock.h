@@ -54,6 +54,9 @@ void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock
 /* The latest time that the wall clocks of a majority have reached. A clock that was never heard,
  * or is beyond the year 2200, counts as 0. */
 uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now);
+/* That time is low by as much as the others' gossip was delayed. This is this node's own clock as
+ * far as such a delay explains it, so a wait that counts from here isn't cut short. */
+uint64_t node_clock_now_ns(struct node_clock *clock, struct clock_reading now);
 /* The position for the first of `count` events. The clock moves to the last one's. */
 uint64_t node_clock_propose(struct node_clock *clock, struct lane lane, uint64_t count,
                             struct clock_reading now);

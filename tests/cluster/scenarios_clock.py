@@ -4,7 +4,7 @@ import time
 
 from checker import SECOND
 from history import now
-from nodes import BUCKETS
+from nodes import BUCKETS, wait_for
 from scenario import scenario
 from trial import Direct
 from workload import ACTIVE, KEYS
@@ -89,6 +89,33 @@ def clock_fast(trial):
     trial.wait_progress("with a node in a hurry")
     trial.run_for(trial.rounds(4.0, 60.0))
     end_jumps(trial, start, "clock fast")
+
+
+@scenario(clocks=True)
+def clock_schedules(trial):
+    """Each node's clock is an hour wrong in turn: schedules come neither early nor an hour late"""
+    cluster = trial.cluster
+    for node, offset in zip(cluster.nodes, ("+3600", "-3600", "+3600")):
+        trial.fault(f"clock of node {node.index} {offset}")
+        node.clock.set(offset)
+        trial.wait_progress(f"with the clock of node {node.index} at {offset}")
+        due = {}
+        for other in cluster.nodes:
+            with other.client() as client:
+                for stream in (f"deadline-{node.index}-{other.index}-{number}" for number in range(16)):
+                    due[stream] = time.monotonic() + 2
+                    client.ok("XADD", stream, "*", "event_name", "Due", "delay", 2000)
+        with node.client() as client:
+            def note_copies():
+                for stream in [stream for stream in due if client.ok("XLEN", stream) > 1]:
+                    early = due.pop(stream) - time.monotonic()
+                    trial.expect(early < 0.1, f"{stream} came {early:.2f} s early")
+                return not due
+            wait_for("all schedules have come", note_copies)
+        node.clock.set("+0")
+        wait_for("the clocks agree", lambda: all("clock" not in each.cli("cluster", "status", "-d", each.dir).stdout
+                                                 for each in cluster.nodes), every=0.2)
+    trial.expect(not trial.refusals(), f"clients saw errors: {trial.refusals()}")
 
 
 def end_jumps(trial, start, label):

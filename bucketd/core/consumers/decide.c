@@ -43,7 +43,7 @@ enum err task_decide(struct group_task *task)
     decision->req = task->req;
     decision->known = &task->known;
     decision->now_ns = now_of(events);
-    decision->clock_ms = events->env->ops->clock_ms(events->env);
+    decision->clock_ms = env_time_ms(events->env);
     err = ask_rules(task, groups, group);
     if (err != ERR_OK) {
         request_fail(events->env, task->request.link, task->req->req_id, ERR_READ,

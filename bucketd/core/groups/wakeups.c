@@ -283,7 +283,7 @@ static uint64_t find_due_ns(struct wakeup *wakeup, uint64_t now_ns)
     const bool has_room = wakeup->is_limited && group->pending < wakeup->pending;
     if (has_room || wakeup->news_idx > wakeup->seen_idx || wakeup->due_ns <= now_ns)
         return now_ns;
-    const uint64_t clock_ms = wakeups->env->ops->clock_ms(wakeups->env);
+    const uint64_t clock_ms = env_time_ms(wakeups->env);
     const struct read_terms terms =
         rules_terms(wakeups->settings, wakeups->groups, group, 0, now_ns, clock_ms);
     const uint64_t due_ns = min_u64(wakeup->due_ns, rules_free_ns(&terms, group));

@@ -15,16 +15,14 @@
 /* The clock may be set meanwhile. */
 #define SLEEP_MS_MAX 60000U
 
-uint64_t firing_time_ms(const struct writer *writer, uint64_t now_ns)
+/* By which timers are due; 0: not known yet. */
+static uint64_t firing_time_ms(const struct writer *writer, uint64_t now_ns)
 {
     struct env *env = writer->events->env;
-    const struct cluster_time *told = &writer->cluster_time;
-    const uint64_t clock_ms = env->ops->clock_ms(env);
-    if (raft_is_alone(writer->events->raft) && told->time_ms == 0)
-        return clock_ms;
-    if (told->time_ms == 0)
-        return 0;
-    return min_u64(clock_ms, told->time_ms + ((now_ns - told->at_ns) / NS_PER_MS) + TOLD_LATE_MS);
+    const uint64_t cluster_ms = env_cluster_time_ms(env, now_ns);
+    if (cluster_ms == 0)
+        return raft_is_alone(writer->events->raft) ? env_time_ms(env) : 0;
+    return min_u64(env_time_ms(env), cluster_ms + TOLD_LATE_MS);
 }
 
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count)

@@ -41,11 +41,6 @@ struct firing {
     uint64_t rest_until_ns, warn_at_ns;
 };
 
-/* What the clocks of a majority of the nodes had reached, and when that was; 0: it wasn't told. */
-struct cluster_time {
-    uint64_t time_ms, at_ns;
-};
-
 struct writer {
     struct events *events;
     struct consumers *consumers;
@@ -54,7 +49,6 @@ struct writer {
     struct expiry expiry;
     uint64_t timers_max, timers_per_turn;
     struct firing schedules, ages;
-    struct cluster_time cluster_time;
     struct buf copy; /* of the schedule that fires */
 };
 
@@ -152,9 +146,6 @@ enum err expiry_store(struct writer *writer, uint32_t partition, struct span del
                       struct span rule) MUST_CHECK;
 
 /* --- firing.c --- */
-/* The time that timers go by: this node's clock, unless that is ahead of most others. 0: in a
- * cluster, it isn't known yet. */
-uint64_t firing_time_ms(const struct writer *writer, uint64_t now_ns);
 /* False: the request is failed, because the bucket can't take so many further timers. */
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count);
 /* Deals with a timer that is due: it ends, or is set for later. Adds the bytes that it has written.

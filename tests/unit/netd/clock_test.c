@@ -150,6 +150,21 @@ START_TEST(skews_are_measured_against_the_time)
 }
 END_TEST
 
+START_TEST(a_wait_counts_from_the_own_clock_unless_that_is_wrong)
+{
+    const uint64_t heard = TRUE_TIME - (SECOND / 2);
+    config.node.count = 3;
+    ck_assert_uint_eq(node_clock_now_ns(&own, at(TRUE_TIME)), TRUE_TIME);
+    for (uint32_t node = 1; node < 3; node++)
+        node_clock_hear(&own, node, heard, UPTIME);
+    ck_assert_uint_eq(node_clock_time_ns(&own, at(TRUE_TIME)), heard);
+    ck_assert_uint_eq(node_clock_now_ns(&own, at(TRUE_TIME)), TRUE_TIME);
+    ck_assert_uint_eq(node_clock_now_ns(&own, at(TRUE_TIME - YEAR)), heard);
+    ck_assert_uint_eq(node_clock_now_ns(&own, at(TRUE_TIME + YEAR)),
+                      heard + (config.heartbeat.timeout_ms * (SECOND / 1000)));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("clock");
@@ -161,5 +176,6 @@ int main(void)
     tcase_add_loop_test(tcase, two_clocks_that_are_wrong_in_turn_are_no_majority, 0, 2);
     tcase_add_test(tcase, removed_nodes_do_not_count);
     tcase_add_test(tcase, skews_are_measured_against_the_time);
+    tcase_add_test(tcase, a_wait_counts_from_the_own_clock_unless_that_is_wrong);
     return run_case(tcase);
 }
