@@ -170,7 +170,7 @@ static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
     };
     if (tags_len >= STORED_EXTENSIONS_HEAD && tags[0] == 0) {
         const size_t taken = STORED_EXTENSIONS_HEAD + (tags[1] | (size_t)tags[2] << 8);
-        if (taken > tags_len)
+        if (taken > tags_len || taken == STORED_EXTENSIONS_HEAD)
             return ERR_TRUNCATED;
         ret_event->extensions =
             span_of(tags + STORED_EXTENSIONS_HEAD, taken - STORED_EXTENSIONS_HEAD);

@@ -72,7 +72,7 @@ static bool find_chain(const struct choice *choice, uint32_t bucket, uint64_t id
     char dir[4096];
     (void)snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, choice->source->dir, bucket);
     struct disk *disk = disk_read_open(dir);
-    struct entry_head head = {0};
+    struct entry_head head = {.kind = ENTRY_NOOP};
     bool is_passed = false;
     for (uint64_t segment = choice->segments; segment > 0 && !is_passed; segment--) {
         struct entries entries;

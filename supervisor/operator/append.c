@@ -437,8 +437,8 @@ static bool warn(const struct append *append)
         schedules_warn(&append->schedules, &text);
     if (append->untyped > 0)
         buf_printf(&text,
-                   "sierradb: warning: %lu line%s with event_name among fields that XADD refuses "
-                   "here stored with the type $entry and no tags. Beside event_name, XADD takes "
+                   "sierradb: warning: %lu line%s with event_name among other fields stored with "
+                   "the type $entry and no tags. Beside event_name, an import takes "
                    "payload, metadata, timestamp in milliseconds, and tags\n",
                    append->untyped, append->untyped == 1 ? "" : "s");
     if (append->old_lines > 0)

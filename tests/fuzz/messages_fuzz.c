@@ -82,6 +82,7 @@ static void read_stored_events(struct span list)
         check_span(event.metadata, list);
         check_span(event.payload, list);
         check_span(event.tags, list);
+        check_span(event.extensions, list);
         packed.len = 0;
         rec_pack_stored_event(&packed, &event);
         /* A position of 0 is none, and is left out. So is a count behind it, and one that fits

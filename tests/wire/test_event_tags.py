@@ -142,7 +142,7 @@ def test_tags_are_given_once(client: Client, name: str) -> None:
     assert client.cmd("EAPPEND", name, "Joined", "TAGS", "a", "tags", "b").text == "INVALIDARG tags already specified"
     assert "expected tags" in client.cmd("EAPPEND", name, "Joined", "TAGS").text
     assert client.cmd(*xadd(name, "a", "tags", "b")).text.startswith(
-        "ERR an event's fields are event_name, payload, metadata, timestamp and tags, each once: got "
+        "ERR an event's fields are event_name, payload, metadata, timestamp, tags and delay or due, each once: got "
     )
 
 

@@ -193,7 +193,9 @@ void replica_start(struct replica *replica)
     shelf_clear(&replica->shelf);
     process->config.shelf = &replica->shelf;
     process->config.timers_per_turn = 1;
+#ifdef PLANTED_BUGS
     process->config.planted = machine->world->options.plant;
+#endif
     const struct relay_ops ops = {.ctx = replica,
                                   .netd_outbox = netd_outbox,
                                   .on_peer = on_peer,

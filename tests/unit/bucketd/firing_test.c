@@ -128,7 +128,7 @@ START_TEST(max_age_pauses_after_the_clock_has_jumped)
     let_pass(run, DAY_NS - HOUR_NS);
     check_stream(run, "s", 0, "e");
     let_pass(run, 3 * HOUR_NS);
-    ck_assert_str_eq(read_stream(run, "s").events, "");
+    ck_assert_int_eq(read_stream(run, "s").events[0], 0);
     bucket_run_free(run);
 }
 END_TEST

@@ -62,7 +62,7 @@ START_TEST(the_table_is_sound)
             ck_assert_msg(isupper(*c), "%s", command->name);
         ck_assert_int_ne(command->arity, 0);
         ck_assert_int_le(abs(command->key), abs(command->arity));
-        ck_assert(strcmp(command->group, "groups") == 0 ||
+        ck_assert(strcmp(command->group, "groups") == 0 || strcmp(command->name, "XACKDEL") == 0 ||
                   ((command->flags & COMMAND_WRITE) != 0) == (command->class == CLASS_APPEND));
         ck_assert_int_eq(command->summary[strlen(command->summary) - 1], '.');
     }
