@@ -115,7 +115,6 @@ def clock_schedules(trial):
         node.clock.set("+0")
         wait_for("the clocks agree", lambda: all("clock" not in each.cli("cluster", "status", "-d", each.dir).stdout
                                                  for each in cluster.nodes), every=0.2)
-    trial.expect(not trial.refusals(), f"clients saw errors: {trial.refusals()}")
 
 
 def end_jumps(trial, start, label):

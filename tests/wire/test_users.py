@@ -185,6 +185,10 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "DEL": ["S", "order-1 S", "{K}S", "order-1"],
         "UNLINK": ["S"],
         "XTRIM": ["S MAXLEN 0", "order-1 MINID 1"],
+        "XDELEX": ["S IDS 1 0-1", "order-1 ACKED IDS 1 0-1"],
+        "XACKDEL": ["S g IDS 1 0-1"],
+        "XCFGSET": ["S MAXLEN 1", "order-1 MAXAGE 1"],
+        "ELEADER": ["S"],
     }
     plain = [
         "PING", "ECHO", "HELLO", "AUTH", "SELECT", "MULTI", "DISCARD", "UNWATCH", "EXEC", "CLIENT", "COMMAND",

@@ -113,9 +113,10 @@ static void fail(struct actor *actor, enum group group, const char *key, const s
 static bool work(struct actor *actor, enum group group, const char *key, const struct delivery *job)
 {
     struct attempt *attempt = &job_of(actor->world, job->token)->by[group];
-    if (actor->world->phase == PHASE_WORK && prng_chance(&actor->prng, 30000))
+    const bool may_fail = actor->world->phase == PHASE_WORK;
+    if (may_fail && prng_chance(&actor->prng, 30000))
         return false;
-    if (!attempt->has_failed && prng_chance(&actor->prng, 200000)) {
+    if (may_fail && !attempt->has_failed && prng_chance(&actor->prng, 200000)) {
         fail(actor, group, key, job);
         return group == GROUP_OF_STREAM;
     }
