@@ -37,3 +37,20 @@ unsigned utf8_control_len(const uint8_t *at, const uint8_t *end)
         return 1;
     return *at == 0xc2 && at + 1 < end && at[1] < 0xa0 ? 2 : 0;
 }
+
+void utf8_put_visible(struct buf *out, struct span bytes)
+{
+    bool is_utf8 = text_is_utf8(bytes);
+    for (const uint8_t *p = bytes.ptr, *end = bytes.ptr + bytes.len; p < end;) {
+        unsigned control = utf8_control_len(p, end);
+        unsigned hidden = control > 0 ? control : *p >= 0x80 && !is_utf8;
+        if (*p == '\n')
+            buf_printf(out, "\\n");
+        else if (hidden == 0)
+            buf_append(out, p, 1);
+        else
+            for (unsigned i = 0; i < hidden; i++)
+                buf_printf(out, "\\x%02x", p[i]);
+        p += hidden > 0 ? hidden : 1;
+    }
+}

@@ -3,6 +3,7 @@ proto_lib = static_library('proto', 'clues.c', 'cursor.c', 'extensions.c', 'faul
   include_directories: root, dependencies: [msgpack, xxhash], link_with: common_lib)
 link_lib = static_library('link', 'link.c', 'child.c', 'shelf_map.c', 'stream.c', 'turns.c',
   include_directories: root, dependencies: [uv, nng], link_with: [proto_lib, common_lib])
-# A Redis client, for the operator's commands.
-resp_client_lib = static_library('resp_client', 'resp_client.c',
+# A Redis client, for the operator's commands and the console.
+resp_client_lib = static_library('resp_client', 'resp_client.c', 'client/commands.c', 'client/push.c',
+  'client/scan_reply.c',
   include_directories: root, dependencies: [ssl, crypto], link_with: [proto_lib, common_lib])

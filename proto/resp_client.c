@@ -8,6 +8,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/time.h>
@@ -31,12 +32,17 @@ static BIO *new_bio(struct resp_client *client);
 
 int resp_client_open(struct resp_client *client, const char *address)
 {
+    return resp_client_open_within(client, address, 0);
+}
+
+int resp_client_open_within(struct resp_client *client, const char *address, unsigned timeout_ms)
+{
     struct sockaddr_storage to;
     socklen_t len;
     *client = (struct resp_client){.fd = -1};
     if (!address_parse(address, &to, &len))
         return EINVAL;
-    return connect_to(client, (struct sockaddr *)&to, len, 0);
+    return connect_to(client, (struct sockaddr *)&to, len, timeout_ms);
 }
 
 static int connect_to(struct resp_client *client, const struct sockaddr *to, socklen_t len,
@@ -164,6 +170,12 @@ static struct span unread(const struct resp_client *client)
 bool resp_client_has_reply(struct resp_client *client)
 {
     return client->in.len > client->used && resp_end_find(&client->end, unread(client)) == ERR_OK;
+}
+
+bool resp_client_wait(struct resp_client *client, int timeout_ms)
+{
+    return client->in.len > client->used || (client->tls != NULL && SSL_pending(client->tls) > 0) ||
+           poll(&(struct pollfd){.fd = client->fd, .events = POLLIN}, 1, timeout_ms) != 0;
 }
 
 enum err resp_client_read(struct resp_client *client, struct span *ret_reply)

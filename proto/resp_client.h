@@ -27,6 +27,8 @@ struct resp_server {
 
 /* address: IP:PORT. Returns 0, or the errno of what went wrong. */
 int resp_client_open(struct resp_client *client, const char *address);
+/* The same, and connecting, reading and writing fail after timeout_ms. */
+int resp_client_open_within(struct resp_client *client, const char *address, unsigned timeout_ms);
 /* Each step may take timeout_ms. *why says what went wrong. ERR_DOWN: it may work later. */
 enum err resp_client_reach(struct resp_client *client, const struct resp_server *server,
                            unsigned timeout_ms, struct buf *why) MUST_CHECK;
@@ -42,6 +44,8 @@ void resp_command_add(struct buf *out, struct span arg);
 bool resp_client_send(struct resp_client *client, struct span commands);
 /* The next reply is here in full: reading it won't wait. */
 bool resp_client_has_reply(struct resp_client *client);
+/* Waits until a part of it is here, or the connection has ended. False: not within timeout_ms. */
+bool resp_client_wait(struct resp_client *client, int timeout_ms);
 /* Waits for the next reply, which is valid until the next call. ERR_DOWN: the connection has ended,
  * or the time is over; ERR_PROTOCOL: what came is no reply. */
 enum err resp_client_read(struct resp_client *client, struct span *ret_reply) MUST_CHECK;

@@ -11,6 +11,7 @@ import re
 ROOMS = {
     "common": "",
     "proto": "",
+    "proto/client": "",
 
     "netd/resp": "",
     "netd/env": "",
@@ -69,14 +70,15 @@ ROOMS = {
     "supervisor/node": "bucketd/core/log/format.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
                         " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h",
-    "supervisor/operator": "supervisor/node supervisor/files",
+    "supervisor/operator": "supervisor/node supervisor/files proto/client",
+    "supervisor/client": "supervisor/operator proto/client",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
                          " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
-    "webd": "supervisor/operator netd/tls/certificate.h",
+    "webd": "proto/client supervisor/operator netd/tls/certificate.h",
 
-    "supervisor": "supervisor/node supervisor/operator supervisor/files supervisor/backup netd/tls/certificate.h"
-                  " netd/clients/users_file.h netd/commands/act_table.h netd/users",
+    "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"
+                  " netd/tls/certificate.h netd/clients/users_file.h netd/commands/act_table.h netd/users",
 }
 
 

@@ -101,9 +101,9 @@ enum MHD_Result health_live(struct MHD_Connection *connection, const struct conf
     if (!alive)
         return answer_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
                            span_str("the supervisor doesn't answer\n"));
-    redisContext *netd = netd_open(config, &(struct login){0}, HEALTH_S_MAX, error, &refused);
+    struct resp_client *netd = netd_open(config, &(struct login){0}, HEALTH_S_MAX, error, &refused);
     if (netd != NULL)
-        redisFree(netd);
+        netd_close(netd);
     return netd != NULL ? answer_text(connection, MHD_HTTP_OK, span_str("ok\n"))
                         : answer_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
                                       span_str("netd doesn't answer\n"));

@@ -80,7 +80,7 @@ static const char *token_of(const struct webd *webd, struct MHD_Connection *conn
 static bool find_login(struct webd *webd, struct MHD_Connection *connection,
                        struct login *ret_login);
 static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connection);
-static redisContext *dial(struct webd *webd, struct MHD_Connection *connection,
+static struct resp_client *dial(struct webd *webd, struct MHD_Connection *connection,
                           const struct login *login, enum MHD_Result *ret_answered);
 
 int main(int argc, char **argv)
@@ -235,18 +235,18 @@ static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *conne
         return answer_state(webd, connection, of_past);
     char error[256];
     bool refused, sees_node = login->sees_node;
-    redisContext *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
+    struct resp_client *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
     if (refused)
         return log_out(webd, connection);
-    redisReply *reply =
-        netd != NULL && !login_is_blind(login) ? redisCommand(netd, "ECLUSTER") : NULL;
-    if (reply != NULL) { /* else it is as it was: who looks may want to know why */
-        sees_node = reply->type != REDIS_REPLY_ERROR;
+    struct span reply;
+    /* Without a reply it is as it was: who looks may want to know why. */
+    if (netd != NULL && !login_is_blind(login) &&
+        client_ask(netd, (struct span[]){span_str("ECLUSTER")}, 1, &reply)) {
+        sees_node = client_error_of(reply).len == 0;
         sessions_set_sight(&webd->sessions, token_of(webd, connection), sees_node);
-        freeReplyObject(reply);
     }
     if (netd != NULL)
-        redisFree(netd);
+        netd_close(netd);
     return sees_node ? answer_state(webd, connection, of_past)
                      : answer_json(connection, MHD_HTTP_OK,
                                    json_pack("{s:b, s:s, s:s}", "login", 1, "user", login->user,
@@ -273,13 +273,13 @@ static enum MHD_Result get_positions(struct webd *webd, struct MHD_Connection *c
 {
     enum MHD_Result result;
     bool on;
-    redisContext *netd = dial(webd, connection, login, &result);
+    struct resp_client *netd = dial(webd, connection, login, &result);
     if (netd == NULL)
         return result;
     result = netd_ask_positions(netd, &on)
                  ? answer_json(connection, MHD_HTTP_OK, json_pack("{s:b}", "on", on), NULL)
                  : answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "netd doesn't answer");
-    redisFree(netd);
+    netd_close(netd);
     return result;
 }
 
@@ -295,7 +295,7 @@ static enum MHD_Result get_follow(struct webd *webd, struct MHD_Connection *conn
         (strcasecmp(name, "ESUB") != 0 && strcasecmp(name, "EPSUB") != 0)) {
         result = answer_error(connection, MHD_HTTP_BAD_REQUEST, "expected ESUB or EPSUB");
     } else {
-        redisContext *netd = dial(webd, connection, login, &result);
+        struct resp_client *netd = dial(webd, connection, login, &result);
         if (netd != NULL)
             result = follow(connection, netd, command);
     }
@@ -314,7 +314,7 @@ static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connec
         return answer_error(connection, MHD_HTTP_BAD_REQUEST,
                             "expected an event, and of payload, metadata or tags");
     enum MHD_Result result;
-    redisContext *netd = dial(webd, connection, login, &result);
+    struct resp_client *netd = dial(webd, connection, login, &result);
     if (netd == NULL)
         return result;
     size_t len;
@@ -322,7 +322,7 @@ static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connec
     result = text != NULL ? answer_bytes(connection, MHD_HTTP_OK, "application/octet-stream", text,
                                          len, NULL)
                           : answer_error(connection, MHD_HTTP_NOT_FOUND, "there is no such event");
-    redisFree(netd);
+    netd_close(netd);
     return result;
 }
 
@@ -375,11 +375,11 @@ static enum MHD_Result post_login(struct webd *webd, struct MHD_Connection *conn
                             "own machine, as http://localhost");
     char error[256];
     bool refused;
-    redisContext *netd = netd_open(webd->config, &login, NETD_S_MAX, error, &refused);
+    struct resp_client *netd = netd_open(webd->config, &login, NETD_S_MAX, error, &refused);
     if (netd == NULL)
         return answer_error(connection, refused ? MHD_HTTP_FORBIDDEN : MHD_HTTP_SERVICE_UNAVAILABLE,
                             error);
-    redisFree(netd);
+    netd_close(netd);
     char token[SESSION_TOKEN_LEN], cookie[160];
     sessions_add(&webd->sessions, &login, token);
     snprintf(cookie, sizeof cookie, "%s=%s; Path=/; HttpOnly; SameSite=Strict%s", webd->cookie,
@@ -406,21 +406,20 @@ static enum MHD_Result post_run(struct webd *webd, struct MHD_Connection *connec
             return answer_error(connection, MHD_HTTP_BAD_REQUEST,
                                 "AUTH, HELLO and RESET aren't taken here: log in as another user");
     enum MHD_Result result;
-    redisContext *netd = dial(webd, connection, login, &result);
+    struct resp_client *netd = dial(webd, connection, login, &result);
     if (netd == NULL)
         return result;
     for (size_t i = 0; i < count; i++)
         netd_send(netd, single ? json : json_array_get(json, i));
     json_t *replies = json_array();
     for (size_t i = 0; i < count; i++) {
-        redisReply *reply = netd_receive(netd);
+        struct span reply;
         size_t bytes_max = single && netd_is_info(json) ? SIZE_MAX : TEXT_BYTES_MAX;
-        json_array_append_new(replies, reply != NULL
+        json_array_append_new(replies, netd_receive(netd, &reply)
                                            ? netd_reply_json(reply, bytes_max)
                                            : json_pack("{s:s}", "error", "no answer within 5 s"));
-        freeReplyObject(reply);
     }
-    redisFree(netd);
+    netd_close(netd);
     json_t *answer = single ? json_incref(json_array_get(replies, 0)) : json_incref(replies);
     json_decref(replies);
     return answer_json(connection, MHD_HTTP_OK, answer, NULL);
@@ -449,12 +448,12 @@ static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connect
 }
 
 /* NULL: the browser has got an answer. */
-static redisContext *dial(struct webd *webd, struct MHD_Connection *connection,
+static struct resp_client *dial(struct webd *webd, struct MHD_Connection *connection,
                           const struct login *login, enum MHD_Result *ret_answered)
 {
     char error[256];
     bool refused;
-    redisContext *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
+    struct resp_client *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
     if (netd == NULL)
         *ret_answered = refused ? log_out(webd, connection)
                                 : answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, error);

@@ -10,6 +10,6 @@ web_pages = custom_target('web-pages',
   command: [find_program('embed.py'), '@OUTPUT@', '@INPUT@'])
 webd = executable('sierradb-webd', 'main.c', 'answer.c', 'follow.c', 'gate.c', 'health.c', 'netd.c', 'renewal.c',
   'past.c', 'sampler.c', 'sessions.c', web_pages,
-  include_directories: root, dependencies: [uv, threads, jansson, hiredis, microhttpd, crypto, isal],
-  link_with: [certificate_lib, operator_lib, link_lib, proto_lib, common_lib],
+  include_directories: root, dependencies: [uv, threads, jansson, microhttpd, crypto, isal],
+  link_with: [certificate_lib, operator_lib, resp_client_lib, link_lib, proto_lib, common_lib],
   install: true, install_dir: get_option('libexecdir') / 'sierradb')

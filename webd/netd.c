@@ -1,7 +1,6 @@
 /* Commands for netd, and its replies as JSON. */
 #include "webd/netd.h"
 
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,78 +10,74 @@
 
 #define ARGUMENTS_MAX 64u
 
-static redisContext *connect_netd(const struct config *config, int seconds_max,
-                                  char ret_error[static 256]);
-static redisReply *greet(redisContext *netd, const struct login *login);
+static bool connect_netd(struct resp_client *netd, const struct config *config, int seconds_max,
+                         char ret_error[static 256]);
+static json_t *take_json(struct span *rest, size_t bytes_max);
 static json_t *text_json(const char *text, size_t len, size_t bytes_max);
 static json_t *hex_json(const char *text, size_t len, size_t bytes_max);
 
-redisContext *netd_open(const struct config *config, const struct login *login, int seconds_max,
-                        char ret_error[static 256], bool *ret_refused)
+struct resp_client *netd_open(const struct config *config, const struct login *login,
+                              int seconds_max, char ret_error[static 256], bool *ret_refused)
 {
+    struct resp_client *netd = calloc(1, sizeof *netd);
+    ASSERT(netd != NULL);
     *ret_refused = false;
-    redisContext *netd = connect_netd(config, seconds_max, ret_error);
-    if (netd == NULL)
+    if (!connect_netd(netd, config, seconds_max, ret_error)) {
+        free(netd);
         return NULL;
-    redisReply *reply = greet(netd, login);
+    }
+    const char *user = login->user[0] != '\0' ? login->user : NULL;
+    struct span reply;
+    bool answered = client_log_in(netd, 2, (struct client_login){user, login->password}, &reply);
+    struct span error = answered ? client_error_of(reply) : span_str("netd doesn't answer");
     /* Who gives no login may be refused here: each command will say so. */
-    bool open = reply != NULL && (reply->type != REDIS_REPLY_ERROR || login->user[0] == '\0');
-    *ret_refused = reply != NULL && !open && strncmp(reply->str, "WRONGPASS", 9) == 0;
-    if (!open)
-        snprintf(ret_error, 256, "%s", reply != NULL ? reply->str : "netd doesn't answer");
-    freeReplyObject(reply);
-    if (open)
+    if (answered && (error.len == 0 || user == NULL))
         return netd;
-    redisFree(netd);
+    *ret_refused = answered && client_error_is(reply, "WRONGPASS");
+    snprintf(ret_error, 256, "%.*s", (int)error.len, (const char *)error.ptr);
+    netd_close(netd);
     return NULL;
 }
 
-static redisContext *connect_netd(const struct config *config, int seconds_max,
-                                  char ret_error[static 256])
+static bool connect_netd(struct resp_client *netd, const struct config *config, int seconds_max,
+                         char ret_error[static 256])
 {
     struct sockaddr_storage address;
     socklen_t len;
-    char host[ADDRESS_TEXT_LEN];
-    struct timeval limit = {.tv_sec = seconds_max};
+    char host[ADDRESS_TEXT_LEN], target[ADDRESS_TEXT_LEN];
     ASSERT(address_parse(config->network.client_address, &address, &len));
-    bool v6 = address.ss_family == AF_INET6;
-    int port = ntohs(v6 ? ((struct sockaddr_in6 *)&address)->sin6_port
-                        : ((struct sockaddr_in *)&address)->sin_port);
+    uint16_t port = address_port(config->network.client_address);
     address_print((struct sockaddr *)&address, false, host);
     /* All addresses of the machine, [::] with or without those of IPv4. */
-    bool any = strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
+    bool any = address_is_any(config->network.client_address);
     const char *const hosts[] = {any ? "127.0.0.1" : host, any ? "::1" : NULL};
     for (unsigned i = 0; i < 2 && hosts[i] != NULL; i++) {
-        redisContext *netd = redisConnectWithTimeout(hosts[i], port, limit);
-        if (netd != NULL && netd->err == 0 && redisSetTimeout(netd, limit) == REDIS_OK)
-            return netd;
-        if (netd != NULL)
-            redisFree(netd);
+        address_join(hosts[i], port, target);
+        if (resp_client_open_within(netd, target, (unsigned)seconds_max * 1000) == 0)
+            return true;
     }
     snprintf(ret_error, 256, "netd doesn't answer on %s port %d", hosts[0], port);
-    return NULL;
+    return false;
 }
 
-/* Whatever network.default_protocol is, hiredis gets the one that each of its versions reads. */
-static redisReply *greet(redisContext *netd, const struct login *login)
+void netd_close(struct resp_client *netd)
 {
-    return login->user[0] == '\0'
-               ? redisCommand(netd, "HELLO 2")
-               : redisCommand(netd, "HELLO 2 AUTH %s %s", login->user, login->password);
+    resp_client_close(netd);
+    free(netd);
 }
 
 bool netd_is_open(const struct config *config)
 {
     char error[256];
     bool refused;
-    redisContext *netd = netd_open(config, &(struct login){0}, NETD_S_MAX, error, &refused);
-    redisReply *reply = netd != NULL ? redisCommand(netd, "ACL WHOAMI") : NULL;
+    struct span reply;
+    struct resp_client *netd = netd_open(config, &(struct login){0}, NETD_S_MAX, error, &refused);
+    if (netd == NULL)
+        return false;
     /* Who may not even ask this is somebody, too. */
-    bool open = reply != NULL && (reply->type != REDIS_REPLY_ERROR ||
-                                  strncmp(reply->str, "NOPERM", strlen("NOPERM")) == 0);
-    freeReplyObject(reply);
-    if (netd != NULL)
-        redisFree(netd);
+    bool open = client_ask(netd, (struct span[]){span_str("ACL"), span_str("WHOAMI")}, 2, &reply) &&
+                (client_error_of(reply).len == 0 || client_error_is(reply, "NOPERM"));
+    netd_close(netd);
     return open;
 }
 
@@ -96,53 +91,50 @@ bool netd_is_command(const json_t *json)
     return count > 0 && count <= ARGUMENTS_MAX;
 }
 
-void netd_send(redisContext *netd, const json_t *command)
+void netd_send(struct resp_client *netd, const json_t *command)
 {
-    const char *arguments[ARGUMENTS_MAX];
-    size_t lens[ARGUMENTS_MAX], count = json_array_size(command);
-    ASSERT(count <= ARGUMENTS_MAX);
-    for (size_t i = 0; i < count; i++) {
-        arguments[i] = json_string_value(json_array_get(command, i));
-        lens[i] = json_string_length(json_array_get(command, i));
+    struct buf bytes = {0};
+    resp_command_head(&bytes, json_array_size(command));
+    for (size_t i = 0; i < json_array_size(command); i++) {
+        const json_t *word = json_array_get(command, i);
+        resp_command_add(&bytes, span_of(json_string_value(word), json_string_length(word)));
     }
-    redisAppendCommandArgv(netd, (int)count, arguments, lens);
+    (void)resp_client_send(netd, buf_span(&bytes)); /* the next read says so */
+    buf_release(&bytes);
 }
 
-redisReply *netd_receive(redisContext *netd)
+bool netd_receive(struct resp_client *netd, struct span *ret_reply)
 {
-    void *reply = NULL;
-    return netd->err == 0 && redisGetReply(netd, &reply) == REDIS_OK ? reply : NULL;
+    if (netd->fd >= 0 && resp_client_read(netd, ret_reply) == ERR_OK)
+        return true;
+    resp_client_close(netd); /* a late reply would be taken for the next command's */
+    return false;
 }
 
-char *netd_event_text(redisContext *netd, const char *event_id, const char *field, size_t *ret_len)
+char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field,
+                      size_t *ret_len)
 {
-    redisReply *event = redisCommand(netd, "EGET %s", event_id);
-    char *text = NULL;
-    /* Names and values in turn. The text is taken out of the reply: it may be large. */
-    for (size_t i = 0; text == NULL && event != NULL && i + 1 < event->elements; i += 2) {
-        redisReply *name = event->element[i], *value = event->element[i + 1];
-        if (name->type != REDIS_REPLY_STRING || value->type != REDIS_REPLY_STRING ||
-            strcmp(name->str, field) != 0)
-            continue;
-        text = value->str;
-        *ret_len = value->len;
-        value->str = NULL;
-    }
-    freeReplyObject(event);
-    return text;
+    struct span event;
+    struct resp_item value;
+    struct buf text = {0};
+    if (!client_ask(netd, (struct span[]){span_str("EGET"), span_str(event_id)}, 2, &event) ||
+        !client_field_of(event, field, &value) || value.type != '$')
+        return NULL;
+    buf_append_span(&text, value.text);
+    buf_append_zeros(&text, 1);
+    *ret_len = value.text.len;
+    return (char *)text.ptr;
 }
 
-bool netd_ask_positions(redisContext *netd, bool *ret_on)
+bool netd_ask_positions(struct resp_client *netd, bool *ret_on)
 {
-    redisReply *hello = redisCommand(netd, "HELLO");
-    bool answered = hello != NULL && hello->type == REDIS_REPLY_ARRAY;
-    *ret_on = false;
-    for (size_t i = 0; answered && i + 1 < hello->elements; i += 2) {
-        if (strcmp(hello->element[i]->str, "positions") == 0)
-            *ret_on = strcmp(hello->element[i + 1]->str, "on") == 0;
-    }
-    freeReplyObject(hello);
-    return answered;
+    struct span hello;
+    struct resp_item value;
+    if (!client_ask(netd, (struct span[]){span_str("HELLO")}, 1, &hello) ||
+        client_error_of(hello).len > 0)
+        return false;
+    *ret_on = client_field_of(hello, "positions", &value) && span_equal(value.text, span_str("on"));
+    return true;
 }
 
 bool netd_is_info(const json_t *command)
@@ -150,26 +142,32 @@ bool netd_is_info(const json_t *command)
     return strcasecmp(json_string_value(json_array_get(command, 0)), "INFO") == 0;
 }
 
-json_t *netd_reply_json(const redisReply *reply, size_t bytes_max)
+json_t *netd_reply_json(struct span reply, size_t bytes_max)
 {
+    return take_json(&reply, bytes_max);
+}
+
+static json_t *take_json(struct span *rest, size_t bytes_max)
+{
+    struct resp_item item;
+    if (resp_item_next(rest, &item) != ERR_OK || item.type == RESP_ITEM_NULL)
+        return json_null();
+    const char *text = (const char *)item.text.ptr;
     json_t *json;
-    switch (reply->type) {
-    case REDIS_REPLY_INTEGER:
-        json = json_integer(reply->integer);
+    switch (item.type) {
+    case ':':
+        json = json_integer(strtoll(text, NULL, 10)); /* it ends with its line */
         break;
-    case REDIS_REPLY_NIL:
-        json = json_null();
+    case '-':
+        json = json_pack("{s:o}", "error", text_json(text, item.text.len, bytes_max));
         break;
-    case REDIS_REPLY_ERROR:
-        json = json_pack("{s:o}", "error", text_json(reply->str, reply->len, bytes_max));
-        break;
-    case REDIS_REPLY_ARRAY:
+    case '*':
         json = json_array();
-        for (size_t i = 0; i < reply->elements; i++)
-            json_array_append_new(json, netd_reply_json(reply->element[i], bytes_max));
+        for (uint64_t i = 0; i < item.parts; i++)
+            json_array_append_new(json, take_json(rest, bytes_max));
         break;
     default:
-        json = text_json(reply->str, reply->len, bytes_max);
+        json = text_json(text, item.text.len, bytes_max);
     }
     ASSERT(json != NULL);
     return json;

@@ -1,10 +1,10 @@
 /* webd as a client of its node's netd: commands with a user's own login, and replies as JSON. */
 #pragma once
 
-#include <hiredis/hiredis.h>
 #include <jansson.h>
 
 #include "common/config.h"
+#include "proto/client/commands.h"
 #include "webd/sessions.h"
 
 /* So long it may take to answer. */
@@ -15,19 +15,20 @@
 
 /* Connects, chooses RESP2 and logs in. NULL: *ret_error says why; *ret_refused: the login is wrong.
  */
-redisContext *netd_open(const struct config *config, const struct login *login, int seconds_max,
+struct resp_client *netd_open(const struct config *config, const struct login *login, int seconds_max,
                         char ret_error[static 256], bool *ret_refused);
+void netd_close(struct resp_client *netd);
 /* Programs on this machine need no login: the user default has no password. */
 bool netd_is_open(const struct config *config);
 /* command: one that netd_is_command. Several may be sent before their replies are received. */
-void netd_send(redisContext *netd, const json_t *command);
-/* NULL: none came in time. */
-redisReply *netd_receive(redisContext *netd);
+void netd_send(struct resp_client *netd, const json_t *command);
+/* The reply is valid until the next one. False: it didn't come in time, and no later one will. */
+bool netd_receive(struct resp_client *netd, struct span *ret_reply);
 /* All bytes of an event's `field`, payload or metadata; the caller frees them. NULL: no such event,
  * or no answer. */
-char *netd_event_text(redisContext *netd, const char *event_id, const char *field, size_t *ret_len);
+char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field, size_t *ret_len);
 /* Whether positions are on, without turning them on. False: no answer. */
-bool netd_ask_positions(redisContext *netd, bool *ret_on);
+bool netd_ask_positions(struct resp_client *netd, bool *ret_on);
 /* An array of up to 64 texts. */
 bool netd_is_command(const json_t *json);
 /* Its reply is one text with a line for each consumer group, and is needed whole. */
@@ -35,4 +36,4 @@ bool netd_is_info(const json_t *command);
 
 /* What isn't UTF-8 becomes {"hex": ..., "bytes": all of them}, what is longer than bytes_max
  * {"text": its begin, "bytes": ...}, an error {"error": ...}. */
-json_t *netd_reply_json(const redisReply *reply, size_t bytes_max);
+json_t *netd_reply_json(struct span reply, size_t bytes_max);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/operator_key.h"
+#include "proto/client/commands.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/remote.h"
 
@@ -147,20 +148,15 @@ static enum err log_in_here(struct connection *connection, unsigned ms_max, stru
     struct resp_client *client = &connection->client;
     char key[OPERATOR_KEY_LEN + 1] = "";
     bool has_key = operator_key_read(connection->config.run_dir, key);
-    struct span hello[] = {span_str("HELLO"), span_str("3"), span_str("AUTH"),
-                           span_str(OPERATOR_USER), span_str(key)};
     struct span reply;
-    struct buf command = {0};
     int error = resp_client_open(client, connection->address);
     if (error != 0) {
         buf_printf(why, "%s", strerror(error));
         return ERR_DOWN;
     }
     resp_client_limit(client, ms_max);
-    resp_command(&command, hello, has_key ? 5 : 2);
     bool answered =
-        resp_client_send(client, buf_span(&command)) && resp_client_read(client, &reply) == ERR_OK;
-    buf_release(&command);
+        client_log_in(client, 3, (struct client_login){has_key ? OPERATOR_USER : NULL, key}, &reply);
     if (answered && reply.ptr[0] == '%') {
         take_hello(connection, reply);
         resp_client_limit(client, 0);
@@ -188,11 +184,6 @@ static void take_hello(struct connection *connection, struct span hello)
 /* Empty where the node doesn't send this field. */
 static struct span value_of(struct span hello, const char *name)
 {
-    struct resp_item item;
-    while (resp_item_next(&hello, &item) == ERR_OK) {
-        if (item.parts == 0 && span_equal(item.text, span_str(name)) &&
-            resp_item_next(&hello, &item) == ERR_OK)
-            return item.text;
-    }
-    return span_str("");
+    struct resp_item value;
+    return client_field_of(hello, name, &value) ? value.text : span_str("");
 }

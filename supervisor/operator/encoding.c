@@ -19,23 +19,6 @@ void utf8_put(struct buf *out, uint32_t character)
     to[0] = (uint8_t)(heads[more] | character);
 }
 
-void utf8_put_visible(struct buf *out, struct span bytes)
-{
-    bool is_utf8 = text_is_utf8(bytes);
-    for (const uint8_t *p = bytes.ptr, *end = bytes.ptr + bytes.len; p < end;) {
-        unsigned control = utf8_control_len(p, end);
-        unsigned hidden = control > 0 ? control : *p >= 0x80 && !is_utf8;
-        if (*p == '\n')
-            buf_printf(out, "\\n");
-        else if (hidden == 0)
-            buf_append(out, p, 1);
-        else
-            for (unsigned i = 0; i < hidden; i++)
-                buf_printf(out, "\\x%02x", p[i]);
-        p += hidden > 0 ? hidden : 1;
-    }
-}
-
 void decoder_run(struct decoder *decoder, bool at_end, struct buf *out)
 {
     struct buf *input = &decoder->input;

@@ -7,10 +7,6 @@
 /* Appends a character. Half of one, a surrogate, becomes bytes that aren't valid. */
 void utf8_put(struct buf *out, uint32_t character);
 
-/* Appends any bytes as text for people: nothing that clients store may give orders to a terminal.
- */
-void utf8_put_visible(struct buf *out, struct span bytes);
-
 enum encoding { ENCODING_UNKNOWN, ENCODING_UTF8, ENCODING_UTF16_LE, ENCODING_UTF16_BE };
 
 /* An input whose bytes come in pieces. A zeroed struct is at its begin. */

@@ -8,7 +8,7 @@
 
 #include "common/assert.h"
 #include "common/merge.h"
-#include "supervisor/operator/scan_reply.h"
+#include "proto/client/scan_reply.h"
 
 #define PAGE_EVENTS_MAX 1000u
 #define FIELDS_MAX      16u

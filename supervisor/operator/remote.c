@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "proto/client/commands.h"
 
 #define STEP_MS_MAX        10000u
 #define PASSWORD_BYTES_MAX 4096
@@ -17,7 +18,6 @@ static bool set_password(struct config *config, const char *key, const char *val
                          const char *source, struct buf *error);
 static enum err say_hello(const struct options *options, const struct config *config,
                           struct resp_client *client, struct span *ret_hello, struct buf *why);
-static bool wants_password(struct span reply);
 static bool ask_password(const struct options *options, struct config *config, struct buf *why);
 
 bool remote_find_password(const struct options *options, struct config *config)
@@ -62,7 +62,7 @@ enum err remote_log_in(const struct options *options, struct config *config,
         if (err == ERR_OK && ret_hello->ptr[0] == '%')
             return ERR_OK;
         bool ask =
-            err == ERR_OK && wants_password(*ret_hello) && config->network.password[0] == '\0';
+            err == ERR_OK && client_error_is(*ret_hello, "NOAUTH") && config->network.password[0] == '\0';
         if (err == ERR_OK && !ask) /* -text\r\n */
             buf_printf(why, "%.*s", (int)ret_hello->len - 3, (const char *)ret_hello->ptr + 1);
         resp_client_close(client);
@@ -78,23 +78,14 @@ static enum err say_hello(const struct options *options, const struct config *co
 {
     const char *user = options_get(options, "user");
     const char *password = config->network.password;
-    struct span hello[] = {span_str("HELLO"), span_str("3"), span_str("AUTH"),
-                           span_str(user != NULL ? user : "default"), span_str(password)};
-    struct buf command = {0};
-    resp_command(&command, hello, password[0] != '\0' ? 5 : 2);
-    bool answered = resp_client_send(client, buf_span(&command)) &&
-                    resp_client_read(client, ret_hello) == ERR_OK;
-    explicit_bzero(command.ptr, command.len);
-    buf_release(&command);
+    if (user == NULL)
+        user = "default";
+    const bool answered = client_log_in(
+        client, 3, (struct client_login){password[0] != '\0' ? user : NULL, password}, ret_hello);
     if (!answered)
         buf_printf(why, "it doesn't answer as a node does%s",
                    client->tls == NULL ? "; does it require --tls?" : "");
     return answered ? ERR_OK : ERR_DOWN;
-}
-
-static bool wants_password(struct span reply)
-{
-    return reply.len > 7 && memcmp(reply.ptr, "-NOAUTH", 7) == 0;
 }
 
 /* At the terminal itself: standard input may be a file of events. */

@@ -6,8 +6,8 @@
 
 #include "common/assert.h"
 #include "common/stream_name.h"
-#include "supervisor/operator/push.h"
-#include "supervisor/operator/scan_reply.h"
+#include "proto/client/push.h"
+#include "proto/client/scan_reply.h"
 
 /* Of an end. */
 #define UNKNOWN UINT64_MAX
@@ -158,10 +158,10 @@ static enum err watch_ends(struct sources *sources, struct resp_client *client, 
         err = resp_client_read(client, &reply);
         if (err == ERR_OK && reply.ptr[0] == '-')
             err = scan_reply_refusal(reply, why);
-        struct push push = err == ERR_OK ? push_read(reply, event, 2) : (struct push){0};
-        if (push.kind == PUSH_OTHER)
+        struct push push = err == ERR_OK ? push_read(reply) : (struct push){0};
+        bool is_event = push_values(&push, event, 2);
+        if (!is_event && push.kind != PUSH_POSITION)
             continue;
-        bool is_event = push.kind == PUSH_EVENT;
         struct source *source = sources_find_named(sources, is_event ? event[0] : push.source);
         if (source != NULL && source->end == UNKNOWN) {
             source->end = is_event ? resp_text_number(event[1]) : push.next;

@@ -13,12 +13,13 @@
 #include "common/config_keys.h"
 #include "common/position.h"
 #include "common/time_unit.h"
+#include "proto/client/commands.h"
+#include "proto/client/push.h"
+#include "proto/client/scan_reply.h"
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/newest.h"
-#include "supervisor/operator/push.h"
-#include "supervisor/operator/scan_reply.h"
 #include "supervisor/operator/time_text.h"
 
 /* Events on their way without an acknowledgement. */
@@ -517,25 +518,17 @@ static void take_version(struct tail *tail, struct span reply)
 static void take(struct tail *tail, struct span reply)
 {
     struct span values[FIELDS] = {0};
-    struct push push = push_read(reply, values, fields_count(tail));
+    struct push push = push_read(reply);
     if (push.kind == PUSH_POSITION) {
         struct source *source = sources_find_named(&tail->sources, push.source);
         if (source != NULL)
             sources_move(&tail->sources, source, push.next);
     }
-    if (push.kind != PUSH_EVENT)
+    if (!push_values(&push, values, fields_count(tail)))
         return;
     take_event(tail, values);
-    if (push.cursor % (WINDOW / 4) == 0) {
-        char cursor[24];
-        struct buf command = {0};
-        snprintf(cursor, sizeof cursor, "%lu", push.cursor);
-        resp_command(&command,
-                     (struct span[]){span_str("EACK"), push.subscription, span_str(cursor)}, 3);
-        /* Where the connection has ended, the next read says so. */
-        (void)resp_client_send(&tail->connection.client, buf_span(&command));
-        buf_release(&command);
-    }
+    if (push.cursor % (WINDOW / 4) == 0)
+        client_acknowledge(&tail->connection.client, push.subscription, push.cursor);
 }
 
 static void take_event(struct tail *tail, const struct span event[FIELDS])

@@ -1,5 +1,5 @@
 executable('bench-load', 'load.c', 'orders.c', 'reply_counter.c', include_directories: root)
-executable('bench-consume', 'consume.c', dependencies: [hiredis])
+executable('bench-consume', 'consume.c', dependencies: [dependency('hiredis')])
 executable('bench-disk', 'disk.c', dependencies: [threads])
 executable('bench-hop', 'hop.c')
 executable('bench-peers', 'peers.c', '../unit/netd/peers_support.c',

@@ -1,5 +1,5 @@
 /* When `sierradb deletions` says that content is gone. */
-#include "supervisor/operator/deletion_row.h"
+#include "supervisor/client/deletion_row.h"
 #include "tests/unit/run.h"
 
 /* An erasure in entry 812 of bucket 1. Node 0 has carried it out; these are of node 1. */

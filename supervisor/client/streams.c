@@ -1,5 +1,5 @@
 /* Lists streams: by their names, from SCAN, or those that changed last, from ESTREAMS. */
-#include "supervisor/operator/streams.h"
+#include "supervisor/client/streams.h"
 
 #include <search.h>
 #include <stdio.h>
@@ -9,10 +9,10 @@
 #include "common/glob.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
+#include "proto/client/scan_reply.h"
+#include "supervisor/client/search.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
-#include "supervisor/operator/scan_reply.h"
-#include "supervisor/operator/search.h"
 
 /* So many of the latest are printed, unless -n says it. */
 #define LATEST_USUAL 20u

@@ -2,8 +2,8 @@
  * partition, however long they are. What can't be read is named on stderr, and passed over. */
 #pragma once
 
-#include "supervisor/operator/deletion_row.h"
-#include "supervisor/operator/search.h"
+#include "supervisor/client/deletion_row.h"
+#include "supervisor/client/search.h"
 
 struct deletion_log {
     struct search *search;

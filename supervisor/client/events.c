@@ -1,13 +1,13 @@
 /* Adds up the pages of ENAMES, and prints the names of events, the most frequent one first. */
-#include "supervisor/operator/events.h"
+#include "supervisor/client/events.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/limits.h"
+#include "supervisor/client/search.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
-#include "supervisor/operator/search.h"
 
 /* As in a row of ENAMES. */
 enum { NAME, EVENTS, BYTES, FIRST, LAST };

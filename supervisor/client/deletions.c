@@ -1,12 +1,12 @@
 /* Asks how far the copies are, and prints the deletions, the oldest first, some at a time. */
-#include "supervisor/operator/deletions.h"
+#include "supervisor/client/deletions.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "supervisor/client/deletion_log.h"
 #include "supervisor/operator/control_client.h"
-#include "supervisor/operator/deletion_log.h"
 #include "supervisor/operator/encoding.h"
 
 /* Rows that are printed together, and the bytes of the events that they are made of. Later ones may

@@ -1,5 +1,5 @@
 /* Lists consumer groups, rewinds and deletes them, and retries or skips their parked events. */
-#include "supervisor/operator/groups.h"
+#include "supervisor/client/groups.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -10,9 +10,9 @@
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/position.h"
+#include "supervisor/client/group_target.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
-#include "supervisor/operator/group_target.h"
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/terminal.h"
 #include "supervisor/operator/time_text.h"

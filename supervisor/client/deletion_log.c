@@ -1,14 +1,15 @@
 /* Merges the partitions, each of which is in order, and reads around corrupt events. */
-#include "supervisor/operator/deletion_log.h"
+#include "supervisor/client/deletion_log.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/assert.h"
 #include "common/stream_name.h"
+#include "proto/client/commands.h"
+#include "proto/client/scan_reply.h"
 #include "proto/deletion.h"
 #include "supervisor/operator/encoding.h"
-#include "supervisor/operator/scan_reply.h"
 
 /* Of the pages of all partitions together; each has one event at least. */
 #define PAGES_BYTES     (8U << 20)
@@ -35,16 +36,9 @@ static bool ask(struct deletion_log *log, uint32_t partition, uint64_t count,
 static void give_up(struct deletion_log *log, uint32_t partition, struct span why);
 static void tell(struct deletion_log *log, struct buf *text, struct span why);
 
-/* Empty: it is no error. */
-static struct span error_of(struct span reply)
-{
-    return reply.ptr[0] == '-' ? span_of(reply.ptr + 1, reply.len - 3) : (struct span){0};
-}
-
 static bool is_corruption(struct span reply)
 {
-    const struct span error = error_of(reply), code = span_str(err_code(ERR_READ));
-    return error.len > code.len && memcmp(error.ptr, code.ptr, code.len) == 0;
+    return client_error_is(reply, err_code(ERR_READ));
 }
 
 void deletion_log_init(struct deletion_log *log, struct search *search)
@@ -116,9 +110,9 @@ static void read_page(struct deletion_log *log, uint32_t partition)
     if (single && !ask(log, partition, 1, &reply))
         return;
     if (is_corruption(reply))
-        pass_over(log, partition, error_of(reply));
-    else if (error_of(reply).len > 0)
-        give_up(log, partition, error_of(reply));
+        pass_over(log, partition, client_error_of(reply));
+    else if (client_error_of(reply).len > 0)
+        give_up(log, partition, client_error_of(reply));
     else
         keep_page(log, partition, reply, single);
 }

@@ -1,5 +1,5 @@
 /* Sends a command with a cursor again and again, and hands out the rows of its pages. */
-#include "supervisor/operator/search.h"
+#include "supervisor/client/search.h"
 
 #include <errno.h>
 #include <stdio.h>

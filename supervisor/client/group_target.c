@@ -1,5 +1,5 @@
 /* Sends commands about one group, and words their errors. */
-#include "supervisor/operator/group_target.h"
+#include "supervisor/client/group_target.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* The consumer group that a command names, and what all such commands ask about it. */
 #pragma once
 
-#include "supervisor/operator/search.h"
+#include "supervisor/client/search.h"
 #include "supervisor/operator/table.h"
 
 #define GROUP_ID_LEN 48U

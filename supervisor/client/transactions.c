@@ -1,13 +1,13 @@
 /* Sends ETRANSACTIONS, and prints its reply as a table or as lines of JSON. */
-#include "supervisor/operator/transactions.h"
+#include "supervisor/client/transactions.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "supervisor/client/search.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/reply_text.h"
-#include "supervisor/operator/search.h"
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/terminal.h"
 

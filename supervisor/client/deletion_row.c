@@ -1,5 +1,5 @@
 /* Reads the JSON of netd and of the bucket, and compares it with how far the copies are. */
-#include "supervisor/operator/deletion_row.h"
+#include "supervisor/client/deletion_row.h"
 
 #include "common/assert.h"
 #include "common/glob.h"

@@ -1,19 +1,19 @@
 /* Asks INFO, XINFO and XPENDING about one group, and prints tables or one JSON object. The
  * settings come from INFO, because XGROUP CONFIG needs permission to write. */
-#include "supervisor/operator/group_show.h"
+#include "supervisor/client/group_show.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "common/json_quote.h"
+#include "proto/client/scan_reply.h"
 #include "proto/groups.h"
 #include "proto/key.h"
+#include "supervisor/client/group_target.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/group_list.h"
-#include "supervisor/operator/group_target.h"
-#include "supervisor/operator/scan_reply.h"
 #include "supervisor/operator/terminal.h"
 
 #define ROWS_DEFAULT 20U

@@ -1,7 +1,7 @@
 /* Reads the map of has_more and events. */
-#include "supervisor/operator/scan_reply.h"
+#include "proto/client/scan_reply.h"
 
-#include "supervisor/operator/encoding.h"
+#include "common/utf8.h"
 
 static enum err fail(struct buf *why);
 

@@ -1,5 +1,5 @@
 /* Prints the events that EFIND finds, as `sierradb tail` prints events. */
-#include "supervisor/operator/find.h"
+#include "supervisor/client/find.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,9 +7,9 @@
 
 #include "common/limits.h"
 #include "proto/pattern.h"
+#include "supervisor/client/search.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
-#include "supervisor/operator/search.h"
 
 #define TERMINAL_BYTES_MAX 2000u
 
