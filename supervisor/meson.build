@@ -30,7 +30,7 @@ sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_di
   'files/verify_bucket.c', 'files/verify_streams.c', 'files/whole_end.c',
   'node/control.c', 'node/gather.c', 'node/grow.c', 'node/join.c', 'node/node.c', 'node/ports.c',
   'node/notify.c', 'node/process.c', 'node/report.c',
-  'node/requests.c', 'node/shelves.c', 'node/usage.c', 'node/web.c',
+  'node/requests.c', 'node/shelves.c', 'node/usage.c', 'node/helpers.c',
   'operator/append.c', 'operator/change.c', 'operator/commands.c', 'operator/completion.c', 'operator/config_show.c',
   'operator/connection.c', 'operator/help.c', 'operator/manual.c', 'operator/newest.c', 'operator/operate.c',
   'operator/options.c', 'operator/remote.c', 'operator/run.c',

@@ -105,7 +105,7 @@ static bool all_answered(const struct node *node, uint64_t req_id)
 
 static void answer(struct node *node, const struct awaited_report *awaited)
 {
-    unsigned count = 3 + 2 * node->supervisor.count;
+    unsigned count = 2 + HELPER_KINDS + 2 * node->supervisor.count;
     struct metrics_teller *tellers = calloc(count, sizeof *tellers);
     ASSERT(tellers != NULL);
     tellers[0].source = METRICS_NODE;
@@ -116,11 +116,13 @@ static void answer(struct node *node, const struct awaited_report *awaited)
         if (!node->supervisor.children[i].released)
             tell_child(node, i, awaited->req_id, &tellers[2 + 2 * i]);
     }
-    struct web_state web;
-    if (web_state(node->web, &web)) {
-        snprintf(tellers[count - 1].label, sizeof tellers[count - 1].label, "webd");
-        tell_process(&tellers[count - 1], web.pid, false, web.pid != 0 && !web.silent,
-                     web.restarts);
+    for (unsigned i = 0; i < HELPER_KINDS; i++) {
+        struct metrics_teller *teller = &tellers[count - HELPER_KINDS + i];
+        struct helper_state helper;
+        if (!helper_state(node->helpers[i], &helper))
+            continue;
+        snprintf(teller->label, sizeof teller->label, "%s", helper.name);
+        tell_process(teller, helper.pid, false, helper.pid != 0 && !helper.silent, helper.restarts);
     }
     struct buf text = {0}, reply = {0};
     metrics_print(tellers, count, &text);

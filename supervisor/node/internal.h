@@ -9,12 +9,12 @@
 #include "proto/turns.h"
 #include "supervisor/node/control.h"
 #include "supervisor/node/datadir.h"
+#include "supervisor/node/helpers.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/node/ports.h"
 #include "supervisor/node/process.h"
 #include "supervisor/node/shelves.h"
 #include "supervisor/node/supervisor.h"
-#include "supervisor/node/web.h"
 
 struct node;
 
@@ -76,7 +76,7 @@ struct node {
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
-    struct web *web; /* NULL: none */
+    struct helper *helpers[HELPER_KINDS]; /* NULL: none */
     struct awaited_report reports[REPORTS_MAX], gathered[REPORTS_MAX];
     uint64_t report_req_id;
 };

@@ -460,14 +460,14 @@ static void start_loop(struct node *node)
     node->started_ms = node_now_ms();
     node->control =
         control_open(&node->loop, node->config->run_dir, requests_answer, node, &node->log);
-    struct process_spec web = {.supervisor_boot = node->boot,
-                               .age_ms = node->age_ms,
-                               .link_path = "",
-                               .cluster_id = node->meta->cluster_id,
-                               .listed = node->meta->listed,
-                               .opens = opener_paths_of(node->config, false),
-                               .config_fd = node->open_config_fd};
-    node->web = web_open(&node->loop, node->config->http.address, &web, &node->log);
+    struct process_spec spec = {.supervisor_boot = node->boot,
+                                .age_ms = node->age_ms,
+                                .link_path = "",
+                                .cluster_id = node->meta->cluster_id,
+                                .listed = node->meta->listed,
+                                .config_fd = node->open_config_fd};
+    for (enum helper_kind kind = 0; kind < HELPER_KINDS; kind++)
+        node->helpers[kind] = helper_open(&node->loop, kind, node->config, &spec, &node->log);
 }
 
 static void end_turn(void *ctx)
@@ -477,12 +477,15 @@ static void end_turn(void *ctx)
     grow_turn(node, now_ms);
     uint64_t next_ms = supervisor_tick(&node->supervisor, now_ms);
     next_ms = min_u64(next_ms, gather_turn(node, now_ms));
-    if (node->supervisor.stopping != STOP_NONE) {
+    bool helpers_ended = true;
+    if (node->supervisor.stopping != STOP_NONE)
         ports_close(&node->ports);
-        web_close(node->web);
+    for (unsigned i = 0; i < HELPER_KINDS && node->supervisor.stopping != STOP_NONE; i++) {
+        helper_close(node->helpers[i]);
+        helpers_ended &= helper_has_ended(node->helpers[i]);
     }
     bool late = now_ms - node->stop_ms > node->config->supervisor.stop_timeout_ms;
-    if (node->supervisor.stopping == STOP_DONE && (web_has_ended(node->web) || late)) {
+    if (node->supervisor.stopping == STOP_DONE && (helpers_ended || late)) {
         log_info(&node->log, "node.stopped", "after_ms=%lu", now_ms - node->started_ms);
         _exit(node->supervisor.gave_up ? EXIT_FAILURE : EXIT_SUCCESS);
     }
@@ -501,7 +504,8 @@ static void ask_stats(uv_timer_t *timer)
     uint64_t now_ms = node_now_ms();
     process_reap_orphans(&node->loop);
     gather_look(node);
-    web_look(node->web);
+    for (unsigned i = 0; i < HELPER_KINDS; i++)
+        helper_look(node->helpers[i]);
     requests_expire(node, now_ms);
     if (shelves_fit(&node->shelves, node->sharers, &node->log)) {
         for (unsigned i = 0; i < node->supervisor.count; i++)

@@ -20,7 +20,7 @@ static void pack_text(struct buf *list, struct span text);
 static struct ready_word word_of(const struct node *node, unsigned number);
 static const char *pack_processes(const struct node *node, struct buf *out);
 static void pack_process(const struct node *node, unsigned number, struct buf *out);
-static void pack_web(const struct node *node, struct buf *out);
+static void pack_helper(const struct helper *helper, struct buf *out);
 static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms);
 
 void report_on_stats(struct node_child *child, const struct msg_stats_reply *reply, uint64_t now_ms)
@@ -229,7 +229,8 @@ static const char *pack_processes(const struct node *node, struct buf *out)
             state = "degraded";
         pack_process(node, i, out);
     }
-    pack_web(node, out);
+    for (unsigned i = 0; i < HELPER_KINDS; i++)
+        pack_helper(node->helpers[i], out);
     return s->children[0].state != CHILD_UP && s->stopping == STOP_NONE ? "starting" : state;
 }
 
@@ -264,20 +265,20 @@ static void pack_process(const struct node *node, unsigned number, struct buf *o
     rec_pack_status_process(out, &r);
 }
 
-static void pack_web(const struct node *node, struct buf *out)
+static void pack_helper(const struct helper *helper, struct buf *out)
 {
-    struct web_state web;
-    if (!web_state(node->web, &web))
+    struct helper_state h;
+    if (!helper_state(helper, &h))
         return;
     rec_pack_status_process(out, &(struct rec_status_process){
-                                     .name = span_str("webd"),
-                                     .kind = span_str("webd"),
-                                     .state = span_str(web.pid == 0 ? "backoff"
-                                                       : web.silent ? "silent"
-                                                                    : "up"),
-                                     .restarts = web.restarts,
-                                     .pid = (uint64_t)web.pid,
-                                     .uptime_ms = web.pid != 0 ? node_now_ms() - web.started_ms : 0,
-                                     .rss_bytes = web.pid != 0 ? usage_of(web.pid).rss_bytes : 0,
+                                     .name = span_str(h.name),
+                                     .kind = span_str(h.name),
+                                     .state = span_str(h.pid == 0 ? "backoff"
+                                                       : h.silent ? "silent"
+                                                                  : "up"),
+                                     .restarts = h.restarts,
+                                     .pid = (uint64_t)h.pid,
+                                     .uptime_ms = h.pid != 0 ? node_now_ms() - h.started_ms : 0,
+                                     .rss_bytes = h.pid != 0 ? usage_of(h.pid).rss_bytes : 0,
                                  });
 }

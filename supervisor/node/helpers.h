@@ -1,0 +1,35 @@
+/* The helper processes: webd, which serves the web console. No other process waits for a helper,
+ * and the node is ready without it. */
+#pragma once
+
+#include "supervisor/node/process.h"
+
+enum helper_kind { HELPER_WEB };
+#define HELPER_KINDS 1u
+
+struct helper;
+
+/* Starts it. One with an address inherits a socket that listens there; where the port is taken, it
+ * starts as soon as that is free. spec: all but program, boot, opens and input_fd; config and what
+ * spec points to must live as long as the node. NULL: the configuration doesn't want it, or its
+ * program is missing, as a warning says. All functions below take NULL. */
+struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
+                           const struct process_spec *spec, const struct log *log);
+/* Ends it for good. It may be closed already. */
+void helper_close(struct helper *helper);
+/* After helper_close: nobody holds its port any more, so that the next node gets it. */
+bool helper_has_ended(const struct helper *helper);
+
+/* Once a second: where it leaves connections waiting and does nothing, it hangs, and is replaced.
+ */
+void helper_look(struct helper *helper);
+
+struct helper_state {
+    const char *name;
+    int pid;     /* 0: it is about to be started again */
+    bool silent; /* it has owed something for long */
+    uint64_t started_ms;
+    unsigned restarts;
+};
+/* False: there is none, or not yet. */
+bool helper_state(const struct helper *helper, struct helper_state *ret_state);
