@@ -13,6 +13,7 @@
 #include "bucketd/settings.h"
 #include "common/assert.h"
 #include "common/heap.h"
+#include "common/layout.h"
 #include "common/priority.h"
 #include "common/resources.h"
 #include "common/sandbox.h"
@@ -299,12 +300,7 @@ static void init_relay(struct daemon *d, const struct bucket_config *config)
 
 static struct disk *open_disk(const struct daemon *d)
 {
-    struct buf path = {0};
-    buf_printf(&path, "%s/buckets/%05lu", d->config.dir, d->args.index);
-    buf_append_zeros(&path, 1);
-    struct disk *disk = disk_posix_open((char *)path.ptr, &d->log);
-    buf_release(&path);
-    return disk;
+    return disk_posix_open(layout_bucket(d->config.dir, d->args.index).text, &d->log);
 }
 
 static void open_bucket(struct daemon *d)

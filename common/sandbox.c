@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/layout.h"
 
 #if defined __x86_64__
 #define ARCH AUDIT_ARCH_X86_64
@@ -92,12 +93,8 @@ void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const s
 {
     long version = landlock_version();
     struct sandbox sandbox = begin(version >= VERSION_FOR_BUCKETS ? version : 0, false, false);
-    struct buf path = {0};
-    buf_printf(&path, "%s/buckets/%05lu", config->dir, bucket);
-    buf_append_zeros(&path, 1);
-    allow_own(&sandbox, (char *)path.ptr, WRITE);
+    allow_own(&sandbox, layout_bucket(config->dir, bucket).text, WRITE);
     allow_own(&sandbox, config->run_dir, MAKE_SOCKETS);
-    buf_release(&path);
     enter(&sandbox, log);
 }
 

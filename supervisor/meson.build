@@ -22,7 +22,7 @@ sierradb = executable('sierradb', 'main.c', 'check_files.c', '../bucketd/disk_di
   'backup/align.c', 'backup/cut.c', 'backup/divide.c', 'backup/horizon.c', 'backup/offline.c', 'backup/prefix.c',
   'backup/history.c',
   'backup/lifetimes.c', 'backup/schedules.c',
-  'backup/source.c', 'backup/target.c', 'backup/unsettled.c', 'backup/until.c',
+  'backup/source.c', 'backup/store.c', 'backup/target.c', 'backup/unsettled.c', 'backup/until.c',
   'backup/adopt.c', 'backup/backup.c', 'backup/copy.c', 'backup/names.c', 'backup/points.c', 'backup/restore.c',
   'files/disk_read.c', 'files/dump.c', 'files/run_files.c',
   'files/dump_groups.c', 'files/dump_json.c', 'files/running.c',

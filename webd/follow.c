@@ -32,7 +32,8 @@ static void put_message(struct follower *follower, const char *head, json_t *con
 static void acknowledge(struct follower *follower);
 static void end(void *ctx);
 
-enum MHD_Result follow(struct MHD_Connection *connection, struct resp_client *netd, const json_t *command)
+enum MHD_Result follow(struct MHD_Connection *connection, struct resp_client *netd,
+                       const json_t *command)
 {
     netd_send(netd, command);
     struct span reply;

@@ -81,7 +81,7 @@ static bool find_login(struct webd *webd, struct MHD_Connection *connection,
                        struct login *ret_login);
 static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connection);
 static struct resp_client *dial(struct webd *webd, struct MHD_Connection *connection,
-                          const struct login *login, enum MHD_Result *ret_answered);
+                                const struct login *login, enum MHD_Result *ret_answered);
 
 int main(int argc, char **argv)
 {
@@ -449,7 +449,7 @@ static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connect
 
 /* NULL: the browser has got an answer. */
 static struct resp_client *dial(struct webd *webd, struct MHD_Connection *connection,
-                          const struct login *login, enum MHD_Result *ret_answered)
+                                const struct login *login, enum MHD_Result *ret_answered)
 {
     char error[256];
     bool refused;

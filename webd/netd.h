@@ -15,8 +15,8 @@
 
 /* Connects, chooses RESP2 and logs in. NULL: *ret_error says why; *ret_refused: the login is wrong.
  */
-struct resp_client *netd_open(const struct config *config, const struct login *login, int seconds_max,
-                        char ret_error[static 256], bool *ret_refused);
+struct resp_client *netd_open(const struct config *config, const struct login *login,
+                              int seconds_max, char ret_error[static 256], bool *ret_refused);
 void netd_close(struct resp_client *netd);
 /* Programs on this machine need no login: the user default has no password. */
 bool netd_is_open(const struct config *config);
@@ -26,7 +26,8 @@ void netd_send(struct resp_client *netd, const json_t *command);
 bool netd_receive(struct resp_client *netd, struct span *ret_reply);
 /* All bytes of an event's `field`, payload or metadata; the caller frees them. NULL: no such event,
  * or no answer. */
-char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field, size_t *ret_len);
+char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field,
+                      size_t *ret_len);
 /* Whether positions are on, without turning them on. False: no answer. */
 bool netd_ask_positions(struct resp_client *netd, bool *ret_on);
 /* An array of up to 64 texts. */

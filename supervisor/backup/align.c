@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "bucketd/core/log/segment.h"
+#include "common/layout.h"
 #include "supervisor/backup/horizon.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/operator/connection.h"
@@ -43,18 +44,17 @@ void align_points(struct alignment *alignment, const char *dir, const struct wal
 {
     for (size_t i = 0; i < first->count && alignment->position != 0; i++) {
         struct wal_config config = *wal;
-        char path[4096];
         config.bucket = first->list[i].bucket;
-        (void)snprintf(path, sizeof path, "%s/buckets/%05" PRIu32, dir, config.bucket);
+        const struct layout_path path = layout_bucket(dir, config.bucket);
         const struct horizon_search search = {
-            .disk = disk_read_open(path), .wal = &config, .position = alignment->position};
+            .disk = disk_read_open(path.text), .wal = &config, .position = alignment->position};
         enum err err = ERR_AGAIN;
         for (unsigned searches = 0; searches < SEARCHES_MAX && err != ERR_OK; searches++)
             err = move_point(search, &alignment->second.list[i], &first->list[i]);
         disk_read_close(search.disk);
         if (err == ERR_OK)
             continue;
-        fprintf(stderr, "sierradb: warning: %s: position %" PRIu64 " wasn't found: %s\n", path,
+        fprintf(stderr, "sierradb: warning: %s: position %" PRIu64 " wasn't found: %s\n", path.text,
                 alignment->position, err_text(err));
         alignment->position = 0;
         alignment->why_not = "a log couldn't be searched";

@@ -158,8 +158,8 @@ static bool make_whole(struct backup *backup, char part[static 4096])
 
 static void forget_attempt(struct backup *backup)
 {
-    buf_release(&backup->copy.sums);
-    buf_release(&backup->copy.last_sums);
+    buf_release(&backup->copy.to.sums);
+    buf_release(&backup->copy.last.sums);
     points_release(&backup->points);
     align_release(&backup->alignment);
     if (backup->meta != NULL)
@@ -211,7 +211,7 @@ static bool make_part(struct backup *backup, const char *part, const char *earli
     char last[4096] = "";
     backup->copy = (struct copy){
         .from = backup->config.dir,
-        .to = part,
+        .to.dir = part,
         .wal = {.cluster_id = meta->cluster_id,
                 .node = meta->node_index,
                 .bucket_count = meta->bucket_count,
@@ -229,8 +229,8 @@ static bool make_part(struct backup *backup, const char *part, const char *earli
         .log = {.level = LOG_WARN, .proc = "backup"},
     };
     align_points(&backup->alignment, backup->config.dir, &backup->copy.wal, &backup->points);
-    if (earlier != NULL && sums_read(earlier, &backup->copy.last_sums) == ERR_OK)
-        backup->copy.last = earlier;
+    if (earlier != NULL && sums_read(earlier, &backup->copy.last.sums) == ERR_OK)
+        backup->copy.last.dir = earlier;
     else
         find_last(backup, last);
     json_t *buckets = json_array();
@@ -238,7 +238,7 @@ static bool make_part(struct backup *backup, const char *part, const char *earli
     if (made && backup->offline)
         align_offline(backup);
     made = made && write_facts(backup, part, buckets);
-    backup->copy.last = backup->copy.to = NULL;
+    backup->copy.last.dir = backup->copy.to.dir = NULL;
     json_decref(buckets);
     return made;
 }
@@ -249,8 +249,8 @@ static void find_last(struct backup *backup, char last[static 4096])
     size_t count = names_list(backup->target, backup->meta->node_index, backup->name, &names);
     if (count > 0) {
         snprintf(last, 4096, "%s/%s", backup->target, names[count - 1]);
-        if (sums_read(last, &backup->copy.last_sums) == ERR_OK)
-            backup->copy.last = last;
+        if (sums_read(last, &backup->copy.last.sums) == ERR_OK)
+            backup->copy.last.dir = last;
     }
     while (count-- > 0)
         free(names[count]);
@@ -347,7 +347,7 @@ static void align_offline(struct backup *backup)
 static bool write_facts(struct backup *backup, const char *part, json_t *buckets)
 {
     struct buf error = {0}, text = {0};
-    struct buf *sums = &backup->copy.sums;
+    struct buf *sums = &backup->copy.to.sums;
     json_t *facts =
         json_pack("{s:i, s:s, s:s, s:i, s:O}", "format", 1, "version", SIERRADB_VERSION, "name",
                   backup->name, "node", (int)backup->meta->node_index, "buckets", buckets);

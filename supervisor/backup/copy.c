@@ -2,11 +2,9 @@
 #include "supervisor/backup/copy.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bucketd/core/log/entries.h"
@@ -14,6 +12,7 @@
 #include "bucketd/core/log/segment.h"
 #include "bucketd/disk_posix.h"
 #include "common/assert.h"
+#include "common/layout.h"
 #include "supervisor/backup/unsettled.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/sums.h"
@@ -26,31 +25,30 @@ struct bucket_copy {
     struct wal_config wal;
     bool refuses_damage; /* the node can repair it: a backup is made afterwards */
     bool behind_damage;  /* the segment before is corrupt or missing */
+    bool ends_early;     /* as the last backup does: no data follows up to the point */
     struct copied done;  /* so far */
     struct unsettled unsettled;
-};
-
-/* The files of one segment. */
-struct paths {
-    char name[COPY_NAME_SIZE], from[4096], to[4096];
 };
 
 static bool copy_log(struct bucket_copy *bucket);
 static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
 static void on_segment_name(void *ctx, const char *name);
 static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segment);
-static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file);
-static bool make_dir_of(const char *path);
+static struct layout_name log_name(const struct bucket_copy *bucket, uint64_t segment);
+static struct layout_path log_path(const struct bucket_copy *bucket, uint64_t segment);
 static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment);
 static bool is_needed(const struct bucket_copy *bucket, const struct wal_front *front);
 static bool is_whole(const struct bucket_copy *bucket, const struct wal_front *front);
 static enum err copy_if_partial(struct bucket_copy *bucket, uint64_t segment,
                                 struct wal_front *ret_front);
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment);
-static bool find_last(const struct copy *copy, uint32_t bucket, uint64_t segment,
-                      char last[static 4096], char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes);
-static bool link_last(struct bucket_copy *bucket, uint64_t segment);
-static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes);
+static bool read_ends(const struct copy *copy, uint32_t bucket, uint64_t segment,
+                      struct segment_ends *ret_last, struct segment_ends *ret_own);
+static bool reuse_sealed(struct bucket_copy *bucket, uint64_t segment);
+static bool reuse_newest(struct bucket_copy *bucket, uint64_t segment);
+static bool has_no_data_after(const struct bucket_copy *bucket, struct entries *entries,
+                              const struct segment_footer *footer);
+static bool reuse(struct bucket_copy *bucket, uint64_t segment, uint64_t bytes);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
 static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment);
 static bool find_end(struct bucket_copy *bucket, uint64_t segment, const char *path);
@@ -61,12 +59,12 @@ uint64_t copy_bytes_due(const struct copy *copy, const struct point *point)
 {
     uint64_t due = 0, end = 1;
     for (uint64_t segment = 0; end > 0; segment++) {
-        char name[COPY_NAME_SIZE], from[4096], last[4096], sum[SUM_TEXT_SIZE];
-        uint64_t linked;
-        copy_segment_name(point->bucket, segment, name);
-        snprintf(from, sizeof from, "%s/%s", copy->from, name);
-        end = tree_data_end(from);
-        if (!find_last(copy, point->bucket, segment, last, sum, &linked))
+        const struct layout_name name =
+            layout_segment_file(point->bucket, segment, LAYOUT_LOG_FILE);
+        struct segment_ends last, own;
+        end = tree_data_end(layout_path(copy->from, name.text).text);
+        if (!read_ends(copy, point->bucket, segment, &last, &own) ||
+            memcmp(&last, &own, sizeof own) != 0)
             due += end;
     }
     return due;
@@ -74,31 +72,30 @@ uint64_t copy_bytes_due(const struct copy *copy, const struct point *point)
 
 bool copy_bucket(struct copy *copy, const struct point *point, struct copied *ret_copied)
 {
-    char from[4096], to[4096];
-    snprintf(from, sizeof from, "%s/buckets/%05" PRIu32, copy->from, point->bucket);
-    snprintf(to, sizeof to, "%s/buckets/%05" PRIu32, copy->to, point->bucket);
+    const struct layout_path from = layout_bucket(copy->from, point->bucket);
+    const struct layout_path to = layout_bucket(copy->to.dir, point->bucket);
     struct bucket_copy bucket = {
         .copy = copy,
         .point = point,
-        .from = disk_read_open(from),
-        .to = disk_posix_open(to, &copy->log),
+        .from = disk_read_open(from.text),
+        .to = disk_posix_open(to.text, &copy->log),
         .wal = copy->wal,
         .refuses_damage = copy->repairable && point->kind == POINT_COMMITTED,
     };
     bucket.wal.bucket = point->bucket;
-    const size_t sums_len = copy->sums.len;
+    const size_t sums_len = copy->to.sums.len;
     bool copied = bucket.to != NULL && copy_log(&bucket);
     struct copied *done = &bucket.done;
     done->lacks_parts = !unsettled_is_empty(&bucket.unsettled);
     unsettled_release(&bucket.unsettled);
     if (point->kind == POINT_COMMITTED) {
-        done->end_lost |= done->end.last.idx < point->idx;
+        done->end_lost |= done->end.last.idx < point->idx && !bucket.ends_early;
         done->commit_idx = done->end.last.idx;
     }
     if (copied && done->end_lost && bucket.refuses_damage) {
         fprintf(stderr,
                 "sierradb: %s: entries from %" PRIu64 " on are missing: see `sierradb status`\n",
-                from, done->end.last.idx + 1);
+                from.text, done->end.last.idx + 1);
         copied = false;
     }
     disk_read_close(bucket.from);
@@ -108,23 +105,11 @@ bool copy_bucket(struct copy *copy, const struct point *point, struct copied *re
     if (copied && done->end.last.idx < LOG_BEGUN_IDX &&
         (point->kind != POINT_COMMITTED || done->end_lost)) {
         *done = (struct copied){0};
-        copy->sums.len = sums_len;
-        copied = tree_remove(to);
+        copy->to.sums.len = sums_len;
+        copied = tree_remove(to.text);
     }
     *ret_copied = *done;
     return copied;
-}
-
-void copy_segment_name(uint32_t bucket, uint64_t segment, char name[static COPY_NAME_SIZE])
-{
-    copy_file_name(bucket, segment, "data.evts", name);
-}
-
-void copy_file_name(uint32_t bucket, uint64_t segment, const char *file,
-                    char name[static COPY_NAME_SIZE])
-{
-    snprintf(name, COPY_NAME_SIZE, "buckets/%05" PRIu32 "/segments/%010" PRIu64 "/%s", bucket,
-             segment, file);
 }
 
 const char *copy_derived_file(unsigned i)
@@ -137,9 +122,8 @@ const char *copy_derived_file(unsigned i)
 
 bool copy_is_corrupt(struct span sums, uint32_t bucket, uint64_t segment)
 {
-    char name[COPY_NAME_SIZE], sum[SUM_TEXT_SIZE];
-    copy_file_name(bucket, segment, COPY_CORRUPT_FILE, name);
-    return sums_find(sums, name, sum);
+    char sum[SUM_TEXT_SIZE];
+    return sums_find(sums, layout_segment_file(bucket, segment, COPY_CORRUPT_FILE).text, sum);
 }
 
 /* The segments up to the last one that has its file. */
@@ -157,8 +141,8 @@ static bool copy_log(struct bucket_copy *bucket)
     bool recorded = wal_newest_read(bucket->from, &salt, &record) == ERR_OK;
     enum err err = bucket->from->ops->list(bucket->from, "segments", on_segment_name, &listing);
     if (err != ERR_OK && err != ERR_NOTFOUND) {
-        fprintf(stderr, "sierradb: %s/buckets/%05" PRIu32 "/segments: %s\n", bucket->copy->from,
-                bucket->point->bucket, err_text(err));
+        fprintf(stderr, "sierradb: %s/segments: %s\n",
+                layout_bucket(bucket->copy->from, bucket->point->bucket).text, err_text(err));
         return false;
     }
     bucket->done.end_lost = recorded && record.segment >= listing.count;
@@ -181,7 +165,7 @@ static bool copy_log(struct bucket_copy *bucket)
 static void follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before)
 {
     const struct copy *copy = bucket->copy;
-    if (copy->has_prepares && access(paths_of(bucket, segment, "data.evts").to, F_OK) == 0 &&
+    if (copy->has_prepares && store_has(&copy->to, log_name(bucket, segment).text) &&
         (copy->copied_files > copied_before || !unsettled_is_empty(&bucket->unsettled)))
         unsettled_read_segment(&bucket->unsettled, bucket->to, &bucket->wal, segment, UINT64_MAX);
 }
@@ -192,7 +176,7 @@ static void on_segment_name(void *ctx, const char *name)
     char *end;
     uint64_t segment = strtoull(name, &end, 10);
     if (end == name + 10 && *end == '\0' && segment >= listing->count &&
-        access(paths_of(listing->bucket, segment, "data.evts").from, F_OK) == 0)
+        access(log_path(listing->bucket, segment).text, F_OK) == 0)
         listing->count = segment + 1;
 }
 
@@ -212,20 +196,15 @@ static bool begins_behind_point(const struct bucket_copy *bucket, uint64_t segme
     return entries.idx > bucket->point->idx;
 }
 
-static struct paths paths_of(const struct bucket_copy *bucket, uint64_t segment, const char *file)
+static struct layout_name log_name(const struct bucket_copy *bucket, uint64_t segment)
 {
-    struct paths paths;
-    copy_file_name(bucket->point->bucket, segment, file, paths.name);
-    snprintf(paths.from, sizeof paths.from, "%s/%s", bucket->copy->from, paths.name);
-    snprintf(paths.to, sizeof paths.to, "%s/%s", bucket->copy->to, paths.name);
-    return paths;
+    return layout_segment_file(bucket->point->bucket, segment, LAYOUT_LOG_FILE);
 }
 
-static bool make_dir_of(const char *path)
+/* The node's file. */
+static struct layout_path log_path(const struct bucket_copy *bucket, uint64_t segment)
 {
-    char dir[4096];
-    snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
-    return tree_make(dir);
+    return layout_path(bucket->copy->from, log_name(bucket, segment).text);
 }
 
 /* --- the newest segment --- */
@@ -233,8 +212,10 @@ static bool make_dir_of(const char *path)
 /* It may be being written. What stands before the point is final. */
 static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment)
 {
-    const struct paths paths = paths_of(bucket, segment, "data.evts");
+    const struct layout_name name = log_name(bucket, segment);
     struct wal_front front;
+    if (reuse_newest(bucket, segment))
+        return true;
     enum err err = copy_if_partial(bucket, segment, &front);
     /* The bucket may have sealed it meanwhile, which makes the file shorter. That happens once. */
     if (err != ERR_OK && err != ERR_FULL)
@@ -242,12 +223,13 @@ static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment)
     if (err != ERR_OK && err != ERR_FULL && !bucket->refuses_damage)
         return salvage_newest(bucket, segment);
     if (err != ERR_OK) {
-        fprintf(stderr, "sierradb: %s: %s\n", err == ERR_FULL ? paths.to : paths.from,
+        fprintf(stderr, "sierradb: %s/%s: %s\n",
+                err == ERR_FULL ? bucket->copy->to.dir : bucket->copy->from, name.text,
                 err_text(err));
         return false;
     }
     if (!is_whole(bucket, &front))
-        return !is_needed(bucket, &front) || note_copied(bucket->copy, paths.name);
+        return !is_needed(bucket, &front) || note_copied(bucket->copy, name.text);
     const struct segment_footer *footer = &front.footer;
     bucket->done.end = (struct log_end){
         .last = {footer->last_idx, footer->last_term, footer->last_chain},
@@ -293,7 +275,7 @@ static enum err copy_if_partial(struct bucket_copy *bucket, uint64_t segment,
         .chain = empty ? begin.chain : bucket->point->chain,
         .pace = &bucket->copy->pace,
         .progress = bucket->copy->progress,
-        .bytes = tree_data_end(paths_of(bucket, segment, "data.evts").from),
+        .bytes = tree_data_end(log_path(bucket, segment).text),
     };
     return prefix_write(&prefix, &bucket->done.end);
 }
@@ -301,13 +283,13 @@ static enum err copy_if_partial(struct bucket_copy *bucket, uint64_t segment,
 /* All that it has. It is sealed unless entries are missing in it. */
 static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment)
 {
-    const struct paths paths = paths_of(bucket, segment, "data.evts");
+    struct copy *copy = bucket->copy;
+    const struct layout_name name = log_name(bucket, segment);
     bool unreadable = false;
-    if (!make_dir_of(paths.to) ||
-        !tree_salvage_file(paths.from, paths.to, &bucket->copy->pace, &unreadable))
+    if (!store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable))
         return false;
     enum err err = ERR_CORRUPT;
-    if (find_end(bucket, segment, paths.from) && !unreadable) {
+    if (find_end(bucket, segment, log_path(bucket, segment).text) && !unreadable) {
         const struct prefix prefix = {.from = bucket->to,
                                       .to = bucket->to,
                                       .wal = &bucket->wal,
@@ -317,10 +299,10 @@ static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment)
         err = prefix_write(&prefix, &bucket->done.end);
     }
     if (err == ERR_OK)
-        return note_copied(bucket->copy, paths.name);
+        return note_copied(bucket->copy, name.text);
     if (err == ERR_CORRUPT)
         return keep_corrupt(bucket, segment);
-    fprintf(stderr, "sierradb: %s: %s\n", paths.to, err_text(err));
+    fprintf(stderr, "sierradb: %s/%s: %s\n", copy->to.dir, name.text, err_text(err));
     return false;
 }
 
@@ -350,23 +332,23 @@ static bool find_end(struct bucket_copy *bucket, uint64_t segment, const char *p
 
 static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment)
 {
-    struct paths paths = paths_of(bucket, segment, "data.evts");
+    struct copy *copy = bucket->copy;
+    const struct layout_name name = log_name(bucket, segment);
+    struct layout_path from = log_path(bucket, segment);
     bool unreadable = false;
     bucket->behind_damage = false;
-    if (!make_dir_of(paths.to))
-        return false;
-    if (link_last(bucket, segment))
+    if (reuse_sealed(bucket, segment))
         return true;
-    if (access(paths.from, F_OK) != 0 && errno == ENOENT)
+    if (access(from.text, F_OK) != 0 && errno == ENOENT)
         return keep_corrupt(bucket, segment);
-    if (!tree_salvage_file(paths.from, paths.to, &bucket->copy->pace, &unreadable))
+    if (!store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable))
         return false;
     struct format_salt salt = wal_salt(&bucket->wal, segment);
-    struct wal_scan scan = {.ctx = paths.from, .on_problem = on_problem};
+    struct wal_scan scan = {.ctx = from.text, .on_problem = on_problem};
     struct wal_scan_result result;
     enum err err = wal_scan_segment(bucket->to, segment, &salt, &scan, &result);
     if (err == ERR_OK && result.problems == 0 && result.sealed && !unreadable)
-        return note_copied(bucket->copy, paths.name);
+        return note_copied(bucket->copy, name.text);
     return keep_corrupt(bucket, segment);
 }
 
@@ -375,9 +357,10 @@ static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment)
 static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
 {
     struct copy *copy = bucket->copy;
-    struct paths paths = paths_of(bucket, segment, "data.evts");
-    bool there = access(paths.to, F_OK) == 0;
-    fprintf(stderr, "sierradb: %s is %s\n", paths.from, there ? "corrupt" : "missing");
+    struct layout_name name = log_name(bucket, segment);
+    bool there = store_has(&copy->to, name.text);
+    fprintf(stderr, "sierradb: %s/%s is %s\n", copy->from, name.text,
+            there ? "corrupt" : "missing");
     if (bucket->refuses_damage) {
         copy->damaged = true;
         copy->damaged_bucket = bucket->point->bucket;
@@ -387,18 +370,16 @@ static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
     if (bucket->done.corrupt++ == 0)
         bucket->done.first_corrupt = segment;
     bucket->behind_damage = true;
-    bool kept = !there || note_copied(copy, paths.name), unreadable = false;
+    bool kept = !there || note_copied(copy, name.text), unreadable = false;
     for (unsigned i = 0; kept && i < COPY_DERIVED_FILES; i++) {
-        paths = paths_of(bucket, segment, copy_derived_file(i));
-        kept = access(paths.from, F_OK) != 0 ||
-               (tree_salvage_file(paths.from, paths.to, &copy->pace, &unreadable) &&
-                note_copied(copy, paths.name));
+        name = layout_segment_file(bucket->point->bucket, segment, copy_derived_file(i));
+        kept = access(layout_path(copy->from, name.text).text, F_OK) != 0 ||
+               (store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable) &&
+                note_copied(copy, name.text));
     }
-    paths = paths_of(bucket, segment, COPY_CORRUPT_FILE);
-    int fd = kept ? open(paths.to, O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
-    if (kept && fd < 0)
-        fprintf(stderr, "sierradb: %s: %s\n", paths.to, strerror(errno));
-    return fd >= 0 && close(fd) == 0 && sums_add(&copy->sums, copy->to, paths.name);
+    name = layout_segment_file(bucket->point->bucket, segment, COPY_CORRUPT_FILE);
+    return kept && store_put_empty(&copy->to, name.text) &&
+           store_note(&copy->to, name.text, &copy->copied_bytes);
 }
 
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what)
@@ -407,66 +388,79 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
         fprintf(stderr, "sierradb: %s, offset %" PRIu64 ": %s\n", (const char *)ctx, offset, what);
 }
 
-/* The last backup has this segment as it was written: there, with this sum. */
-static bool find_last(const struct copy *copy, uint32_t bucket, uint64_t segment,
-                      char last[static 4096], char sum[static SUM_TEXT_SIZE], uint64_t *ret_bytes)
+/* --- what the last backup has --- */
+
+/* False: one of the two lacks this segment, or the backup has it corrupt. */
+static bool read_ends(const struct copy *copy, uint32_t bucket, uint64_t segment,
+                      struct segment_ends *ret_last, struct segment_ends *ret_own)
 {
-    const struct span sums = buf_span(&copy->last_sums);
-    char name[COPY_NAME_SIZE], from[4096];
-    copy_segment_name(bucket, segment, name);
-    if (copy->last == NULL || !sums_find(sums, name, sum) || copy_is_corrupt(sums, bucket, segment))
-        return false;
-    snprintf(from, sizeof from, "%s/%s", copy->from, name);
-    snprintf(last, 4096, "%s/%s", copy->last, name);
-    return is_same_file(from, last, ret_bytes);
+    const struct layout_name name = layout_segment_file(bucket, segment, LAYOUT_LOG_FILE);
+    return copy->last.dir != NULL &&
+           !copy_is_corrupt(buf_span(&copy->last.sums), bucket, segment) &&
+           store_read_ends(&copy->last, name.text, ret_last) &&
+           store_read_ends(&(struct store){.dir = copy->from}, name.text, ret_own);
 }
 
-/* Its sum is the one of then: nothing of it is read again. */
-static bool link_last(struct bucket_copy *bucket, uint64_t segment)
+static bool reuse_sealed(struct bucket_copy *bucket, uint64_t segment)
+{
+    struct segment_ends last, own;
+    return read_ends(bucket->copy, bucket->point->bucket, segment, &last, &own) &&
+           memcmp(&last, &own, sizeof own) == 0 && reuse(bucket, segment, last.bytes);
+}
+
+/* Once a segment is written anew, it lacks content that the last backup may have. */
+static bool reuse_newest(struct bucket_copy *bucket, uint64_t segment)
+{
+    struct segment_ends last, own;
+    struct entries entries;
+    if (!read_ends(bucket->copy, bucket->point->bucket, segment, &last, &own) ||
+        own.header.edition != 0 || own.header.disk_id != last.header.disk_id ||
+        last.footer.magic != FOOTER_MAGIC ||
+        entries_open(&entries, bucket->from, &bucket->wal, segment) != ERR_OK)
+        return false;
+    const bool is_current = has_no_data_after(bucket, &entries, &last.footer);
+    const uint64_t events = entries.front.checkpoint.events + last.footer.events;
+    entries_close(&entries);
+    if (!is_current || !reuse(bucket, segment, last.bytes))
+        return false;
+    bucket->done.end = (struct log_end){
+        .last = {last.footer.last_idx, last.footer.last_term, last.footer.last_chain},
+        .events = events};
+    bucket->ends_early = true;
+    return true;
+}
+
+/* Each backup's own EPOSITION leaves a bound behind it, and each start a no-op. */
+static bool has_no_data_after(const struct bucket_copy *bucket, struct entries *entries,
+                              const struct segment_footer *footer)
+{
+    const struct point *point = bucket->point;
+    struct entry_head head = {0};
+    struct span entry;
+    if (footer->last_idx <= entries->idx || footer->last_idx > point->idx)
+        return false;
+    entries->idx = footer->last_idx - 1;
+    bool is_same = entries_next(entries, point->idx, &head, &entry) == ERR_OK &&
+                   head.chain == footer->last_chain;
+    while (is_same && entries->idx < point->idx)
+        is_same = entries_next(entries, point->idx, &head, &entry) == ERR_OK &&
+                  (head.kind == ENTRY_BOUND || head.kind == ENTRY_NOOP);
+    return is_same && head.chain == point->chain;
+}
+
+static bool reuse(struct bucket_copy *bucket, uint64_t segment, uint64_t bytes)
 {
     struct copy *copy = bucket->copy;
-    const struct paths paths = paths_of(bucket, segment, "data.evts");
-    char last[4096], sum[SUM_TEXT_SIZE];
-    uint64_t bytes;
-    if (!find_last(copy, bucket->point->bucket, segment, last, sum, &bytes) ||
-        link(last, paths.to) != 0)
-        return false; /* not every file system has links */
-    buf_printf(&copy->sums, "%s  %s\n", sum, paths.name);
+    if (!store_reuse(&copy->to, &copy->last, log_name(bucket, segment).text))
+        return false;
     pace_keep(&copy->pace, 2 * FORMAT_BLOCK); /* so much was read to compare them */
     copy->linked_files++;
     copy->linked_bytes += bytes;
     return true;
 }
 
-/* The header tells whose log it is and which edition of the file, and has a checksum; the footer
- * has the chain over all entries, and how many batches they are in. */
-static bool is_same_file(const char *one, const char *other, uint64_t *ret_bytes)
-{
-    const char *paths[] = {one, other};
-    uint8_t ends[2][FORMAT_BLOCK + sizeof(struct segment_footer)];
-    uint64_t sizes[2] = {0};
-    bool read = true;
-    for (unsigned i = 0; i < 2 && read; i++) {
-        struct stat info;
-        const ssize_t foot = sizeof(struct segment_footer);
-        int fd = open(paths[i], O_RDONLY | O_CLOEXEC);
-        read = fd >= 0 && fstat(fd, &info) == 0 && info.st_size >= FORMAT_BLOCK + foot &&
-               pread(fd, ends[i], FORMAT_BLOCK, 0) == FORMAT_BLOCK &&
-               pread(fd, ends[i] + FORMAT_BLOCK, (size_t)foot, info.st_size - foot) == foot;
-        sizes[i] = read ? (uint64_t)info.st_size : 0;
-        if (fd >= 0)
-            close(fd);
-    }
-    *ret_bytes = sizes[0];
-    return read && sizes[0] == sizes[1] && memcmp(ends[0], ends[1], sizeof ends[0]) == 0;
-}
-
 static bool note_copied(struct copy *copy, const char *name)
 {
-    char path[4096];
-    struct stat info;
-    snprintf(path, sizeof path, "%s/%s", copy->to, name);
     copy->copied_files++;
-    copy->copied_bytes += stat(path, &info) == 0 ? (uint64_t)info.st_size : 0;
-    return sums_add(&copy->sums, copy->to, name);
+    return store_note(&copy->to, name, &copy->copied_bytes);
 }

@@ -1,6 +1,7 @@
 /* Copies the log of one bucket while the bucket works. Sealed segments never change: they are
  * copied as they are, or linked where the last backup has them. The segment with the point is
- * written anew up to there, and sealed. So the copy ends exactly with that committed entry.
+ * written anew up to there, and sealed. So the copy ends exactly with that committed entry. If the
+ * last backup has all the data of that segment, it is linked too, and the copy ends as that one.
  *
  * Without such a point, the copy ends with the last entry in the files: a replica isn't told at
  * once that an entry was acknowledged. A corrupt segment that nobody can repair is copied as it is.
@@ -10,6 +11,7 @@
 #include "bucketd/core/log/log.h"
 #include "supervisor/backup/points.h"
 #include "supervisor/backup/prefix.h"
+#include "supervisor/backup/store.h"
 
 /* An empty file in the directory of each segment of a backup that is corrupt or missing. */
 #define COPY_CORRUPT_FILE "corrupt"
@@ -17,16 +19,14 @@
 #define COPY_DERIVED_FILES 6u
 
 struct copy {
-    const char *from, *to; /* the node's directory, the backup's */
-    const char *last;      /* the last backup's directory; NULL: there is none */
-    struct buf last_sums;  /* its SHA256SUMS */
+    const char *from;      /* the node's directory */
+    struct store to, last; /* this backup, and the one before */
     struct wal_config wal; /* but for `bucket` */
     bool repairable;       /* a bucket that is in sync has other replicas to repair it */
     bool has_prepares;     /* the format allows that */
     struct pace pace;
     struct progress *progress;
     struct log log;
-    struct buf sums; /* of what was copied and linked */
     uint64_t copied_files, copied_bytes, linked_files, linked_bytes;
     bool damaged; /* this segment is, so that nothing was made: */
     uint32_t damaged_bucket;
@@ -45,12 +45,6 @@ struct copied {
 };
 /* False: a message went to stderr. */
 bool copy_bucket(struct copy *copy, const struct point *point, struct copied *ret_copied);
-/* "buckets/00003/segments/0000000007/data.evts" */
-#define COPY_NAME_SIZE 64u
-void copy_segment_name(uint32_t bucket, uint64_t segment, char name[static COPY_NAME_SIZE]);
-/* The same for another file in that directory. */
-void copy_file_name(uint32_t bucket, uint64_t segment, const char *file,
-                    char name[static COPY_NAME_SIZE]);
 const char *copy_derived_file(unsigned i);
 /* These sums, of a backup, say that the segment is corrupt or missing there. */
 bool copy_is_corrupt(struct span sums, uint32_t bucket, uint64_t segment);

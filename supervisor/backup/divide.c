@@ -8,6 +8,7 @@
 #include "bucketd/core/division.h"
 #include "bucketd/disk_posix.h"
 #include "common/config_keys.h"
+#include "common/layout.h"
 #include "common/partition_map.h"
 #include "common/resources.h"
 #include "supervisor/files/disk_read.h"
@@ -75,12 +76,11 @@ static bool write_children(const struct divide *divide, uint32_t first, uint32_t
     uint32_t opened = 0;
     for (; opened < count; opened++) {
         struct division_child *child = &children[opened];
-        char dir[2 * PATH_MAX];
         *child = (struct division_child){.config = *parent};
         child->config.bucket = partition_at(parent->bucket, first + opened, parent->bucket_count);
         child->config.bucket_count = divide->count;
-        (void)snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, divide->to, child->config.bucket);
-        child->disk = disk_posix_open(dir, divide->log);
+        const struct layout_path dir = layout_bucket(divide->to, child->config.bucket);
+        child->disk = disk_posix_open(dir.text, divide->log);
         if (child->disk == NULL)
             break;
     }

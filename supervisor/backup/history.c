@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "bucketd/core/log/entries.h"
+#include "common/layout.h"
 #include "supervisor/files/disk_read.h"
 
 static bool check_pair(const struct source *one, const struct source *other);
@@ -69,9 +70,8 @@ static bool find_chain(const struct choice *choice, uint32_t bucket, uint64_t id
                        uint64_t *ret_chain)
 {
     const struct wal_config wal = source_log(choice->source, bucket);
-    char dir[4096];
-    (void)snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, choice->source->dir, bucket);
-    struct disk *disk = disk_read_open(dir);
+    const struct layout_path dir = layout_bucket(choice->source->store.dir, bucket);
+    struct disk *disk = disk_read_open(dir.text);
     struct entry_head head = {.kind = ENTRY_NOOP};
     bool is_passed = false;
     for (uint64_t segment = choice->segments; segment > 0 && !is_passed; segment--) {
@@ -96,6 +96,6 @@ static bool refuse(const struct source *one, const struct source *other, const c
             "sierradb: %s and %s are backups of different histories: %s. That happens when a "
             "store is restored twice, or goes on beside its restored copy. Name only the backups "
             "of one of them\nNothing was restored.\n",
-            one->dir, other->dir, why);
+            one->store.dir, other->store.dir, why);
     return false;
 }

@@ -12,6 +12,7 @@
 #include "bucketd/core/log/segment.h"
 #include "common/assert.h"
 #include "common/data_format.h"
+#include "common/layout.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/operator/explain.h"
 
@@ -41,9 +42,8 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
     if (err != ERR_OK && !*ret_guessed)
         return false;
     for (uint32_t bucket = 0; bucket < (*ret_meta)->bucket_count; bucket++) {
-        char path[4096];
-        snprintf(path, sizeof path, "%s/buckets/%05" PRIu32, dir, bucket);
-        if (access(path, F_OK) == 0 || (!*ret_guessed && meta_had_log(*ret_meta, bucket)))
+        if (access(layout_bucket(dir, bucket).text, F_OK) == 0 ||
+            (!*ret_guessed && meta_had_log(*ret_meta, bucket)))
             points_add(ret_points, &(struct point){.bucket = bucket, .kind = POINT_UNSURE});
     }
     return true;

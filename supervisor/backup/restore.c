@@ -10,6 +10,7 @@
 
 #include "common/assert.h"
 #include "common/data_format.h"
+#include "common/layout.h"
 #include "common/partition_map.h"
 #include "supervisor/backup/adopt.h"
 #include "supervisor/backup/copy.h"
@@ -47,7 +48,7 @@ struct restore {
 
 /* A bucket's log. */
 struct place {
-    char dir[8192];
+    struct layout_path dir;
     struct wal_config wal; /* with the node that the backup's files name */
 };
 
@@ -72,7 +73,8 @@ static bool decide_bucket(struct restore *restore, uint32_t bucket);
 static bool finish_bucket(struct restore *restore, uint32_t bucket);
 static bool adopt_bucket(struct restore *restore, uint32_t bucket);
 static bool restore_files(struct restore *restore, uint32_t bucket);
-static bool restore_file(struct restore *restore, const struct source *source, const char *name);
+static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segment,
+                         const char *file);
 static bool truncate_bucket(struct restore *restore, const struct place *place);
 static void warn(struct restore *restore, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
@@ -96,7 +98,7 @@ int restore_run(const struct options *options)
     restore.sources = calloc(restore.count, sizeof *restore.sources);
     ASSERT(restore.sources != NULL);
     for (size_t i = 0; i < restore.count; i++)
-        restore.sources[i].dir = options->words[i + 1];
+        restore.sources[i].store.dir = options->words[i + 1];
     umask(077);
     bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
     for (size_t i = 0; i < restore.count && good; i++)
@@ -167,9 +169,9 @@ static bool check_sources(struct restore *restore)
         if (!is_used(restore, source))
             continue;
         progress_begin(&restore->progress, "check",
-                       sums_bytes(buf_span(&source->sums), source->dir));
-        if (sums_check(buf_span(&source->sums), source->dir, progress_told, &restore->progress,
-                       &error))
+                       sums_bytes(buf_span(&source->store.sums), source->store.dir));
+        if (sums_check(buf_span(&source->store.sums), source->store.dir, progress_told,
+                       &restore->progress, &error))
             progress_end(&restore->progress);
     }
     bool good = error.len == 0;
@@ -190,7 +192,7 @@ static bool choose(struct restore *restore)
             source->meta->bucket_count != first->bucket_count ||
             source->meta->partition_count != first->partition_count) {
             fprintf(stderr, "sierradb: %s and %s are backups of different clusters\n",
-                    restore->sources[0].dir, source->dir);
+                    restore->sources[0].store.dir, source->store.dir);
             return false;
         }
         for (uint32_t bucket = 0; bucket < first->bucket_count; bucket++) {
@@ -315,8 +317,8 @@ static bool restore_buckets(struct restore *restore)
         const struct choice *choice = &restore->buckets[i];
         if (choice->source == NULL)
             continue;
-        const struct place place = place_of(restore, choice->source->dir, i);
-        until_add_log(&restore->until, place.dir, &place.wal, choice, &restore->progress);
+        const struct place place = place_of(restore, choice->source->store.dir, i);
+        until_add_log(&restore->until, place.dir.text, &place.wal, choice, &restore->progress);
     }
     bool (*const steps[])(struct restore *, uint32_t) = {restore_bucket, decide_bucket,
                                                          finish_bucket};
@@ -338,13 +340,11 @@ static bool restore_buckets(struct restore *restore)
 
 static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
 {
+    const struct choice *choice = &restore->buckets[bucket];
     uint64_t bytes = 0;
-    for (uint64_t segment = 0; segment < restore->buckets[bucket].segments; segment++) {
-        char name[COPY_NAME_SIZE], from[4096];
-        copy_segment_name(bucket, segment, name);
-        snprintf(from, sizeof from, "%s/%s", restore->buckets[bucket].source->dir, name);
-        bytes += tree_data_end(from);
-    }
+    for (uint64_t segment = 0; segment < choice->segments; segment++)
+        bytes += store_data_bytes(&choice->source->store,
+                                  layout_segment_file(bucket, segment, LAYOUT_LOG_FILE).text);
     return bytes;
 }
 
@@ -371,13 +371,13 @@ static struct place place_of(const struct restore *restore, const char *root, ui
     const uint32_t parent = bucket_of(bucket, restore->sources[0].meta->bucket_count);
     struct place place = {.wal = source_log(restore->buckets[parent].source, bucket)};
     place.wal.segment_bytes = restore->config.segment.size_bytes;
-    snprintf(place.dir, sizeof place.dir, "%s/buckets/%05" PRIu32, root, bucket);
+    place.dir = layout_bucket(root, bucket);
     return place;
 }
 
 static struct place log_of(const struct restore *restore, uint32_t bucket)
 {
-    const char *backup = restore->buckets[bucket].source->dir;
+    const char *backup = restore->buckets[bucket].source->store.dir;
     return place_of(restore, is_copied(restore, bucket) ? restore->copies : backup, bucket);
 }
 
@@ -389,29 +389,29 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
         return false;
     if (choice->source->meta->format >= DATA_FORMAT_ORDER)
         restore->high =
-            max_u64(restore->high, adopt_read_high(place.dir, &place.wal, choice->segments));
+            max_u64(restore->high, adopt_read_high(place.dir.text, &place.wal, choice->segments));
     if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
         return false;
     if (choice->source == NULL)
-        return tree_remove(place.dir);
-    return until_cut(&restore->until, place.dir, &place.wal, &restore->log, choice);
+        return tree_remove(place.dir.text);
+    return until_cut(&restore->until, place.dir.text, &place.wal, &restore->log, choice);
 }
 
 static bool decide_bucket(struct restore *restore, uint32_t bucket)
 {
     const struct place place = log_of(restore, bucket);
-    return until_decide(&restore->until, place.dir, &place.wal, &restore->buckets[bucket]);
+    return until_decide(&restore->until, place.dir.text, &place.wal, &restore->buckets[bucket]);
 }
 
 static bool finish_bucket(struct restore *restore, uint32_t bucket)
 {
     struct choice *choice = &restore->buckets[bucket];
     const struct place place = log_of(restore, bucket);
-    if (!until_settle(&restore->until, place.dir, &place.wal, &restore->log, choice,
+    if (!until_settle(&restore->until, place.dir.text, &place.wal, &restore->log, choice,
                       &restore->warnings))
         return false;
     restore->segments[bucket] = choice->segments;
-    const struct divide divide = {.from = place.dir,
+    const struct divide divide = {.from = place.dir.text,
                                   .wal = &place.wal,
                                   .segments = choice->segments,
                                   .to = restore->part,
@@ -419,7 +419,7 @@ static bool finish_bucket(struct restore *restore, uint32_t bucket)
                                   .log = &restore->log,
                                   .progress = &restore->progress};
     return !is_divided(restore) || (divide_bucket(&divide, restore->segments) &&
-                                    (!is_copied(restore, bucket) || tree_remove(place.dir)));
+                                    (!is_copied(restore, bucket) || tree_remove(place.dir.text)));
 }
 
 static bool adopt_bucket(struct restore *restore, uint32_t bucket)
@@ -428,7 +428,7 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     const struct choice *choice = &restore->buckets[bucket_of(bucket, place.wal.bucket_count)];
     place.wal.node = 0;
     place.wal.bucket_count = (uint32_t)restore->bucket_count;
-    const struct adoption adoption = {.dir = place.dir,
+    const struct adoption adoption = {.dir = place.dir.text,
                                       .config = &place.wal,
                                       .segments = restore->segments[bucket],
                                       .corrupt = choice->corrupt,
@@ -437,7 +437,7 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
         return false;
     if (choice->source->meta->format >= DATA_FORMAT_WORKERS)
-        schedules_count(place.dir, &place.wal, adoption.segments, &restore->schedules);
+        schedules_count(place.dir.text, &place.wal, adoption.segments, &restore->schedules);
     if (read_only)
         warn(restore,
              "bucket %u takes no appends, because its newest segment is corrupt. To give up all "
@@ -449,33 +449,29 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
 static bool restore_files(struct restore *restore, uint32_t bucket)
 {
     const struct choice *choice = &restore->buckets[bucket];
-    const struct span sums = buf_span(&choice->source->sums);
+    const struct span sums = buf_span(&choice->source->store.sums);
     bool copied = true;
     for (uint64_t segment = 0; copied && segment < choice->segments; segment++) {
-        char name[COPY_NAME_SIZE], dir[8192];
-        copy_file_name(bucket, segment, "", name);
-        snprintf(dir, sizeof dir, "%s/%s", restore->copies, name);
-        copy_segment_name(bucket, segment, name);
-        copied = tree_make(dir) && restore_file(restore, choice->source, name);
+        const struct layout_name dir = layout_segment_file(bucket, segment, "");
+        copied = tree_make(layout_path(restore->copies, dir.text).text) &&
+                 restore_file(restore, bucket, segment, LAYOUT_LOG_FILE);
         if (!choice->corrupt || restore->truncates[bucket] ||
             !copy_is_corrupt(sums, bucket, segment))
             continue;
-        for (unsigned i = 0; copied && i < COPY_DERIVED_FILES; i++) {
-            copy_file_name(bucket, segment, copy_derived_file(i), name);
-            copied = restore_file(restore, choice->source, name);
-        }
+        for (unsigned i = 0; copied && i < COPY_DERIVED_FILES; i++)
+            copied = restore_file(restore, bucket, segment, copy_derived_file(i));
     }
     return copied;
 }
 
 /* If the backup has it. */
-static bool restore_file(struct restore *restore, const struct source *source, const char *name)
+static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segment,
+                         const char *file)
 {
+    const struct store *store = &restore->buckets[bucket].source->store;
+    const struct layout_name name = layout_segment_file(bucket, segment, file);
     struct pace pace = {.on_copied = progress_told, .ctx = &restore->progress};
-    char from[4096], to[8192];
-    snprintf(from, sizeof from, "%s/%s", source->dir, name);
-    snprintf(to, sizeof to, "%s/%s", restore->copies, name);
-    return access(from, F_OK) != 0 || tree_copy_file(from, to, &pace);
+    return !store_has(store, name.text) || store_get(store, name.text, restore->copies, &pace);
 }
 
 /* Where nothing is left, the bucket has no source any more. */
@@ -485,8 +481,8 @@ static bool truncate_bucket(struct restore *restore, const struct place *place)
     struct choice *choice = &restore->buckets[bucket];
     struct log_end end = {.last.idx = choice->idx, .events = choice->events};
     for (uint64_t segment = 0; segment < choice->segments; segment++) {
-        if (copy_is_corrupt(buf_span(&choice->source->sums), bucket, segment) &&
-            !cut_log(place->dir, &place->wal, &restore->log, segment, &choice->segments, &end))
+        if (copy_is_corrupt(buf_span(&choice->source->store.sums), bucket, segment) &&
+            !cut_log(place->dir.text, &place->wal, &restore->log, segment, &choice->segments, &end))
             return false;
     }
     warn(restore,

@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "common/config_keys.h"
+#include "common/layout.h"
 #include "supervisor/backup/copy.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
@@ -19,20 +19,20 @@ bool source_open(struct source *source)
     static const char *const names[] = {"meta.json", DATADIR_BACKUP_FILE};
     struct buf error = {0}, lines = {0};
     char path[4096], sum[SUM_TEXT_SIZE];
-    if (!explain_dir(source->dir, false))
+    if (!explain_dir(source->store.dir, false))
         return false;
-    if (sums_read(source->dir, &source->sums) != ERR_OK)
+    if (sums_read(source->store.dir, &source->store.sums) != ERR_OK)
         buf_printf(&error, "%s: not an intact backup: its " SUMS_FILE " can't be read",
-                   source->dir);
+                   source->store.dir);
     for (unsigned i = 0; i < 2 && error.len == 0; i++) {
-        if (sums_find(buf_span(&source->sums), names[i], sum))
+        if (sums_find(buf_span(&source->store.sums), names[i], sum))
             buf_printf(&lines, "%s  %s\n", sum, names[i]);
         else
-            buf_printf(&error, "%s/" SUMS_FILE ": damaged", source->dir);
+            buf_printf(&error, "%s/" SUMS_FILE ": damaged", source->store.dir);
     }
-    snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->dir);
-    if (error.len == 0 && sums_check(buf_span(&lines), source->dir, NULL, NULL, &error) &&
-        meta_read(source->dir, &source->meta, &error) == ERR_OK)
+    snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->store.dir);
+    if (error.len == 0 && sums_check(buf_span(&lines), source->store.dir, NULL, NULL, &error) &&
+        meta_read(source->store.dir, &source->meta, &error) == ERR_OK)
         source->facts = json_load_file(path, 0, NULL);
     const char *position = json_string_value(json_object_get(source->facts, "position"));
     if (position == NULL || !config_parse_u64(position, &source->position))
@@ -62,7 +62,7 @@ void source_close(struct source *source)
     if (source->meta != NULL)
         meta_close(source->meta);
     json_decref(source->facts);
-    buf_release(&source->sums);
+    buf_release(&source->store.sums);
 }
 
 void source_refuse(const struct buf *error)
@@ -96,7 +96,7 @@ struct choice choice_of(const struct source *source, uint32_t bucket)
 /* Backups of older versions tell no term, and have only committed entries. */
 static struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket)
 {
-    const struct span sums = buf_span(&source->sums);
+    const struct span sums = buf_span(&source->store.sums);
     const json_t *idx = json_object_get(facts, "idx");
     const json_t *commit_idx = json_object_get(facts, "commit_idx");
     struct choice choice = {
@@ -108,10 +108,7 @@ static struct choice choice_read(const struct source *source, const json_t *fact
         .warnings = json_object_get(facts, "warnings"),
     };
     for (;; choice.segments++) {
-        char name[COPY_NAME_SIZE], path[4096];
-        copy_file_name(bucket, choice.segments, "", name);
-        snprintf(path, sizeof path, "%s/%s", source->dir, name);
-        if (access(path, F_OK) != 0)
+        if (!store_has(&source->store, layout_segment_file(bucket, choice.segments, "").text))
             return choice;
         choice.corrupt |= choice.warnings != NULL && copy_is_corrupt(sums, bucket, choice.segments);
     }

@@ -2,13 +2,13 @@
 #pragma once
 
 #include "bucketd/core/log/log.h"
+#include "supervisor/backup/store.h"
 #include "supervisor/node/meta.h"
 
 struct source {
-    const char *dir;
+    struct store store;
     struct meta *meta;
-    json_t *facts; /* backup.json */
-    struct buf sums;
+    json_t *facts;     /* backup.json */
     uint64_t position; /* its events are `$all` up to here; 0: it is no consistent cut */
     uint64_t begun_ms; /* it has what was acknowledged before this time; 0: unknown */
 };
@@ -22,8 +22,8 @@ struct choice {
     bool corrupt;           /* some of the segments are */
 };
 
-/* Reads what source->dir says of itself; its logs are checked when it is known which are needed.
- * False: a message went to stderr. source_close follows either way. */
+/* Reads what source->store.dir says of itself; its logs are checked when it is known which are
+ * needed. False: a message went to stderr. source_close follows either way. */
 bool source_open(struct source *source);
 void source_close(struct source *source);
 /* Says on stderr what is wrong with a backup. */

@@ -61,9 +61,9 @@ void until_add_backup(struct until *until, const struct source *source)
     const uint64_t position = source->position;
     until->has_prepares |= source->meta->format >= DATA_FORMAT_TRANSACTIONS;
     if (position != 0)
-        buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", source->dir, position);
+        buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", source->store.dir, position);
     else
-        buf_printf(&until->ends, "  %s: no consistent cut\n", source->dir);
+        buf_printf(&until->ends, "  %s: no consistent cut\n", source->store.dir);
     if (until->backups++ == 0 || position < until->lowest)
         until->lowest = position;
     if (!covers(until, source) &&
@@ -86,13 +86,13 @@ bool until_check(struct until *until)
         fprintf(stderr,
                 "sierradb: --until needs backups that are consistent cuts of events with "
                 "positions, and %s is none. Name other backups, or leave out --until\n",
-                source->dir);
+                source->store.dir);
     else
         fprintf(stderr,
                 "sierradb: --until is position %" PRIu64 " (%s), but %s ends at position %" PRIu64
                 " (%s). Name a later backup, or go back to its end with --until %" PRIu64 "\n",
                 until->position, time_text_print_zoned(until->position / POSITIONS_PER_MS, asked),
-                source->dir, source->position,
+                source->store.dir, source->position,
                 time_text_print_zoned(source->position / POSITIONS_PER_MS, end), source->position);
     fprintf(stderr, "Nothing was restored.\n");
     return false;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/assert.h"
+#include "common/layout.h"
 
 #define PREFIX "damaged-"
 
@@ -38,15 +39,14 @@ void aside_add(json_t *status)
     for (size_t i = 0; dir != NULL && i < json_array_size(processes); i++) {
         json_t *process = json_array_get(processes, i);
         const json_t *index = json_object_get(process, "index");
-        char path[4096];
         if (!json_is_integer(index))
             continue;
-        snprintf(path, sizeof path, "%s/buckets/%05lld", dir, (long long)json_integer_value(index));
-        struct aside aside = aside_find(path);
+        const struct layout_path path = layout_bucket(dir, (uint64_t)json_integer_value(index));
+        struct aside aside = aside_find(path.text);
         if (aside.count == 0)
             continue;
         json_t *found = json_pack("{s:i, s:I, s:s}", "count", (int)aside.count, "bytes",
-                                  (json_int_t)aside.bytes, "dir", path);
+                                  (json_int_t)aside.bytes, "dir", path.text);
         ASSERT(found != NULL);
         json_object_set_new(process, "set_aside", found);
     }

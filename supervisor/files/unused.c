@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "bucketd/core/log/log.h"
+#include "common/layout.h"
 #include "supervisor/files/disk_read.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
@@ -83,15 +84,14 @@ static bool is_backup(const char *dir)
 
 static bool is_unused(const struct meta *meta, uint32_t bucket)
 {
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof path, "%s/buckets/%05" PRIu32, meta->dir, bucket);
-    if (access(path, F_OK) != 0)
+    const struct layout_path path = layout_bucket(meta->dir, bucket);
+    if (access(path.text, F_OK) != 0)
         return errno == ENOENT && !meta_had_log(meta, bucket);
     bool used = false;
     struct wal_scan_result result;
     struct format_salt salt = {.cluster_id = meta->cluster_id, .bucket = bucket};
     struct wal_scan scan = {.ctx = &used, .on_record = on_record};
-    struct disk *disk = disk_read_open(path);
+    struct disk *disk = disk_read_open(path.text);
     enum err err = wal_scan_segment(disk, 0, &salt, &scan, &result);
     disk_read_close(disk);
     if (err == ERR_NOTFOUND)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "common/layout.h"
 #include "common/placement.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
@@ -11,7 +12,6 @@
 #include "supervisor/node/stats.h"
 
 #define META_RETRY_MS 1000
-#define PATH_LEN      4096
 
 static bool may_open(const struct node *node, struct buf *error);
 static enum err save_first_list(struct node *node, struct buf *error);
@@ -19,11 +19,6 @@ static void claim_index(struct node *node);
 static void on_roster(struct node *node);
 static void save_meta(struct node *node, uint64_t now_ms);
 static void restart_alone(struct node *node, uint64_t now_ms);
-
-static void bucket_path(const struct node *node, uint32_t bucket, char path[static PATH_LEN])
-{
-    (void)snprintf(path, PATH_LEN, "%s/buckets/%05u", node->config->dir, bucket);
-}
 
 /* With a list: those that are here, wanted or not. The others' leaders will ask for them. */
 unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
@@ -35,9 +30,8 @@ unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
     }
     unsigned count = 0;
     for (uint32_t bucket = 0; bucket < config->bucket.count; bucket++) {
-        char path[PATH_LEN];
-        bucket_path(node, bucket, path);
-        if (access(path, F_OK) == 0 || meta_had_log(node->meta, bucket))
+        if (access(layout_bucket(config->dir, bucket).text, F_OK) == 0 ||
+            meta_had_log(node->meta, bucket))
             ret_buckets[count++] = bucket;
     }
     node->sharers = (unsigned)max_u64(count, placement_own_count(config, &node->meta->roster));
@@ -155,14 +149,14 @@ static void on_roster(struct node *node)
 /* meta.json first: a bucket that it names and that has no directory is a loss. */
 void grow_on_released(struct node *node, uint32_t bucket)
 {
-    char path[PATH_LEN];
-    bucket_path(node, bucket, path);
+    const struct layout_path path = layout_bucket(node->config->dir, bucket);
     meta_drop_log(node->meta, bucket);
     save_meta(node, node_now_ms());
-    if (node->meta->unsaved || rmdir(path) == 0)
+    if (node->meta->unsaved || rmdir(path.text) == 0)
         log_info(&node->log, "copy.gone", "bucket=%u", bucket);
     else
-        log_warn(&node->log, "copy.not_removed", "path=\"%s\" error=\"%s\"", path, strerror(errno));
+        log_warn(&node->log, "copy.not_removed", "path=\"%s\" error=\"%s\"", path.text,
+                 strerror(errno));
 }
 
 /* --- Turns --- */

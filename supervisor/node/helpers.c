@@ -148,7 +148,8 @@ static void start(uv_timer_t *timer)
 {
     struct helper *helper = timer->data;
     helper->state.started_ms = uv_hrtime() / 1000000;
-    helper->process = process_start(timer->loop, &helper->spec, on_helper_exit, helper, helper->log);
+    helper->process =
+        process_start(timer->loop, &helper->spec, on_helper_exit, helper, helper->log);
     helper->state.pid = helper->process != NULL ? process_pid(helper->process) : 0;
     if (helper->process == NULL)
         uv_timer_start(&helper->timer, start, PAUSE_MS_MAX, 0);
@@ -170,7 +171,8 @@ static void on_helper_exit(void *ctx, const char *how, bool again)
         return;
     }
     uint64_t lived_ms = uv_hrtime() / 1000000 - helper->state.started_ms;
-    helper->pause_ms = lived_ms >= LIVED_MS ? PAUSE_MS_MIN : min_u64(2 * helper->pause_ms, PAUSE_MS_MAX);
+    helper->pause_ms =
+        lived_ms >= LIVED_MS ? PAUSE_MS_MIN : min_u64(2 * helper->pause_ms, PAUSE_MS_MAX);
     helper->state.restarts++;
     log_warn(helper->log, "process.ended", "process=%s how=\"%s\" after_ms=%lu again_in_ms=%lu",
              helper->row->name, how, lived_ms, helper->pause_ms);

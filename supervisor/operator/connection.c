@@ -155,8 +155,8 @@ static enum err log_in_here(struct connection *connection, unsigned ms_max, stru
         return ERR_DOWN;
     }
     resp_client_limit(client, ms_max);
-    bool answered =
-        client_log_in(client, 3, (struct client_login){has_key ? OPERATOR_USER : NULL, key}, &reply);
+    bool answered = client_log_in(
+        client, 3, (struct client_login){has_key ? OPERATOR_USER : NULL, key}, &reply);
     if (answered && reply.ptr[0] == '%') {
         take_hello(connection, reply);
         resp_client_limit(client, 0);

@@ -61,8 +61,8 @@ enum err remote_log_in(const struct options *options, struct config *config,
         err = say_hello(options, config, client, ret_hello, why);
         if (err == ERR_OK && ret_hello->ptr[0] == '%')
             return ERR_OK;
-        bool ask =
-            err == ERR_OK && client_error_is(*ret_hello, "NOAUTH") && config->network.password[0] == '\0';
+        bool ask = err == ERR_OK && client_error_is(*ret_hello, "NOAUTH") &&
+                   config->network.password[0] == '\0';
         if (err == ERR_OK && !ask) /* -text\r\n */
             buf_printf(why, "%.*s", (int)ret_hello->len - 3, (const char *)ret_hello->ptr + 1);
         resp_client_close(client);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/layout.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
@@ -130,9 +131,9 @@ static bool find_buckets(struct verify *verify)
 {
     const struct meta *meta = verify->meta;
     for (uint32_t i = 0; i < meta->bucket_count; i++) {
-        char dir[4096];
+        const struct layout_path path = layout_bucket(verify->dir, i);
+        const char *dir = path.text;
         struct stat stat_of;
-        snprintf(dir, sizeof dir, "%s/buckets/%05" PRIu32, verify->dir, i);
         bool exists = stat(dir, &stat_of) == 0 && S_ISDIR(stat_of.st_mode);
         if (!exists && !meta_had_log(meta, i))
             continue;

@@ -54,8 +54,8 @@ def test_the_second_backup_copies_what_is_new(stored, tmp_path):
     second, output = backup(node, tmp_path / "to")
     copied, linked = numbers(output)
     now = sum(len(paths) for paths in node.segments().values())
-    # The newest one of each bucket was copied as far as it went, and has grown or been sealed since.
-    assert linked == segments - 2 and copied == now - linked
+    # The newest one of the bucket that was appended to has grown or been sealed since.
+    assert linked == segments - 1 and copied == now - linked
     assert sum(os.stat(os.path.join(folder, name)).st_nlink == 2
                for folder, _, names in os.walk(second) for name in names) == linked
     for path in first, second:
