@@ -46,6 +46,8 @@ yaml = dependency('yaml-0.1')
 jansson = dependency('jansson')
 crypto = dependency('libcrypto')
 ssl = dependency('libssl')
+curl = dependency('libcurl', version: '>=7.84')
+expat = dependency('expat')
 microhttpd = dependency('libmicrohttpd')
 threads = dependency('threads')
 check = dependency('check', required: get_option('tests'))
@@ -59,6 +61,7 @@ subdir('bucketd')
 subdir('netd')
 subdir('supervisor')
 subdir('webd')
+subdir('archived')
 subdir('deploy')
 if check.found()
   subdir('tests')
@@ -68,7 +71,7 @@ endif
 # them fails the build. The compiler knows the nm for what it makes.
 nm = run_command(cc.cmd_array(), '-print-prog-name=nm', check: true).stdout().strip()
 custom_target('core-symbols',
-  input: [bucket_core_lib, proto_lib, resp_lib, netd_core_lib, supervisor_core_lib],
+  input: [bucket_core_lib, proto_lib, resp_lib, netd_core_lib, supervisor_core_lib, archive_core_lib],
   output: 'core-symbols.stamp',
   command: [find_program('tests/check_core_symbols.py'), '--nm', find_program(nm),
     '--stamp', '@OUTPUT@', '@INPUT@'],

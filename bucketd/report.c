@@ -73,8 +73,11 @@ void report_stats(struct bucket *bucket, bool replicated, struct buf *out)
     report_groups(bucket, out);
     struct backup_point point;
     if (bucket_get_backup_point(bucket, &point))
-        buf_printf(out, "backup_by_ns %lu\nbackup_idx %lu\nbackup_chain x%016lx\n", point.by_ns,
-                   point.idx, point.chain);
+        buf_printf(out,
+                   "backup_by_ns %lu\nbackup_idx %lu\nbackup_chain x%016lx\n"
+                   "backup_segment %lu\nbackup_offset %lu\n",
+                   point.by_ns, point.idx, point.chain, point.segment, point.offset);
+    buf_printf(out, "erased_idx %lu\nlog_bytes %lu\n", r.erased_idx, r.bytes);
     if (!replicated)
         return;
     buf_printf(out, "role %s\n", view_role_name(r.role));

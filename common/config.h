@@ -41,6 +41,11 @@ struct config {
         uint64_t max_event_bytes, max_transaction_bytes;
     } append;
     struct {
+        char *url; /* common/archive_url.h; a directory is absolute. May be empty, as all these */
+        char *endpoint, *region, *ca_file, *credentials_file, *key_file;
+        uint64_t interval_ms, bytes_per_s, undo_ms, storage_keeps_ms;
+    } archive;
+    struct {
         uint32_t count;
         uint32_t *ids;
         unsigned ids_count;
@@ -176,6 +181,9 @@ enum err config_set(struct config *config, const char *key, const char *value, c
 /* Makes paths absolute, reads files with secrets and checks relations between keys (bucket.count a
  * power of two, <= partition.count, ...). */
 enum err config_finish(struct config *config, struct buf *error) MUST_CHECK;
+
+/* The part of it that concerns the archive, for a command that has set archive.url afterwards. */
+enum err config_finish_archive(struct config *config, struct buf *error) MUST_CHECK;
 
 /* Reads the secrets that are in files of their own (cluster.secret_file, network.password_file),
  * where they aren't known yet. config_finish does it. */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/address.h"
+#include "common/archive_url.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
@@ -86,6 +87,8 @@ enum err config_finish(struct config *config, struct buf *error)
         make_absolute(&config->network.users_file);
     }
     if (err == ERR_OK)
+        err = config_finish_archive(config, error);
+    if (err == ERR_OK)
         err = config_read_secrets(config, error);
     if (err == ERR_OK && config_joins(config))
         err = config_need_secret(config, error);
@@ -100,6 +103,39 @@ static void resolve_node_count(struct config *config)
         config->node.count = config->network.peers.count;
     else if (config_node_entries(config) > 0)
         config->node.count = config_node_entries(config);
+}
+
+enum err config_finish_archive(struct config *config, struct buf *error)
+{
+    static const char *const names[] = {"ca_file", "credentials_file", "key_file", "url"};
+    char **const paths[] = {&config->archive.ca_file, &config->archive.credentials_file,
+                            &config->archive.key_file, &config->archive.url};
+    const bool is_s3 = archive_url_is_s3(config->archive.url);
+    const char *region = config->archive.region;
+    struct archive_url url;
+    struct span host;
+    const char *expected = archive_url_parse(config->archive.url, &url);
+    if (expected != NULL)
+        return config_refuse(config, error, "archive", "url", "%s", expected);
+    if (is_s3 || config->archive.endpoint[0] != '\0')
+        expected = archive_endpoint_parse(config->archive.endpoint, &host);
+    if (expected != NULL)
+        return config_refuse(config, error, "archive", "endpoint", "%s", expected);
+    if (region[strspn(region, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-")])
+        return config_refuse(config, error, "archive", "region", "a name such as eu-central-1");
+    for (unsigned i = 0; i < (is_s3 ? 3 : 4); i++) {
+        if ((*paths[i])[0] == '\0')
+            continue;
+        if (check_path(config, error, "archive", names[i], *paths[i]) != ERR_OK)
+            return ERR_CONFIG;
+        make_absolute(paths[i]);
+    }
+    const size_t len = strlen(config->dir);
+    if (strncmp(config->archive.url, config->dir, len) == 0 &&
+        strchr("/", config->archive.url[len]) != NULL)
+        return config_refuse(config, error, "archive", "url",
+                             "a directory outside the data directory, and on another disk");
+    return ERR_OK;
 }
 
 /* What is in the files is checked by a node's start alone (netd/tls/certificate.h): they are

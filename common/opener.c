@@ -36,6 +36,14 @@ struct opener_paths opener_paths_of(const struct config *config, bool with_users
                [OPENER_USERS] = with_users ? config->network.users_file : NULL}};
 }
 
+struct opener_paths opener_paths_of_archive(const struct config *config)
+{
+    return (struct opener_paths){
+        .of = {[OPENER_ARCHIVE_CA] = config->archive.ca_file,
+               [OPENER_ARCHIVE_CREDENTIALS] = config->archive.credentials_file,
+               [OPENER_ARCHIVE_KEY] = config->archive.key_file}};
+}
+
 int opener_start(const struct opener_paths *paths)
 {
     bool any = false;

@@ -6,7 +6,15 @@
 
 #include "common/config.h"
 
-enum opener_file { OPENER_CERTIFICATE, OPENER_KEY, OPENER_USERS, OPENER_FILES };
+enum opener_file {
+    OPENER_CERTIFICATE,
+    OPENER_KEY,
+    OPENER_USERS,
+    OPENER_ARCHIVE_CA,
+    OPENER_ARCHIVE_CREDENTIALS,
+    OPENER_ARCHIVE_KEY,
+    OPENER_FILES
+};
 
 /* What a process may ask for. NULL or "": not this file. */
 struct opener_paths {
@@ -20,6 +28,7 @@ struct opener {
 };
 
 struct opener_paths opener_paths_of(const struct config *config, bool with_users);
+struct opener_paths opener_paths_of_archive(const struct config *config);
 /* Starts a thread that answers one process, so that a file system that hangs doesn't stop the
  * supervisor. Returns that process's socket; the thread ends when it is closed everywhere. -1:
  * errno says why, and is 0 if there are no paths. The paths must outlive the thread. */

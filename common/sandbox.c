@@ -21,6 +21,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/archive_url.h"
 #include "common/assert.h"
 #include "common/layout.h"
 
@@ -82,6 +83,7 @@ static struct sandbox begin(long version, bool internet, bool netlink);
 static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access);
 static void note_owner(struct sandbox *sandbox, const char *path);
 static void allow(struct sandbox *sandbox, const char *path, uint64_t access);
+static void allow_resolver(struct sandbox *sandbox);
 static void allow_target_of(struct sandbox *sandbox, const char *link);
 static void allow_reports(struct sandbox *sandbox);
 static void enter(struct sandbox *sandbox, const struct log *log);
@@ -100,23 +102,8 @@ void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const s
 
 void sandbox_enter_netd(const struct config *config, const struct log *log)
 {
-    /* Names are resolved with what is installed for that: settings, and libraries that are loaded
-     * when they are first needed. */
-    static const char *const resolver[] = {"/etc",
-                                           "/run/systemd/resolve",
-                                           "/run/NetworkManager",
-                                           "/run/resolvconf",
-                                           "/lib",
-                                           "/lib64",
-                                           "/usr/lib",
-                                           "/usr/lib64"};
-    static const char *const settings[] = {"/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf",
-                                           "/etc/host.conf", "/etc/gai.conf"};
     struct sandbox sandbox = begin(landlock_version(), true, true);
-    for (unsigned i = 0; i < sizeof resolver / sizeof *resolver; i++)
-        allow(&sandbox, resolver[i], READ);
-    for (unsigned i = 0; i < sizeof settings / sizeof *settings; i++)
-        allow_target_of(&sandbox, settings[i]);
+    allow_resolver(&sandbox);
     allow_own(&sandbox, config->run_dir, READ | MAKE_SOCKETS); /* the operator's key */
     note_owner(&sandbox, config->network.tls_cert_file);
     note_owner(&sandbox, config->network.tls_key_file);
@@ -129,6 +116,27 @@ void sandbox_enter_webd(const struct config *config, const struct log *log)
     struct sandbox sandbox = begin(landlock_version(), true, false);
     note_owner(&sandbox, config->network.tls_cert_file);
     note_owner(&sandbox, config->network.tls_key_file);
+    enter(&sandbox, log);
+}
+
+void sandbox_enter_archived(const struct config *config, const char *readable, const char *writable,
+                            const struct log *log)
+{
+    const bool is_s3 = archive_url_is_s3(config->archive.url);
+    const long version = landlock_version();
+    /* Unpacking moves segments between directories, as a bucket does. */
+    const bool is_too_old = version < VERSION_FOR_BUCKETS && readable == NULL && writable != NULL;
+    struct sandbox sandbox = begin(is_too_old ? 0 : version, is_s3, is_s3);
+    if (is_s3) {
+        allow_resolver(&sandbox);
+        allow(&sandbox, "/usr/share/ca-certificates", READ);
+    } else {
+        allow_own(&sandbox, config->archive.url, WRITE);
+    }
+    if (readable != NULL)
+        allow_own(&sandbox, readable, READ);
+    if (writable != NULL)
+        allow_own(&sandbox, writable, WRITE);
     enter(&sandbox, log);
 }
 
@@ -213,6 +221,26 @@ static void allow(struct sandbox *sandbox, const char *path, uint64_t access)
     if (sandbox->ruleset >= 0)
         syscall(SYS_landlock_add_rule, sandbox->ruleset, LANDLOCK_RULE_PATH_BENEATH, &rule, 0);
     close(fd);
+}
+
+static void allow_resolver(struct sandbox *sandbox)
+{
+    /* Names are resolved with what is installed for that: settings, and libraries that are loaded
+     * when they are first needed. */
+    static const char *const resolver[] = {"/etc",
+                                           "/run/systemd/resolve",
+                                           "/run/NetworkManager",
+                                           "/run/resolvconf",
+                                           "/lib",
+                                           "/lib64",
+                                           "/usr/lib",
+                                           "/usr/lib64"};
+    static const char *const settings[] = {"/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf",
+                                           "/etc/host.conf", "/etc/gai.conf"};
+    for (unsigned i = 0; i < sizeof resolver / sizeof *resolver; i++)
+        allow(sandbox, resolver[i], READ);
+    for (unsigned i = 0; i < sizeof settings / sizeof *settings; i++)
+        allow_target_of(sandbox, settings[i]);
 }
 
 /* The folder that a link leads to, since the file there is replaced, or still to be written. */

@@ -15,6 +15,10 @@ void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const s
 void sandbox_enter_netd(const struct config *config, const struct log *log);
 /* TCP. */
 void sandbox_enter_webd(const struct config *config, const struct log *log);
+/* TCP and names as for netd, or else the archive's directory, which must exist. It may read
+ * `readable` and write `writable`; either may be NULL. */
+void sandbox_enter_archived(const struct config *config, const char *readable, const char *writable,
+                            const struct log *log);
 /* For a process that needs its loop before it can enter: call it before the loop is made. Newer
  * versions of libuv make an io_uring, and what is done through one doesn't pass seccomp. */
 void sandbox_deny_io_uring(void);

@@ -24,6 +24,7 @@ COPY proto/ proto/
 COPY bucketd/ bucketd/
 COPY netd/ netd/
 COPY supervisor/ supervisor/
+COPY archived/ archived/
 COPY webd/ webd/
 COPY web/ web/
 COPY deploy/meson.build deploy/sierradb.service deploy/
@@ -39,7 +40,7 @@ RUN bash -euo pipefail -c 'root=/tmp; . /tmp/deploy/common.sh; need_packages run
     && groupadd --gid 10001 sierradb \
     && useradd --uid 10001 --gid sierradb --home-dir /data --no-create-home --shell /usr/sbin/nologin sierradb \
     # Any user may begin in a fresh volume (docker run --user); what the node makes in it is that user's.
-    && install -d -o sierradb -g sierradb -m 1777 /data
+    && install -d -o sierradb -g sierradb -m 1777 /data /backups
 ENV SIERRADB_DIR=/data SIERRADB_NETWORK_MAKE_PASSWORD=true SIERRADB_HTTP_ADDRESS=0.0.0.0:9290
 VOLUME /data
 # Clients; other nodes; browsers and Prometheus.

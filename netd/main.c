@@ -93,6 +93,7 @@ int main(int argc, char **argv)
         .on_bucket_ended = netd_on_bucket_ended,
         .on_format_raised = netd_on_format_raised,
         .on_growth = netd_on_growth,
+        .on_archive = netd_on_archive,
         .on_report = on_report,
         .on_stop = on_stop,
         .on_stats = on_stats,

@@ -201,6 +201,7 @@ static enum err open_cluster(struct netd *netd, struct config *config,
                                      .has_data = args->had_log,
                                      .format = args->format,
                                      .directory = args->directory,
+                                     .generation = args->generation,
                                      .ctx = netd,
                                      .supervisor_outbox = supervisor_outbox};
     struct span attached = buf_span(&args->attached);
@@ -344,6 +345,36 @@ void netd_on_growth(void *ctx, const struct msg *msg)
     struct netd *netd = ctx;
     cluster_on_growth(netd->services.cluster, msg);
     netd->services.formats.peers = cluster_peers(netd->services.cluster);
+}
+
+static void find_position(void *ctx)
+{
+    struct netd *netd = ctx;
+    const struct services *services = &netd->services;
+    struct msg_position_reply reply = {.req_id = netd->position.req_id,
+                                       .are_off = positions_are_off(&services->positions)};
+    const enum order_step step =
+        positions_are_on(&services->positions)
+            ? promises_end(services->order.promises, &netd->position.end, &netd->position.waiter)
+            : ORDER_FAILED;
+    if (step == ORDER_PENDING)
+        return;
+    reply.position = step != ORDER_FAILED ? netd->position.end.position : 0;
+    msg_pack_position_reply(supervisor_outbox(netd), &reply);
+}
+
+void netd_on_archive(void *ctx, const struct msg *msg)
+{
+    struct netd *netd = ctx;
+    if (msg->tag == TAG_node_note) {
+        cluster_set_note(netd->services.cluster, msg->u.node_note.note);
+        return;
+    }
+    order_waiter_leave(&netd->position.waiter);
+    netd->position.waiter = (struct order_waiter){.wake = find_position, .ctx = netd};
+    netd->position.end = (struct store_end){0};
+    netd->position.req_id = msg->u.position_req.req_id;
+    order_wake(&netd->services.order, &netd->position.waiter);
 }
 
 void netd_stop(struct netd *netd, uint64_t deadline_ms)

@@ -32,6 +32,11 @@ struct netd {
         struct order_waiter waiter;
         struct store_end end;
     } heads;                /* that show whether the store is new */
+    struct {
+        struct order_waiter waiter;
+        struct store_end end;
+        uint64_t req_id;
+    } position;             /* that the supervisor has asked for last */
     bool has_rules;         /* deletion.rules */
     uint64_t wanted_format; /* that the configuration needs */
     uint64_t tell_time_at_ms; /* to the local buckets */
@@ -54,6 +59,7 @@ void netd_on_bucket_state(void *ctx, uint64_t bucket, enum bucket_state state, b
 void netd_on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot);
 void netd_on_format_raised(void *ctx, uint64_t format);
 void netd_on_growth(void *ctx, const struct msg *msg);
+void netd_on_archive(void *ctx, const struct msg *msg);
 /* Takes no more requests, and answers what is in flight. */
 void netd_stop(struct netd *netd, uint64_t deadline_ms);
 void netd_print_stats(struct netd *netd, struct buf *out);

@@ -156,7 +156,8 @@ enum {
     LISTED,
     SHARERS,
     DIRECTORY,
-    OPENER, /* optional */
+    OPENER, /* optional, from here on */
+    GENERATION,
     OPTIONS
 };
 static const struct option options[] = {
@@ -176,6 +177,7 @@ static const struct option options[] = {
     {"sharers", required_argument, NULL, SHARERS},
     {"directory", required_argument, NULL, DIRECTORY},
     {"opener", no_argument, NULL, OPENER},
+    {"generation", required_argument, NULL, GENERATION},
     {0},
 };
 
@@ -207,6 +209,8 @@ static void parse_args(int argc, char **argv, struct child_args *ret_args, uint6
         .sharers = (unsigned)max_u64(parse_number("sharers", values[SHARERS]), 1),
         .directory = parse_number("directory", values[DIRECTORY]),
     };
+    if (values[GENERATION] != NULL)
+        ret_args->generation = parse_number("generation", values[GENERATION]);
     unsigned behind = 1 + ret_args->shelves + ret_args->ports;
     ret_args->opener_fd = values[OPENER] != NULL ? ret_args->config_fd + (int)behind : -1;
     if (!uuid_parse(span_str(values[CLUSTER]), &ret_args->cluster_id))
@@ -298,6 +302,9 @@ static void on_message(void *ctx, struct link *link, const struct msg *msg)
     else if (callbacks->on_growth != NULL &&
              (msg->tag == TAG_nodes || msg->tag == TAG_cluster_open || msg->tag == TAG_change_req))
         callbacks->on_growth(callbacks->ctx, msg);
+    else if (callbacks->on_archive != NULL &&
+             (msg->tag == TAG_node_note || msg->tag == TAG_position_req))
+        callbacks->on_archive(callbacks->ctx, msg);
     else if (msg->tag == TAG_bucket_ended && callbacks->on_bucket_ended != NULL)
         callbacks->on_bucket_ended(callbacks->ctx, msg->u.bucket_ended.bucket,
                                    msg->u.bucket_ended.boot);

@@ -23,6 +23,8 @@ struct child_callbacks {
     void (*on_bucket_state)(void *ctx, uint64_t bucket, enum bucket_state state, bool held);
     /* nodes, cluster_open, change_req */
     void (*on_growth)(void *ctx, const struct msg *msg);
+    /* node_note, position_req */
+    void (*on_archive)(void *ctx, const struct msg *msg);
     void (*on_bucket_ended)(void *ctx, uint64_t bucket, uint64_t boot);
     void (*on_format_raised)(void *ctx, uint64_t format);
     /* bucketd; may be NULL */

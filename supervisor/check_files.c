@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "archived/storage/access.h"
 #include "common/lines.h"
 #include "netd/clients/users_file.h"
 #include "netd/commands/act_table.h"
@@ -17,6 +18,7 @@
 
 static bool check_users(const struct config *config);
 static void warn_of_expiry(const struct config *config);
+static void warn_of_archive(const struct config *config);
 static bool check_data(struct config *config);
 
 bool check_files(struct config *config)
@@ -24,6 +26,8 @@ bool check_files(struct config *config)
     bool valid = config->network.users_file[0] == '\0' || check_users(config);
     if (certificate_is_configured(config))
         warn_of_expiry(config);
+    if (config->archive.url[0] != '\0')
+        warn_of_archive(config);
     original_warn(config);
     return check_data(config) && valid;
 }
@@ -71,6 +75,18 @@ static void warn_of_expiry(const struct config *config)
                     config->network.tls_cert_file);
         certificate_release(&certificate);
     }
+    buf_release(&error);
+}
+
+/* The node starts all the same: it must not stop serving because of its backup. */
+static void warn_of_archive(const struct config *config)
+{
+    struct access access;
+    struct buf error = {0};
+    access_init(&access, config, NULL);
+    if (!access_load(&access, &error))
+        fprintf(stderr, "sierradb: warning: %.*s\n", (int)error.len, (char *)error.ptr);
+    access_release(&access);
     buf_release(&error);
 }
 

@@ -5,6 +5,7 @@
 
 #include "common/retention.h"
 #include "netd/tls/certificate.h"
+#include "supervisor/backup/archive.h"
 #include "supervisor/backup/backup.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/check_files.h"
@@ -16,6 +17,7 @@
 #include "supervisor/client/streams.h"
 #include "supervisor/client/transactions.h"
 #include "supervisor/files/dump.h"
+#include "supervisor/files/restored.h"
 #include "supervisor/files/unused.h"
 #include "supervisor/node/node.h"
 #include "supervisor/operator/append.h"
@@ -30,6 +32,7 @@
 #include "supervisor/operator/top.h"
 #include "supervisor/operator/verify.h"
 
+static int run(int argc, char **argv, char **as_given);
 static bool takes(struct options *options, const char *name);
 static int run_command(const struct options *options, bool help);
 static void warn_of_node_options(const struct options *options);
@@ -39,7 +42,7 @@ static void warn_of_readers(const struct options *options, const struct config *
 static void warn_of_commas(const char *key, const char *patterns);
 static enum err load_for_node(const struct options *options, struct config *ret_config);
 static int check_config(const struct options *options);
-static int run_node(const struct options *options);
+static int run_node(const struct options *options, char **argv);
 
 /* In the order of operator_commands. */
 static int (*const functions[])(const struct options *options) = {
@@ -51,6 +54,17 @@ int main(int argc, char **argv)
 {
     /* What a careless parent left open must not reach the children. */
     close_range(3, ~0u, 0);
+    char **as_given = calloc((size_t)argc + 1, sizeof *argv); /* parsing changes their order */
+    if (as_given == NULL)
+        return EXIT_FAILURE;
+    memcpy(as_given, argv, (size_t)argc * sizeof *argv);
+    const int status = run(argc, argv, as_given);
+    free(as_given);
+    return status;
+}
+
+static int run(int argc, char **argv, char **as_given)
+{
     struct options options;
     if (!options_parse(argc, argv, &options))
         return 2;
@@ -77,7 +91,7 @@ int main(int argc, char **argv)
         return EXIT_SUCCESS;
     }
     return options_get(&options, "check-config") != NULL ? check_config(&options)
-                                                         : run_node(&options);
+                                                         : run_node(&options, as_given);
 }
 
 /* The option, or the same as the first word: `sierradb help status`. */
@@ -197,14 +211,14 @@ static int check_config(const struct options *options)
     return valid ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-static int run_node(const struct options *options)
+static int run_node(const struct options *options, char **argv)
 {
     struct config config;
     struct buf error = {0};
     if (load_for_node(options, &config) == ERR_OK) {
         warn_of_readers(options, &config);
-        if (unused_clear(&config, &error) == ERR_OK)
-            node_run(&config);
+        if (restored_take(&config, &error) == ERR_OK && unused_clear(&config, &error) == ERR_OK)
+            node_run(&config, argv);
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
     }
     buf_release(&error);

@@ -13,5 +13,5 @@ subdir('bench')
 subdir('crash')
 
 test('wire', find_program('wire/run'), args: ['-m', 'not slow', '-n', '3', '--dist', 'loadfile'],
-  env: {'SIERRADB_BUILD': meson.project_build_root()}, depends: [sierradb, netd, bucketd, webd],
+  env: {'SIERRADB_BUILD': meson.project_build_root()}, depends: [sierradb, netd, bucketd, webd, archived],
   suite: 'wire', is_parallel: false, timeout: test_timeout_s)

@@ -77,8 +77,18 @@ ROOMS = {
                          " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h",
     "webd": "proto/client supervisor/operator netd/tls/certificate.h",
 
+    "archived/core": "",
+    "archived/object": "archived/core/name.h bucketd/core/log",
+    "archived/storage": "archived/core/listing.h archived/object/key.h",
+    "archived/ship": "archived/core archived/object archived/storage bucketd/core/log supervisor/backup/horizon.h"
+                     " supervisor/files/disk_read.h supervisor/operator/control_client.h",
+    "archived/tools": "archived/object archived/storage bucketd/core/log bucketd/core/repair/rewrite.h"
+                      " bucketd/disk_posix.h supervisor/node/datadir.h supervisor/operator",
+    "archived": "archived/ship archived/tools",
+
     "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"
-                  " netd/tls/certificate.h netd/clients/users_file.h netd/commands/act_table.h netd/users",
+                  " netd/tls/certificate.h netd/clients/users_file.h netd/commands/act_table.h netd/users"
+                  " archived/storage/access.h",
 }
 
 

@@ -103,6 +103,7 @@ struct backup_point {
     uint64_t by_ns; /* all that was committed at this time (of env now_ns) is in the files, ... */
     uint64_t idx;   /* ... up to this entry, which is committed, too, ... */
     uint64_t chain; /* ... and has this chain */
+    uint64_t segment, offset; /* where the files are durable up to */
 };
 
 /* Takes a copy of the config; env is borrowed and must outlive the bucket. */

@@ -131,6 +131,8 @@ bool bucket_get_backup_point(const struct bucket *bucket, struct backup_point *r
         ret_point->by_ns -= min_u64(now, bucket->config.election_timeout_ns);
     }
     ret_point->idx = wal_commit_idx(bucket->wal);
+    ret_point->segment = wal_durable(bucket->wal).segment;
+    ret_point->offset = wal_durable(bucket->wal).offset;
     return !raft_is_damaged(bucket->raft) && wal_durable_idx(bucket->wal) >= ret_point->idx &&
            wal_point(bucket->wal, ret_point->idx, &term, &ret_point->chain);
 }

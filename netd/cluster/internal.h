@@ -71,7 +71,7 @@ struct cluster {
     uint64_t due_ms; /* cluster_due_ms */
 
     bool gossip_changed, gossip_now; /* what is told has changed; it is told at once */
-    struct buf gossip;
+    struct buf gossip, note;
     uint32_t stalled; /* local buckets that are silent, or whose disk is stalled */
     uint64_t tick_at_ms, load_at_ms, load, commands, users, rules;
     uint64_t started_ms; /* loop time */

@@ -87,6 +87,13 @@ bool positions_are_on(const struct positions *positions)
            positions->config.formats->ready >= DATA_FORMAT_ORDER;
 }
 
+bool positions_are_off(const struct positions *positions)
+{
+    return !positions_are_on(positions) && !has_format(positions) &&
+           (positions->state == POSITIONS_OFF ||
+            (positions->state == POSITIONS_UNDECIDED && positions->config.had_log));
+}
+
 /* This node's directory has; others may not yet. */
 static bool has_format(const struct positions *positions)
 {

@@ -57,3 +57,5 @@ void positions_tick(struct positions *positions, uint64_t now_ms);
 bool positions_take_news(struct positions *positions);
 /* New events get positions, and asking for one changes no format. */
 bool positions_are_on(const struct positions *positions);
+/* They aren't on, and won't be unless a client asks for one. */
+bool positions_are_off(const struct positions *positions);

@@ -94,6 +94,8 @@ static enum err open_peers(struct cluster *cluster)
                                         .has_data = config->has_data || cluster_is_listed(cluster),
                                         .format = config->format,
                                         .directory = config->directory,
+                                        .generation = config->generation,
+                                        .log_id = config->cluster_id,
                                         .roster = &cluster->roster};
     struct peers_callbacks callbacks = {.ctx = cluster,
                                         .on_item = on_item,

@@ -25,6 +25,7 @@ struct cluster_config {
     const struct overloads *overloads; /* these, too */
     struct formats *formats;     /* ready by the first cluster_tick */
     struct uuid cluster_id;
+    uint64_t generation; /* common/generation.h */
     uint64_t boot;   /* of this netd */
     uint64_t age_ms; /* when this node started, ms since the epoch */
     bool has_data;   /* a log had begun here before */
@@ -51,6 +52,8 @@ void cluster_on_bucket_state(struct cluster *cluster, uint32_t bucket, enum buck
 void cluster_on_format(struct cluster *cluster, uint64_t format);
 /* nodes, cluster_open or change_req. After cluster_open a single node has peers. */
 void cluster_on_growth(struct cluster *cluster, const struct msg *msg);
+/* For the other nodes, and for reports: see the message node_note. */
+void cluster_set_note(struct cluster *cluster, struct span note);
 /* The process with this boot has ended: the other replicas hear of it at once. */
 void cluster_on_bucket_ended(struct cluster *cluster, uint32_t bucket, uint64_t boot);
 

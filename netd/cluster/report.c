@@ -31,9 +31,17 @@ void report_gossip(struct cluster *cluster)
     ranks_pack_silences(&cluster->moves.ranks, &silences);
     peers_set_silences(cluster->peers, buf_span(&silences));
     buf_release(&silences);
+    peers_set_note(cluster->peers, buf_span(&cluster->note));
     peers_set_gossip(cluster->peers, health_of(cluster), cluster->load, buf_span(&cluster->gossip),
                      cluster->gossip_now);
     cluster->gossip_changed = cluster->gossip_now = false;
+}
+
+void cluster_set_note(struct cluster *cluster, struct span note)
+{
+    cluster->note.len = 0;
+    buf_append_span(&cluster->note, note);
+    cluster->gossip_changed = true;
 }
 
 /* Of a process that isn't there nothing is said but that. */
@@ -227,6 +235,7 @@ static void view_self(const struct cluster *cluster, struct rec_report_node *nod
     node->health = health_of(cluster);
     node->load = cluster->load;
     node->users = cluster->users;
+    node->note = buf_span(&cluster->note);
     node->rules = cluster->rules;
     node->faults = cluster->config.faults->bits;
     node->overloads = cluster->config.overloads->bits;
@@ -251,6 +260,7 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
     node->health = info->health;
     node->load = info->load;
     node->users = info->users;
+    node->note = info->note;
     node->rules = info->rules;
     node->faults = info->has_told ? info->faults : 0;
     node->overloads = info->has_told ? info->overloads : 0;
@@ -332,6 +342,7 @@ void cluster_print_stats(struct cluster *cluster, struct buf *out)
                    stats->relays_in, stats->relays_out, stats->relays_dropped, stats->links_broken);
         peers_print_stats(cluster->peers, out);
         print_refusal(cluster, out);
+        peers_print_others_data(cluster->peers, out);
     }
     struct cluster_view view;
     cluster_get_view(cluster, &view);

@@ -20,6 +20,10 @@ void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *he
     node->listed = hello->listed;
     node->directory = hello->directory;
     struct peer_settings theirs = peer_settings_of(hello);
+    if (peer_settings_are_restored(&peers->own.settings, &theirs)) {
+        peers->restored = theirs;
+        peers->own.settings.generation = theirs.generation;
+    }
     node->knows = theirs.knows;
     peers_take_format(node, theirs.format, 0);
     node->version_len = min_u64(hello->version.len, sizeof node->version);

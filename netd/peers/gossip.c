@@ -55,6 +55,12 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
         peers->nodes[node].gossip_due = peers->nodes[node].alive;
 }
 
+void peers_set_note(struct peers *peers, struct span note)
+{
+    peers->note.len = 0;
+    buf_append_span(&peers->note, note);
+}
+
 void peers_set_silences(struct peers *peers, struct span silences)
 {
     peers->silences.len = 0;
@@ -101,6 +107,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .rules = peers->rules,
                                       .silences = buf_span(&peers->silences),
                                       .faults = peers->faults,
+                                      .note = buf_span(&peers->note),
                                       .wall_ns = netd_env_wall_ns(peers->env),
                                       .clock = peers->clock,
                                       .client_host = span_str(own->client.host),
@@ -175,6 +182,8 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->health = gossip->health;
     node->load = gossip->load;
     node->users = gossip->users;
+    node->note.len = 0;
+    buf_append_span(&node->note, gossip->note);
     node->rules = gossip->rules;
     node->faults = gossip->faults;
     node->overloads = gossip->overloads;
@@ -294,6 +303,7 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .knows = at->knows,
         .format = at->format,
         .users = at->users,
+        .note = buf_span(&at->note),
         .rules = at->rules,
         .faults = at->faults,
         .overloads = at->overloads,

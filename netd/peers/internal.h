@@ -55,6 +55,7 @@ struct peer_node {
     uint64_t health, load;
     uint64_t knows, format, sends; /* common/data_format.h */
     uint64_t users, rules, faults, overloads, list;
+    struct buf note;
     bool knows_detours;
     struct node_set neighbours, detoured;
     struct endpoints endpoints;
@@ -92,7 +93,8 @@ struct peers {
     uint64_t sends; /* the newest format of what leaves */
     uint64_t users, rules, faults, overloads, clock;
     struct endpoints endpoints;
-    struct buf buckets, silences;
+    struct buf buckets, silences, note;
+    struct peer_settings restored; /* of a node with a generation, if this one began without */
     struct node_set neighbours, detoured; /* as of the last tick */
     uint64_t format_heard;
 };

@@ -75,6 +75,9 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
         .roster = config->roster != NULL ? config->roster : &none,
         .ticked_ms = netd_env_ms(env),
     };
+    peers->own.settings.generation = config->generation;
+    peers->own.settings.log_id = config->log_id;
+    peers->own.settings.has_joined = config->directory != 0;
     peers->hello_key = peer_hello_key_new(&peers->own);
     peers->nodes = calloc(NODE_COUNT_MAX, sizeof *peers->nodes); /* untouched pages cost nothing */
     ASSERT(peers->nodes != NULL);
@@ -138,6 +141,7 @@ static void free_nodes(struct peers *peers)
         config_release_peers(&node->named);
         buf_release(&node->holds);
         buf_release(&node->refusal);
+        buf_release(&node->note);
         peer_session_release(&node->session);
         peer_outbox_release(&node->outbox);
         peer_inbox_release(&node->inbox);
@@ -152,6 +156,7 @@ static void free_nodes(struct peers *peers)
     buf_release(&peers->detour_message);
     buf_release(&peers->buckets);
     buf_release(&peers->silences);
+    buf_release(&peers->note);
     free(peers);
 }
 

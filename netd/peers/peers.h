@@ -55,6 +55,8 @@ struct peers_config {
      * borrowed. */
     const struct config *config;
     const struct log *log;
+    uint64_t generation;
+    struct uuid log_id;     /* both as in peer_hello */
     struct uuid cluster_id; /* the same on all nodes: uuid_of_cluster(cluster.name) */
     uint64_t boot;          /* of this netd: grows with each start */
     uint64_t age_ms;        /* when this node started, ms since the epoch: smaller is older */
@@ -91,6 +93,7 @@ struct peer_info {
     uint64_t queued_bytes;
     uint64_t knows, format; /* common/data_format.h: its program's newest, its directory's */
     uint64_t users, rules;  /* as in gossip */
+    struct span note;       /* the same */
     uint64_t faults, overloads; /* as in gossip */
     uint64_t list;          /* as in gossip */
     bool removed;           /* as the list of nodes says */
@@ -142,6 +145,10 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
                       struct span buckets, bool now);
 /* gossip_silence records, packed: told with the next gossip. */
 void peers_set_silences(struct peers *peers, struct span silences);
+void peers_set_note(struct peers *peers, struct span note);
+/* What an empty node must know of the others, as lines of stats_reply: "peers_have_logs", and of a
+ * restored store that this node hasn't got, "peer_generation" and "peer_log_id". */
+void peers_print_others_data(const struct peers *peers, struct buf *out);
 /* The list has changed: new nodes are dialled, and all get it. Sessions with machines that have
  * lost their index end, with on_node. */
 void peers_on_roster(struct peers *peers);

@@ -1,5 +1,6 @@
 /* Who isn't let in, who isn't there, and how the log says so. */
 #include "common/assert.h"
+#include "common/generation.h"
 #include "netd/peers/internal.h"
 
 /* --- Other settings --- */
@@ -32,8 +33,27 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
     const struct peer_settings *own = &node->peers->own.settings;
     struct peer_settings theirs = peer_settings_of(hello);
     struct buf text = {0};
+    if (peer_settings_are_restored(own, &theirs))
+        node->peers->restored = theirs;
     peer_settings_explain(own, &theirs, node->node, hello->version, &text);
     keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
+}
+
+void peers_print_others_data(const struct peers *peers, struct buf *out)
+{
+    bool have_logs = false;
+    char id[UUID_TEXT_LEN];
+    for (uint32_t i = 0; i < peers->node_count && !have_logs; i++) {
+        const struct peer_node *node = &peers->nodes[i];
+        for (unsigned k = 0; k < node->bucket_count && node->alive; k++)
+            have_logs |= node->buckets[k].last_idx >= LOG_BEGUN_IDX;
+    }
+    buf_printf(out, "peers_have_logs %d\n", have_logs);
+    if (peers->restored.generation == GENERATION_INITIAL)
+        return;
+    uuid_format(&peers->restored.log_id, id);
+    buf_printf(out, "peer_generation %s\npeer_log_id %.*s\n",
+               generation_name(peers->restored.generation).text, (int)sizeof id, id);
 }
 
 void peers_take_rival(struct peer_node *node, const char *ip)

@@ -88,8 +88,10 @@ size_t peer_session_seal_hello(struct peer_session *session, bool tls,
         .listed = session->own->listed,
         .directory = session->own->directory,
         .port = session->own->port,
+        .generation = settings->generation,
+        .log_id = settings->log_id,
         .continues = session->open && session->has_sent &&
- uuid_equal(&session->heard_nonce, &session->peer_nonce),
+                     uuid_equal(&session->heard_nonce, &session->peer_nonce),
     };
     hello.version.len = min_u64(hello.version.len, VERSION_LEN_MAX);
     struct buf body = {0};

@@ -2,6 +2,7 @@
 #include "netd/peers/settings.h"
 
 #include "common/data_format.h"
+#include "common/generation.h"
 
 static bool explain_format(const struct peer_settings *own, const struct peer_settings *theirs,
                            uint32_t node, struct span version, struct buf *to);
@@ -25,15 +26,40 @@ struct peer_settings peer_settings_of(const struct msg_peer_hello *hello)
                                   .replication_factor = hello->replication_factor,
                                   .has_data = hello->has_data,
                                   .knows = max_u64(hello->knows, DATA_FORMAT_FIRST),
-                                  .format = max_u64(hello->format, DATA_FORMAT_FIRST)};
+                                  .format = max_u64(hello->format, DATA_FORMAT_FIRST),
+                                  .generation = hello->generation,
+                                  .log_id = hello->log_id,
+                                  .has_joined = hello->directory != 0};
 }
 
-bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b)
+static bool takes_any_generation(const struct peer_settings *settings)
+{
+    return settings->generation == GENERATION_INITIAL &&
+           (settings->has_joined || uuid_equal(&settings->log_id, &(struct uuid){0}));
+}
+
+static bool are_of_one_store(const struct peer_settings *a, const struct peer_settings *b)
+{
+    return a->generation == b->generation || takes_any_generation(a) || takes_any_generation(b);
+}
+
+static bool fit(const struct peer_settings *a, const struct peer_settings *b)
 {
     return a->node_count == b->node_count && a->bucket_count == b->bucket_count &&
            a->partition_count == b->partition_count &&
            a->replication_factor == b->replication_factor && a->knows >= b->format &&
            b->knows >= a->format;
+}
+
+bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b)
+{
+    return fit(a, b) && are_of_one_store(a, b);
+}
+
+bool peer_settings_are_restored(const struct peer_settings *own, const struct peer_settings *theirs)
+{
+    return own->generation == GENERATION_INITIAL && theirs->generation != GENERATION_INITIAL &&
+           fit(own, theirs);
 }
 
 bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs)
@@ -53,6 +79,15 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
 {
     if (explain_format(own, theirs, node, version, to))
         return;
+    if (fit(own, theirs) && !are_of_one_store(own, theirs)) {
+        buf_printf(to,
+                   "this node has the generation %s, and node %u has %s: one of them was restored. "
+                   "A node without events follows it by itself; give any other an empty data "
+                   "directory",
+                   generation_name(own->generation).text, node,
+                   generation_name(theirs->generation).text);
+        return;
+    }
     bool own_wrong = peer_settings_own_wrong(own, theirs);
     bool their_wrong = peer_settings_own_wrong(theirs, own);
     const struct {

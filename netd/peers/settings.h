@@ -12,11 +12,19 @@ struct peer_settings {
     /* common/data_format.h: the newest that its program knows, and the one of its data directory.
      * Who doesn't know the other's format has no session with it. */
     uint64_t knows, format;
+    /* Of its store (common/generation.h). A node that has joined takes its cluster's. Any other one
+     * has no session with a restored node, until its supervisor has given up its empty logs. */
+    uint64_t generation;
+    struct uuid log_id; /* zero: its program tells no generation */
+    bool has_joined;
 };
 
 struct peer_settings peer_settings_own(const struct config *config, bool has_data, uint64_t format);
 struct peer_settings peer_settings_of(const struct msg_peer_hello *hello);
 bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b);
+/* They are of a restored store, and this node would fit into it. */
+bool peer_settings_are_restored(const struct peer_settings *own,
+                                const struct peer_settings *theirs);
 /* Its program is too old for this node's data, and too old to be told so. */
 bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs);
 /* This node has none of the cluster's data, and that one has: it is this one that is wrong. */

@@ -1,15 +1,17 @@
-/* `sierradb restore`: makes a data directory for a single node of one or more backups. */
+/* `sierradb restore`: makes a data directory for a single node of backups, or of an archive. */
 #include "supervisor/backup/restore.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/random.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/data_format.h"
+#include "common/generation.h"
 #include "common/layout.h"
 #include "common/partition_map.h"
 #include "supervisor/backup/adopt.h"
@@ -17,34 +19,12 @@
 #include "supervisor/backup/cut.h"
 #include "supervisor/backup/divide.h"
 #include "supervisor/backup/history.h"
-#include "supervisor/backup/schedules.h"
-#include "supervisor/backup/source.h"
+#include "supervisor/backup/restoring.h"
 #include "supervisor/backup/target.h"
-#include "supervisor/backup/until.h"
+#include "supervisor/backup/tasks.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
-#include "supervisor/operator/json_text.h"
-#include "supervisor/operator/time_text.h"
-
-struct restore {
-    struct config config;
-    struct source *sources;
-    size_t count;
-    struct choice *buckets;
-    uint64_t bucket_count;               /* of the restored node */
-    uint64_t segments[BUCKET_COUNT_MAX]; /* of its logs; 0: there is none */
-    struct until until;
-    uint64_t high; /* the highest position or bound in the backups */
-    struct log log;
-    struct progress progress;
-    char part[4096];   /* DIR/restoring */
-    char copies[4200]; /* where logs are copied to and cut: there, or below it to be divided */
-    struct buf sequences;
-    struct schedule_count schedules;
-    bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
-    struct buf warnings;              /* lines */
-};
 
 /* A bucket's log. */
 struct place {
@@ -52,13 +32,17 @@ struct place {
     struct wal_config wal; /* with the node that the backup's files name */
 };
 
+static bool parse(struct restore *restore, char *const *words, unsigned count);
+static bool run(struct restore *restore, const char *dir);
+static bool unpack(struct restore *restore);
 static bool check_config(const struct restore *restore);
 static bool is_used(const struct restore *restore, const struct source *source);
 static bool check_sources(struct restore *restore);
 static bool choose(struct restore *restore);
 static bool check_buckets(struct restore *restore);
 static bool is_expected(const struct restore *restore, uint32_t bucket);
-static bool check_count(struct restore *restore, bool is_given);
+static bool check_count(struct restore *restore, const struct meta *meta);
+static bool check_divisible(const struct restore *restore);
 static bool is_divided(const struct restore *restore);
 static bool check_until(struct restore *restore);
 static bool fill_dir(struct restore *restore);
@@ -79,44 +63,117 @@ static bool truncate_bucket(struct restore *restore, const struct place *place);
 static void warn(struct restore *restore, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static bool write_meta(struct restore *restore);
-static void print_result(const struct restore *restore, bool json);
-static void print_json(const struct restore *restore, uint64_t events);
 static void release(struct restore *restore);
 
 int restore_run(const struct options *options)
 {
-    struct restore restore = {.log = {.level = LOG_WARN, .proc = "restore"}};
-    if (options->words_count < 2) {
-        fprintf(stderr, "sierradb: expected a backup; see `sierradb restore --help`\n");
-        return 2;
-    }
-    if (!cut_parse(options_get(options, "truncate"), restore.truncates) ||
-        !divide_parse(options_get(options, "buckets"), &restore.bucket_count) ||
-        !until_parse(&restore.until, options_get(options, "until")))
-        return 2;
-    restore.count = options->words_count - 1;
-    restore.sources = calloc(restore.count, sizeof *restore.sources);
-    ASSERT(restore.sources != NULL);
-    for (size_t i = 0; i < restore.count; i++)
-        restore.sources[i].store.dir = options->words[i + 1];
-    umask(077);
-    bool good = options_load_own(options, &restore.config) == ERR_OK && check_config(&restore);
-    for (size_t i = 0; i < restore.count && good; i++)
-        good = source_open(&restore.sources[i]);
-    good = good && choose(&restore) && history_check(restore.sources, restore.count) &&
-           check_buckets(&restore) &&
-           check_count(&restore, options_get(options, "buckets") != NULL) &&
-           check_until(&restore) && check_sources(&restore) && fill_dir(&restore);
-    if (good) {
-        print_result(&restore, options_get(options, "json") != NULL);
-        fflush(stdout);
-        until_warn(&restore.until);
-    }
-    if (good && restore.warnings.len > 0)
-        fprintf(stderr, "%.*sThe restored data is incomplete.\n", (int)restore.warnings.len,
-                (char *)restore.warnings.ptr);
+    struct config config = {0};
+    struct restore restore = {.options = options, .config = &config};
+    int status = 2;
+    if (parse(&restore, options->words + 1, options->words_count - 1))
+        status = options_load_own(options, &config) == ERR_OK && check_config(&restore) &&
+                         run(&restore, config.dir)
+                     ? EXIT_SUCCESS
+                     : EXIT_FAILURE;
     release(&restore);
-    return good ? EXIT_SUCCESS : EXIT_FAILURE;
+    config_release(&config);
+    return status;
+}
+
+int restore_member(const struct options *options, struct config *config, struct member *member)
+{
+    struct restore restore = {.options = options, .config = config, .member = member};
+    int status = 2;
+    if (parse(&restore, member->words, member->words_count))
+        status = run(&restore, member->dir) ? EXIT_SUCCESS : EXIT_FAILURE;
+    member->has_begun = restore.is_taken;
+    release(&restore);
+    return status;
+}
+
+static bool parse(struct restore *restore, char *const *words, unsigned count)
+{
+    const struct options *options = restore->options;
+    const bool all = options_get(options, "all") != NULL;
+    bool has_archive = false;
+    for (unsigned i = 0; i < count; i++)
+        has_archive |= tasks_is_archive(words[i]);
+    const char *wrong = NULL;
+    if (count == 0)
+        wrong = "a backup";
+    else if (has_archive && count > 1)
+        wrong = "one archive, and no backup beside it";
+    else if (!has_archive && (all || options_get(options, "end") != NULL))
+        wrong = "an archive with --all or --end";
+    else if (all && options_get(options, "until") != NULL)
+        wrong = "--all or --until, but not both";
+    if (wrong != NULL) {
+        fprintf(stderr, "sierradb: expected %s; see `sierradb restore --help`\n", wrong);
+        return false;
+    }
+    restore->log = (struct log){.level = LOG_WARN, .proc = "restore"};
+    restore->count = count;
+    restore->sources = calloc(count, sizeof *restore->sources);
+    ASSERT(restore->sources != NULL);
+    for (size_t i = 0; i < count; i++)
+        restore->sources[i] = (struct source){.store.dir = words[i], .is_unpacked = has_archive};
+    return cut_parse(options_get(options, "truncate"), restore->truncates) &&
+           divide_parse(options_get(options, "buckets"), &restore->bucket_count) &&
+           until_parse(&restore->until, options_get(options, "until"));
+}
+
+static bool run(struct restore *restore, const char *dir)
+{
+    umask(077);
+    restore->dir = dir;
+    snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
+    snprintf(restore->unpacked, sizeof restore->unpacked, "%s/unpacked", restore->part);
+    bool good = !restore->sources[0].is_unpacked || unpack(restore);
+    for (size_t i = 0; i < restore->count && good; i++)
+        good = source_open(&restore->sources[i]);
+    good = good && choose(restore) && history_check(restore->sources, restore->count) &&
+           check_buckets(restore) && check_count(restore, restore->sources[0].meta) &&
+           check_divisible(restore) && check_until(restore) && check_sources(restore) &&
+           fill_dir(restore);
+    if (!good && restore->is_taken) {
+        (void)tree_remove(restore->part); /* its room may be needed */
+        fprintf(stderr, "Nothing was restored.\n");
+    }
+    good = good && target_publish(dir, restore->part) &&
+           (restore->member == NULL || restore->member->hand_over(restore->config, dir));
+    if (good)
+        result_print(restore);
+    return good;
+}
+
+static bool take_dir(struct restore *restore)
+{
+    restore->is_taken = restore->is_taken || target_take(restore->dir, restore->part);
+    return restore->is_taken;
+}
+
+/* Numbers that don't fit are refused before the download. */
+static bool unpack(struct restore *restore)
+{
+    struct source *source = &restore->sources[0];
+    const char *url = source->store.dir;
+    source->store.dir = restore->unpacked;
+    if (!take_dir(restore))
+        return false;
+    if (restore->member == NULL && options_get(restore->options, "buckets") == NULL)
+        return unpacking_run(restore, url, false);
+    struct buf error = {0};
+    struct meta *meta;
+    bool fits =
+        unpacking_run(restore, url, true) && meta_read(restore->unpacked, &meta, &error) == ERR_OK;
+    if (fits) {
+        fits = check_count(restore, meta);
+        meta_close(meta);
+    }
+    if (error.len > 0)
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
+    buf_release(&error);
+    return fits && unpacking_run(restore, url, false);
 }
 
 static void release(struct restore *restore)
@@ -128,25 +185,26 @@ static void release(struct restore *restore)
     free(restore->buckets);
     buf_release(&restore->sequences);
     buf_release(&restore->warnings);
-    config_release(&restore->config);
 }
 
 /* A replica with an old log can depose the leader of those that live, and newer events are lost. */
 static bool check_config(const struct restore *restore)
 {
-    if (config_joins(&restore->config)) {
+    const struct config *config = restore->config;
+    if (config_joins(config))
         fprintf(stderr, "sierradb: only a single node can be restored, and this one is to "
                         "join a cluster.\nIt needs no backup: the others send it everything.\n");
-        return false;
-    }
-    if (restore->config.node.count == 1)
-        return true;
-    fprintf(stderr,
+    else if (config->node.count > 1)
+        fprintf(
+            stderr,
             "sierradb: node.count is %" PRIu32
-            ": only a single node can be restored.\nA lost node of a cluster needs no "
-            "backup: start it with an empty directory, and the others send it everything.\n",
-            restore->config.node.count);
-    return false;
+            ": only a single node can be restored.\nIf all nodes are lost, start them with empty "
+            "directories, and run `sierradb archive restore` with the same arguments on one of "
+            "them. For a trial restore, leave out network.peers.\nOne lost node of a cluster "
+            "needs no backup: start it with an empty directory, and the others send it "
+            "everything.\n",
+            config->node.count);
+    return !config_joins(config) && config->node.count == 1;
 }
 
 /* --- the backups --- */
@@ -166,7 +224,7 @@ static bool check_sources(struct restore *restore)
     struct buf error = {0};
     for (size_t i = 0; i < restore->count && error.len == 0; i++) {
         const struct source *source = &restore->sources[i];
-        if (!is_used(restore, source))
+        if (!is_used(restore, source) || source->is_unpacked)
             continue;
         progress_begin(&restore->progress, "check",
                        sums_bytes(buf_span(&source->store.sums), source->store.dir));
@@ -249,13 +307,29 @@ static bool is_expected(const struct restore *restore, uint32_t bucket)
     return false;
 }
 
-static bool check_count(struct restore *restore, bool is_given)
+static bool check_count(struct restore *restore, const struct meta *meta)
 {
-    const struct meta *meta = restore->sources[0].meta;
-    if (!is_given)
+    const struct member *member = restore->member;
+    if (options_get(restore->options, "buckets") == NULL)
         restore->bucket_count = meta->bucket_count;
     else if (!divide_check(restore->bucket_count, meta))
         return false;
+    if (member == NULL || (member->bucket_count == restore->bucket_count &&
+                           member->partition_count == meta->partition_count))
+        return true;
+    fprintf(stderr,
+            "sierradb: the restored store has bucket.count %" PRIu64 " and partition.count %" PRIu32
+            ", but this node has %" PRIu32 " and %" PRIu32
+            ". Start all nodes with the store's numbers%s\n",
+            restore->bucket_count, meta->partition_count, member->bucket_count,
+            member->partition_count,
+            member->bucket_count > meta->bucket_count ? ", or divide it with --buckets" : "");
+    return false;
+}
+
+static bool check_divisible(const struct restore *restore)
+{
+    const struct meta *meta = restore->sources[0].meta;
     bool all = true;
     for (uint32_t i = 0; i < meta->bucket_count && is_divided(restore); i++) {
         if (!restore->buckets[i].corrupt || restore->truncates[i])
@@ -290,18 +364,11 @@ static bool check_until(struct restore *restore)
 
 static bool fill_dir(struct restore *restore)
 {
-    const char *dir = restore->config.dir;
-    snprintf(restore->part, sizeof restore->part, "%s/" DATADIR_RESTORE_DIR, dir);
     snprintf(restore->copies, sizeof restore->copies, "%s%s", restore->part,
              is_divided(restore) ? "/undivided" : "");
-    if (!target_take(dir, restore->part))
-        return false;
-    if (restore_buckets(restore) && write_meta(restore) && tree_give(restore->part, dir) &&
-        tree_sync(restore->part))
-        return target_publish(dir, restore->part);
-    (void)tree_remove(restore->part); /* its room may be needed */
-    fprintf(stderr, "Nothing was restored.\n");
-    return false;
+    return take_dir(restore) && restore_buckets(restore) && tree_remove(restore->unpacked) &&
+           write_meta(restore) && tree_give(restore->part, restore->dir) &&
+           tree_sync(restore->part);
 }
 
 static bool restore_buckets(struct restore *restore)
@@ -350,8 +417,9 @@ static uint64_t bucket_bytes(const struct restore *restore, uint32_t bucket)
 
 static uint32_t count_readings(const struct restore *restore, uint32_t bucket)
 {
-    uint32_t readings = is_copied(restore, bucket) ? 1 : 0;
-    if (restore->until.position != 0)
+    const struct choice *choice = &restore->buckets[bucket];
+    uint32_t readings = is_copied(restore, bucket) && !choice->source->is_unpacked;
+    if (restore->until.position != 0 && !choice->lacks_groups)
         readings++;
     if (is_divided(restore))
         readings += divide_passes((uint32_t)restore->bucket_count, restore->sources[0].meta);
@@ -370,7 +438,7 @@ static struct place place_of(const struct restore *restore, const char *root, ui
 {
     const uint32_t parent = bucket_of(bucket, restore->sources[0].meta->bucket_count);
     struct place place = {.wal = source_log(restore->buckets[parent].source, bucket)};
-    place.wal.segment_bytes = restore->config.segment.size_bytes;
+    place.wal.segment_bytes = restore->config->segment.size_bytes;
     place.dir = layout_bucket(root, bucket);
     return place;
 }
@@ -426,7 +494,7 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
 {
     struct place place = place_of(restore, restore->part, bucket);
     const struct choice *choice = &restore->buckets[bucket_of(bucket, place.wal.bucket_count)];
-    place.wal.node = 0;
+    place.wal.node = restore->member != NULL ? restore->member->node : 0;
     place.wal.bucket_count = (uint32_t)restore->bucket_count;
     const struct adoption adoption = {.dir = place.dir.text,
                                       .config = &place.wal,
@@ -450,6 +518,8 @@ static bool restore_files(struct restore *restore, uint32_t bucket)
 {
     const struct choice *choice = &restore->buckets[bucket];
     const struct span sums = buf_span(&choice->source->store.sums);
+    if (choice->source->is_unpacked) /* so the space is needed only once */
+        return store_move_log(&choice->source->store, bucket, restore->copies);
     bool copied = true;
     for (uint64_t segment = 0; copied && segment < choice->segments; segment++) {
         const struct layout_name dir = layout_segment_file(bucket, segment, "");
@@ -528,72 +598,14 @@ static bool write_meta(struct restore *restore)
     json_object_set_new(meta->json, "logs", logs);
     for (size_t i = 0; i < restore->count; i++)
         meta_raise_format(meta, restore->sources[i].meta->format);
+    uint32_t random;
+    ASSERT(getrandom(&random, sizeof random, 0) == sizeof random);
+    restore->generation = generation_new(clock_wall_ms() / 1000, random);
+    meta_set_generation(meta, restore->generation);
     meta->dir = restore->part;
     bool written = meta_save(meta, &error) == ERR_OK;
     if (!written)
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
     buf_release(&error);
     return written;
-}
-
-static void print_result(const struct restore *restore, bool json)
-{
-    const struct meta *meta = restore->sources[0].meta;
-    uint64_t events = 0;
-    for (uint32_t i = 0; i < meta->bucket_count; i++)
-        events += restore->buckets[i].events;
-    if (json) {
-        print_json(restore, events);
-        return;
-    }
-    printf("%s: restored %" PRIu64 " events (bucket.count %" PRIu64 ", partition.count %" PRIu32
-           ")\n",
-           restore->config.dir, events, restore->bucket_count, meta->partition_count);
-    if (is_divided(restore))
-        printf("The backup had bucket.count %" PRIu32 ". Set it to %" PRIu64
-               " for this node: in its "
-               "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
-               meta->bucket_count, restore->bucket_count);
-    until_print(&restore->until, events);
-    if (restore->schedules.waiting > 0)
-        printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
-               " are due, and fire as soon as the node starts.\n",
-               restore->schedules.waiting, restore->schedules.due);
-    if (restore->sequences.len > 0)
-        printf("The last sequence of each partition:%.*s\n"
-               "Subscribers with a later checkpoint are ahead of this data.\n",
-               (int)restore->sequences.len, (char *)restore->sequences.ptr);
-}
-
-static void print_json(const struct restore *restore, uint64_t events)
-{
-    const struct meta *meta = restore->sources[0].meta;
-    struct buf out = {0};
-    buf_printf(&out, "{\"dir\":");
-    json_text_quote_any(span_str(restore->config.dir), &out);
-    buf_printf(&out,
-               ",\"events\":%" PRIu64 ",\"bucket_count\":%" PRIu64 ",\"partition_count\":%" PRIu32
-               ",\"last_sequences\":{",
-               events, restore->bucket_count, meta->partition_count);
-    /* " 4:17 20:3" becomes "4":17,"20":3. */
-    for (size_t i = 0; i < restore->sequences.len; i++) {
-        char c = (char)restore->sequences.ptr[i];
-        if (c == ' ')
-            buf_printf(&out, i > 0 ? ",\"" : "\"");
-        else
-            buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
-    }
-    buf_printf(&out, "}");
-    if (restore->schedules.waiting > 0)
-        buf_printf(&out, ",\"schedules\":%" PRIu64 ",\"schedules_due\":%" PRIu64,
-                   restore->schedules.waiting, restore->schedules.due);
-    char asked[TIME_TEXT_LEN];
-    if (restore->until.position != 0)
-        buf_printf(&out,
-                   ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64 ",\"until\":\"%s\"",
-                   restore->until.position, restore->until.erasure_count,
-                   time_text_print_zoned(restore->until.asked / POSITIONS_PER_MS, asked));
-    printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,
-           restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
-    buf_release(&out);
 }

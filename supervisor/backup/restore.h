@@ -5,3 +5,18 @@
 
 /* Returns the exit status. */
 int restore_run(const struct options *options);
+
+/* A running, empty node that the data is for. */
+struct member {
+    uint32_t node, bucket_count, partition_count;
+    char url[4200]; /* its archive.url */
+    char **words;   /* the backups, or one archive */
+    unsigned words_count;
+    const char *dir; /* to restore into */
+    /* Before the result is printed. False: a message went to stderr. */
+    bool (*hand_over)(const struct config *config, const char *dir);
+    bool has_begun; /* `dir` is this process's */
+};
+
+/* The same for `sierradb archive restore`. It may set archive.url in the node's configuration. */
+int restore_member(const struct options *options, struct config *config, struct member *member);

@@ -21,17 +21,19 @@ bool source_open(struct source *source)
     char path[4096], sum[SUM_TEXT_SIZE];
     if (!explain_dir(source->store.dir, false))
         return false;
-    if (sums_read(source->store.dir, &source->store.sums) != ERR_OK)
+    if (!source->is_unpacked && sums_read(source->store.dir, &source->store.sums) != ERR_OK)
         buf_printf(&error, "%s: not an intact backup: its " SUMS_FILE " can't be read",
                    source->store.dir);
-    for (unsigned i = 0; i < 2 && error.len == 0; i++) {
+    for (unsigned i = 0; i < 2 && error.len == 0 && !source->is_unpacked; i++) {
         if (sums_find(buf_span(&source->store.sums), names[i], sum))
             buf_printf(&lines, "%s  %s\n", sum, names[i]);
         else
             buf_printf(&error, "%s/" SUMS_FILE ": damaged", source->store.dir);
     }
     snprintf(path, sizeof path, "%s/" DATADIR_BACKUP_FILE, source->store.dir);
-    if (error.len == 0 && sums_check(buf_span(&lines), source->store.dir, NULL, NULL, &error) &&
+    if (error.len == 0 &&
+        (source->is_unpacked ||
+         sums_check(buf_span(&lines), source->store.dir, NULL, NULL, &error)) &&
         meta_read(source->store.dir, &source->meta, &error) == ERR_OK)
         source->facts = json_load_file(path, 0, NULL);
     const char *position = json_string_value(json_object_get(source->facts, "position"));
@@ -106,7 +108,13 @@ static struct choice choice_read(const struct source *source, const json_t *fact
         .commit_idx = (uint64_t)json_integer_value(commit_idx != NULL ? commit_idx : idx),
         .events = (uint64_t)json_integer_value(json_object_get(facts, "events")),
         .warnings = json_object_get(facts, "warnings"),
+        .lacks_groups = json_is_false(json_object_get(facts, "has_groups")),
+        .lacks_emptied_prepares = json_is_false(json_object_get(facts, "has_emptied_prepares")),
     };
+    const json_t *kept = json_object_get(facts, "kept");
+    choice.kept.idx = (uint64_t)json_integer_value(json_object_get(kept, "idx"));
+    choice.kept.chain = (uint64_t)json_integer_value(json_object_get(kept, "chain"));
+    choice.kept_segment = (uint64_t)json_integer_value(json_object_get(kept, "segment"));
     for (;; choice.segments++) {
         if (!store_has(&source->store, layout_segment_file(bucket, choice.segments, "").text))
             return choice;

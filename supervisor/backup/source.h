@@ -7,6 +7,8 @@
 
 struct source {
     struct store store;
+    /* It was just made of an archive: it has no sums, and its logs go on behind `position`. */
+    bool is_unpacked;
     struct meta *meta;
     json_t *facts;     /* backup.json */
     uint64_t position; /* its events are `$all` up to here; 0: it is no consistent cut */
@@ -20,6 +22,10 @@ struct choice {
     uint64_t segments;
     const json_t *warnings; /* of an incomplete backup; may be NULL */
     bool corrupt;           /* some of the segments are */
+    /* Only of an unpacked log. A cut keeps the entries up to `kept`; idx 0: none. */
+    struct wal_point kept;
+    uint64_t kept_segment;
+    bool lacks_groups, lacks_emptied_prepares; /* so it needn't be searched for them */
 };
 
 /* Reads what source->store.dir says of itself; its logs are checked when it is known which are

@@ -59,11 +59,16 @@ bool until_parse(struct until *until, const char *text)
 void until_add_backup(struct until *until, const struct source *source)
 {
     const uint64_t position = source->position;
+    if (source->is_unpacked && until->position == 0) {
+        until->position = until->asked = position;
+        until->is_implied = true;
+    }
     until->has_prepares |= source->meta->format >= DATA_FORMAT_TRANSACTIONS;
+    const char *name = source->is_unpacked ? "the archive" : source->store.dir;
     if (position != 0)
-        buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", source->store.dir, position);
+        buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", name, position);
     else
-        buf_printf(&until->ends, "  %s: no consistent cut\n", source->store.dir);
+        buf_printf(&until->ends, "  %s: no consistent cut\n", name);
     if (until->backups++ == 0 || position < until->lowest)
         until->lowest = position;
     if (!covers(until, source) &&
@@ -101,6 +106,8 @@ bool until_check(struct until *until)
 void until_add_log(struct until *until, const char *dir, const struct wal_config *wal,
                    const struct choice *choice, struct progress *progress)
 {
+    if (choice->lacks_groups)
+        return;
     struct disk *disk = disk_read_open(dir);
     lifetimes_read(&until->lifetimes, disk, wal, choice->segments, until->position, progress);
     disk_read_close(disk);
@@ -110,12 +117,12 @@ bool until_cut(struct until *until, const char *dir, const struct wal_config *wa
                const struct log *log, struct choice *choice)
 {
     /* A complete backup is the cut at its position, with all that groups had done by then. */
-    if (choice->warnings == NULL &&
+    if (choice->warnings == NULL && !choice->source->is_unpacked &&
         (until->position == 0 || until->position >= choice->source->position))
         return true;
     if (until->position == 0) {
         const struct unsettled_log whole = {disk_read_open(dir), wal, choice->segments};
-        if (until->has_prepares)
+        if (until->has_prepares && !choice->lacks_emptied_prepares)
             unsettled_read(&until->unsettled[wal->bucket], &whole, choice->idx);
         disk_read_close(whole.disk);
         return true;
@@ -182,6 +189,13 @@ void until_print(const struct until *until, uint64_t events)
     char asked[TIME_TEXT_LEN];
     if (until->position == 0)
         return;
+    if (until->is_implied) {
+        if (until->position >= POSITION_FLOOR)
+            printf("They are the events up to position %" PRIu64 " (%s), the archive's last cut.\n",
+                   until->position,
+                   time_text_print_zoned(until->position / POSITIONS_PER_MS, asked));
+        return;
+    }
     printf("They are the events up to position %" PRIu64 ". Consumer groups and erasures are as "
            "they were at the cut: at each bucket's last restored event.\n",
            until->position);
@@ -271,9 +285,15 @@ static enum err cut_segments(struct until *until, struct disk *disk, const struc
         horizon.last = edge->entry;
         horizon.segment = edge->segment;
     }
-    if (until->has_prepares)
+    if (choice->kept.idx > horizon.last.idx) {
+        horizon.last = choice->kept;
+        horizon.segment = choice->kept_segment;
+    }
+    if (until->has_prepares && !choice->lacks_emptied_prepares)
         unsettled_read(&until->unsettled[wal->bucket],
                        &(struct unsettled_log){disk, wal, choice->segments}, horizon.last.idx);
+    if (horizon.last.idx == choice->idx && choice->source->is_unpacked)
+        return ERR_OK;
     const struct prefix prefix = {.from = disk,
                                   .to = disk,
                                   .wal = wal,

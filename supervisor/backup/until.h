@@ -11,6 +11,7 @@ struct until {
     uint64_t position; /* 0: there is no --until */
     uint64_t asked;    /* what it says; `position` is lower where no backup has a later event */
     bool is_time;
+    bool is_implied; /* there is no --until, and the position is the cut of an archive */
     /* Of the backups that are used: */
     size_t backups;
     uint64_t lowest, highest;       /* of their positions; 0 for one that has none */

@@ -6,11 +6,12 @@
 #include "common/json_quote.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
+#include "proto/archive.h"
 
 static void add_retention(json_t *row, const json_t *done);
 static bool is_named(const json_t *stream, const char *pattern);
-static bool has_copy_left(const json_t *row, const struct msg_cluster_reply *cluster,
-                          uint64_t bucket, uint64_t node);
+static const char *find_archive_wait(const struct msg_cluster_reply *cluster, uint64_t bucket,
+                                     uint64_t entry);
 static void print_retention(const json_t *row, struct buf *out);
 static void print_word(struct span word, struct buf *out);
 
@@ -81,33 +82,33 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
     }
     const uint64_t bucket =
         bucket_of((uint32_t)number_of(row, "partition"), (uint32_t)bucket_count);
+    const uint64_t entry = (uint64_t)number_of(row, "entry");
+    const char *archive = find_archive_wait(cluster, bucket, entry);
     json_t *waits_for = json_array();
     struct span nodes = cluster->nodes;
     struct rec_report_node node;
     while (rec_next_report_node(&nodes, &node) == ERR_OK) {
-        /* The operator has given it up, also where no other node can take its copies yet. */
-        if (node.removed != 0 && !node.alive)
-            continue;
-        if (node.holds_unknown != 0 || has_copy_left(row, cluster, bucket, node.node))
+        if (erased_idx_on(cluster, &node, bucket) < entry)
             json_array_append_new(waits_for, json_pack("{s:I, s:b}", "node", (json_int_t)node.node,
                                                        "away", !node.alive));
     }
-    json_object_set_new(row, "on_disk",
-                        json_string(json_array_size(waits_for) > 0 ? "waits" : "gone"));
+    json_object_set_new(
+        row, "on_disk",
+        json_string(json_array_size(waits_for) > 0 || archive != NULL ? "waits" : "gone"));
     json_object_set_new(row, "waits_for", waits_for);
+    if (archive != NULL)
+        json_object_set_new(row, "archive", json_string(archive));
 }
 
-/* What a copy said before it went away doesn't count: it may come back with older files. */
-static bool has_copy_left(const json_t *row, const struct msg_cluster_reply *cluster,
-                          uint64_t bucket, uint64_t node)
+/* NULL: there is no archive, or it has confirmed the erasure. */
+static const char *find_archive_wait(const struct msg_cluster_reply *cluster, uint64_t bucket,
+                                     uint64_t entry)
 {
-    struct span replicas = cluster->replicas;
-    struct rec_report_replica replica;
-    while (rec_next_report_replica(&replicas, &replica) == ERR_OK) {
-        if (replica.bucket == bucket && replica.node == node)
-            return !replica.alive || replica.erased_idx < (uint64_t)number_of(row, "entry");
-    }
-    return false;
+    struct rec_shipped_bucket shipped = {.waits = ARCHIVE_WAIT_LEADER};
+    if (!archive_is_on(cluster))
+        return NULL;
+    (void)archive_find_bucket(cluster, bucket, &shipped);
+    return shipped.erased_idx >= entry ? NULL : archive_wait_text(shipped.waits);
 }
 
 void deletion_row_print_disk(const json_t *row, struct buf *out)
@@ -120,6 +121,8 @@ void deletion_row_print_disk(const json_t *row, struct buf *out)
         buf_printf(out, "%s node %lld%s", i == 0 ? ":" : ",", number_of(node, "node"),
                    json_is_true(json_object_get(node, "away")) ? " is unreachable" : "");
     }
+    if (json_object_get(row, "archive") != NULL)
+        buf_printf(out, "%s archive", json_array_size(waits_for) == 0 ? ":" : ",");
 }
 
 void deletion_row_print_command(const json_t *row, struct buf *out)

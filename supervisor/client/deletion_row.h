@@ -15,7 +15,7 @@ struct deletion_event {
 /* Appends a row for each of its streams that `pattern` names or matches; NULL: for each. False: the
  * event can't be read. */
 bool deletion_rows_add(json_t *rows, const struct deletion_event *event, const char *pattern);
-/* Sets on_disk and waits_for, by what the node knows of all copies. */
+/* Sets on_disk, waits_for and archive, by what the node knows of all replicas and the archive. */
 void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster,
                         uint64_t bucket_count);
 /* "gone", "waits: node 2 is away"; of a trim, "-". */

@@ -21,7 +21,8 @@ struct table {
     struct search *search;
     struct buf nodes, replicas; /* of the node's cluster_reply */
     uint64_t bucket_count;
-    json_t *rows; /* not printed yet */
+    json_t *rows;          /* not printed yet */
+    json_t *archive_waits; /* the reasons of all rows, as keys */
     int widths[CELLS];
 };
 
@@ -41,11 +42,16 @@ int deletions_run(const struct options *options)
     int status = search_open(&search, options);
     if (status != EXIT_SUCCESS)
         return status;
-    struct table table = {.search = &search, .rows = json_array()};
+    struct table table = {.search = &search, .rows = json_array(), .archive_waits = json_object()};
     const bool done = ask_replicas(&table) && list(&table, pattern);
     if (done && search.rows == 0 && !search.json)
         fprintf(stderr, pattern != NULL ? "Nothing was deleted in such a stream.\n"
                                         : "Nothing was deleted.\n");
+    const char *reason;
+    json_t *unused;
+    json_object_foreach(table.archive_waits, reason, unused)
+        fprintf(stderr, "The archive: %s.\n", reason);
+    json_decref(table.archive_waits);
     json_decref(table.rows);
     buf_release(&table.nodes);
     buf_release(&table.replicas);
@@ -110,6 +116,9 @@ static void print_held(struct table *table)
     for (size_t i = 0; i < count; i++) {
         json_t *row = json_array_get(table->rows, i);
         deletion_row_judge(row, &cluster, table->bucket_count);
+        const char *reason = json_string_value(json_object_get(row, "archive"));
+        if (reason != NULL && !search->json)
+            json_object_set_new(table->archive_waits, reason, json_null());
         for (unsigned cell = 0; cell < CELLS && !search->json; cell++) {
             text.len = 0;
             print_cell(row, cell, &text);

@@ -14,10 +14,13 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 
+/* Sets the bool at ctx if the record is one of use. */
+typedef void on_record_fn(void *ctx, uint64_t offset, const struct wal_record *record);
+
 static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error);
 static bool is_backup(const char *dir);
-static bool is_unused(const struct meta *meta, uint32_t bucket);
-static void on_record(void *ctx, uint64_t offset, const struct wal_record *record);
+static bool is_unused(const struct meta *meta, uint32_t bucket, on_record_fn *on_record);
+static on_record_fn find_data, find_event;
 static enum err clear(struct meta *meta, struct buf *error);
 
 enum err unused_check(const struct config *config, struct buf *error)
@@ -43,8 +46,25 @@ enum err unused_clear(const struct config *config, struct buf *error)
         err = clear(meta, error);
         meta_close(meta);
     }
+    if (err == ERR_OK)
+        fprintf(stderr, "sierradb: %s was of a single node without data, and is cleared\n",
+                config->dir);
     datadir_close(datadir);
     return err == ERR_NOTFOUND ? ERR_OK : err;
+}
+
+enum err unused_clear_eventless(const char *dir, struct buf *error)
+{
+    struct meta *meta;
+    enum err err = meta_read(dir, &meta, error);
+    if (err != ERR_OK)
+        return err == ERR_NOTFOUND ? ERR_OK : err;
+    for (uint32_t bucket = 0; bucket < meta->bucket_count && err == ERR_OK; bucket++)
+        err = is_unused(meta, bucket, find_event) ? ERR_OK : ERR_EXISTS;
+    if (err == ERR_OK)
+        err = clear(meta, error);
+    meta_close(meta);
+    return err;
 }
 
 static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error)
@@ -60,7 +80,7 @@ static enum err open_unused(const struct config *config, struct meta **ret_meta,
     if (meta->listed || meta->node_count > 1)
         err = ERR_NOTFOUND;
     for (uint32_t bucket = 0; bucket < meta->bucket_count && err == ERR_OK; bucket++)
-        err = is_unused(meta, bucket) ? ERR_OK : ERR_CONFIG;
+        err = is_unused(meta, bucket, find_data) ? ERR_OK : ERR_CONFIG;
     if (err == ERR_CONFIG)
         buf_printf(error,
                    "the configuration is for node %u of a cluster, but %s has the data of a single "
@@ -82,7 +102,7 @@ static bool is_backup(const char *dir)
     return access(path, F_OK) == 0;
 }
 
-static bool is_unused(const struct meta *meta, uint32_t bucket)
+static bool is_unused(const struct meta *meta, uint32_t bucket, on_record_fn *on_record)
 {
     const struct layout_path path = layout_bucket(meta->dir, bucket);
     if (access(path.text, F_OK) != 0)
@@ -99,7 +119,13 @@ static bool is_unused(const struct meta *meta, uint32_t bucket)
     return err == ERR_OK && !used && !result.sealed && result.problems == 0;
 }
 
-static void on_record(void *ctx, uint64_t offset, const struct wal_record *record)
+static void find_event(void *ctx, uint64_t offset, const struct wal_record *record)
+{
+    (void)offset;
+    *(bool *)ctx |= record->kind == ENTRY_TX;
+}
+
+static void find_data(void *ctx, uint64_t offset, const struct wal_record *record)
 {
     (void)offset;
     *(bool *)ctx |= entry_traits(record->kind).is_data;
@@ -118,10 +144,9 @@ static enum err clear(struct meta *meta, struct buf *error)
     if (err != ERR_OK)
         return err;
     if (!tree_remove(buckets) || !tree_sync(meta->dir) || unlink(file) != 0) {
-        buf_printf(error, "%s is of a single node without data, but can't be cleared: empty it\n",
+        buf_printf(error, "%s is of a node without data, but can't be cleared: empty it\n",
                    meta->dir);
         return ERR_IO;
     }
-    fprintf(stderr, "sierradb: %s was of a single node without data, and is cleared\n", meta->dir);
     return ERR_OK;
 }

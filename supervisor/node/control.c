@@ -13,7 +13,7 @@
 #include "proto/stream.h"
 
 #define CONNECTIONS_MAX   16u
-#define REQUEST_BYTES_MAX 1024u
+#define REQUEST_BYTES_MAX (96u << 10) /* the report of an archived with all buckets */
 
 struct control {
     uv_poll_t poll;

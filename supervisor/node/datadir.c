@@ -306,8 +306,16 @@ static void remove_leftover(const char *dir)
 static bool is_of_first_start(const struct config *config, const char *name)
 {
     static const char *const own[] = {
-        "lock", "boot", "run", "buckets", "lost+found", "meta.json.new", CONFIG_SECRET_FILE,
-        "figures", "password"}; /* left by an unused node (supervisor/files/unused.h) */
+        "lock",
+        "boot",
+        "run",
+        "buckets",
+        "lost+found",
+        "meta.json.new",
+        CONFIG_SECRET_FILE,
+        "figures",
+        "password",
+        "archive"}; /* left by an unused node (supervisor/files/unused.h) */
     for (unsigned i = 0; i < sizeof own / sizeof own[0]; i++) {
         if (strcmp(name, own[i]) == 0)
             return true;

@@ -11,6 +11,11 @@
 /* In it a restore makes what will be the data directory. */
 #define DATADIR_RESTORE_DIR "restoring"
 
+/* `sierradb archive restore` restores into the first, and then gives it the second name. A start
+ * replaces its own data by that (supervisor/files/restored.h). */
+#define DATADIR_INCOMING_DIR ".incoming"
+#define DATADIR_RESTORED_DIR ".restored"
+
 struct datadir;
 
 /* Takes the locks before it changes anything else. ERR_LOCKED: another node runs here (error

@@ -18,7 +18,8 @@
 
 static bool all_answered(const struct node *node, uint64_t req_id);
 static void answer(struct node *node, const struct awaited_report *awaited);
-static void tell_node(const struct node *node, struct buf *text);
+static void answer_archived(struct node *node, const struct awaited_report *awaited);
+static void tell_node(const struct node *node, uint64_t archived_ms, struct buf *text);
 static void tell_process(struct metrics_teller *teller, int pid, bool is_netd, bool up,
                          unsigned restarts);
 static void tell_child(const struct node *node, unsigned number, uint64_t req_id,
@@ -61,15 +62,17 @@ void gather_look(struct node *node)
     }
 }
 
-bool gather_begin(struct node *node, uint64_t token)
+bool gather_begin(struct node *node, uint64_t token, bool is_for_archive)
 {
     uint64_t now_ms = node_now_ms();
     for (unsigned i = 0; i < REPORTS_MAX; i++) {
         if (node->gathered[i].token != 0)
             continue;
         gather_ask(node, now_ms);
-        node->gathered[i] = (struct awaited_report){
-            .token = token, .req_id = node->stats_req_id, .until_ms = now_ms + SILENT_MS_MAX};
+        node->gathered[i] = (struct awaited_report){.token = token,
+                                                    .req_id = node->stats_req_id,
+                                                    .until_ms = now_ms + SILENT_MS_MAX,
+                                                    .is_for_archive = is_for_archive};
         return true;
     }
     return false;
@@ -84,7 +87,7 @@ uint64_t gather_turn(struct node *node, uint64_t now_ms)
             (now_ms < awaited.until_ms && !all_answered(node, awaited.req_id)))
             continue;
         node->gathered[i].token = 0; /* who gets the answer may ask again at once */
-        answer(node, &awaited);
+        (awaited.is_for_archive ? answer_archived : answer)(node, &awaited);
     }
     for (unsigned i = 0; i < REPORTS_MAX; i++) {
         if (node->gathered[i].token != 0)
@@ -105,16 +108,17 @@ static bool all_answered(const struct node *node, uint64_t req_id)
 
 static void answer(struct node *node, const struct awaited_report *awaited)
 {
-    unsigned count = 2 + HELPER_KINDS + 2 * node->supervisor.count;
+    unsigned count = 3 + HELPER_KINDS + 2 * node->supervisor.count;
     struct metrics_teller *tellers = calloc(count, sizeof *tellers);
     ASSERT(tellers != NULL);
     tellers[0].source = METRICS_NODE;
-    tell_node(node, &tellers[0].text);
+    tellers[2].source = METRICS_ARCHIVE;
+    tell_node(node, archive_print_stats(node, &tellers[2].text), &tellers[0].text);
     snprintf(tellers[1].label, sizeof tellers[1].label, "supervisor");
     tell_process(&tellers[1], getpid(), false, true, 0);
     for (unsigned i = 0; i < node->supervisor.count; i++) {
         if (!node->supervisor.children[i].released)
-            tell_child(node, i, awaited->req_id, &tellers[2 + 2 * i]);
+            tell_child(node, i, awaited->req_id, &tellers[3 + 2 * i]);
     }
     for (unsigned i = 0; i < HELPER_KINDS; i++) {
         struct metrics_teller *teller = &tellers[count - HELPER_KINDS + i];
@@ -135,7 +139,15 @@ static void answer(struct node *node, const struct awaited_report *awaited)
     buf_release(&reply);
 }
 
-static void tell_node(const struct node *node, struct buf *text)
+static void answer_archived(struct node *node, const struct awaited_report *awaited)
+{
+    struct buf reply = {0};
+    archive_answer(node, awaited->req_id, &reply);
+    control_answer(node->control, awaited->token, buf_span(&reply));
+    buf_release(&reply);
+}
+
+static void tell_node(const struct node *node, uint64_t archived_ms, struct buf *text)
 {
     struct statvfs disk = {0};
     struct stat backup = {0};
@@ -147,12 +159,14 @@ static void tell_node(const struct node *node, struct buf *text)
     buf_release(&path);
     if (statvfs(node->config->dir, &disk) != 0)
         disk = (struct statvfs){0};
-    buf_printf(text,
-               "version_%s 1\nready %d\nstarted_us %lu\ndisk_free_bytes %lu\n"
-               "disk_size_bytes %lu\nbackup_us %lu\n",
-               SIERRADB_VERSION, report_is_ready(node), node->age_ms * 1000,
-               disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize,
-               (uint64_t)backup.st_mtim.tv_sec * 1000000 + (uint64_t)backup.st_mtim.tv_nsec / 1000);
+    buf_printf(
+        text,
+        "version_%s 1\nready %d\nstarted_us %lu\ndisk_free_bytes %lu\n"
+        "disk_size_bytes %lu\nbackup_us %lu\n",
+        SIERRADB_VERSION, report_is_ready(node), node->age_ms * 1000, disk.f_bavail * disk.f_frsize,
+        disk.f_blocks * disk.f_frsize,
+        max_u64((uint64_t)backup.st_mtim.tv_sec * 1000000 + (uint64_t)backup.st_mtim.tv_nsec / 1000,
+                archived_ms * 1000));
 }
 
 static void tell_process(struct metrics_teller *teller, int pid, bool is_netd, bool up,

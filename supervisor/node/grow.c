@@ -67,7 +67,9 @@ static bool says(const struct node_child *child, const char *name)
 static bool may_open(const struct node *node, struct buf *error)
 {
     const struct config *config = node->config;
-    if (!config->network.cluster_enabled)
+    if (node->meta->is_unborn)
+        buf_printf(error, "%s\n", birth_waits_for(node));
+    else if (!config->network.cluster_enabled)
         buf_printf(error, "network.cluster_enabled is false: start this node without that\n");
     else if (config->bucket.ids_count > 0)
         buf_printf(error, "bucket.ids is set: start this node without that\n");
@@ -181,6 +183,8 @@ void grow_tell_format(const struct node_child *child)
 static void save_meta(struct node *node, uint64_t now_ms)
 {
     struct buf error = {0};
+    if (node->meta->is_unborn)
+        return;
     if (meta_save(node->meta, &error) != ERR_OK) {
         log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
                  (char *)error.ptr); /* without its newline */

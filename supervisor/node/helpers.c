@@ -15,10 +15,11 @@
 
 /* Pauses before a start, or between tries to get the port: twice as long after each process that
  * lived for less than LIVED_MS. */
-#define PAUSE_MS_MIN 100u
-#define PAUSE_MS_MAX 10000u
-#define LIVED_MS     10000u
-#define BACKLOG      64
+#define PAUSE_MS_MIN  100u
+#define PAUSE_MS_MAX  10000u
+#define LIVED_MS      10000u
+#define REPORT_MS_MAX 12000u
+#define BACKLOG       64
 /* With so many files and connections it may have reached its limit: then it waits for clients to
  * leave, or to be silent for so long that it ends their connections. */
 #define FULL_FDS     40u
@@ -27,8 +28,10 @@
 struct helper_row {
     const char *name; /* of its folder in a build; its program is sierradb-NAME */
     const char *missing_event;
-    size_t setting; /* in struct config: a text that is empty if it isn't wanted */
-    bool listens;   /* that text is its address */
+    const char *again; /* why it may ask to be started again */
+    size_t setting;    /* in struct config: a text that is empty if it isn't wanted */
+    bool listens;      /* that text is its address */
+    bool gets_credentials;
     struct opener_paths (*files)(const struct config *config);
 };
 
@@ -42,7 +45,8 @@ struct helper {
     uint64_t pause_ms;
     struct helper_state state;
     struct patience patience; /* it owes an accept to each connection */
-    bool closed;
+    uint64_t reported_ms;
+    bool finishes, closed;
 };
 
 static struct opener_paths files_of_web(const struct config *config);
@@ -54,8 +58,18 @@ static void start(uv_timer_t *timer);
 static void on_helper_exit(void *ctx, const char *how, bool again);
 
 static const struct helper_row rows[HELPER_KINDS] = {
-    [HELPER_WEB] = {"webd", "web.missing", offsetof(struct config, http.address), true,
-                    files_of_web},
+    [HELPER_WEB] = {.name = "webd",
+                    .missing_event = "web.missing",
+                    .again = "its certificate was renewed",
+                    .setting = offsetof(struct config, http.address),
+                    .listens = true,
+                    .files = files_of_web},
+    [HELPER_ARCHIVE] = {.name = "archived",
+                        .missing_event = "archive.missing",
+                        .again = "it has a new directory",
+                        .setting = offsetof(struct config, archive.url),
+                        .gets_credentials = true,
+                        .files = opener_paths_of_archive},
 };
 
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
@@ -81,6 +95,7 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
                               .pause_ms = PAUSE_MS_MIN,
                               .state.name = row->name};
     helper->spec.program = program;
+    helper->spec.gets_credentials = row->gets_credentials;
     helper->spec.opens = row->files(config);
     ASSERT(uv_timer_init(loop, &helper->timer) == 0);
     helper->timer.data = helper;
@@ -162,11 +177,11 @@ static void on_helper_exit(void *ctx, const char *how, bool again)
     helper->state.pid = 0;
     helper->state.silent = false;
     patience_answer(&helper->patience);
-    if (helper->closed)
+    if (helper->closed || helper->finishes)
         return;
     if (again) {
-        log_info(helper->log, "process.ended", "process=%s reason=\"its certificate was renewed\"",
-                 helper->row->name);
+        log_info(helper->log, "process.ended", "process=%s reason=\"%s\"", helper->row->name,
+                 helper->row->again);
         start(&helper->timer);
         return;
     }
@@ -179,12 +194,25 @@ static void on_helper_exit(void *ctx, const char *how, bool again)
     uv_timer_start(&helper->timer, start, helper->pause_ms, 0);
 }
 
+void helper_on_report(struct helper *helper)
+{
+    if (helper != NULL)
+        helper->reported_ms = uv_hrtime() / 1000000;
+}
+
+static bool owes_something(const struct helper *helper)
+{
+    const uint64_t since_ms = max_u64(helper->reported_ms, helper->state.started_ms);
+    return helper->row->listens ? leaves_waiting(helper->spec.input_fd)
+                                : (uv_hrtime() / 1000000) - since_ms > REPORT_MS_MAX;
+}
+
 void helper_look(struct helper *helper)
 {
     struct activity activity;
     if (helper == NULL || helper->process == NULL || helper->closed)
         return;
-    if (leaves_waiting(helper->spec.input_fd))
+    if (owes_something(helper))
         patience_ask(&helper->patience);
     else
         patience_answer(&helper->patience);
@@ -194,10 +222,11 @@ void helper_look(struct helper *helper)
     int pid = helper->state.pid;
     patience_look(&helper->patience, usage_activity(pid, &activity) ? &activity : NULL);
     if (patience_is_over(&helper->patience) &&
-        (helper->patience.idle_ms >= FULL_IDLE_MS || usage_of(pid).open_fds < FULL_FDS)) {
+        (!helper->row->listens || helper->patience.idle_ms >= FULL_IDLE_MS ||
+         usage_of(pid).open_fds < FULL_FDS)) {
         log_error(helper->log, "process.killed",
-                  "process=%s reason=\"it hangs: it is idle and takes no connections\"",
-                  helper->row->name);
+                  "process=%s reason=\"it hangs: it is idle and %s\"", helper->row->name,
+                  helper->row->listens ? "takes no connections" : "doesn't report");
         process_kill(helper->process);
         patience_answer(&helper->patience);
     }
@@ -209,6 +238,16 @@ static bool leaves_waiting(int fd)
     struct tcp_info info = {0};
     socklen_t len = sizeof info;
     return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 && info.tcpi_unacked > 0;
+}
+
+void helper_finish(struct helper *helper)
+{
+    if (helper == NULL)
+        return;
+    helper->finishes = true;
+    uv_timer_stop(&helper->timer);
+    if (helper->process != NULL)
+        process_signal(helper->process, SIGUSR2);
 }
 
 void helper_close(struct helper *helper)

@@ -1,11 +1,11 @@
-/* The helper processes: webd, which serves the web console. No other process waits for a helper,
- * and the node is ready without it. */
+/* The helper processes: webd, which serves the web console, and archived, which ships to the
+ * archive. No other process waits for a helper, and the node is ready without it. */
 #pragma once
 
 #include "supervisor/node/process.h"
 
-enum helper_kind { HELPER_WEB };
-#define HELPER_KINDS 1u
+enum helper_kind { HELPER_WEB, HELPER_ARCHIVE };
+#define HELPER_KINDS 2u
 
 struct helper;
 
@@ -15,13 +15,17 @@ struct helper;
  * program is missing, as a warning says. All functions below take NULL. */
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
                            const struct process_spec *spec, const struct log *log);
+/* Asks it to finish its work and exit; it isn't started again. */
+void helper_finish(struct helper *helper);
 /* Ends it for good. It may be closed already. */
 void helper_close(struct helper *helper);
 /* After helper_close: nobody holds its port any more, so that the next node gets it. */
 bool helper_has_ended(const struct helper *helper);
 
-/* Once a second: where it leaves connections waiting and does nothing, it hangs, and is replaced.
- */
+/* One without an address reports every few seconds. */
+void helper_on_report(struct helper *helper);
+/* Once a second: where it leaves connections waiting, or owes a report, and does nothing, it hangs,
+ * and is replaced. */
 void helper_look(struct helper *helper);
 
 struct helper_state {

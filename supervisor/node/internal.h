@@ -1,10 +1,12 @@
 /* The node's state, shared by node.c (life), requests.c (what operators ask for), report.c (what
- * they see), gather.c (figures), join.c and grow.c (the cluster changes). */
+ * they see), gather.c (figures), join.c and grow.c (the cluster changes), archive.c, and birth.c
+ * (an empty node beside an archive, or beside a restored node). */
 #pragma once
 
 #include <uv.h>
 
 #include "common/uuid.h"
+#include "proto/archive.h"
 #include "proto/link.h"
 #include "proto/turns.h"
 #include "supervisor/node/control.h"
@@ -38,6 +40,7 @@ struct node_child {
     bool comes; /* a new copy that isn't up to date yet: the node is ready without it */
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
+    uint64_t archived_ms; /* its entries up to then are in the archive; 0: it doesn't lead */
 };
 
 /* Operators who wait for netd's report, or for all figures. */
@@ -46,10 +49,20 @@ struct awaited_report {
     uint64_t token; /* the control socket's; 0: free */
     uint64_t req_id;
     uint64_t until_ms;
+    bool is_for_archive; /* it wants an archive_reply */
+};
+
+/* What archived has reported last. */
+struct archive_report {
+    struct buf buckets, error, stats;
+    enum archive_prefix prefix;
+    bool are_positions_off;
+    struct buf note; /* as netd has it */
 };
 
 struct node {
     struct config *config;
+    char **argv; /* to start again with */
     struct log log;
     uv_loop_t loop;
     struct turns turns;
@@ -73,6 +86,10 @@ struct node {
     unsigned looked_at;      /* the child that was looked at last */
     uint64_t looked_ms;      /* when an operator last asked for the status; 0: never */
     uint64_t stop_ms;        /* when a stop was last asked for; 0: never */
+    uint64_t stop_due_ms;    /* until then a stop waits for archived; 0: none does */
+    bool reloads;            /* after the stop, the process starts again */
+    bool is_started;         /* its processes are; an empty node first asks for the archive */
+    struct archive_report archive;
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
@@ -86,10 +103,48 @@ static inline uint64_t node_now_ms(void)
     return uv_hrtime() / 1000000;
 }
 
+/* --- life.c --- */
+/* A second call kills. */
+void life_stop(struct node *node, uint64_t now_ms);
+/* Stops, and then starts again in the same process. */
+void life_reload(struct node *node, const char *reason);
+/* A signal that comes while the supervisor starts again waits for its handler. */
+void life_hold_signals(bool holds);
+/* Does what is due, which may be the end of the process. Returns when it wants to be called next.
+ */
+uint64_t life_turn(struct node *node, uint64_t now_ms);
+
+/* --- archive.c --- */
+void archive_on_report(struct node *node, const struct msg_archive_req *report);
+void archive_on_stats(struct node *node, struct node_child *child);
+/* The points are those of the buckets that have answered this stats_req. */
+void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer);
+/* One archive_note; nothing where there is nothing to tell. */
+void archive_pack_note(const struct node *node, struct buf *out);
+/* Tells netd, if it has changed. */
+void archive_tell_note(struct node *node);
+/* No bucket of this node has ever stored an event. */
+bool archive_is_empty(const struct node *node);
+/* For the metrics of the source ARCHIVE. Returns the wall time in ms up to which the archive has
+ * all that this node leads; 0: there is none. */
+uint64_t archive_print_stats(const struct node *node, struct buf *out);
+
+/* --- birth.c --- */
+/* Decides what becomes of an empty node. True: its processes may start, with their buckets unless
+ * it is still unborn. */
+bool birth_turn(struct node *node, uint64_t now_ms);
+/* netd may have heard of a restored node. */
+void birth_on_peers(struct node *node);
+/* Why an unborn node isn't ready; it names nothing that is private. */
+const char *birth_waits_for(const struct node *node);
+void birth_answer_reload(struct node *node, const struct msg_reload_req *request,
+                         struct buf *answer);
+
 /* --- requests.c: what operators ask for --- */
 bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struct buf *answer);
 void requests_on_report(struct node *node, const struct msg_report_reply *report);
 void requests_on_change(struct node *node, const struct msg_change_reply *change);
+void requests_on_position(struct node *node, const struct msg_position_reply *position);
 /* Those who have waited until now get an error. */
 void requests_expire(struct node *node, uint64_t now_ms);
 
@@ -114,7 +169,7 @@ void gather_ask_child(struct node *node, unsigned number);
  * later and is given more time. */
 void gather_look(struct node *node);
 /* Somebody wants all figures; control_answer follows. False: too many want them. */
-bool gather_begin(struct node *node, uint64_t token);
+bool gather_begin(struct node *node, uint64_t token, bool is_for_archive);
 /* Answers those whose figures are there, or late. Returns when it wants to be called next. */
 uint64_t gather_turn(struct node *node, uint64_t now_ms);
 

@@ -86,6 +86,7 @@ static void run_netd(struct node *node, const struct msg_join_req *request, stru
     /* A container's first process gets only the signals that it handles. */
     (void)signal(SIGTERM, on_signal);
     (void)signal(SIGINT, on_signal);
+    life_hold_signals(false);
     process_start(&node->loop, &spec, on_netd_exit, NULL, &node->log);
     uv_run(&node->loop, UV_RUN_DEFAULT);
     ssize_t len =

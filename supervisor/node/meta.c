@@ -10,6 +10,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/generation.h"
 #include "common/resources.h"
 #include "common/data_format.h"
 #include "proto/roster_records.h"
@@ -24,6 +25,7 @@
 
 static void create_meta(struct meta *meta, const struct config *config);
 static struct uuid make_cluster_id(const struct config *config);
+static void set_cluster_id(struct meta *meta, const struct uuid *cluster_id);
 static void set_cluster_name(struct meta *meta, const struct config *config);
 static enum err take_format(struct meta *meta, const char *path, struct buf *error);
 static enum err take_content(struct meta *meta, const char *path, struct buf *error);
@@ -43,7 +45,8 @@ enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *er
     ASSERT(meta != NULL);
     create_meta(meta, config);
     err = take_content(meta, "meta.json", error);
-    if (err == ERR_OK)
+    meta->is_unborn = config->archive.url[0] != '\0';
+    if (err == ERR_OK && !meta->is_unborn)
         err = meta_save(meta, error);
     if (err == ERR_OK)
         *ret_meta = meta;
@@ -89,9 +92,7 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
     struct meta *meta = calloc(1, sizeof *meta);
     ASSERT(meta != NULL);
     create_meta(meta, &born);
-    char id[UUID_TEXT_LEN];
-    uuid_format(&reply->cluster_id, id);
-    json_object_set_new(meta->json, "cluster_id", json_stringn(id, sizeof id));
+    set_cluster_id(meta, &reply->cluster_id);
     meta->directory = directory;
     roster_take_records(&meta->roster, reply->nodes);
     meta_on_roster(meta);
@@ -99,6 +100,20 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
     enum err err = take_content(meta, "the cluster's answer", error);
     if (err == ERR_OK)
         err = meta_save(meta, error);
+    meta_close(meta);
+    return err;
+}
+
+enum err meta_create_follower(const struct config *config, const char *dir, uint64_t generation,
+                              const struct uuid *cluster_id, struct buf *error)
+{
+    struct meta *meta = calloc(1, sizeof *meta);
+    ASSERT(meta != NULL);
+    create_meta(meta, config);
+    set_cluster_id(meta, cluster_id);
+    meta_set_generation(meta, generation);
+    meta->dir = dir;
+    const enum err err = meta_save(meta, error);
     meta_close(meta);
     return err;
 }
@@ -209,6 +224,26 @@ void meta_raise_format(struct meta *meta, uint64_t format)
     meta->unsaved = true;
 }
 
+void meta_set_generation(struct meta *meta, uint64_t generation)
+{
+    json_object_set_new(meta->json, "generation", json_string(generation_name(generation).text));
+    meta->generation = generation;
+    meta->unsaved = true;
+}
+
+void meta_make_member(struct meta *meta, const struct config *config)
+{
+    json_object_set_new(meta->json, "node",
+                        json_pack("{s:I, s:I}", "count", (json_int_t)config->node.count, "index",
+                                  (json_int_t)config->node.index));
+    json_object_set_new(meta->json, "replication",
+                        json_pack("{s:I}", "factor", (json_int_t)config->replication.factor));
+    set_cluster_name(meta, config);
+    if (config->node.count > 1)
+        roster_add_birth(&meta->roster, config);
+    meta_on_roster(meta);
+}
+
 enum err meta_save(struct meta *meta, struct buf *error)
 {
     char *text = json_dumps(meta->json, JSON_INDENT(2));
@@ -247,6 +282,13 @@ static void create_meta(struct meta *meta, const struct config *config)
     set_cluster_name(meta, config);
 }
 
+static void set_cluster_id(struct meta *meta, const struct uuid *cluster_id)
+{
+    char id[UUID_TEXT_LEN];
+    uuid_format(cluster_id, id);
+    json_object_set_new(meta->json, "cluster_id", json_stringn(id, sizeof id));
+}
+
 static void set_cluster_name(struct meta *meta, const struct config *config)
 {
     json_object_set_new(meta->json, "cluster", json_pack("{s:s}", "name", config->cluster.name));
@@ -276,6 +318,14 @@ static enum err take_content(struct meta *meta, const char *path, struct buf *er
     }
     if (!json_is_array(json_object_get(meta->json, "logs"))) {
         buf_printf(error, "%s: logs: expected a list of buckets\n", path);
+        return ERR_CORRUPT;
+    }
+    const json_t *generation = json_object_get(meta->json, "generation");
+    if (generation != NULL &&
+        (!json_is_string(generation) ||
+         !generation_parse(json_string_value(generation), &meta->generation))) {
+        buf_printf(error, "%s: generation: expected a name that `sierradb restore` has made\n",
+                   path);
         return ERR_CORRUPT;
     }
     err = take_numbers(meta, path, error);
@@ -445,8 +495,10 @@ static enum err compare_cluster(struct meta *meta, const struct config *config, 
         set_cluster_name(meta, config);
         meta->unsaved = true;
     }
-    if (single ? name == NULL || strcmp(name, config->cluster.name) == 0
-               : uuid_equal(&configured, &meta->cluster_id))
+    /* The id of a restored cluster may be that of a store that began as a single node. */
+    if (single || meta->generation != GENERATION_INITIAL
+            ? name == NULL || strcmp(name, config->cluster.name) == 0
+            : uuid_equal(&configured, &meta->cluster_id))
         return ERR_OK;
     buf_printf(error,
                "cluster.name is '%s' in the configuration, but this data directory belongs to the "

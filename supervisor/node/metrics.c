@@ -101,7 +101,14 @@ static void print_label_value(struct span label, struct buf *out)
 static void print_labels(const struct metric *metric, struct span label, const char *le,
                          struct buf *out)
 {
-    if (metric->label[0] != '\0') {
+    const char *second = strchr(metric->label, ',');
+    const uint8_t *comma = second != NULL ? memchr(label.ptr, ',', label.len) : NULL;
+    if (comma != NULL) {
+        const int len = (int)(comma - label.ptr);
+        buf_printf(out, "{%.*s=\"%.*s\",%s=\"%.*s\"}", (int)(second - metric->label), metric->label,
+                   len, (const char *)label.ptr, second + 1, (int)label.len - len - 1,
+                   (const char *)comma + 1);
+    } else if (metric->label[0] != '\0') {
         buf_printf(out, "{%s=\"", metric->label);
         print_label_value(label, out);
         buf_printf(out, le == NULL ? "\"}" : "\",");

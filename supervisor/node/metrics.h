@@ -9,6 +9,7 @@ enum metrics_source {
     METRICS_PROCESS,
     METRICS_NETD,
     METRICS_BUCKET,
+    METRICS_ARCHIVE,
     METRICS_GROUPS, /* no teller has it: metrics_print adds up what the buckets tell */
 };
 

@@ -35,7 +35,9 @@
 static void raise_open_files(struct node *node);
 static enum err prepare_node(struct node *node, struct config *config, struct buf *error);
 static enum err open_meta(struct node *node, struct buf *error);
+static void init_children(struct node *node);
 static void init_supervisor(struct node *node);
+static void start_processes(struct node *node, uint64_t now_ms);
 static void start_loop(struct node *node);
 static bool start_child(void *ctx, unsigned number, uint64_t boot);
 static enum err open_child_link(struct node_child *child, uint64_t boot);
@@ -44,11 +46,12 @@ static void drop_link(struct node_child *child);
 static void end_turn(void *ctx);
 static void ask_stats(uv_timer_t *timer);
 
-_Noreturn void node_run(struct config *config)
+_Noreturn void node_run(struct config *config, char **argv)
 {
     struct node *node = calloc(1, sizeof *node);
     ASSERT(node != NULL);
     node->config = config;
+    node->argv = argv;
     snprintf(node->log.proc, sizeof node->log.proc, "supervisor");
     log_level_parse(config->log_level, &node->log.level);
     ASSERT(uv_loop_init(&node->loop) == 0);
@@ -62,9 +65,10 @@ _Noreturn void node_run(struct config *config)
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
         _exit(EXIT_FAILURE); /* nothing runs yet, and nothing needs tidying */
     }
+    init_children(node);
     init_supervisor(node);
     start_loop(node);
-    supervisor_start(&node->supervisor, node_now_ms());
+    start_processes(node, node_now_ms());
     uv_run(&node->loop, UV_RUN_DEFAULT);
     abort(); /* it ends in end_turn() */
 }
@@ -229,21 +233,27 @@ static void warn_of_placement(const struct node *node)
     free(shares);
 }
 
-static void init_supervisor(struct node *node)
+static void init_children(struct node *node)
 {
     const struct config *c = node->config;
-    uint32_t *buckets = calloc(max_u64(c->bucket.count, c->bucket.ids_count), sizeof *buckets);
-    ASSERT(buckets != NULL);
-    unsigned count = grow_find_buckets(node, buckets);
     if (c->node.count > 1 && c->listed == 0)
         warn_of_placement(node);
-    shelves_make(&node->shelves, c, node->assured_cache_bytes, node->sharers, &node->log);
     node->children = calloc(c->bucket.count + 1, sizeof *node->children);
     ASSERT(node->children != NULL);
     for (unsigned i = 0; i <= c->bucket.count; i++) {
         node->children[i].node = node;
         node->children[i].number = i;
     }
+}
+
+static void init_supervisor(struct node *node)
+{
+    const struct config *c = node->config;
+    uint32_t *buckets = calloc(max_u64(c->bucket.count, c->bucket.ids_count), sizeof *buckets);
+    ASSERT(buckets != NULL);
+    unsigned count = grow_find_buckets(node, buckets);
+    if (node->meta->is_unborn)
+        count = 0;
     struct supervisor_config config = {.backoff_ms_max = c->supervisor.restart_backoff_ms_max,
                                        .crash_limit = c->supervisor.crash_limit,
                                        .stop_timeout_ms = c->supervisor.stop_timeout_ms,
@@ -258,6 +268,19 @@ static void init_supervisor(struct node *node)
                                  .node_ready = node_ready};
     supervisor_init(&node->supervisor, &config, c->bucket.count, buckets, count, &ops, &node->log);
     free(buckets);
+}
+
+/* An unborn node may have become an ordinary one since init_supervisor. */
+static void start_processes(struct node *node, uint64_t now_ms)
+{
+    if (!birth_turn(node, now_ms) || node->is_started)
+        return;
+    node->is_started = true;
+    supervisor_release(&node->supervisor);
+    init_supervisor(node);
+    shelves_make(&node->shelves, node->config, node->assured_cache_bytes, node->sharers,
+                 &node->log);
+    supervisor_start(&node->supervisor, now_ms);
 }
 
 /* --- Children --- */
@@ -300,6 +323,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         .listed = netd ? meta->roster.count > 0 : meta->listed,
         .sharers = node->sharers,
         .directory = meta->directory,
+        .generation = netd ? meta->generation : 0,
         .config_fd = netd ? netd_config_fd(node) : node->open_config_fd,
     };
     if (netd) {
@@ -336,6 +360,8 @@ static void on_link_up(void *ctx, struct link *link)
     child->link_up = true;
     if (child->number > 0)
         grow_tell_format(child); /* it may have risen since the bucket's process was started */
+    else
+        child->node->archive.note.len = 0; /* a new netd has none */
     tell_shelf_limit(child);
     supervisor_on_linked(&child->node->supervisor, child->number);
 }
@@ -352,6 +378,10 @@ static void on_stats(struct node_child *child, const struct msg_stats_reply *rep
 {
     report_on_stats(child, reply, node_now_ms());
     supervisor_on_answered(&child->node->supervisor, child->number);
+    if (child->number == 0)
+        birth_on_peers(child->node);
+    else
+        archive_on_stats(child->node, child);
 }
 
 static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
@@ -364,6 +394,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         requests_on_report(child->node, &msg->u.report_reply);
     else if (msg->tag == TAG_change_reply && child->number == 0)
         requests_on_change(child->node, &msg->u.change_reply);
+    else if (msg->tag == TAG_position_reply && child->number == 0)
+        requests_on_position(child->node, &msg->u.position_reply);
     else if ((msg->tag == TAG_nodes || msg->tag == TAG_hold) && child->number == 0)
         grow_on_message(child->node, msg);
     else if (msg->tag == TAG_log_begun)
@@ -435,12 +467,11 @@ static void on_signal(uv_signal_t *handle, int number)
     /* A terminal or a service manager may send one wish to stop twice: to the group and to the
      * process. */
     uint64_t now_ms = node_now_ms();
-    if (node->stop_ms != 0 && now_ms - node->stop_ms < STOP_TWICE_MS_MIN)
+    if (node->stop_ms != 0 && !node->reloads && now_ms - node->stop_ms < STOP_TWICE_MS_MIN)
         return;
     log_info(&node->log, node->stop_ms == 0 ? "node.stopping" : "node.killing", "by=%s",
              number == SIGTERM ? "SIGTERM" : "SIGINT");
-    node->stop_ms = now_ms;
-    supervisor_stop(&node->supervisor, now_ms);
+    life_stop(node, now_ms);
 }
 
 /* --- The loop --- */
@@ -453,6 +484,7 @@ static void start_loop(struct node *node)
         node->signals[i].data = node;
         ASSERT(uv_signal_start(&node->signals[i], on_signal, numbers[i]) == 0);
     }
+    life_hold_signals(false);
     uv_timer_init(&node->loop, &node->stats_timer);
     node->stats_timer.data = node;
     uv_timer_start(&node->stats_timer, ask_stats, STATS_MS, STATS_MS);
@@ -474,21 +506,14 @@ static void end_turn(void *ctx)
 {
     struct node *node = ctx;
     uint64_t now_ms = node_now_ms();
+    start_processes(node, now_ms);
     grow_turn(node, now_ms);
-    uint64_t next_ms = supervisor_tick(&node->supervisor, now_ms);
+    uint64_t next_ms = life_turn(node, now_ms);
+    if (node->is_started)
+        next_ms = min_u64(next_ms, supervisor_tick(&node->supervisor, now_ms));
     next_ms = min_u64(next_ms, gather_turn(node, now_ms));
-    bool helpers_ended = true;
-    if (node->supervisor.stopping != STOP_NONE)
-        ports_close(&node->ports);
-    for (unsigned i = 0; i < HELPER_KINDS && node->supervisor.stopping != STOP_NONE; i++) {
-        helper_close(node->helpers[i]);
-        helpers_ended &= helper_has_ended(node->helpers[i]);
-    }
-    bool late = now_ms - node->stop_ms > node->config->supervisor.stop_timeout_ms;
-    if (node->supervisor.stopping == STOP_DONE && (helpers_ended || late)) {
-        log_info(&node->log, "node.stopped", "after_ms=%lu", now_ms - node->started_ms);
-        _exit(node->supervisor.gave_up ? EXIT_FAILURE : EXIT_SUCCESS);
-    }
+    if (node->supervisor.stopping == STOP_DONE) /* it may have got there just now */
+        (void)life_turn(node, now_ms);
     if (next_ms != UINT64_MAX)
         next_ms = next_ms > now_ms ? next_ms - now_ms : 0;
     turns_set_wait(&node->turns, next_ms);
@@ -507,11 +532,15 @@ static void ask_stats(uv_timer_t *timer)
     for (unsigned i = 0; i < HELPER_KINDS; i++)
         helper_look(node->helpers[i]);
     requests_expire(node, now_ms);
+    if (!node->is_started)
+        return;
+    archive_tell_note(node);
     if (shelves_fit(&node->shelves, node->sharers, &node->log)) {
         for (unsigned i = 0; i < node->supervisor.count; i++)
             tell_shelf_limit(&node->children[i]);
     }
-    bool lively = node->looked_ms != 0 && now_ms - node->looked_ms < LOOKED_MS;
+    bool lively =
+        node->meta->is_unborn || (node->looked_ms != 0 && now_ms - node->looked_ms < LOOKED_MS);
     for (unsigned i = 0; i < node->supervisor.count; i++)
         lively |= now_ms - node->supervisor.children[i].ready_ms < YOUNG_MS;
     if (!lively && now_ms - node->stats_asked_ms < STATS_QUIET_MS)

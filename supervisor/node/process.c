@@ -26,7 +26,7 @@ struct process {
 };
 
 static void make_args(const struct process_spec *spec, bool has_opener, char *args[ARGS_MAX]);
-static void make_env(char *env[ENV_MAX]);
+static void make_env(const struct process_spec *spec, char *env[ENV_MAX]);
 static uv_stdio_container_t *make_stdio(const struct process_spec *spec, int opener_fd,
                                         unsigned *ret_count);
 static uv_stdio_container_t inherit(int fd);
@@ -58,7 +58,7 @@ struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
         return NULL;
     }
     make_args(spec, opener_fd >= 0, args);
-    make_env(env);
+    make_env(spec, env);
     uv_stdio_container_t *stdio = make_stdio(spec, opener_fd, &count);
     /* Behind those that the child gets. It isn't closed by exec: what interprets a script, or the
      * code of another processor, reads it then. -1: there are too many, and uv_spawn fails. */
@@ -116,13 +116,15 @@ static void make_args(const struct process_spec *spec, bool has_opener, char *ar
     args[count++] = format("--listed=%d", spec->listed);
     args[count++] = format("--sharers=%u", spec->sharers);
     args[count++] = format("--directory=%lu", spec->directory);
+    if (spec->generation != 0)
+        args[count++] = format("--generation=%lu", spec->generation);
     if (has_opener)
         args[count++] = format("--opener");
     ASSERT(count < ARGS_MAX);
 }
 
 /* What a child may need, and nothing that happened to be in the operator's shell. */
-static void make_env(char *env[ENV_MAX])
+static void make_env(const struct process_spec *spec, char *env[ENV_MAX])
 {
     static const char *const kept[] = {
         "PATH",         "LANG",          "LC_ALL",       "TZ",
@@ -132,6 +134,13 @@ static void make_env(char *env[ENV_MAX])
         const char *value = getenv(kept[i]);
         if (value != NULL)
             env[count++] = format("%s=%s", kept[i], value);
+    }
+    static const char *const credentials[] = {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
+                                              "AWS_SESSION_TOKEN", "AWS_PROFILE"};
+    for (unsigned i = 0; i < sizeof credentials / sizeof *credentials; i++) {
+        const char *value = getenv(credentials[i]);
+        if (value != NULL && spec->gets_credentials)
+            env[count++] = format("%s=%s", credentials[i], value);
     }
     /* An arena for each thread would cost memory for nothing. */
     env[count++] = format("MALLOC_ARENA_MAX=2");
@@ -167,7 +176,12 @@ static uv_stdio_container_t inherit(int fd)
 
 void process_kill(struct process *process)
 {
-    uv_process_kill(&process->handle, SIGKILL);
+    process_signal(process, SIGKILL);
+}
+
+void process_signal(struct process *process, int number)
+{
+    uv_process_kill(&process->handle, number);
 }
 
 int process_pid(const struct process *process)

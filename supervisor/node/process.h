@@ -26,7 +26,8 @@ struct process_spec {
     uint32_t format;
     bool listed;
     unsigned sharers;
-    uint64_t directory;
+    uint64_t directory, generation;
+    bool gets_credentials; /* the variables AWS_* */
     int config_fd; /* the resolved configuration; the child gets it as descriptor 3 */
     /* It gets them as descriptors from 4 on. */
     struct process_fds {
@@ -46,6 +47,7 @@ typedef void process_exit_fn(void *ctx, const char *how, bool again);
 struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
                               process_exit_fn *on_exit, void *ctx, const struct log *log);
 void process_kill(struct process *process);
+void process_signal(struct process *process, int number);
 int process_pid(const struct process *process);
 /* Waits for dead children that the loop doesn't know: as a container's first process, a node gets
  * those whose parents have ended, and libuv leaves them. Call it now and then. */

@@ -60,7 +60,8 @@ static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms)
 
 void report_status(const struct node *node, struct buf *answer)
 {
-    struct buf processes = {0}, waits_for = {0}, problems = {0};
+    struct buf processes = {0}, waits_for = {0}, problems = {0}, note = {0};
+    archive_pack_note(node, &note);
     const char *state = pack_processes(node, &processes);
     bool faulty = pack_readiness(node, &waits_for, &problems);
     if (faulty && node->supervisor.children[0].state == CHILD_UP)
@@ -77,8 +78,10 @@ void report_status(const struct node *node, struct buf *answer)
                               .waits_for = buf_span(&waits_for),
                               .problems = buf_span(&problems),
                               .processes = buf_span(&processes),
+                              .note = buf_span(&note),
                           });
     buf_release(&processes);
+    buf_release(&note);
     buf_release(&waits_for);
     buf_release(&problems);
 }
@@ -107,7 +110,9 @@ unsigned report_hidden_faults(const struct node *node, struct buf *problems)
         pack_text(problems, span_str(text));
         count++;
     }
-    return count + pack_old_holds(node, problems);
+    if (node->meta->is_unborn)
+        pack_text(problems, span_str(birth_waits_for(node)));
+    return count + node->meta->is_unborn + pack_old_holds(node, problems);
 }
 
 /* What the node waits for, and what is wrong and won't be well by itself. True: there is a fault,
@@ -119,6 +124,8 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
     bool faulty = false;
     if (s->stopping != STOP_NONE)
         pack_text(waits_for, span_str("the node is stopping"));
+    else if (node->meta->is_unborn)
+        pack_text(waits_for, span_str(birth_waits_for(node)));
     for (unsigned i = 0; i < s->count && s->stopping == STOP_NONE; i++) {
         if (s->children[i].released)
             continue;

@@ -7,6 +7,7 @@
 static void restart(struct node *node, const struct msg_restart_req *request, struct buf *answer);
 static void repair(struct node *node, const struct msg_repair_req *request, struct buf *answer);
 static bool ask_report(struct node *node, uint64_t token, struct buf *answer);
+static bool ask_position(struct node *node, uint64_t token, struct buf *answer);
 static bool ask_change(struct node *node, struct msg_change_req request, uint64_t token,
                        struct buf *answer);
 
@@ -17,13 +18,25 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
         return ask_report(node, token, answer);
     if (request->tag == TAG_change_req)
         return ask_change(node, request->u.change_req, token, answer);
-    if (request->tag == TAG_metrics_req) {
-        if (gather_begin(node, token))
+    if (request->tag == TAG_position_req)
+        return ask_position(node, token, answer);
+    const bool is_archived = request->tag == TAG_archive_req;
+    if (is_archived)
+        archive_on_report(node, &request->u.archive_req);
+    if (request->tag == TAG_metrics_req || (is_archived && request->u.archive_req.wants_points)) {
+        if (gather_begin(node, token, is_archived))
             return false;
-        control_refuse(answer, "too many concurrent requests");
+        if (is_archived)
+            archive_answer(node, UINT64_MAX, answer); /* without points: it asks again */
+        else
+            control_refuse(answer, "too many concurrent requests");
         return true;
     }
-    if (request->tag == TAG_status_req) {
+    if (is_archived) {
+        msg_pack_archive_reply(answer, &(struct msg_archive_reply){0});
+    } else if (request->tag == TAG_reload_req) {
+        birth_answer_reload(node, &request->u.reload_req, answer);
+    } else if (request->tag == TAG_status_req) {
         node->looked_ms = node_now_ms();
         report_status(node, answer);
     } else if (request->tag == TAG_restart_req) {
@@ -33,8 +46,7 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     } else if (request->tag == TAG_stop_req) {
         static const struct msg_stop_reply reply;
         log_info(&node->log, "node.stopping", "by=operator");
-        node->stop_ms = node_now_ms();
-        supervisor_stop(&node->supervisor, node_now_ms());
+        life_stop(node, node_now_ms());
         msg_pack_stop_reply(answer, &reply);
     } else {
         control_refuse(answer, "expected a request");
@@ -117,10 +129,26 @@ static void answer_awaited(struct node *node, uint64_t req_id, struct buf *answe
 /* False: netd was asked. */
 static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
 {
+    archive_tell_note(node);
     struct msg_report_req request = {.req_id = await_netd(node, token, answer)};
     if (request.req_id != 0)
         msg_pack_report_req(link_outbox(node->children[0].link), &request);
     return request.req_id == 0;
+}
+
+static bool ask_position(struct node *node, uint64_t token, struct buf *answer)
+{
+    struct msg_position_req request = {.req_id = await_netd(node, token, answer)};
+    if (request.req_id != 0)
+        msg_pack_position_req(link_outbox(node->children[0].link), &request);
+    return request.req_id == 0;
+}
+
+void requests_on_position(struct node *node, const struct msg_position_reply *position)
+{
+    struct buf answer = {0};
+    msg_pack_position_reply(&answer, position);
+    answer_awaited(node, position->req_id, &answer);
 }
 
 static void refuse_with(struct buf *answer, struct span text)
@@ -147,11 +175,18 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
 /* What a node's own configuration decides, although clients expect it of the whole cluster. */
 static void list_shared_settings(const struct config *config, struct buf *out)
 {
-    static const char *const beginnings[] = {
-        "append.",          "cluster.leader_zone",        "deletion.",
-        "groups.",          "network.linearizable_reads", "network.make_password",
-        "network.password", "network.sentinel_address",   "network.tls_",
-        "network.users_",   "node.zone"};
+    static const char *const beginnings[] = {"archive.",
+                                             "append.",
+                                             "cluster.leader_zone",
+                                             "deletion.",
+                                             "groups.",
+                                             "network.linearizable_reads",
+                                             "network.make_password",
+                                             "network.password",
+                                             "network.sentinel_address",
+                                             "network.tls_",
+                                             "network.users_",
+                                             "node.zone"};
     struct buf name = {0};
     for (unsigned i = 0; i < config_key_count; i++) {
         const struct config_key *key = &config_keys[i];

@@ -7,6 +7,7 @@
 #include "common/assert.h"
 #include "proto/names.h"
 #include "supervisor/node/stats.h"
+#include "supervisor/operator/archive_json.h"
 
 static json_t *texts_json(struct span list);
 static json_t *text_json(struct span text);
@@ -17,6 +18,12 @@ static json_t *stats_json(struct span text);
 static json_t *nodes_json(struct span list);
 static json_t *buckets_json(struct span list);
 static json_t *replica_json(const struct rec_report_replica *r);
+
+static void set_if_there(json_t *object, const char *name, json_t *value)
+{
+    if (value != NULL)
+        json_object_set_new(object, name, value);
+}
 
 /* --- status --- */
 
@@ -41,6 +48,7 @@ json_t *status_json(const struct msg_status_reply *m)
         json_array_size(waits_for) == 0, "waits_for", waits_for, "processes", processes);
     ASSERT(status != NULL);
     json_object_set_new(status, "problems", texts_json(m->problems));
+    set_if_there(status, "archive", archive_json_of_node(m));
     return status;
 }
 
@@ -156,6 +164,7 @@ json_t *cluster_json(const struct msg_cluster_reply *m)
         texts_json(m->problems));
     ASSERT(status != NULL);
     json_object_set_new(status, "notes", texts_json(m->notes));
+    set_if_there(status, "archive", archive_json_of_cluster(m));
     struct span list = m->moving;
     struct rec_report_moving moving;
     if (rec_next_report_moving(&list, &moving) == ERR_OK)

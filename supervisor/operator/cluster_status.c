@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/status.h"
 #include "supervisor/operator/table.h"
@@ -88,6 +89,7 @@ void cluster_status_print(const json_t *status, unsigned columns, struct buf *ou
     for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
     parked_notes_print(status, columns, out);
+    archive_lines_print(status, columns, out);
     print_clocks(json_object_get(status, "nodes"), columns, out);
     print_notes(json_object_get(status, "notes"), columns, out);
     print_problems(json_object_get(status, "problems"), columns, out);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "common/archive_url.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/event_tags.h"
@@ -179,6 +180,14 @@ static bool check_paths(const struct options *options)
     }
     for (unsigned i = 1; i < options->words_count; i++) {
         const char *command = options->words[0];
+        const bool is_s3 = archive_url_is_s3(options->words[i]);
+        if (strcmp(command, "backup") == 0 && is_s3) {
+            fprintf(stderr, "sierradb: backup: expected a path on this machine, but got a URL. For "
+                            "continuous backup to s3://, set archive.url (docs/archive.md)\n");
+            return false;
+        }
+        if (is_s3 && strcmp(command, "dump") != 0)
+            continue;
         if (strcmp(command, "backup") == 0 && !paths_check_target(command, options->words[i]))
             return false;
         for (unsigned k = 0; k < sizeof readers / sizeof *readers; k++) {

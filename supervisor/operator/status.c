@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "supervisor/operator/archive_lines.h"
 #include "supervisor/operator/parked_notes.h"
 #include "supervisor/operator/table.h"
 #include "supervisor/operator/text.h"
@@ -87,6 +88,7 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
     for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
     parked_notes_print(status, columns, out);
+    archive_lines_print(status, columns, out);
 }
 
 static void print_set_aside(const json_t *process, unsigned columns, struct buf *out)

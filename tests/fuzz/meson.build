@@ -1,6 +1,7 @@
 # One target for each line: [name, sources, libraries, mutations for replay.c]. With -Dfuzz=true and
 # clang they get libFuzzer; the libraries are instrumented by the project's own meson.build.
 fuzz_targets = [
+  ['archive', ['archive_fuzz.c'], [archive_formats_lib], 3000],
   ['args', ['args_fuzz.c'], [netd_core_lib, proto_lib, common_lib], 5000],
   ['config', ['config_fuzz.c'], [common_lib], 5000],
   ['filter', ['filter_fuzz.c'], [proto_lib, common_lib], 5000],

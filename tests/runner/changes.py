@@ -34,6 +34,7 @@ TOUCHES = [
     ("netd/routing/*", f"{NETD} cluster crash"),
     ("netd/*", NETD),
     ("supervisor/*", "unit wire crash upgrade symbols"),
+    ("archived/*", "unit sim fuzz wire:archive cluster symbols"),
     ("deploy/common.sh", None),
     ("deploy/packages.txt", None),
     ("deploy/example-flights", "example"),

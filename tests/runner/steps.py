@@ -34,6 +34,7 @@ def short() -> list[Step]:
         on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seeds 15", load=BACKGROUND),
         on(ASAN, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 4 --check-determinism", load=BACKGROUND),
         on(ASAN, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 4", load=BACKGROUND),
+        on(ASAN, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 8", load=BACKGROUND),
         on(ASAN, "sim-determinism", SEEDS, "tests/sim/run --verbose --seed 16 --seeds 5 --check-determinism",
            load=BACKGROUND),
         Step("model", CASES, "tests/model/run --only hints --only ACK_BEFORE_SYNC --only mapping", needs=("install",),
@@ -49,9 +50,10 @@ def full() -> list[Step]:
     return [
         *preparations(ASAN, RELEASE, sections="test test-full cluster clients"),
         Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
+        Step("install-s3", CHECK, "tests/install --s3", load=WAITING),
         on(RELEASE, "cluster-1", SCENARIOS, f"{cluster} 1/2", selection=[], minutes=120),
-        wire("wire-asan", ASAN, needs=("build-release",)),  # a test starts deploy/run
-        wire("wire-release", RELEASE),
+        wire("wire-asan", ASAN, needs=("build-release", "install-s3")),  # a test starts deploy/run
+        wire("wire-release", RELEASE, needs=("install-s3",)),
         wire("wire-senders", RELEASE, prefix="python3 -m tests.support.processors 4 "),
         on(RELEASE, "upgrade", SCENARIOS, f"tests/upgrade/run {seed}"),
         Step("image", SCENARIOS, f"tests/cluster/image {seed} --port {{port}}", needs=("install",)),
@@ -96,6 +98,8 @@ def full() -> list[Step]:
         on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
         on(RELEASE, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 500", load=BACKGROUND),
         on(RELEASE, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 500", load=BACKGROUND),
+        on(RELEASE, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 1000", load=BACKGROUND),
+        on(RELEASE, "sim-archive-plants", CASES, "tests/sim/run --archive --verbose --self-test", load=BACKGROUND),
         on(RELEASE, "sim-nodes-plants", CASES, "tests/sim/run --nodes --verbose --self-test", load=BACKGROUND),
         Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
         Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),

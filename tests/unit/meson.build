@@ -8,6 +8,7 @@ unit_tests = [
   ['shelf', 'proto/shelf_test.c', [proto_lib, common_lib]],
   ['filter', 'proto/filter_test.c', [proto_lib, common_lib]],
   ['key', 'proto/key_test.c', [proto_lib, common_lib]],
+  ['archive_formats', 'archived/formats_test.c', [archive_formats_lib]],
   ['link', 'proto/link_test.c', [link_lib, proto_lib, common_lib]],
   ['link_nng', 'proto/link_nng_test.c', [link_lib, proto_lib, common_lib]],
   ['stream', 'proto/stream_test.c', [link_lib, proto_lib, common_lib]],

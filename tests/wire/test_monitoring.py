@@ -19,6 +19,7 @@ METRICS = {row[0]: row for _, row in doc_tables.rows(doc_tables.read("common", "
 # Those that have values only on a node of several, and after an error.
 OF_CLUSTERS = {name for name in METRICS if name.startswith("peer_")}
 OF_GROUPS = {name for name in METRICS if name.startswith("group_")}  # test_groups.py has these
+OF_ARCHIVES = {name for name in METRICS if name.startswith("archive_")}
 REASONS = ("node_away", "no_leader", "replica_behind", "process_down", "log_damaged", "disk_full")
 
 
@@ -60,6 +61,15 @@ def check_text(node, missing=()):
 
 def test_prometheus_takes_the_figures_of_a_node(node, client):
     assert client.cmd("NONSENSE").code == "ERR"
+    check_text(node, OF_CLUSTERS | OF_GROUPS | OF_ARCHIVES)
+
+
+@pytest.mark.slow
+def test_prometheus_takes_the_metrics_of_an_archive(start, tmp_path):
+    node = start({"archive.url": tmp_path})
+    with node.client() as client:
+        assert client.cmd("NONSENSE").code == "ERR"
+    wait_for("an upload", lambda: node.total("archive_sent_bytes_total") > 0)
     check_text(node, OF_CLUSTERS | OF_GROUPS)
 
 
@@ -163,7 +173,7 @@ def test_three_nodes(make_cluster):  # noqa: F811
     first, second, third = cluster.nodes
     with first.client() as client:
         assert client.cmd("NONSENSE").code == "ERR"
-    check_text(first, OF_GROUPS)
+    check_text(first, OF_GROUPS | OF_ARCHIVES)
     now = [figures(node) for node in cluster.nodes]
     assert all(one[f'peer_up{{peer="{peer}"}}'] == 1 for index, one in enumerate(now) for peer in {0, 1, 2} - {index})
     assert sum(total(one, "replica_leads") for one in now) == 4

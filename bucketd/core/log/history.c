@@ -66,6 +66,20 @@ void history_release(struct history_read *read)
     read->next_idx = 0;
 }
 
+void history_rewind(struct history_read *read, const struct wal_point *to)
+{
+    const struct history_map *map = &read->map;
+    if (read->next_idx == 0 || read->next_idx == to->idx + 1)
+        return;
+    const bool is_near = to->idx + 1 >= read->from_idx && to->idx >= map->last_idx;
+    read->next =
+        read->began.segment == map->segment ? read->began : (struct lsn){map->segment, map->start};
+    read->next_idx = is_near ? to->idx + 1 : 0;
+    read->last_idx = to->idx;
+    read->last_term = to->term;
+    read->last_chain = to->chain;
+}
+
 void history_work(struct job *job, struct disk *disk)
 {
     struct history_read *read = (struct history_read *)job;
@@ -97,6 +111,7 @@ static enum err read_from(struct history_read *read, struct disk *disk, bool go_
         read->prev_known = false;
         err = begin_search(&walk);
     }
+    read->began = read->next;
     walk.over = read->to_idx < read->from_idx;
     while (err == ERR_OK && !walk.over) {
         err = deliver(&walk);

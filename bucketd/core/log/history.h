@@ -63,6 +63,7 @@ struct history_read {
     /* Where the last read ended: one that goes on from there costs no search. */
     struct history_map map;
     struct lsn next; /* the batch to go on in */
+    struct lsn began; /* where that read began */
     uint64_t next_idx;
     uint64_t searches; /* how many were needed */
 };
@@ -70,4 +71,7 @@ struct history_read {
 void history_init(struct history_read *read, const struct format_salt *salt);
 /* Not while its job runs. */
 void history_release(struct history_read *read);
+/* The next read may go on behind this entry of the last one, or the one before, without a search.
+ */
+void history_rewind(struct history_read *read, const struct wal_point *to);
 void history_work(struct job *job, struct disk *disk);

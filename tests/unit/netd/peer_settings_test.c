@@ -64,10 +64,30 @@ START_TEST(an_old_program_is_told_what_to_do)
 }
 END_TEST
 
+/* A node that has joined, or has no logs yet, takes the generation of the others. */
+START_TEST(a_restored_store_is_another_one)
+{
+    struct peer_settings old = usual;
+    struct peer_settings restored = usual;
+    old.log_id = restored.log_id = (struct uuid){{1}};
+    restored.generation = 1ULL << 54U;
+    ck_assert(peer_settings_agree(&restored, &restored) && peer_settings_agree(&usual, &restored));
+    ck_assert(!peer_settings_agree(&old, &restored) && !peer_settings_agree(&restored, &old));
+    ck_assert(peer_settings_are_restored(&old, &restored));
+    ck_assert(!peer_settings_are_restored(&restored, &old));
+    old.has_joined = true;
+    ck_assert(peer_settings_agree(&old, &restored));
+    old.generation = restored.generation + 1;
+    ck_assert(!peer_settings_agree(&old, &restored) &&
+              !peer_settings_are_restored(&old, &restored));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("peer_settings");
     tcase_add_test(tcase, numbers_that_differ_are_named);
     tcase_add_test(tcase, an_old_program_is_told_what_to_do);
+    tcase_add_test(tcase, a_restored_store_is_another_one);
     return run_case(tcase);
 }

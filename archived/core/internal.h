@@ -1,0 +1,38 @@
+/* The parts of the planner. A function that proposes a step returns false if it has none. */
+#pragma once
+
+#include "archived/core/plan.h"
+
+/* --- lineage.c: which objects are of this log --- */
+bool lineage_step(struct plan *plan, struct step *step);
+bool lineage_is_settled(const struct plan *plan);
+/* The last entry in an object of this log. */
+uint64_t lineage_end(const struct plan *plan);
+enum archive_state lineage_state(const struct plan *plan);
+
+/* --- upkeep.c: fewer and smaller objects --- */
+bool upkeep_step(struct plan *plan, struct step *step);
+
+/* --- erasure.c: the proof that erased content has left the archive --- */
+/* The erasures up to this entry concern nothing in the object. */
+uint64_t erasure_clean_idx(const struct listed *object);
+void erasure_on_listed(struct plan *plan);
+bool erasure_step(struct plan *plan, struct step *step);
+void erasure_status(const struct plan *plan, int64_t now_ms, struct plan_status *status);
+
+/* True: that time has come. Otherwise a waiting step ends by then. */
+static inline bool step_is_due(struct step *step, int64_t at_ms)
+{
+    if (at_ms > step->begun_ms && at_ms < step->until_ms)
+        step->until_ms = at_ms;
+    return at_ms <= step->begun_ms;
+}
+
+static inline bool step_propose(struct step *step, enum step_kind kind, uint64_t after,
+                                uint64_t last)
+{
+    step->kind = kind;
+    step->after = after;
+    step->last = last;
+    return true;
+}

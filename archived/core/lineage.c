@@ -1,0 +1,113 @@
+/* Tells this log's objects from those of another history: of another store on the same prefix, or
+ * of a copy of this one that has gone its own way. Foreign objects are never deleted. */
+#include "archived/core/internal.h"
+
+static void judge_by_successors(const struct listing *listing, struct listed *object);
+static void judge(struct listed *object, uint64_t chain);
+static bool ends_elsewhere(const struct plan *plan);
+
+/* From the end, because one object of this log vouches for the one before it. */
+bool lineage_step(struct plan *plan, struct step *step)
+{
+    const struct listing *listing = &plan->listing;
+    for (size_t i = listing_count(listing); i-- > 0;) {
+        struct listed *object = listing_at(listing, i);
+        if (object->lineage != LINEAGE_UNKNOWN)
+            continue;
+        if (object->name.key_id != plan->config.key_id || object->name.last == 0)
+            object->lineage = LINEAGE_FOREIGN;
+        else
+            judge_by_successors(listing, object);
+        if (object->lineage != LINEAGE_UNKNOWN)
+            continue;
+        if (object->name.last <= plan->log.commit_idx)
+            return step_propose(step, STEP_LOCATE, object->name.last - 1, object->name.last);
+        /* Otherwise it may be that of a later leader. */
+        if (plan->log.confirmed_ms >= plan->listed_ms)
+            object->lineage = LINEAGE_FOREIGN;
+    }
+    if (!plan->has_joined && lineage_is_settled(plan)) {
+        plan->is_blocked = ends_elsewhere(plan);
+        plan->has_joined = !plan->is_blocked;
+    }
+    return false;
+}
+
+void plan_on_located(struct plan *plan, const struct step *step, uint64_t chain)
+{
+    const struct listing *listing = &plan->listing;
+    const size_t end = listing_first_from(listing, step->last + 1);
+    for (size_t i = listing_first_reaching(listing, step->after); i < end; i++) {
+        struct listed *object = listing_at(listing, i);
+        if (object->name.last == step->last && object->name.key_id == plan->config.key_id)
+            judge(object, chain);
+    }
+}
+
+bool lineage_is_settled(const struct plan *plan)
+{
+    for (size_t i = listing_count(&plan->listing); i-- > 0;) {
+        if (listing_at(&plan->listing, i)->lineage == LINEAGE_UNKNOWN)
+            return false;
+    }
+    return plan->is_listed;
+}
+
+uint64_t lineage_end(const struct plan *plan)
+{
+    uint64_t end = 0;
+    for (size_t i = listing_count(&plan->listing); i-- > 0;) {
+        const struct listed *object = listing_at(&plan->listing, i);
+        if (object->reach <= end)
+            break;
+        if (object->lineage == LINEAGE_OWN)
+            end = max_u64(end, object->name.last);
+    }
+    return end;
+}
+
+enum archive_state lineage_state(const struct plan *plan)
+{
+    enum archive_state state = ARCHIVE_SHIPS;
+    for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+        const struct listed *object = listing_at(&plan->listing, i);
+        if (object->lineage != LINEAGE_FOREIGN)
+            continue;
+        if (plan->is_blocked && object->name.key_id != plan->config.key_id)
+            return ARCHIVE_OTHER_KEY;
+        state = plan->is_blocked ? ARCHIVE_BLOCKED : ARCHIVE_FORKED;
+    }
+    return state;
+}
+
+static void judge_by_successors(const struct listing *listing, struct listed *object)
+{
+    for (size_t i = listing_first_from(listing, object->name.last);
+         i < listing_count(listing) && listing_at(listing, i)->name.after == object->name.last;
+         i++) {
+        if (listing_at(listing, i)->lineage == LINEAGE_OWN) {
+            judge(object, listing_at(listing, i)->name.after_chain);
+            return;
+        }
+    }
+}
+
+static void judge(struct listed *object, uint64_t chain)
+{
+    object->lineage = object->name.last_chain == chain ? LINEAGE_OWN : LINEAGE_FOREIGN;
+}
+
+/* This log would begin a further history. A foreign object that ends before this log's own ones do
+ * proves that the archive has both already. */
+static bool ends_elsewhere(const struct plan *plan)
+{
+    const uint64_t end = lineage_end(plan);
+    bool has_foreign = false;
+    for (size_t i = 0; i < listing_count(&plan->listing); i++) {
+        const struct listed *object = listing_at(&plan->listing, i);
+        if (object->lineage == LINEAGE_FOREIGN && object->name.last <= end)
+            return false;
+        has_foreign |= object->lineage == LINEAGE_FOREIGN;
+    }
+    return has_foreign;
+}

@@ -1,0 +1,227 @@
+/* The order of the planner's work, and the shipping of new entries. */
+#include "archived/core/internal.h"
+
+static bool urgent_step(struct plan *plan, struct step *step);
+static bool ship_step(struct plan *plan, struct step *step);
+static bool fill_step(const struct plan *plan, struct step *step);
+static void take_known(const struct plan *plan, struct object_name *name);
+static void end_cut(struct plan *plan);
+
+void plan_release(struct plan *plan)
+{
+    listing_release(&plan->listing);
+}
+
+void plan_on_lead(struct plan *plan, int64_t now_ms)
+{
+    *plan = (struct plan){.config = plan->config,
+                          .listing = plan->listing,
+                          .number = plan->number,
+                          .doubt_until_ms = now_ms + (int64_t)plan->config.doubt_ms};
+    for (size_t i = 0; i < listing_count(&plan->listing); i++)
+        listing_at(&plan->listing, i)->lineage = LINEAGE_UNKNOWN;
+}
+
+void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last)
+{
+    const struct listing *listing = &plan->listing;
+    const size_t end = listing_first_from(listing, last);
+    for (size_t i = listing_first_reaching(listing, after); i < end; i++) {
+        if (listing_at(listing, i)->name.last > after)
+            listing_at(listing, i)->content = CONTENT_UNKNOWN;
+    }
+}
+
+/* A replica that is unreachable tells nothing, but what it has erased stays erased. */
+void plan_on_log(struct plan *plan, const struct log_facts *facts)
+{
+    const uint64_t erased_idx = plan->log.erased_idx;
+    plan->log = *facts;
+    plan->log.erased_idx = max_u64(erased_idx, facts->erased_idx);
+    for (size_t i = 0; i < listing_count(&plan->listing) && facts->erased_idx > erased_idx; i++) {
+        struct listed *object = listing_at(&plan->listing, i);
+        if (object->content == CONTENT_SAME)
+            object->clean_idx = max_u64(object->clean_idx, facts->erased_idx);
+    }
+}
+
+/* A cut that is begun is finished. Otherwise a slow storage would never reach one. */
+void plan_on_cut(struct plan *plan, const struct cut *cut)
+{
+    struct cut *to = plan->is_cut_begun && plan->cut.position != 0 ? &plan->next_cut : &plan->cut;
+    *to = *cut;
+    if (to == &plan->cut) {
+        plan->is_cut_begun = false;
+        plan->next_cut = (struct cut){0};
+    }
+}
+
+struct step plan_next(struct plan *plan, int64_t now_ms)
+{
+    struct step step = {.begun_ms = now_ms, .until_ms = INT64_MAX, .is_urgent = true};
+    if (!step_is_due(&step, plan->urgent_at_ms) || urgent_step(plan, &step))
+        return step;
+    step.is_urgent = false;
+    if (!step_is_due(&step, plan->upkeep_at_ms))
+        return step;
+    if (step_is_due(&step, plan->list_at_ms))
+        step.kind = STEP_LIST;
+    else if (lineage_is_settled(plan) && !plan->is_blocked && !upkeep_step(plan, &step))
+        (void)erasure_step(plan, &step);
+    return step;
+}
+
+static bool urgent_step(struct plan *plan, struct step *step)
+{
+    if (!plan->is_listed)
+        return step_propose(step, STEP_LIST, 0, 0);
+    if (lineage_step(plan, step))
+        return true;
+    if (!lineage_is_settled(plan) || plan->is_blocked)
+        return false;
+    step->settled_by_idx = lineage_end(plan);
+    return ship_step(plan, step) || fill_step(plan, step);
+}
+
+static bool ship_step(struct plan *plan, struct step *step)
+{
+    const uint64_t end = step->settled_by_idx;
+    while (plan->cut.first_idx != 0) {
+        struct cut *cut = &plan->cut;
+        const struct listed *latest = listing_latest_cut(&plan->listing, end);
+        /* Another leader has gone further, perhaps beyond the position. */
+        if (!plan->is_cut_begun && end > cut->first_idx)
+            cut->position = 0;
+        plan->is_cut_begun = true;
+        const bool has_position =
+            cut->position == 0 ||
+            (latest != NULL && latest->name.last == end && latest->name.position >= cut->position);
+        if (end < cut->first_idx || !has_position) {
+            step->ships = true;
+            step->cut = *cut;
+            step->settled_by_idx = max_u64(end, cut->first_idx);
+            return step_propose(step, STEP_WRITE, end, step->settled_by_idx);
+        }
+        end_cut(plan);
+    }
+    return false;
+}
+
+static bool fill_step(const struct plan *plan, struct step *step)
+{
+    const struct listing *listing = &plan->listing;
+    const uint64_t idx = listing_gapless_idx(listing);
+    for (size_t i = listing_first_from(listing, idx + 1);
+         i < listing_count(listing) && !plan->rewrites_wait; i++) {
+        if (listing_at(listing, i)->lineage == LINEAGE_OWN)
+            return step_propose(step, STEP_WRITE, idx, listing_at(listing, i)->name.after);
+    }
+    return false;
+}
+
+void plan_on_listed(struct plan *plan, const struct step *step, struct listing *listing,
+                    int64_t now_ms)
+{
+    for (size_t i = 0; i < listing_count(listing); i++) {
+        struct listed *object = listing_at(listing, i);
+        const struct listed *known = listing_find(&plan->listing, &object->name);
+        plan->number = max_u64(plan->number, object->name.number);
+        if (known == NULL)
+            continue;
+        object->lineage = known->lineage;
+        object->content = known->content;
+        object->local_size = known->local_size;
+        object->clean_idx = known->clean_idx;
+    }
+    listing_release(&plan->listing);
+    plan->listing = *listing;
+    *listing = (struct listing){0};
+    plan->is_listed = true;
+    plan->is_blocked = false;
+    plan->listed_from_ms = step->begun_ms;
+    plan->listed_ms = now_ms;
+    plan->list_at_ms = now_ms + (int64_t)plan->config.list_ms;
+    erasure_on_listed(plan);
+}
+
+bool plan_on_read(struct plan *plan, const struct step *step, struct reading *reading)
+{
+    struct object_name *name = &reading->name;
+    /* The prepare was settled before it was emptied, so the next cut has its parts. */
+    if (reading->lacks_parts) {
+        plan->rewrites_wait = true;
+        if (step->ships)
+            plan->cut = plan->next_cut = (struct cut){0};
+        return false;
+    }
+    name->position = step->ships && reading->is_complete ? plan->cut.position : 0;
+    name->number = ++plan->number;
+    name->level = step->level;
+    name->erased_idx = plan->log.erased_idx;
+    name->key_id = plan->config.key_id;
+    take_known(plan, name);
+    return true;
+}
+
+/* From the objects that end at the same entry. */
+static void take_known(const struct plan *plan, struct object_name *name)
+{
+    const struct listing *listing = &plan->listing;
+    const size_t end = listing_first_from(listing, name->last + 1);
+    for (size_t i = listing_first_reaching(listing, name->last - 1); i < end; i++) {
+        const struct listed *other = listing_at(listing, i);
+        if (other->lineage != LINEAGE_OWN || other->name.last != name->last)
+            continue;
+        name->position = max_u64(name->position, other->name.position);
+        if (object_is_empty(name))
+            name->after_chain = name->last_chain = other->name.last_chain;
+    }
+}
+
+void plan_on_stored(struct plan *plan, const struct step *step, const struct reading *reading,
+                    uint64_t bytes, int64_t now_ms)
+{
+    listing_insert(&plan->listing, &(struct listed){.name = reading->name,
+                                                    .stored_ms = now_ms,
+                                                    .bytes = bytes,
+                                                    .lineage = LINEAGE_OWN,
+                                                    .content = CONTENT_SAME,
+                                                    .usable_idx = reading->name.last});
+    if (step->ships && reading->is_complete)
+        end_cut(plan);
+}
+
+static void end_cut(struct plan *plan)
+{
+    plan->current_ms = plan->cut.taken_ms;
+    plan->cut = plan->next_cut;
+    plan->next_cut = (struct cut){0};
+    plan->is_cut_begun = plan->rewrites_wait = false;
+}
+
+void plan_on_failed(struct plan *plan, const struct step *step, int64_t now_ms, uint64_t pause_ms)
+{
+    *(step->is_urgent ? &plan->urgent_at_ms : &plan->upkeep_at_ms) = now_ms + (int64_t)pause_ms;
+    if (step->kind != STEP_WRITE)
+        return;
+    plan->doubt_until_ms = now_ms + (int64_t)plan->config.doubt_ms;
+    plan->listed_erased_idx = 0;
+    if (plan->doubt_until_ms < plan->list_at_ms)
+        plan->list_at_ms = plan->doubt_until_ms;
+}
+
+struct plan_status plan_status(const struct plan *plan, int64_t now_ms)
+{
+    const struct listing *listing = &plan->listing;
+    struct plan_status status = {.state = ARCHIVE_STARTING, .waits = ARCHIVE_WAIT_CHECK};
+    if (!plan->is_listed || !(plan->has_joined || plan->is_blocked))
+        return status;
+    status.state = lineage_state(plan);
+    status.idx = listing_gapless_idx(listing);
+    const struct listed *latest = listing_latest_cut(listing, status.idx);
+    status.position = latest != NULL ? latest->name.position : 0;
+    status.current_ms = status.idx >= lineage_end(plan) ? plan->current_ms : 0;
+    status.stored_bytes = listing_bytes(listing);
+    erasure_status(plan, now_ms, &status);
+    return status;
+}

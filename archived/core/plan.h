@@ -1,0 +1,132 @@
+/* Makes one bucket's objects agree with the log of its leader. Pure: facts and results go in, and
+ * one step at a time comes out. docs/archive-format.md gives the reasons for its rules.
+ *
+ * It needs no lease. Former leaders may run their own plans meanwhile, with outdated listings, and
+ * their requests may arrive late. All times are milliseconds of one monotonic clock. */
+#pragma once
+
+#include "archived/core/listing.h"
+#include "proto/archive.h"
+
+struct plan_config {
+    uint64_t object_bytes; /* of plain entries, unless one entry alone has more */
+    uint64_t merge_count;  /* so many small objects become one */
+    uint64_t list_ms;      /* between listings that nothing calls for */
+    uint64_t doubt_ms;     /* a request without a reply may still take effect for so long */
+    uint64_t undo_ms, keeps_ms;
+    uint64_t key_id;
+};
+
+/* What the leader says of its log. */
+struct log_facts {
+    uint64_t commit_idx;
+    int64_t confirmed_ms;   /* nothing further was committed by then, under any leader */
+    uint64_t erased_idx;    /* no replica has content that the entries up to here erase */
+    uint64_t rewritten_idx; /* no later entry is in a segment that was written anew */
+};
+
+/* A consistent cut, as supervisor/backup/align.h takes it. The bucket's part ends at first_idx, or
+ * with its last transaction at or below the position, whichever is later. */
+struct cut {
+    uint64_t first_idx, second_idx;
+    uint64_t position; /* 0: there is none, and it ends at first_idx */
+    int64_t taken_ms;  /* before first_idx was read */
+};
+
+enum step_kind {
+    STEP_WAIT,    /* until `until_ms`, or for news */
+    STEP_LIST,    /* plan_on_listed follows */
+    STEP_LOCATE,  /* read the chain behind `last`; plan_on_located */
+    STEP_WRITE,   /* read the entries, as many as fit; plan_on_read; put them; plan_on_stored */
+    STEP_COMPARE, /* read the entries; plan_on_compared */
+    STEP_DELETE,  /* `object`; plan_on_deleted */
+    STEP_SURVEY,  /* ask what else the storage keeps; plan_on_surveyed */
+    STEP_MARK,    /* put `marker`; plan_on_marked */
+    STEP_UNMARK,  /* delete `marker`; plan_on_unmarked */
+};
+
+struct step {
+    enum step_kind kind;
+    bool is_urgent; /* new entries wait for it */
+    int64_t begun_ms, until_ms;
+    uint64_t after, last; /* the entries to read */
+    struct cut cut;       /* with a position: read on behind `last` to the end of this cut */
+    /* The archive will have the entries up to here. An emptied prepare must be settled by then,
+     * or a restore would lack its transaction's parts. */
+    uint64_t settled_by_idx;
+    bool ships;
+    uint64_t level;
+    struct object_name object;
+    struct marker_name marker;
+};
+
+/* What was read for a step. */
+struct reading {
+    struct object_name name; /* after, last, their chains, size and hash */
+    bool is_complete;        /* it didn't end early */
+    bool lacks_parts;        /* see settled_by_idx */
+};
+
+/* Zeroed but for `config`, it is valid. plan_on_lead begins its work. */
+struct plan {
+    struct plan_config config;
+    struct listing listing; /* may be set from a cache before the first step */
+    struct log_facts log;
+    uint64_t number; /* the highest that is known or was used */
+
+    bool is_listed;
+    bool has_joined; /* the archive ends in this log */
+    bool is_blocked; /* it doesn't: nothing is written */
+    int64_t listed_from_ms, listed_ms, list_at_ms;
+    int64_t urgent_at_ms, upkeep_at_ms; /* pauses after failures */
+
+    struct cut cut, next_cut; /* first_idx 0: there is none */
+    bool is_cut_begun;
+    int64_t current_ms; /* the archive has all that was committed by then; 0: not known */
+    bool rewrites_wait; /* for the next cut */
+
+    int64_t doubt_until_ms;     /* objects that nobody knows of may still appear */
+    uint64_t listed_erased_idx; /* the listing has all objects that matter to these erasures */
+    bool is_surveyed, wants_survey;
+    enum archive_wait kept; /* what the survey has found */
+    int64_t surveyed_ms;
+};
+
+struct plan_status {
+    uint64_t idx;      /* the archive has the entries up to here ... */
+    uint64_t position; /* ... and this cut */
+    int64_t current_ms;
+    uint64_t stored_bytes;
+    enum archive_state state;
+    uint64_t erased_idx;     /* it has nothing that the entries up to here erase ... */
+    enum archive_wait waits; /* ... and later erasures wait for this */
+};
+
+void plan_release(struct plan *plan);
+/* This replica has become the leader. */
+void plan_on_lead(struct plan *plan, int64_t now_ms);
+/* The bytes of these entries may have changed. Tell it before the facts that follow from that, and
+ * before any reading of the new bytes. */
+void plan_on_rewritten(struct plan *plan, uint64_t after, uint64_t last);
+void plan_on_log(struct plan *plan, const struct log_facts *facts);
+void plan_on_cut(struct plan *plan, const struct cut *cut);
+
+struct step plan_next(struct plan *plan, int64_t now_ms);
+/* Takes the listing, which is sorted. */
+void plan_on_listed(struct plan *plan, const struct step *step, struct listing *listing,
+                    int64_t now_ms);
+void plan_on_located(struct plan *plan, const struct step *step, uint64_t chain);
+/* Completes the name in `reading`. False: nothing is to be put. */
+bool plan_on_read(struct plan *plan, const struct step *step, struct reading *reading);
+void plan_on_stored(struct plan *plan, const struct step *step, const struct reading *reading,
+                    uint64_t bytes, int64_t now_ms);
+void plan_on_compared(struct plan *plan, const struct step *step, const struct reading *reading);
+void plan_on_deleted(struct plan *plan, const struct step *step);
+/* kept: ARCHIVE_WAIT_NONE, or why deleted content may still be there. */
+void plan_on_surveyed(struct plan *plan, enum archive_wait kept, int64_t now_ms);
+void plan_on_marked(struct plan *plan, const struct step *step, int64_t now_ms);
+void plan_on_unmarked(struct plan *plan, const struct step *step);
+/* Instead of any of these. The step may have taken effect, or still do so. */
+void plan_on_failed(struct plan *plan, const struct step *step, int64_t now_ms, uint64_t pause_ms);
+
+struct plan_status plan_status(const struct plan *plan, int64_t now_ms);

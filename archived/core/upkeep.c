@@ -1,0 +1,225 @@
+/* Merges small objects, replaces those with content that compaction has removed, and deletes what
+ * higher ones cover. */
+#include "archived/core/internal.h"
+
+#define LEVEL_MAX 2U
+/* A run of small objects that can't grow any more is merged at this share of the usual count. */
+#define CLOSED_RUN_SHARE 10U
+
+/* Which objects count towards a cover. */
+struct cover {
+    int64_t stored_by_ms;
+    bool is_same;
+};
+
+/* Adjacent objects of one level. */
+struct run {
+    uint64_t after, last, level, count, size;
+};
+
+static bool delete_step(const struct plan *plan, struct step *step);
+static bool may_go(const struct plan *plan, const struct listed *object, struct step *step);
+static bool shields_another(const struct listing *listing, const struct listed *object);
+static bool compare_step(const struct plan *plan, struct step *step, uint64_t below_idx);
+static bool merge_step(const struct plan *plan, struct step *step);
+static bool replace_step(const struct plan *plan, struct step *step);
+static uint64_t cover_end(const struct listing *listing, const struct listed *object,
+                          struct cover cover);
+
+static const struct cover any = {.stored_by_ms = INT64_MAX};
+
+static bool has_own_entries(const struct listed *object)
+{
+    return object->lineage == LINEAGE_OWN && !object_is_empty(&object->name);
+}
+
+static bool overlaps(const struct listing *listing, size_t i)
+{
+    const struct object_name *name = &listing_at(listing, i)->name;
+    return (i > 0 && listing_at(listing, i - 1)->reach > name->after) ||
+           (i + 1 < listing_count(listing) && listing_at(listing, i + 1)->name.after < name->last);
+}
+
+/* Comparisons come before replacements, so that both read the log from front to back. */
+bool upkeep_step(struct plan *plan, struct step *step)
+{
+    const uint64_t changed_idx = max_u64(plan->log.erased_idx, plan->log.rewritten_idx);
+    return delete_step(plan, step) || compare_step(plan, step, 0) ||
+           (!plan->rewrites_wait && merge_step(plan, step)) ||
+           compare_step(plan, step, changed_idx) ||
+           (!plan->rewrites_wait && replace_step(plan, step));
+}
+
+/* --- Deleting --- */
+
+static bool delete_step(const struct plan *plan, struct step *step)
+{
+    const struct listing *listing = &plan->listing;
+    const struct listed *latest = listing_latest_cut(listing, UINT64_MAX);
+    for (size_t i = 0; i < listing_count(listing); i++) {
+        const struct listed *object = listing_at(listing, i);
+        const struct object_name *name = &object->name;
+        if (object->lineage != LINEAGE_OWN ||
+            (object_is_empty(name) ? object == latest
+                                   : !overlaps(listing, i) || !may_go(plan, object, step)))
+            continue;
+        if (object == latest) /* an empty object takes over its cut */
+            return step_propose(step, STEP_WRITE, name->last, name->last);
+        step->object = *name;
+        return step_propose(step, STEP_DELETE, name->after, name->last);
+    }
+    return false;
+}
+
+/* At once if nothing is lost with it. Otherwise it is what undoes a deletion, for undo_ms. */
+static bool may_go(const struct plan *plan, const struct listed *object, struct step *step)
+{
+    const struct listing *listing = &plan->listing;
+    const uint64_t last = object->name.last;
+    const int64_t undo_ms = (int64_t)plan->config.undo_ms;
+    if (cover_end(listing, object, any) < last)
+        return false;
+    if (object->content == CONTENT_SAME && !shields_another(listing, object) &&
+        cover_end(listing, object, (struct cover){INT64_MAX, .is_same = true}) >= last)
+        return true;
+    if (cover_end(listing, object, (struct cover){.stored_by_ms = step->begun_ms - undo_ms}) >=
+        last)
+        return true;
+    const size_t end = listing_first_from(listing, last);
+    for (size_t i = listing_first_reaching(listing, object->name.after); i < end; i++)
+        (void)step_is_due(step, listing_at(listing, i)->stored_ms + undo_ms);
+    return false;
+}
+
+/* A lower object waits for this one to age. Replacing it by a merge would restart that time. */
+static bool shields_another(const struct listing *listing, const struct listed *object)
+{
+    const size_t end = listing_first_from(listing, object->name.last);
+    for (size_t i = listing_first_reaching(listing, object->name.after); i < end; i++) {
+        const struct listed *lower = listing_at(listing, i);
+        if (has_own_entries(lower) && lower->name.last > object->name.after &&
+            object_outranks(&object->name, &lower->name) &&
+            cover_end(listing, lower, any) >= lower->name.last)
+            return true;
+    }
+    return false;
+}
+
+/* Higher objects of this log have its entries up to the one that is returned. */
+static uint64_t cover_end(const struct listing *listing, const struct listed *object,
+                          struct cover cover)
+{
+    uint64_t idx = object->name.after;
+    for (size_t i = listing_first_reaching(listing, idx);
+         i < listing_count(listing) && idx < object->name.last; i++) {
+        const struct listed *other = listing_at(listing, i);
+        if (other->name.after > idx)
+            break;
+        if (other->lineage == LINEAGE_OWN && object_outranks(&other->name, &object->name) &&
+            other->stored_ms <= cover.stored_by_ms &&
+            (!cover.is_same || other->content == CONTENT_SAME))
+            idx = max_u64(idx, other->name.last);
+    }
+    return idx;
+}
+
+/* Where the part of an object begins that no higher one has. */
+static uint64_t uncovered_from(const struct listing *listing, size_t i)
+{
+    const struct listed *object = listing_at(listing, i);
+    return overlaps(listing, i) ? cover_end(listing, object, any) : object->name.after;
+}
+
+void plan_on_deleted(struct plan *plan, const struct step *step)
+{
+    const struct listed *object = listing_find(&plan->listing, &step->object);
+    /* Only a listing proves that erased content has gone. */
+    if (object != NULL && erasure_clean_idx(object) < plan->listed_erased_idx)
+        plan->listed_erased_idx = 0;
+    listing_remove(&plan->listing, &step->object);
+}
+
+/* --- Comparing and replacing --- */
+
+/* Of objects that overlap, or that begin below this entry. */
+static bool compare_step(const struct plan *plan, struct step *step, uint64_t below_idx)
+{
+    const struct listing *listing = &plan->listing;
+    for (size_t i = 0; i < listing_count(listing); i++) {
+        const struct listed *object = listing_at(listing, i);
+        if (has_own_entries(object) && object->content == CONTENT_UNKNOWN &&
+            (object->name.after < below_idx || overlaps(listing, i))) {
+            step->object = object->name;
+            return step_propose(step, STEP_COMPARE, object->name.after, object->name.last);
+        }
+    }
+    return false;
+}
+
+void plan_on_compared(struct plan *plan, const struct step *step, const struct reading *reading)
+{
+    struct listed *object = listing_find(&plan->listing, &step->object);
+    const struct object_name *local = &reading->name;
+    const bool is_same = local->size == object->name.size &&
+                         memcmp(local->hash, object->name.hash, sizeof local->hash) == 0;
+    object->content = is_same ? CONTENT_SAME : CONTENT_DIFFERS;
+    object->local_size = local->size;
+    if (is_same)
+        object->clean_idx = max_u64(object->clean_idx, plan->log.erased_idx);
+}
+
+static bool replace_step(const struct plan *plan, struct step *step)
+{
+    const struct listing *listing = &plan->listing;
+    for (size_t i = 0; i < listing_count(listing); i++) {
+        const struct listed *object = listing_at(listing, i);
+        const struct object_name *name = &object->name;
+        if (!has_own_entries(object) || object->content != CONTENT_DIFFERS)
+            continue;
+        const bool has_shrunk = object->local_size <= name->size - (name->size / 4);
+        const uint64_t after = uncovered_from(listing, i);
+        if (after < name->last &&
+            (has_shrunk || erasure_clean_idx(object) < plan->log.erased_idx)) {
+            step->level = name->level;
+            return step_propose(step, STEP_WRITE, after, name->last);
+        }
+    }
+    return false;
+}
+
+/* --- Merging --- */
+
+static bool propose_merge(const struct run *run, struct step *step)
+{
+    step->level = run->level + 1;
+    return step_propose(step, STEP_WRITE, run->after, run->last);
+}
+
+static bool merge_step(const struct plan *plan, struct step *step)
+{
+    const struct plan_config *config = &plan->config;
+    const struct listing *listing = &plan->listing;
+    struct run run = {0};
+    for (size_t i = 0; i < listing_count(listing); i++) {
+        const struct object_name *name = &listing_at(listing, i)->name;
+        const uint64_t after = uncovered_from(listing, i);
+        if (!has_own_entries(listing_at(listing, i)) || after >= name->last)
+            continue;
+        const bool is_final = name->level >= LEVEL_MAX || name->size >= config->object_bytes / 2;
+        const bool goes_on =
+            run.count > 0 && !is_final && name->level == run.level && name->after <= run.last;
+        const bool is_closed = (is_final || name->level > run.level) &&
+                               run.count >= max_u64(config->merge_count / CLOSED_RUN_SHARE, 2);
+        if (goes_on ? run.size + name->size > config->object_bytes : is_closed)
+            return propose_merge(&run, step);
+        if (!goes_on)
+            run = (struct run){.after = after, .level = name->level};
+        if (is_final)
+            continue;
+        run.last = max_u64(run.last, name->last);
+        run.size += name->size;
+        if (++run.count >= config->merge_count)
+            return propose_merge(&run, step);
+    }
+    return false;
+}

@@ -1,0 +1,105 @@
+/* sierradb-archived: ships the buckets that its node leads to the archive (docs/archive.md). The
+ * command line also starts it for single tasks, so that no other program links an HTTP client. */
+#include <curl/curl.h>
+#include <malloc.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "archived/ship/cache.h"
+#include "archived/ship/rounds.h"
+#include "archived/tools/tools.h"
+#include "common/archive_url.h"
+#include "common/priority.h"
+#include "common/sandbox.h"
+#include "proto/child.h"
+
+/* Larger blocks go back to the system when they are freed. */
+#define MMAP_BYTES_MIN (4 << 20)
+
+struct daemon {
+    struct child_args args;
+    struct config config;
+    struct log log;
+    struct opener opener;
+    struct access access;
+};
+
+static int run_task(struct archive *archive, const struct log *log)
+{
+    switch ((enum archive_task_kind)archive->task->task) {
+    case ARCHIVE_TASK_DESCRIBE:
+    case ARCHIVE_TASK_UNPACK:
+        return unpack_run(archive, log);
+    case ARCHIVE_TASK_VERIFY:
+        return check_run(archive);
+    case ARCHIVE_TASK_LIST:
+        return generations_list(archive);
+    case ARCHIVE_TASK_REMOVE:
+        return generations_remove(archive);
+    }
+    return EXIT_FAILURE;
+}
+
+static int serve_task(struct daemon *daemon, const struct msg_archive_task *task)
+{
+    struct buf text = {0};
+    buf_append_span(&text, task->dir);
+    buf_append_zeros(&text, 1);
+    sandbox_enter_archived(&daemon->config, NULL, task->dir.len > 0 ? (char *)text.ptr : NULL,
+                           &daemon->log);
+    text.len = 0;
+    int status = task->task == ARCHIVE_TASK_VERIFY ? 2 : EXIT_FAILURE;
+    if (access_load(&daemon->access, &text)) {
+        struct archive archive = {
+            .task = task, .access = &daemon->access, .storage = storage_open(&daemon->access)};
+        archive.storage->is_patient = true;
+        status = run_task(&archive, &daemon->log);
+        archive_forget(&archive);
+        storage_close(archive.storage);
+    } else {
+        fprintf(stderr, "sierradb: %.*s\n", (int)text.len, (char *)text.ptr);
+    }
+    buf_release(&text);
+    return status;
+}
+
+/* Only the last part of a directory is made: a missing parent may be a disk that isn't mounted. */
+static int serve_node(struct daemon *daemon)
+{
+    const struct config *config = &daemon->config;
+    const struct layout_path buckets = layout_path(config->dir, "buckets");
+    const struct layout_path cache = layout_path(config->dir, CACHE_DIR);
+    priority_low_thread(); /* and all that it starts */
+    if (!archive_url_is_s3(config->archive.url))
+        (void)mkdir(config->archive.url, 0700);
+    const uint64_t stamp = rounds_stamp(config);
+    if (access(layout_path(config->dir, "meta.json").text, F_OK) == 0) {
+        (void)mkdir(buckets.text, 0700);
+        (void)mkdir(cache.text, 0700);
+    }
+    sandbox_enter_archived(config, buckets.text, cache.text, &daemon->log);
+    return rounds_run(&daemon->access, &daemon->args.cluster_id, stamp, &daemon->log);
+}
+
+int main(int argc, char **argv)
+{
+    struct daemon daemon;
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGUSR2);
+    sigprocmask(SIG_BLOCK, &signals, NULL);
+    child_init(argc, argv, "archived", &daemon.args, &daemon.config, &daemon.log);
+    (void)mallopt(M_MMAP_THRESHOLD, MMAP_BYTES_MIN);
+    tzset();
+    ASSERT(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);
+    daemon.opener = (struct opener){.fd = daemon.args.opener_fd};
+    access_init(&daemon.access, &daemon.config, &daemon.opener);
+    struct span attached = buf_span(&daemon.args.attached);
+    struct msg msg;
+    const bool has_task =
+        attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_archive_task;
+    const int status = has_task ? serve_task(&daemon, &msg.u.archive_task) : serve_node(&daemon);
+    const bool is_printed = fflush(stdout) == 0;
+    _exit(is_printed ? status : EXIT_FAILURE); /* other threads may still work */
+}

@@ -1,0 +1,17 @@
+# The planner (checked by tests/check_core_symbols.py).
+archive_core_lib = static_library('archive_core',
+  'core/erasure.c', 'core/lineage.c', 'core/listing.c', 'core/name.c', 'core/plan.c', 'core/upkeep.c',
+  include_directories: root, link_with: [proto_lib, common_lib])
+# Formats and files, without a network.
+archive_formats_lib = static_library('archive_formats',
+  'object/key.c', 'object/object.c', 'storage/access.c', 'storage/credentials.c', 'storage/reply.c',
+  'storage/sign.c',
+  include_directories: root, dependencies: [crypto, expat, lz4, threads],
+  link_with: [archive_core_lib, bucket_core_lib, common_lib])
+archived = executable('sierradb-archived', 'main.c',
+  'ship/bucket.c', 'ship/cache.c', 'ship/local.c', 'ship/rounds.c', 'ship/workers.c',
+  'storage/directory.c', 'storage/failure.c', 'storage/s3.c', 'storage/storage.c',
+  'tools/archive.c', 'tools/check.c', 'tools/forks.c', 'tools/generations.c', 'tools/rebuild.c', 'tools/unpack.c',
+  include_directories: root, dependencies: [uv, threads, jansson, crypto, curl, expat, xxhash],
+  link_with: [archive_formats_lib, log_files_lib, supervisor_files_lib, operator_lib, link_lib, proto_lib, common_lib],
+  install: true, install_dir: get_option('libexecdir') / 'sierradb')

@@ -1,0 +1,22 @@
+/* The key of archive.key_file, and all that is derived from it. Zeroed is no key. Pure. */
+#pragma once
+
+#include "common/buf.h"
+
+#define ARCHIVE_KEY_BYTES    32U
+#define ARCHIVE_KEY_TEXT_MIN 32U
+
+struct archive_key {
+    uint64_t id; /* in the names of objects; 0: there is no key */
+    uint8_t secret[ARCHIVE_KEY_BYTES];
+};
+
+/* text: the file, whose white space and byte order mark don't count. False: it is too short. */
+bool archive_key_parse(struct span text, struct archive_key *ret_key);
+/* Each object has its own. */
+void archive_key_derive(const struct archive_key *key, struct span salt,
+                        uint8_t ret_secret[static ARCHIVE_KEY_BYTES]);
+/* A hash in a name would confirm a guess at the content, so with a key it is a MAC. */
+uint64_t archive_key_hide_chain(const struct archive_key *key, uint64_t chain);
+void archive_key_hide_hash(const struct archive_key *key, struct span digest,
+                           uint64_t ret_hash[static 2]);

@@ -1,0 +1,69 @@
+/* The two arrays as they are in memory, behind a checksum that also covers their layout. */
+#include "archived/ship/cache.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+/* Raise it when a field of either struct changes its meaning. */
+#define CACHE_VERSION 1U
+
+struct cache_head {
+    uint64_t checksum;
+    uint64_t segment_bytes, object_bytes;
+};
+
+static int open_cache(const struct config *config, const struct local_log *log, int flags)
+{
+    struct layout_name name;
+    (void)snprintf(name.text, sizeof name.text, CACHE_DIR "/%05" PRIu64, log->salt.bucket);
+    return open(layout_path(config->dir, name.text).text, flags | O_CLOEXEC, 0600);
+}
+
+static uint64_t checksum(const struct buf *segments, const struct buf *objects)
+{
+    const uint64_t layout = ((uint64_t)CACHE_VERSION << 32U) +
+                            (sizeof(struct local_segment) << 16U) + sizeof(struct listed);
+    return XXH3_64bits_withSeed(objects->ptr, objects->len,
+                                XXH3_64bits_withSeed(segments->ptr, segments->len, layout));
+}
+
+static bool read_array(int fd, uint64_t bytes, struct buf *array)
+{
+    return bytes == 0 || read(fd, buf_extend(array, bytes), bytes) == (ssize_t)bytes;
+}
+
+void cache_read(const struct config *config, struct local_log *log, struct listing *listing)
+{
+    struct cache_head head;
+    struct stat info;
+    const int fd = open_cache(config, log, O_RDONLY);
+    if (fd < 0)
+        return;
+    const bool is_intact =
+        fstat(fd, &info) == 0 && read(fd, &head, sizeof head) == sizeof head &&
+        max_u64(head.segment_bytes, head.object_bytes) < (uint64_t)info.st_size &&
+        read_array(fd, head.segment_bytes, &log->segments) &&
+        read_array(fd, head.object_bytes, &listing->objects) &&
+        head.checksum == checksum(&log->segments, &listing->objects);
+    close(fd);
+    if (!is_intact)
+        log->segments.len = listing->objects.len = 0;
+}
+
+void cache_write(const struct config *config, const struct local_log *log,
+                 const struct listing *listing)
+{
+    struct cache_head head = {checksum(&log->segments, &listing->objects), log->segments.len,
+                              listing->objects.len};
+    const struct iovec parts[] = {{&head, sizeof head},
+                                  {log->segments.ptr, log->segments.len},
+                                  {listing->objects.ptr, listing->objects.len}};
+    const int fd = open_cache(config, log, O_WRONLY | O_CREAT | O_TRUNC);
+    if (fd < 0)
+        return;
+    (void)!writev(fd, parts, sizeof parts / sizeof *parts); /* a reader notices the rest */
+    close(fd);
+}

@@ -1,0 +1,53 @@
+/* A bucket's committed entries, read from its files while it works. */
+#pragma once
+
+#include "archived/core/plan.h"
+#include "archived/object/object.h"
+#include "bucketd/core/log/history.h"
+#include "common/config.h"
+#include "common/layout.h"
+
+struct local_segment {
+    uint64_t after; /* the entry before its first */
+    uint64_t stamp; /* changes when it is written anew; 0: its front can't be read */
+    uint64_t begun_ms;
+    bool is_rewritten;
+};
+
+struct local_log {
+    struct layout_path dir;
+    struct disk *disk;
+    struct format_salt salt;
+    uint64_t front_bytes;
+    struct buf segments; /* struct local_segment, by number; may be set from a cache */
+    struct lsn durable;
+    char active_path[48];
+    /* Shipping and upkeep each go on where they were, because a search reads much of a segment. */
+    struct history_read cursors[2];
+};
+
+/* What a reading is for. */
+struct local_reading {
+    const struct step *step;
+    uint64_t bytes_max;
+    struct object_writer *writer;
+    void (*on_read)(void *ctx, uint64_t bytes); /* may wait, to limit the rate */
+    void *ctx;
+    /* What came of it; chains are plain. */
+    struct wal_point before, last;
+    bool is_complete, lacks_parts;
+    uint64_t damaged_segment; /* after an error */
+};
+
+/* In place. */
+void local_open(struct local_log *log, const struct config *config, const struct uuid *cluster_id,
+                uint32_t bucket);
+void local_close(struct local_log *log);
+void local_set_end(struct local_log *log, struct lsn durable);
+/* Looks at the segments with these entries, and tells the plan of those that were written anew.
+ * True: there was one. */
+bool local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan);
+/* See struct log_facts. */
+uint64_t local_rewritten_idx(const struct local_log *log);
+/* The entries of a step. The errors of history.h. */
+enum err local_read(struct local_log *log, struct local_reading *reading) MUST_CHECK;

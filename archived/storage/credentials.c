@@ -1,0 +1,81 @@
+/* An INI file, as editors and shells of any system write it. */
+#include "archived/storage/credentials.h"
+
+#include <strings.h>
+
+#include "common/lines.h"
+
+static struct span trimmed(struct span text)
+{
+    while (text.len > 0 && text.ptr[0] <= ' ')
+        text = span_of(text.ptr + 1, text.len - 1);
+    while (text.len > 0 && text.ptr[text.len - 1] <= ' ')
+        text.len--;
+    return text;
+}
+
+static struct span without_prefix(struct span text, const char *prefix)
+{
+    const size_t len = strlen(prefix);
+    const bool has_it = text.len >= len && memcmp(text.ptr, prefix, len) == 0;
+    return has_it ? trimmed(span_of(text.ptr + len, text.len - len)) : text;
+}
+
+/* No key has a space in it, so a comment begins there. */
+static struct span value_of(struct span text)
+{
+    struct span value = trimmed(text);
+    const bool is_quoted = value.len > 0 && (value.ptr[0] == '"' || value.ptr[0] == '\'');
+    const uint8_t end = is_quoted ? value.ptr[0] : ' ';
+    size_t len = is_quoted;
+    while (len < value.len && value.ptr[len] != end && value.ptr[len] > ' ')
+        len++;
+    return span_of(value.ptr + is_quoted, len - is_quoted);
+}
+
+static bool copy(char *to, size_t size, struct span text)
+{
+    text = trimmed(text);
+    for (size_t i = 0; i < text.len; i++) {
+        if (i + 1 >= size || text.ptr[i] <= ' ' || text.ptr[i] > '~')
+            return false;
+        to[i] = (char)text.ptr[i];
+    }
+    to[text.len] = '\0';
+    return true;
+}
+
+bool credentials_set(struct credentials *credentials, struct span id, struct span secret,
+                     struct span token)
+{
+    return copy(credentials->id, sizeof credentials->id, id) && credentials->id[0] != '\0' &&
+           copy(credentials->secret, sizeof credentials->secret, secret) &&
+           credentials->secret[0] != '\0' &&
+           copy(credentials->token, sizeof credentials->token, token);
+}
+
+bool credentials_parse(struct span text, struct span profile, struct credentials *ret_credentials)
+{
+    static const char *const names[] = {"aws_access_key_id", "aws_secret_access_key",
+                                        "aws_session_token"};
+    struct span values[3] = {0};
+    bool is_wanted = true;
+    for (struct span rest = text; rest.len > 0;) {
+        const struct span line = without_prefix(trimmed(lines_take(&rest)), "export ");
+        const bool is_section = line.len > 0 && line.ptr[0] == '[';
+        const uint8_t *sign =
+            line.len > 0 ? memchr(line.ptr, is_section ? ']' : '=', line.len) : NULL;
+        if (sign == NULL)
+            continue;
+        const size_t len = (size_t)(sign - line.ptr);
+        const struct span name = trimmed(span_of(line.ptr + is_section, len - is_section));
+        if (is_section)
+            is_wanted = span_equal(without_prefix(name, "profile "), profile);
+        for (unsigned i = 0; i < 3 && is_wanted && !is_section; i++) {
+            if (name.len == strlen(names[i]) &&
+                strncasecmp((const char *)name.ptr, names[i], name.len) == 0)
+                values[i] = value_of(span_of(sign + 1, line.len - len - 1));
+        }
+    }
+    return credentials_set(ret_credentials, values[0], values[1], values[2]);
+}

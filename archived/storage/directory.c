@@ -1,0 +1,178 @@
+/* A directory as the storage: a file gets its name when it is on the disk. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "archived/storage/storage.h"
+#include "common/assert.h"
+#include "common/clock.h"
+#include "common/layout.h"
+
+#define PART_SUFFIX ".part"
+/* The disk begins with each piece at once, so that syncs of the logs never wait for much. */
+#define PIECE_BYTES (128U << 10)
+
+static const struct storage_ops directory_ops;
+
+struct storage *directory_open(struct access *access)
+{
+    struct storage *storage = calloc(1, sizeof *storage);
+    ASSERT(storage != NULL);
+    *storage = (struct storage){.ops = &directory_ops, .access = access};
+    return storage;
+}
+
+static struct layout_path path_of(const struct storage *storage, const char *key)
+{
+    return layout_path(storage->access->config->archive.url, key);
+}
+
+static struct layout_path parent_of(struct layout_path path)
+{
+    char *slash = strrchr(path.text, '/');
+    if (slash != NULL)
+        *slash = '\0';
+    return path;
+}
+
+static enum err fail(struct storage *storage, const char *what, struct layout_path folder)
+{
+    return storage_fail(storage, errno == ENOENT ? ERR_AGAIN : ERR_IO, "can't %s %.250s: %s", what,
+                        folder.text, strerror(errno));
+}
+
+/* Closes the file, and keeps errno. */
+static bool finish(int fd, bool is_done)
+{
+    const int error = is_done ? 0 : errno;
+    if (fd >= 0)
+        close(fd);
+    errno = error;
+    return is_done;
+}
+
+static bool sync_folder(struct layout_path folder)
+{
+    const int fd = open(folder.text, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return finish(fd, fd >= 0 && fsync(fd) == 0);
+}
+
+static bool make_folder(struct layout_path folder)
+{
+    return mkdir(folder.text, 0700) == 0 ? sync_folder(parent_of(folder)) : errno == EEXIST;
+}
+
+static bool write_file(const char *path, struct span bytes)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    ssize_t len = fd < 0 ? -1 : 0;
+    for (size_t at = 0; len >= 0 && at < bytes.len; at += (size_t)len) {
+        len = write(fd, bytes.ptr + at, min_u64(bytes.len - at, PIECE_BYTES));
+        if (len > 0)
+            (void)sync_file_range(fd, (off_t)at, len, SYNC_FILE_RANGE_WRITE);
+    }
+    return finish(fd, len >= 0 && fdatasync(fd) == 0);
+}
+
+static enum err put(struct storage *storage, const char *key, struct span bytes)
+{
+    const struct layout_path path = path_of(storage, key);
+    const struct layout_path folder = parent_of(path);
+    char part[sizeof path.text + sizeof PART_SUFFIX];
+    (void)snprintf(part, sizeof part, "%s" PART_SUFFIX, path.text);
+    if (make_folder(parent_of(folder)) && make_folder(folder) && write_file(part, bytes) &&
+        rename(part, path.text) == 0 && sync_folder(folder))
+        return ERR_OK;
+    const enum err err = fail(storage, "write to", folder);
+    (void)unlink(part);
+    return err;
+}
+
+static enum err get(struct storage *storage, const char *key, uint64_t bytes_max, struct buf *to)
+{
+    const struct layout_path path = path_of(storage, key);
+    const int fd = open(path.text, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    ssize_t len = fd < 0 ? -1 : 1;
+    to->len = 0;
+    while (len > 0 && to->len <= bytes_max) {
+        len = read(fd, buf_reserve(to, PIECE_BYTES), PIECE_BYTES);
+        to->len += len > 0 ? (size_t)len : 0;
+    }
+    enum err err = len < 0 ? fail(storage, "read", path) : ERR_OK;
+    if (err == ERR_AGAIN)
+        err = ERR_NOTFOUND;
+    if (fd >= 0)
+        close(fd);
+    return err;
+}
+
+/* Erased content must not come back after a power cut, so the folder is synced. */
+static enum err remove_file(struct storage *storage, const char *key)
+{
+    const struct layout_path path = path_of(storage, key);
+    const struct layout_path folder = parent_of(path);
+    if ((unlink(path.text) != 0 || !sync_folder(folder)) && errno != ENOENT)
+        return fail(storage, "delete in", folder);
+    if (rmdir(folder.text) == 0)
+        (void)rmdir(parent_of(folder).text);
+    return ERR_OK;
+}
+
+/* A part may hold erased content. If its writer still lives, that request fails. */
+static bool list_entry(const struct storage *storage, DIR *dir, const char *name,
+                       storage_each_fn *each, void *ctx)
+{
+    const char *dot = strrchr(name, '.');
+    const int fd = dirfd(dir);
+    struct stat info;
+    ASSERT(fd >= 0);
+    if (dot != NULL && strcmp(dot, PART_SUFFIX) == 0 && storage->writes)
+        (void)unlinkat(fd, name, 0);
+    if (dot != NULL || fstatat(fd, name, &info, 0) != 0)
+        return true;
+    const uint64_t now_ms = clock_wall_ms();
+    const uint64_t stored_ms =
+        ((uint64_t)info.st_mtim.tv_sec * 1000) + ((uint64_t)info.st_mtim.tv_nsec / 1000000);
+    return each(ctx, &(struct storage_item){.name = name,
+                                            .is_folder = S_ISDIR(info.st_mode),
+                                            .bytes = (uint64_t)info.st_size,
+                                            .age_ms = now_ms - min_u64(now_ms, stored_ms)});
+}
+
+/* A missing folder is empty, but a missing directory may be a disk that isn't mounted. */
+static enum err list(struct storage *storage, const char *folder, storage_each_fn *each, void *ctx)
+{
+    const struct layout_path path = path_of(storage, folder);
+    const struct layout_path root = path_of(storage, "");
+    DIR *dir = opendir(path.text);
+    if (dir == NULL && errno == ENOENT && access(root.text, F_OK) == 0)
+        return ERR_OK;
+    if (dir == NULL)
+        return storage_fail(storage, ERR_IO, "can't list %.250s: %s", path.text, strerror(errno));
+    const struct dirent *entry;
+    do {
+        errno = 0;
+        entry = readdir(dir);
+    } while (entry != NULL && list_entry(storage, dir, entry->d_name, each, ctx));
+    const enum err err = entry == NULL && errno != 0 ? fail(storage, "list", path) : ERR_OK;
+    closedir(dir);
+    return err;
+}
+
+static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_kept)
+{
+    (void)storage;
+    *ret_kept = ARCHIVE_WAIT_NONE;
+    return ERR_OK;
+}
+
+static void close_directory(struct storage *storage)
+{
+    free(storage);
+}
+
+static const struct storage_ops directory_ops = {
+    put, get, remove_file, list, ask_versioning, close_directory};

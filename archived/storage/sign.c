@@ -1,0 +1,94 @@
+/* The canonical request, the string to sign, and the key of the day. */
+#include "archived/storage/sign.h"
+
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
+#include <stdio.h>
+
+#include "common/assert.h"
+
+#define ALGORITHM "AWS4-HMAC-SHA256"
+#define DAY_LEN   8
+
+struct hex {
+    char text[(2 * SHA256_DIGEST_LENGTH) + 1];
+};
+
+static struct hex hex_of(const uint8_t bytes[static SHA256_DIGEST_LENGTH])
+{
+    struct hex hex;
+    for (size_t i = 0; i < SHA256_DIGEST_LENGTH; i++)
+        (void)snprintf(hex.text + (2 * i), 3, "%02x", bytes[i]);
+    return hex;
+}
+
+static struct hex hash_of(struct span text)
+{
+    uint8_t digest[SHA256_DIGEST_LENGTH];
+    ASSERT(EVP_Digest(text.ptr, text.len, digest, NULL, EVP_sha256(), NULL) == 1);
+    return hex_of(digest);
+}
+
+/* Each text is signed with the signature of the one before. */
+static struct hex sign_in_turn(const char *secret, const struct span texts[], size_t count)
+{
+    uint8_t key[sizeof "AWS4" + sizeof((struct credentials){0}.secret)];
+    uint8_t next[SHA256_DIGEST_LENGTH];
+    int len = snprintf((char *)key, sizeof key, "AWS4%s", secret);
+    for (size_t i = 0; i < count; i++) {
+        ASSERT(HMAC(EVP_sha256(), key, len, texts[i].ptr, texts[i].len, next, NULL) != NULL);
+        memcpy(key, next, sizeof next);
+        len = sizeof next;
+    }
+    explicit_bzero(key, sizeof key);
+    return hex_of(next);
+}
+
+void sign_encode(struct buf *out, struct span text)
+{
+    static const char plain[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~";
+    for (size_t i = 0; i < text.len; i++)
+        buf_printf(out, memchr(plain, text.ptr[i], sizeof plain - 1) != NULL ? "%c" : "%%%02X",
+                   text.ptr[i]);
+}
+
+void sign_request(const struct signed_request *request, const struct credentials *credentials,
+                  struct buf *headers)
+{
+    static const char *const names[] = {"host", "x-amz-content-sha256", "x-amz-date",
+                                        "x-amz-security-token"};
+    char time[sizeof "20261230T043239Z"] = "";
+    struct tm utc = {0};
+    (void)gmtime_r(&request->time, &utc);
+    (void)strftime(time, sizeof time, "%Y%m%dT%H%M%SZ", &utc);
+    const struct hex body = hash_of(request->body);
+    const struct span values[] = {request->host, span_str(body.text), span_str(time),
+                                  span_str(credentials->token)};
+    struct buf text = {0};
+    struct buf list = {0};
+    struct buf scope = {0};
+    buf_printf(&text, "%s\n%s\n%s\n", request->method, request->path, request->query);
+    for (size_t i = 0; i < sizeof names / sizeof *names && values[i].len > 0; i++) {
+        const int len = (int)values[i].len;
+        buf_printf(&text, "%s:%.*s\n", names[i], len, (const char *)values[i].ptr);
+        buf_printf(headers, "%s: %.*s%c", names[i], len, (const char *)values[i].ptr, '\0');
+        buf_printf(&list, "%s%s", i > 0 ? ";" : "", names[i]);
+    }
+    buf_printf(&text, "\n%.*s\n%s", (int)list.len, (char *)list.ptr, body.text);
+    const struct hex canonical = hash_of(buf_span(&text));
+    buf_printf(&scope, "%.*s/%s/s3/aws4_request", DAY_LEN, time, request->region);
+    text.len = 0;
+    buf_printf(&text, ALGORITHM "\n%s\n%.*s\n%s", time, (int)scope.len, (char *)scope.ptr,
+               canonical.text);
+    const struct span turns[] = {span_of(time, DAY_LEN), span_str(request->region), span_str("s3"),
+                                 span_str("aws4_request"), buf_span(&text)};
+    buf_printf(headers,
+               "Authorization: " ALGORITHM
+               " Credential=%s/%.*s, SignedHeaders=%.*s, Signature=%s%c",
+               credentials->id, (int)scope.len, (char *)scope.ptr, (int)list.len, (char *)list.ptr,
+               sign_in_turn(credentials->secret, turns, sizeof turns / sizeof *turns).text, '\0');
+    buf_release(&text);
+    buf_release(&list);
+    buf_release(&scope);
+}

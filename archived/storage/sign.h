@@ -1,0 +1,24 @@
+/* AWS Signature Version 4, for S3. libcurl has its own, but the one of Debian 12 gets common
+ * queries wrong. Pure. */
+#pragma once
+
+#include <time.h>
+
+#include "archived/storage/credentials.h"
+#include "common/buf.h"
+
+struct signed_request {
+    const char *method;
+    struct span host;  /* as in the header Host */
+    const char *path;  /* encoded */
+    const char *query; /* encoded and sorted; may be empty */
+    struct span body;
+    const char *region;
+    time_t time;
+};
+
+/* Appends a value of a query, encoded. */
+void sign_encode(struct buf *out, struct span text);
+/* Appends the headers that it signs, and Authorization. Each ends with a NUL. */
+void sign_request(const struct signed_request *request, const struct credentials *credentials,
+                  struct buf *headers);

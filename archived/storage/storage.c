@@ -1,0 +1,205 @@
+/* The archive's folders, on either kind of storage. */
+#include "archived/storage/storage.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/archive_url.h"
+#include "common/clock.h"
+
+#define BUCKET_DIGITS  5U
+#define TRIES_MAX      6U
+#define FIRST_PAUSE_US 100000U
+
+static bool is_repeated(struct storage *storage, enum request_method method, enum err err,
+                        unsigned *tries);
+static enum err list(struct storage *storage, const char *folder, storage_each_fn *each,
+                     struct buf *found);
+static enum err has_objects(struct storage *storage, uint64_t generation, bool *ret_has);
+
+struct storage *storage_open(struct access *access)
+{
+    return archive_url_is_s3(access->config->archive.url) ? s3_open(access)
+                                                          : directory_open(access);
+}
+
+void storage_close(struct storage *storage)
+{
+    storage->ops->close(storage);
+}
+
+struct storage_key storage_key(uint64_t generation, uint32_t bucket, const char *name)
+{
+    struct storage_key key;
+    (void)snprintf(key.text, sizeof key.text, "%.22s/%05" PRIu32 "/%s",
+                   generation_name(generation).text, bucket, name);
+    return key;
+}
+
+struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
+                                      const struct object_name *name)
+{
+    char text[OBJECT_NAME_SIZE];
+    object_name_print(name, text);
+    return storage_key(generation, bucket, text);
+}
+
+/* --- Requests --- */
+
+enum err storage_put(struct storage *storage, const char *key, struct span bytes)
+{
+    enum err err;
+    unsigned tries = 0;
+    do
+        err = storage->ops->put(storage, key, bytes);
+    while (is_repeated(storage, REQUEST_PUT, err, &tries));
+    return err;
+}
+
+enum err storage_get(struct storage *storage, const char *key, uint64_t bytes_max, struct buf *to)
+{
+    enum err err;
+    unsigned tries = 0;
+    do
+        err = storage->ops->get(storage, key, bytes_max, to);
+    while (is_repeated(storage, REQUEST_GET, err, &tries));
+    return err;
+}
+
+enum err storage_remove(struct storage *storage, const char *key)
+{
+    enum err err;
+    unsigned tries = 0;
+    do
+        err = storage->ops->remove(storage, key);
+    while (is_repeated(storage, REQUEST_DELETE, err, &tries));
+    return err;
+}
+
+static bool is_repeated(struct storage *storage, enum request_method method, enum err err,
+                        unsigned *tries)
+{
+    access_count(storage->access, method, err == ERR_OK);
+    if (err != ERR_AGAIN || !storage->is_patient || ++*tries == TRIES_MAX)
+        return false;
+    usleep(FIRST_PAUSE_US << (*tries - 1));
+    return true;
+}
+
+/* `each` adds to `found`. Other threads may be writing to this folder. */
+static enum err list(struct storage *storage, const char *folder, storage_each_fn *each,
+                     struct buf *found)
+{
+    enum err err;
+    unsigned tries = 0;
+    const bool writes = storage->writes;
+    storage->writes = false;
+    do {
+        found->len = 0;
+        err = storage->ops->list(storage, folder, each, found);
+    } while (is_repeated(storage, REQUEST_LIST, err, &tries));
+    storage->writes = writes;
+    return err;
+}
+
+/* --- Folders --- */
+
+static bool on_listed(void *ctx, const struct storage_item *item)
+{
+    if (!item->is_folder)
+        listing_collect(ctx, item->name, item->bytes,
+                        (int64_t)clock_monotonic_ms() - (int64_t)item->age_ms);
+    return true;
+}
+
+enum err storage_read_listing(struct storage *storage, uint64_t generation, uint32_t bucket,
+                              struct listing *listing)
+{
+    enum err err;
+    unsigned tries = 0;
+    do {
+        listing_release(listing);
+        err = storage->ops->list(storage, storage_key(generation, bucket, "").text, on_listed,
+                                 listing);
+    } while (is_repeated(storage, REQUEST_LIST, err, &tries));
+    listing_sort(listing);
+    return err;
+}
+
+static bool on_bucket(void *ctx, const struct storage_item *item)
+{
+    if (item->is_folder && strlen(item->name) == BUCKET_DIGITS &&
+        strspn(item->name, "0123456789") == BUCKET_DIGITS)
+        BUF_PUSH(uint32_t, (struct buf *)ctx, (uint32_t)strtoul(item->name, NULL, 10));
+    return true;
+}
+
+static int compare_u32(const void *one, const void *other)
+{
+    return (int)(load_u32(one) > load_u32(other)) - (int)(load_u32(one) < load_u32(other));
+}
+
+enum err storage_read_buckets(struct storage *storage, uint64_t generation, struct buf *buckets)
+{
+    char folder[sizeof(struct generation_name) + 1];
+    (void)snprintf(folder, sizeof folder, "%s/", generation_name(generation).text);
+    const enum err err = list(storage, folder, on_bucket, buckets);
+    if (buckets->len > 0)
+        qsort(buckets->ptr, BUF_COUNT(uint32_t, buckets), sizeof(uint32_t), compare_u32);
+    return err;
+}
+
+static bool on_generation(void *ctx, const struct storage_item *item)
+{
+    uint64_t generation;
+    if (item->is_folder && generation_parse(item->name, &generation))
+        BUF_PUSH(uint64_t, (struct buf *)ctx, generation);
+    return true;
+}
+
+static int compare_u64(const void *one, const void *other)
+{
+    return (int)(load_u64(one) > load_u64(other)) - (int)(load_u64(one) < load_u64(other));
+}
+
+enum err storage_read_generations(struct storage *storage, struct buf *generations)
+{
+    enum err err = list(storage, "", on_generation, generations);
+    uint64_t *all = BUF_ITEMS(uint64_t, generations);
+    size_t kept = 0;
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, generations) && err == ERR_OK; i++) {
+        bool has = false;
+        err = has_objects(storage, all[i], &has);
+        if (has)
+            all[kept++] = all[i];
+    }
+    generations->len = kept * sizeof *all;
+    if (kept > 0)
+        qsort(all, kept, sizeof *all, compare_u64);
+    return err;
+}
+
+static bool on_first_object(void *ctx, const struct storage_item *item)
+{
+    struct object_name name;
+    const bool is_object = !item->is_folder && object_name_parse(item->name, &name);
+    buf_append_zeros(ctx, is_object);
+    return !is_object;
+}
+
+/* Some servers keep folders that have become empty. */
+static enum err has_objects(struct storage *storage, uint64_t generation, bool *ret_has)
+{
+    struct buf buckets = {0};
+    struct buf found = {0};
+    enum err err = storage_read_buckets(storage, generation, &buckets);
+    for (size_t i = 0; i < BUF_COUNT(uint32_t, &buckets) && err == ERR_OK && found.len == 0; i++)
+        err = list(storage, storage_key(generation, BUF_ITEMS(uint32_t, &buckets)[i], "").text,
+                   on_first_object, &found);
+    *ret_has = found.len > 0;
+    buf_release(&buckets);
+    buf_release(&found);
+    return err;
+}

@@ -1,0 +1,180 @@
+/* `sierradb archive list` and `sierradb archive remove`. Names tell all, so they need no key. */
+#include <inttypes.h>
+#include <jansson.h>
+#include <unistd.h>
+
+#include "archived/tools/tools.h"
+#include "common/clock.h"
+#include "supervisor/operator/progress.h"
+#include "supervisor/operator/table.h"
+#include "supervisor/operator/terminal.h"
+#include "supervisor/operator/time_text.h"
+
+/* A store that has written since may still be running. */
+#define QUIET_MS_MIN 3600000
+
+struct summary {
+    uint64_t objects, bytes;
+    uint64_t cut;    /* 0: it has none */
+    bool is_whole;   /* no bucket has a gap */
+    uint64_t age_ms; /* of its newest object */
+    bool is_encrypted;
+};
+
+static bool summarise(struct archive *archive, uint64_t generation, struct summary *ret_summary)
+{
+    const int64_t now_ms = (int64_t)clock_monotonic_ms();
+    struct archive_text gap;
+    archive_forget(archive);
+    archive->generation = generation;
+    if (!archive_list(archive))
+        return false;
+    struct summary summary = {.bytes = archive_bytes(archive),
+                              .cut = archive_cut(archive),
+                              .is_whole = archive->bucket_count > 0,
+                              .age_ms = clock_wall_ms()};
+    for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
+        const struct listing *listing = &archive->listings[bucket];
+        summary.objects += listing_count(listing);
+        summary.is_whole &= !archive_find_gap(archive, bucket, &gap);
+        for (size_t i = 0; i < listing_count(listing); i++) {
+            const int64_t age_ms = now_ms - listing_at(listing, i)->stored_ms;
+            summary.age_ms = min_u64(summary.age_ms, age_ms > 0 ? (uint64_t)age_ms : 0);
+            summary.is_encrypted |= listing_at(listing, i)->name.key_id != 0;
+        }
+    }
+    *ret_summary = summary;
+    return true;
+}
+
+/* --- list --- */
+
+static void print_json(const struct archive *archive, const struct summary *summary)
+{
+    json_t *row =
+        json_pack("{s:s, s:b, s:o, s:b, s:I, s:I, s:I, s:b}", "generation",
+                  generation_name(archive->generation).text, "own",
+                  archive->generation == archive->task->own_generation, "position",
+                  summary->cut != 0 ? json_sprintf("%" PRIu64, summary->cut) : json_null(), "gaps",
+                  !summary->is_whole, "written_ms", (json_int_t)(clock_wall_ms() - summary->age_ms),
+                  "objects", (json_int_t)summary->objects, "bytes", (json_int_t)summary->bytes,
+                  "encrypted", summary->is_encrypted);
+    json_dumpf(row, stdout, JSON_COMPACT);
+    putchar('\n');
+    json_decref(row);
+}
+
+static void add_row(struct table *table, const struct archive *archive,
+                    const struct summary *summary)
+{
+    char(*row)[TABLE_CELL_LEN] = table_row(table);
+    const char *const notes[] = {
+        archive->generation == archive->task->own_generation ? ", this node's" : "",
+        summary->is_whole ? "" : ", has gaps", summary->is_encrypted ? ", encrypted" : ""};
+    char joined[64];
+    (void)snprintf(row[0], TABLE_CELL_LEN, "%s", generation_name(archive->generation).text);
+    if (summary->cut >= POSITION_FLOOR)
+        (void)time_text_print(summary->cut / POSITIONS_PER_MS, row[1]);
+    (void)time_text_print(clock_wall_ms() - summary->age_ms, row[2]);
+    (void)snprintf(row[3], TABLE_CELL_LEN, "%" PRIu64, summary->objects);
+    table_bytes(row[4], (long long)summary->bytes);
+    if (snprintf(joined, sizeof joined, "%s%s%s", notes[0], notes[1], notes[2]) > 0)
+        table_put(table, 5, joined + strlen(", "));
+}
+
+int generations_list(struct archive *archive)
+{
+    static const char *const titles[] = {"GENERATION", "EVENTS UP TO", "LAST WRITTEN",
+                                         "OBJECTS",    "SIZE",         "NOTE"};
+    struct buf found = {0};
+    struct buf out = {0};
+    struct table table;
+    table_init(&table, titles, sizeof titles / sizeof *titles, 1U | 2U | 4U | 32U);
+    bool is_listed =
+        storage_read_generations(archive->storage, &found) == ERR_OK || archive_fail(archive);
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, &found) && is_listed; i++) {
+        struct summary summary;
+        is_listed = summarise(archive, BUF_ITEMS(uint64_t, &found)[i], &summary);
+        if (is_listed && archive->task->json)
+            print_json(archive, &summary);
+        else if (is_listed)
+            add_row(&table, archive, &summary);
+    }
+    if (is_listed && found.len == 0) {
+        fprintf(stderr, "%s has no archive.\n", archive->access->config->archive.url);
+    } else if (is_listed && !archive->task->json) {
+        table_print(&table, terminal_columns(STDOUT_FILENO), &out);
+        (void)fwrite(out.ptr, 1, out.len, stdout);
+    }
+    table_release(&table);
+    buf_release(&out);
+    buf_release(&found);
+    return is_listed ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+/* --- remove --- */
+
+static bool refuse(const char *why)
+{
+    fprintf(stderr, "sierradb: %s. Nothing was removed.\n", why);
+    return false;
+}
+
+static bool may_remove(struct archive *archive, struct summary *ret_summary)
+{
+    const struct msg_archive_task *task = archive->task;
+    struct summary own;
+    if (task->generation == task->own_generation)
+        return refuse("this node writes to that generation");
+    if (!archive_choose(archive) || !summarise(archive, task->own_generation, &own))
+        return false;
+    if (!own.is_whole || own.cut == 0 || archive->bucket_count < task->own_bucket_count)
+        return refuse("this node's own generation isn't complete yet, so the other one may be the "
+                      "only backup: see `sierradb cluster status`");
+    if (!summarise(archive, task->generation, ret_summary))
+        return false;
+    return ret_summary->age_ms >= QUIET_MS_MIN ||
+           refuse("that generation was written to in the last hour: stop its store, and wait");
+}
+
+/* From the end, so that what an interruption leaves has no gap. */
+static bool remove_bucket(struct archive *archive, uint32_t bucket, struct progress *progress)
+{
+    const struct listing *listing = &archive->listings[bucket];
+    const struct listed_marker *markers = BUF_ITEMS(struct listed_marker, &listing->markers);
+    char name[OBJECT_NAME_SIZE];
+    enum err err = ERR_OK;
+    for (size_t i = BUF_COUNT(struct listed_marker, &listing->markers); i-- > 0 && err == ERR_OK;) {
+        marker_name_print(&markers[i].name, name);
+        err = storage_remove(archive->storage, storage_key(archive->generation, bucket, name).text);
+    }
+    for (size_t i = listing_count(listing); i-- > 0 && err == ERR_OK;) {
+        object_name_print(&listing_at(listing, i)->name, name);
+        err = storage_remove(archive->storage, storage_key(archive->generation, bucket, name).text);
+        progress_add(progress, listing_at(listing, i)->bytes);
+    }
+    return err == ERR_OK || archive_fail(archive);
+}
+
+int generations_remove(struct archive *archive)
+{
+    struct summary summary;
+    struct progress progress;
+    if (!may_remove(archive, &summary))
+        return EXIT_FAILURE;
+    archive->storage->writes = true; /* the next listing removes unfinished files */
+    bool is_removed = summarise(archive, archive->task->generation, &summary);
+    progress_begin(&progress, "remove", summary.bytes);
+    for (uint32_t i = 0; i < archive->bucket_count && is_removed; i++)
+        is_removed = remove_bucket(archive, i, &progress);
+    if (!is_removed)
+        return EXIT_FAILURE;
+    progress_end(&progress);
+    if (archive->task->json)
+        printf("{\"generation\":\"%s\",\"objects\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n",
+               generation_name(archive->generation).text, summary.objects, summary.bytes);
+    else
+        printf("%s: removed %" PRIu64 " objects (%.1f MB)\n", archive_name(archive).text,
+               summary.objects, (double)summary.bytes / 1e6);
+    return EXIT_SUCCESS;
+}

@@ -1,0 +1,360 @@
+/* The first half of `sierradb restore URL`: finds the cut, and rebuilds all logs side by side. Each
+ * log gets all its entries, because settling a transaction at the cut may need later ones. */
+#include <jansson.h>
+
+#include "archived/tools/forks.h"
+#include "archived/tools/rebuild.h"
+#include "archived/tools/tools.h"
+#include "common/data_format.h"
+#include "common/layout.h"
+#include "supervisor/node/datadir.h"
+#include "supervisor/operator/progress.h"
+
+#define THREADS 4U
+/* So much may be dropped behind the cut without asking. */
+#define BEYOND_POSITIONS_MAX (60000 * POSITIONS_PER_MS)
+
+struct unpacking {
+    struct archive *archive;
+    const struct msg_archive_task *task;
+    const struct log *log;
+    char *dir;
+    uint64_t cut; /* 0: with --all */
+    struct rebuilding *buckets;
+    pthread_mutex_t lock; /* of the rest */
+    uint32_t next_bucket;
+    struct progress progress;
+};
+
+static bool check_buckets(const struct unpacking *unpacking);
+static bool find_cut(struct unpacking *unpacking);
+static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uint64_t reached);
+static uint64_t peek_reached(const struct archive *archive, uint32_t bucket);
+static bool rebuild_all(struct unpacking *unpacking);
+static bool write_meta(const struct unpacking *unpacking);
+static bool write_facts(const struct unpacking *unpacking);
+
+static bool truncates(const struct unpacking *unpacking, uint32_t bucket)
+{
+    const struct span flags = unpacking->task->truncates;
+    return bucket < flags.len && flags.ptr[bucket] != 0;
+}
+
+int unpack_run(struct archive *archive, const struct log *log)
+{
+    const struct msg_archive_task *task = archive->task;
+    struct unpacking unpacking = {.archive = archive,
+                                  .task = task,
+                                  .log = log,
+                                  .dir = strndup((const char *)task->dir.ptr, task->dir.len)};
+    pthread_mutex_init(&unpacking.lock, NULL);
+    bool is_done = archive_choose(archive) && archive_list(archive) &&
+                   forks_follow(archive, task->end) && archive_identify(archive) &&
+                   check_buckets(&unpacking) && find_cut(&unpacking);
+    if (is_done && task->task == ARCHIVE_TASK_UNPACK)
+        is_done = rebuild_all(&unpacking) && write_facts(&unpacking);
+    is_done = is_done && write_meta(&unpacking);
+    free(unpacking.buckets);
+    free(unpacking.dir);
+    return is_done ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+/* --- Before anything is downloaded --- */
+
+static void refuse_fork(void)
+{
+    fprintf(stderr,
+            "Two stores have written to this generation. Choose one end of each such bucket "
+            "with --end CHAIN,CHAIN,...\n");
+}
+
+static bool refuse_damage(const char *problem, uint32_t bucket)
+{
+    fprintf(stderr,
+            "sierradb: %s\nTo give up the bucket's events from there on, add --truncate %" PRIu32
+            "\n",
+            problem, bucket);
+    return false;
+}
+
+static bool check_buckets(const struct unpacking *unpacking)
+{
+    const struct archive *archive = unpacking->archive;
+    bool has_fork = false;
+    bool is_whole = true;
+    for (uint32_t i = 0; i < archive->head.bucket_count; i++) {
+        struct archive_text gap;
+        if (forks_are_evident(&archive->listings[i])) {
+            forks_explain(archive, i);
+            has_fork = true;
+        } else if (archive_find_gap(archive, i, &gap) && !truncates(unpacking, i)) {
+            is_whole = refuse_damage(gap.text, i);
+        }
+    }
+    if (has_fork)
+        refuse_fork();
+    return is_whole && !has_fork;
+}
+
+/* A bucket that is given up in part doesn't hold the others back. */
+static bool find_cut(struct unpacking *unpacking)
+{
+    const struct archive *archive = unpacking->archive;
+    const uint64_t until = unpacking->task->until;
+    uint64_t cut = UINT64_MAX;
+    uint32_t lowest = 0;
+    struct archive_text gap;
+    if (unpacking->task->all)
+        return true;
+    for (uint32_t i = 0; i < archive->head.bucket_count; i++) {
+        if (!archive_find_gap(archive, i, &gap) && archive_bucket_cut(archive, i) < cut) {
+            cut = archive_bucket_cut(archive, i);
+            lowest = i;
+        }
+    }
+    unpacking->cut = cut;
+    if (cut == 0 || cut == UINT64_MAX) {
+        fprintf(stderr,
+                "sierradb: %s has no consistent cut of bucket %" PRIu32
+                ": positions are off, or its first upload wasn't finished. --all restores every "
+                "entry that it has\n",
+                archive_name(archive).text, lowest);
+        return false;
+    }
+    if (until > cut) {
+        fprintf(stderr, "sierradb: --until is %s, ", archive_position_text(until).text);
+        fprintf(stderr, "but the archive ends at %s. Leave out --until to restore all of that\n",
+                archive_position_text(cut).text);
+        return false;
+    }
+    for (uint32_t i = 0; i < archive->head.bucket_count && until == 0; i++) {
+        if (!check_beyond(unpacking, i, peek_reached(archive, i)))
+            return false;
+    }
+    return true;
+}
+
+/* The position of an event in the bucket's last object, or in that of its latest cut. */
+static uint64_t peek_reached(const struct archive *archive, uint32_t bucket)
+{
+    const struct listing *listing = &archive->listings[bucket];
+    const uint64_t end = listing_gapless_idx(listing);
+    const struct listed *latest = listing_latest_cut(listing, end);
+    uint64_t last;
+    const struct listed *object = listing_choose(listing, end - 1, &last);
+    uint64_t reached = latest != NULL ? latest->name.position : 0;
+    if (object == NULL || (latest != NULL && latest->name.last == end))
+        return reached;
+    struct object_reader reader = {0};
+    struct archive_text problem;
+    struct wal_record record;
+    enum err err =
+        archive_fetch(archive, archive->storage, bucket, &object->name, &reader, &problem);
+    while (err == ERR_OK && reader.point.idx < end) {
+        err = archive_next(archive, bucket, &reader, &record, &problem);
+        if (err == ERR_OK && record.kind == ENTRY_TX)
+            reached = max_u64(reached, record.position);
+    }
+    object_reader_release(&reader);
+    return reached;
+}
+
+static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uint64_t reached)
+{
+    const uint64_t cut = unpacking->cut;
+    if (cut == 0 || unpacking->task->until != 0 || reached <= cut + BEYOND_POSITIONS_MAX)
+        return true;
+    fprintf(stderr, "sierradb: the archive's last consistent cut is at %s, ",
+            archive_position_text(cut).text);
+    fprintf(stderr, "but bucket %" PRIu32 " goes on to %s.\n", bucket,
+            archive_position_text(reached).text);
+    if (cut >= POSITION_FLOOR)
+        fprintf(stderr, "--until %" PRIu64 " restores that cut, and drops the later events. ", cut);
+    fprintf(stderr, "--all restores every event, but transactions may be restored in part.\n");
+    return false;
+}
+
+/* --- The logs --- */
+
+static void on_read(void *ctx, uint64_t bytes)
+{
+    struct unpacking *unpacking = ctx;
+    pthread_mutex_lock(&unpacking->lock);
+    progress_add(&unpacking->progress, bytes);
+    pthread_mutex_unlock(&unpacking->lock);
+}
+
+static bool is_acceptable(const struct unpacking *unpacking, const struct rebuilding *bucket)
+{
+    return bucket->err == ERR_OK ||
+           (bucket->err == ERR_CORRUPT && truncates(unpacking, bucket->bucket));
+}
+
+static void *rebuild_some(void *ctx)
+{
+    struct unpacking *unpacking = ctx;
+    const uint32_t count = unpacking->archive->head.bucket_count;
+    struct storage *storage = storage_open(unpacking->archive->access);
+    storage->is_patient = true;
+    pthread_mutex_lock(&unpacking->lock);
+    while (unpacking->next_bucket < count) {
+        struct rebuilding *bucket = &unpacking->buckets[unpacking->next_bucket++];
+        pthread_mutex_unlock(&unpacking->lock);
+        rebuild_log(bucket, storage, unpacking->log);
+        pthread_mutex_lock(&unpacking->lock);
+        if (!is_acceptable(unpacking, bucket))
+            unpacking->next_bucket = count;
+    }
+    pthread_mutex_unlock(&unpacking->lock);
+    storage_close(storage);
+    return NULL;
+}
+
+/* What follows a log's last event is kept only if a cut vouches for it, and not with an earlier
+ * --until: it may be the mistake that is to be undone. */
+static uint64_t find_kept_idx(const struct unpacking *unpacking, uint32_t bucket)
+{
+    const struct listing *listing = &unpacking->archive->listings[bucket];
+    const uint64_t until = unpacking->task->until;
+    const uint64_t end = listing_gapless_idx(listing);
+    uint64_t idx = 0;
+    for (size_t i = 0; i < listing_count(listing) && (until == 0 || until == unpacking->cut); i++) {
+        const struct listed *object = listing_at(listing, i);
+        const struct object_name *name = &object->name;
+        if (object->lineage != LINEAGE_FOREIGN && name->position != 0 &&
+            name->position <= unpacking->cut && name->last <= min_u64(end, object->usable_idx))
+            idx = max_u64(idx, name->last);
+    }
+    return idx;
+}
+
+static uint64_t count_bytes(const struct listing *listing)
+{
+    uint64_t bytes = 0;
+    uint64_t last = 0;
+    const struct listed *object;
+    for (uint64_t idx = 0; (object = listing_choose(listing, idx, &last)) != NULL; idx = last)
+        bytes += object->name.size * (last - idx) / (object->name.last - object->name.after);
+    return bytes;
+}
+
+static bool rebuild_all(struct unpacking *unpacking)
+{
+    const struct archive *archive = unpacking->archive;
+    const uint32_t count = archive->head.bucket_count;
+    pthread_t threads[THREADS];
+    uint64_t bytes = 0;
+    unpacking->buckets = calloc(count, sizeof *unpacking->buckets);
+    ASSERT(unpacking->buckets != NULL);
+    for (uint32_t i = 0; i < count; i++) {
+        unpacking->buckets[i] = (struct rebuilding){.archive = archive,
+                                                    .bucket = i,
+                                                    .dir = unpacking->dir,
+                                                    .undoes_deletions = unpacking->task->until != 0,
+                                                    .kept_idx = find_kept_idx(unpacking, i),
+                                                    .on_read = on_read,
+                                                    .ctx = unpacking};
+        bytes += count_bytes(&archive->listings[i]);
+    }
+    progress_begin(&unpacking->progress, "download", bytes);
+    for (unsigned i = 0; i < THREADS; i++)
+        ASSERT(pthread_create(&threads[i], NULL, rebuild_some, unpacking) == 0);
+    for (unsigned i = 0; i < THREADS; i++)
+        pthread_join(threads[i], NULL);
+    progress_end(&unpacking->progress);
+    bool is_whole = true;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct rebuilding *bucket = &unpacking->buckets[i];
+        if (is_acceptable(unpacking, bucket)) {
+            is_whole = is_whole && check_beyond(unpacking, i, bucket->reached);
+            continue;
+        }
+        is_whole = false;
+        if (bucket->err == ERR_EXISTS) {
+            forks_explain(archive, i);
+            refuse_fork();
+        } else if (bucket->err == ERR_CORRUPT) {
+            (void)refuse_damage(bucket->problem.text, i);
+        } else {
+            fprintf(stderr, "sierradb: %s\n", bucket->problem.text);
+        }
+    }
+    return is_whole;
+}
+
+/* --- What the rest of the restore is told --- */
+
+/* Takes the JSON. */
+static bool write_json(const struct unpacking *unpacking, const char *name, json_t *json)
+{
+    struct buf error = {0};
+    char *text = json_dumps(json, JSON_INDENT(2));
+    ASSERT(text != NULL);
+    const bool is_written =
+        datadir_write_file(unpacking->dir, name, span_str(text), &error) == ERR_OK;
+    if (!is_written)
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
+    buf_release(&error);
+    free(text);
+    json_decref(json);
+    return is_written;
+}
+
+static bool write_meta(const struct unpacking *unpacking)
+{
+    const struct object_head *head = &unpacking->archive->head;
+    uint64_t format = max_u64(head->data_format, DATA_FORMAT_FIRST);
+    json_t *logs = json_array();
+    char id[UUID_TEXT_LEN];
+    uuid_format(&head->cluster_id, id);
+    for (uint32_t i = 0; i < head->bucket_count; i++) {
+        json_array_append_new(logs, json_integer(i));
+        format =
+            max_u64(format, unpacking->buckets != NULL ? unpacking->buckets[i].data_format : 0);
+    }
+    return write_json(unpacking, "meta.json",
+                      json_pack("{s:I, s:s, s:s%, s:{s:i}, s:{s:i}, s:{s:i, s:i}, s:{s:i}, s:o}",
+                                "format", (json_int_t)format, "version",
+                                data_format_version((unsigned)format), "cluster_id", id, sizeof id,
+                                "bucket", "count", (int)head->bucket_count, "partition", "count",
+                                (int)head->partition_count, "node", "count", 1, "index", 0,
+                                "replication", "factor", 1, "logs", logs));
+}
+
+static json_t *facts_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
+{
+    const bool is_begun = bucket->last.idx >= LOG_BEGUN_IDX;
+    struct archive_text problem = bucket->problem;
+    json_t *facts =
+        json_pack("{s:i, s:I, s:I, s:I, s:b, s:b, s:{s:I, s:I, s:I}}", "bucket",
+                  (int)bucket->bucket, "idx", (json_int_t)(is_begun ? bucket->last.idx : 0), "term",
+                  (json_int_t)bucket->last.term, "events", (json_int_t)bucket->events, "has_groups",
+                  bucket->has_groups, "has_emptied_prepares", bucket->has_emptied_prepares, "kept",
+                  "idx", (json_int_t)bucket->kept.idx, "chain", (json_int_t)bucket->kept.chain,
+                  "segment", (json_int_t)bucket->kept_segment);
+    json_t *warnings = json_array();
+    if (bucket->err != ERR_OK || archive_find_gap(unpacking->archive, bucket->bucket, &problem))
+        json_array_append_new(warnings,
+                              json_sprintf("bucket %" PRIu32 " is truncated, and keeps its "
+                                           "first %" PRIu64 " events: %s",
+                                           bucket->bucket, bucket->events, problem.text));
+    if (unpacking->task->all && bucket->bucket == 0)
+        json_array_append_new(warnings,
+                              json_string("with --all, the buckets end at different times"));
+    if (json_array_size(warnings) > 0)
+        json_object_set(facts, "warnings", warnings);
+    json_decref(warnings);
+    return facts;
+}
+
+static bool write_facts(const struct unpacking *unpacking)
+{
+    json_t *buckets = json_array();
+    for (uint32_t i = 0; i < unpacking->archive->head.bucket_count; i++)
+        json_array_append_new(buckets, facts_of(unpacking, &unpacking->buckets[i]));
+    return write_json(unpacking, DATADIR_BACKUP_FILE,
+                      json_pack("{s:s, s:o, s:b, s:o}", "generation",
+                                generation_name(unpacking->archive->generation).text, "position",
+                                json_sprintf("%" PRIu64, unpacking->cut), "incomplete", true,
+                                "buckets", buckets));
+}

@@ -1,0 +1,103 @@
+/* Reads the nodes' notes in a cluster_reply. */
+#include "proto/archive.h"
+
+const char *archive_wait_text(uint64_t waits)
+{
+    switch (waits) {
+    case ARCHIVE_WAIT_UNDO:
+        return "replaced objects stay for archive.undo_ms";
+    case ARCHIVE_WAIT_STORAGE:
+        return "the storage keeps deleted objects for archive.storage_keeps_ms";
+    case ARCHIVE_WAIT_GENERATION:
+        return "the prefix has another generation; see `sierradb archive list`";
+    case ARCHIVE_WAIT_VERSIONING:
+        return "the storage keeps versions; set archive.storage_keeps_ms";
+    case ARCHIVE_WAIT_DENIED:
+        return "the storage doesn't tell whether it keeps versions; allow s3:GetBucketVersioning, "
+               "or set archive.storage_keeps_ms";
+    case ARCHIVE_WAIT_DIVERGED:
+        return "the archive has objects of another history";
+    case ARCHIVE_WAIT_LEADER:
+        return "no node ships this bucket";
+    default:
+        return "the archive hasn't been checked since the last replica was compacted";
+    }
+}
+
+const char *archive_state_text(uint64_t state)
+{
+    switch (state) {
+    case ARCHIVE_FORKED:
+        return "a second store has written to this generation. Stop it, and set a new archive.url";
+    case ARCHIVE_BLOCKED:
+        return "the archive has another history than this node, so nothing is shipped. Restore "
+               "from it, or set another archive.url";
+    case ARCHIVE_OTHER_KEY:
+        return "the archive was written with another archive.key_file, or none, so nothing is "
+               "shipped. Use that key, or set another archive.url";
+    default:
+        return NULL;
+    }
+}
+
+struct rec_archive_note archive_note_of(struct span note)
+{
+    struct rec_archive_note read;
+    return rec_next_archive_note(&note, &read) == ERR_OK ? read : (struct rec_archive_note){0};
+}
+
+bool archive_is_on(const struct msg_cluster_reply *cluster)
+{
+    struct rec_report_node node;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        if (archive_note_of(node.note).archives && (node.alive || node.removed == 0))
+            return true;
+    }
+    return false;
+}
+
+/* A former leader's note may be a second old. */
+bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
+                         struct rec_shipped_bucket *ret_bucket)
+{
+    struct rec_report_node node;
+    struct rec_shipped_bucket shipped;
+    bool is_found = false;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        struct span list = archive_note_of(node.note).buckets;
+        while (node.alive && rec_next_shipped_bucket(&list, &shipped) == ERR_OK) {
+            if (shipped.bucket != bucket || (is_found && shipped.term < ret_bucket->term))
+                continue;
+            *ret_bucket = shipped;
+            is_found = true;
+        }
+    }
+    return is_found;
+}
+
+/* What a replica said before it went away doesn't count: it may come back with older files. */
+uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
+                       uint64_t bucket)
+{
+    /* The operator has given it up, also where no other node can take its replicas yet. */
+    if (node->removed != 0 && !node->alive)
+        return UINT64_MAX;
+    if (node->holds_unknown != 0)
+        return 0;
+    struct rec_report_replica replica;
+    for (struct span list = cluster->replicas;
+         rec_next_report_replica(&list, &replica) == ERR_OK;) {
+        if (replica.bucket == bucket && replica.node == node->node)
+            return replica.alive ? replica.erased_idx : 0;
+    }
+    return UINT64_MAX;
+}
+
+uint64_t erased_idx_everywhere(const struct msg_cluster_reply *cluster, uint64_t bucket)
+{
+    struct rec_report_node node;
+    uint64_t idx = UINT64_MAX;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;)
+        idx = min_u64(idx, erased_idx_on(cluster, &node, bucket));
+    return idx == UINT64_MAX ? 0 : idx;
+}

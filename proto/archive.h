@@ -1,0 +1,58 @@
+/* How the archive stands, as nodes tell each other and their operators. Pure. */
+#pragma once
+
+#include "proto/messages.h"
+
+/* Of one bucket. Nodes exchange these, so a number is never reused. */
+enum archive_state {
+    ARCHIVE_STARTING,
+    ARCHIVE_SHIPS,
+    ARCHIVE_FORKED,    /* it ships, but the archive has another history too */
+    ARCHIVE_BLOCKED,   /* the archive ends in another history, so nothing is shipped */
+    ARCHIVE_OTHER_KEY, /* the same, because of archive.key_file */
+};
+
+/* Why an erasure isn't confirmed yet. */
+enum archive_wait {
+    ARCHIVE_WAIT_NONE,
+    ARCHIVE_WAIT_CHECK,
+    ARCHIVE_WAIT_UNDO,
+    ARCHIVE_WAIT_STORAGE,
+    ARCHIVE_WAIT_GENERATION,
+    ARCHIVE_WAIT_VERSIONING,
+    ARCHIVE_WAIT_DENIED, /* the storage doesn't tell whether it keeps versions */
+    ARCHIVE_WAIT_DIVERGED,
+    ARCHIVE_WAIT_LEADER, /* no node ships the bucket */
+};
+
+enum archive_prefix { ARCHIVE_PREFIX_UNKNOWN, ARCHIVE_PREFIX_EMPTY, ARCHIVE_PREFIX_USED };
+
+enum archive_task_kind {
+    ARCHIVE_TASK_DESCRIBE, /* writes only the meta.json that unpacking would write */
+    ARCHIVE_TASK_UNPACK,
+    ARCHIVE_TASK_VERIFY,
+    ARCHIVE_TASK_LIST,
+    ARCHIVE_TASK_REMOVE,
+};
+
+/* A refusal of reload_req that passes by itself. */
+#define ARCHIVE_STILL_STARTING "this node is still starting"
+
+const char *archive_wait_text(uint64_t waits);
+/* What is wrong in this state, and what to do. NULL: nothing. */
+const char *archive_state_text(uint64_t state);
+
+/* Zeroed where there is none, as with an older version. */
+struct rec_archive_note archive_note_of(struct span note);
+/* Some node of the cluster has archive.url. */
+bool archive_is_on(const struct msg_cluster_reply *cluster);
+/* What the bucket's leader says. False: it doesn't ship, or there is none. */
+bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
+                         struct rec_shipped_bucket *ret_bucket);
+
+/* The erasures up to this entry of the bucket have left that node's files. UINT64_MAX: it has no
+ * replica. */
+uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
+                       uint64_t bucket);
+/* The same for all nodes. */
+uint64_t erased_idx_everywhere(const struct msg_cluster_reply *cluster, uint64_t bucket);

@@ -1,0 +1,250 @@
+/* Arguments and checks; sierradb-archived and `restore` do the work. */
+#include "supervisor/backup/archive.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/generation.h"
+#include "common/layout.h"
+#include "supervisor/backup/restore.h"
+#include "supervisor/backup/tasks.h"
+#include "supervisor/files/restored.h"
+#include "supervisor/files/tree.h"
+#include "supervisor/node/datadir.h"
+#include "supervisor/node/meta.h"
+#include "supervisor/operator/control_client.h"
+#include "supervisor/operator/verify.h"
+
+#define EXIT_USAGE 2
+/* Nodes that have just started find each other within this time. */
+#define PEERS_MS_MAX  15000U
+#define RELOAD_MS_MAX 120000U
+#define POLL_MS       100U
+
+static bool ask_node(const struct config *config, bool only_asks, struct member *member);
+static bool check_peers(struct control_client *control);
+static bool hand_over(const struct config *config, const char *incoming);
+
+/* GENERATION_NONE: there is no node's directory. */
+static uint64_t read_generation(const char *dir, uint32_t *ret_bucket_count)
+{
+    struct meta *meta;
+    struct buf ignored = {0};
+    uint64_t generation = GENERATION_NONE;
+    if (meta_read(dir, &meta, &ignored) == ERR_OK) {
+        generation = meta->generation;
+        *ret_bucket_count = meta->bucket_count;
+        meta_close(meta);
+    }
+    buf_release(&ignored);
+    return generation;
+}
+
+static bool has_url(const struct config *config)
+{
+    if (config->archive.url[0] == '\0')
+        fprintf(stderr, "sierradb: archive.url isn't set: name the node's configuration with "
+                        "--config, or set SIERRADB_ARCHIVE_URL\n");
+    return config->archive.url[0] != '\0';
+}
+
+/* url: NULL for that of the configuration. */
+static int run_task(const struct options *options, const char *url, struct msg_archive_task task)
+{
+    struct config config = {0};
+    uint32_t bucket_count = 0;
+    int status = task.task == ARCHIVE_TASK_VERIFY ? EXIT_USAGE : EXIT_FAILURE;
+    task.json = options_get(options, "json") != NULL;
+    if (options_load_config(options, &config) == ERR_OK &&
+        (url != NULL ? tasks_set_url(&config, url, &task.generation) : has_url(&config))) {
+        task.own_generation =
+            url == NULL ? read_generation(config.dir, &bucket_count) : GENERATION_NONE;
+        task.own_bucket_count = bucket_count;
+        if (task.task == ARCHIVE_TASK_REMOVE && task.own_generation == GENERATION_NONE)
+            fprintf(stderr,
+                    "sierradb: %s has no store, so that generation may be the only backup. "
+                    "Nothing was removed.\n",
+                    config.dir);
+        else
+            status = tasks_run(&config, &task);
+    }
+    config_release(&config);
+    return status;
+}
+
+int archive_list_run(const struct options *options)
+{
+    if (options->words_count > 3) {
+        fprintf(stderr, "sierradb: expected one URL at most; see `sierradb archive list --help`\n");
+        return EXIT_USAGE;
+    }
+    return run_task(options, options->words_count == 3 ? options->words[2] : NULL,
+                    (struct msg_archive_task){.task = ARCHIVE_TASK_LIST});
+}
+
+int archive_remove_run(const struct options *options)
+{
+    struct msg_archive_task task = {.task = ARCHIVE_TASK_REMOVE};
+    if (options->words_count != 3 || !generation_parse(options->words[2], &task.generation)) {
+        fprintf(stderr, "sierradb: expected one generation, as `sierradb archive list` shows it\n");
+        return EXIT_USAGE;
+    }
+    return run_task(options, NULL, task);
+}
+
+int archive_verify_run(const struct options *options)
+{
+    if (options->words_count != 2 || !tasks_is_archive(options->words[1]))
+        return verify_run(options);
+    return run_task(options, options->words[1],
+                    (struct msg_archive_task){.task = ARCHIVE_TASK_VERIFY});
+}
+
+/* --- archive restore --- */
+
+/* A word may be a generation of the node's own archive. */
+static bool choose_source(const struct options *options, struct member *member, char **ret_url)
+{
+    uint64_t generation;
+    const bool is_generation =
+        options->words_count == 3 && generation_parse(options->words[2], &generation);
+    member->words = options->words + 2;
+    member->words_count = options->words_count - 2;
+    if (member->words_count > 0 && !is_generation)
+        return true;
+    if (member->url[0] == '\0') {
+        fprintf(stderr, "sierradb: this node has no archive.url: name a URL or a backup\n");
+        return false;
+    }
+    if (asprintf(ret_url, "%s/%s", member->url, is_generation ? options->words[2] : "") < 0)
+        return false;
+    member->words = ret_url;
+    member->words_count = 1;
+    return true;
+}
+
+int archive_restore_run(const struct options *options)
+{
+    struct config config = {0};
+    struct member member = {0};
+    char *url = NULL;
+    int status = EXIT_FAILURE;
+    if (options_load_config(options, &config) == ERR_OK && ask_node(&config, true, &member) &&
+        choose_source(options, &member, &url)) {
+        const struct layout_path incoming = layout_path(config.dir, DATADIR_INCOMING_DIR);
+        member.dir = incoming.text;
+        member.hand_over = hand_over;
+        if (restored_remove_incoming(config.dir))
+            status = restore_member(options, &config, &member);
+        else
+            fprintf(stderr, "sierradb: another restore works on %s\n", config.dir);
+        if (status != EXIT_SUCCESS && member.has_begun)
+            (void)tree_remove(incoming.text);
+    }
+    free(url);
+    config_release(&config);
+    return status;
+}
+
+/* Asked twice, because a node may have stored an event during the restore. */
+static bool ask_node(const struct config *config, bool only_asks, struct member *member)
+{
+    struct control_client *control;
+    struct msg answer;
+    struct span refusal;
+    if (control_client_open(config, &control) != ERR_OK)
+        return false;
+    const struct msg question = {.tag = TAG_reload_req, .u.reload_req.only_asks = true};
+    const struct msg request = {.tag = TAG_reload_req, .u.reload_req.only_asks = only_asks};
+    for (unsigned waited_ms = 0;
+         waited_ms < PEERS_MS_MAX && !control_client_try(control, &question, &answer, &refusal) &&
+         span_equal(refusal, span_str(ARCHIVE_STILL_STARTING));
+         waited_ms += POLL_MS)
+        usleep(POLL_MS * 1000);
+    const bool is_ready = control_client_ask(control, &question, &answer) && check_peers(control) &&
+                          control_client_ask(control, &request, &answer);
+    if (is_ready) {
+        const struct msg_reload_reply *reply = &answer.u.reload_reply;
+        member->node = (uint32_t)reply->node;
+        member->bucket_count = (uint32_t)reply->bucket_count;
+        member->partition_count = (uint32_t)reply->partition_count;
+        (void)snprintf(member->url, sizeof member->url, "%.*s", (int)reply->url.len,
+                       (const char *)reply->url.ptr);
+    } else {
+        fprintf(stderr, "Nothing was restored.\n");
+    }
+    control_client_close(control);
+    return is_ready;
+}
+
+/* Returns what is wrong with a node, or NULL. */
+static const char *find_obstacle(const struct msg_cluster_reply *cluster, uint64_t *ret_node)
+{
+    struct rec_report_node node;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        *ret_node = node.node;
+        if (!node.self && node.refusal.len > 0)
+            return "has other settings, or was restored: see `sierradb cluster status`";
+        if (!node.self && !node.alive)
+            return "doesn't answer, and may still have data. Start all nodes of network.peers";
+        if (!node.self && !archive_note_of(node.note).is_empty)
+            return "has data, which may be newer than the backup. Rescue it (docs/operations.md, "
+                   "Disasters), or start it with an empty data directory";
+    }
+    return NULL;
+}
+
+static bool check_peers(struct control_client *control)
+{
+    for (unsigned waited_ms = 0;; waited_ms += POLL_MS) {
+        struct msg answer;
+        struct span refusal;
+        uint64_t node = 0;
+        if (!control_client_try(control, &(struct msg){.tag = TAG_status_req}, &answer, &refusal)) {
+            fprintf(stderr, "sierradb: this node has stopped, or has started again to join a node "
+                            "with data: see `sierradb cluster status`\n");
+            return false;
+        }
+        const bool is_answered =
+            control_client_try(control, &(struct msg){.tag = TAG_cluster_req}, &answer, &refusal);
+        const char *obstacle = is_answered ? find_obstacle(&answer.u.cluster_reply, &node)
+                                           : "isn't up: see `sierradb status`";
+        if (obstacle == NULL)
+            return true;
+        if (waited_ms >= PEERS_MS_MAX) {
+            fprintf(stderr, is_answered ? "sierradb: node %lu " : "sierradb: this node ", node);
+            fprintf(stderr, "%s\n", obstacle);
+            return false;
+        }
+        if (waited_ms == 20 * POLL_MS)
+            fprintf(stderr, "sierradb: waiting until all nodes say that they are empty\n");
+        usleep(POLL_MS * 1000);
+    }
+}
+
+/* The node's own meta.json has the new generation once it has taken the data. */
+static bool hand_over(const struct config *config, const char *incoming)
+{
+    const struct layout_path restored = layout_path(config->dir, DATADIR_RESTORED_DIR);
+    struct member member;
+    uint32_t bucket_count;
+    const uint64_t generation = read_generation(incoming, &bucket_count);
+    if (!tree_give(incoming, config->dir) || !ask_node(config, true, &member) ||
+        !tree_remove(restored.text))
+        return false;
+    if (rename(incoming, restored.text) != 0) {
+        perror(restored.text);
+        return false;
+    }
+    if (!ask_node(config, false, &member)) {
+        (void)tree_remove(restored.text);
+        return false;
+    }
+    for (unsigned waited_ms = 0; waited_ms < RELOAD_MS_MAX && access(restored.text, F_OK) == 0;
+         waited_ms += POLL_MS)
+        usleep(POLL_MS * 1000);
+    const bool is_taken = read_generation(config->dir, &bucket_count) == generation;
+    if (!is_taken)
+        fprintf(stderr, "sierradb: the node hasn't taken the restored data: see its log\n");
+    return is_taken;
+}

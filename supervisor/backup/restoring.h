@@ -1,0 +1,40 @@
+/* The state of a restore, shared by restore.c (the steps), unpacking.c (an archive as its source)
+ * and result.c (what it prints). False: a message went to stderr. */
+#pragma once
+
+#include "supervisor/backup/restore.h"
+#include "supervisor/backup/schedules.h"
+#include "supervisor/backup/source.h"
+#include "supervisor/backup/until.h"
+
+struct restore {
+    const struct options *options;
+    struct config *config;
+    struct member *member; /* NULL: the data is for a single node that doesn't run */
+    const char *dir;       /* that is filled */
+    bool is_taken;         /* it is locked, and has `part` */
+    struct source *sources;
+    size_t count;
+    struct choice *buckets;
+    uint64_t bucket_count;               /* of the restored node */
+    uint64_t segments[BUCKET_COUNT_MAX]; /* of its logs; 0: there is none */
+    struct until until;
+    uint64_t high; /* the highest position or bound in the backups */
+    struct log log;
+    struct progress progress;
+    char part[4096];     /* DIR/restoring */
+    char copies[4200];   /* where logs are copied to and cut: there, or below it to be divided */
+    char unpacked[4200]; /* below it: the backup that is made of an archive */
+    uint64_t generation;
+    struct buf sequences;
+    struct schedule_count schedules;
+    bool truncates[BUCKET_COUNT_MAX]; /* by bucket: --truncate names it */
+    struct buf warnings;              /* lines */
+};
+
+/* --- unpacking.c --- */
+/* Makes `unpacked` of this archive, or with only_describes just its meta.json. */
+bool unpacking_run(struct restore *restore, const char *url, bool only_describes);
+
+/* --- result.c --- */
+void result_print(const struct restore *restore);

@@ -1,0 +1,87 @@
+/* What a restore tells at its end. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "common/generation.h"
+#include "supervisor/backup/restoring.h"
+#include "supervisor/operator/json_text.h"
+#include "supervisor/operator/time_text.h"
+
+static void print_text(const struct restore *restore, uint64_t events);
+static void print_json(const struct restore *restore, uint64_t events);
+
+void result_print(const struct restore *restore)
+{
+    uint64_t events = 0;
+    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++)
+        events += restore->buckets[i].events;
+    (options_get(restore->options, "json") != NULL ? print_json : print_text)(restore, events);
+    fflush(stdout);
+    until_warn(&restore->until);
+    if (restore->warnings.len > 0)
+        fprintf(stderr, "%.*sThe restored data is incomplete.\n", (int)restore->warnings.len,
+                (char *)restore->warnings.ptr);
+}
+
+static void print_text(const struct restore *restore, uint64_t events)
+{
+    const struct meta *meta = restore->sources[0].meta;
+    printf("%s: restored %" PRIu64 " events (bucket.count %" PRIu64 ", partition.count %" PRIu32
+           ")\n",
+           restore->config->dir, events, restore->bucket_count, meta->partition_count);
+    if (restore->bucket_count != meta->bucket_count && restore->member == NULL)
+        printf("The backup had bucket.count %" PRIu32 ". Set it to %" PRIu64
+               " for this node: in its "
+               "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
+               meta->bucket_count, restore->bucket_count);
+    until_print(&restore->until, events);
+    if (restore->schedules.waiting > 0)
+        printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
+               " are due, and fire as soon as the node starts.\n",
+               restore->schedules.waiting, restore->schedules.due);
+    if (restore->sequences.len > 0)
+        printf("The last sequence of each partition:%.*s\n"
+               "Subscribers with a later checkpoint are ahead of this data.\n",
+               (int)restore->sequences.len, (char *)restore->sequences.ptr);
+    if (restore->member != NULL)
+        printf("The node starts on this data, and any other nodes follow it. `sierradb cluster "
+               "status` says \"nothing is wrong\" once all replicas are filled.\n");
+    if (restore->sources[0].is_unpacked)
+        printf("With archive.url, the store uploads everything again, as the generation %s.\n",
+               generation_name(restore->generation).text);
+}
+
+static void print_json(const struct restore *restore, uint64_t events)
+{
+    const struct meta *meta = restore->sources[0].meta;
+    struct buf out = {0};
+    buf_printf(&out, "{\"dir\":");
+    json_text_quote_any(span_str(restore->config->dir), &out);
+    buf_printf(&out,
+               ",\"events\":%" PRIu64 ",\"bucket_count\":%" PRIu64 ",\"partition_count\":%" PRIu32
+               ",\"last_sequences\":{",
+               events, restore->bucket_count, meta->partition_count);
+    /* " 4:17 20:3" becomes "4":17,"20":3. */
+    for (size_t i = 0; i < restore->sequences.len; i++) {
+        char c = (char)restore->sequences.ptr[i];
+        if (c == ' ')
+            buf_printf(&out, i > 0 ? ",\"" : "\"");
+        else
+            buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
+    }
+    buf_printf(&out, "}");
+    if (restore->sources[0].is_unpacked || restore->member != NULL)
+        buf_printf(&out, ",\"generation\":\"%s\"", generation_name(restore->generation).text);
+    if (restore->schedules.waiting > 0)
+        buf_printf(&out, ",\"schedules\":%" PRIu64 ",\"schedules_due\":%" PRIu64,
+                   restore->schedules.waiting, restore->schedules.due);
+    char asked[TIME_TEXT_LEN];
+    if (restore->until.position != 0)
+        buf_printf(&out,
+                   ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64 ",\"until\":\"%s\"",
+                   restore->until.position, restore->until.erasure_count,
+                   time_text_print_zoned(restore->until.asked / POSITIONS_PER_MS, asked));
+    printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,
+           restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
+    buf_release(&out);
+}

@@ -1,0 +1,96 @@
+/* The process ends with this one, and writes to the same terminal. */
+#include "supervisor/backup/tasks.h"
+
+#include <dirent.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "common/archive_url.h"
+#include "common/assert.h"
+#include "common/generation.h"
+#include "common/layout.h"
+#include "supervisor/node/process.h"
+
+#define EXIT_NOT_RUN 2
+
+/* Cuts a generation off the end of a URL. */
+static uint64_t take_generation(char *url)
+{
+    uint64_t generation;
+    size_t len = strlen(url);
+    while (len > 1 && url[len - 1] == '/')
+        url[--len] = '\0';
+    char *slash = strrchr(url + (archive_url_is_s3(url) ? strlen(ARCHIVE_S3_SCHEME) : 0), '/');
+    if (slash == NULL || slash == url || !generation_parse(slash + 1, &generation))
+        return GENERATION_NONE;
+    *slash = '\0';
+    return generation;
+}
+
+bool tasks_is_archive(const char *text)
+{
+    if (archive_url_is_s3(text))
+        return true;
+    DIR *dir = access(layout_path(text, "meta.json").text, F_OK) != 0 ? opendir(text) : NULL;
+    if (dir == NULL)
+        return false;
+    struct layout_path path = layout_path(text, "");
+    bool is_archive = take_generation(path.text) != GENERATION_NONE;
+    uint64_t generation;
+    for (const struct dirent *entry; !is_archive && (entry = readdir(dir)) != NULL;)
+        is_archive = generation_parse(entry->d_name, &generation);
+    closedir(dir);
+    return is_archive;
+}
+
+bool tasks_set_url(struct config *config, const char *text, uint64_t *ret_generation)
+{
+    struct buf error = {0};
+    char *url = strdup(text);
+    ASSERT(url != NULL);
+    *ret_generation = take_generation(url);
+    const bool is_set =
+        config_set(config, "archive.url", url, "the command line", &error) == ERR_OK &&
+        config_finish_archive(config, &error) == ERR_OK;
+    if (!is_set)
+        fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
+    buf_release(&error);
+    free(url);
+    return is_set;
+}
+
+static void on_task_exit(void *ctx, const char *how, bool again)
+{
+    (void)again;
+    if (strncmp(how, "exit ", strlen("exit ")) == 0)
+        *(int *)ctx = (int)strtol(how + strlen("exit "), NULL, 10);
+    else
+        fprintf(stderr, "sierradb: sierradb-archived ended by %s\n", how);
+}
+
+int tasks_run(const struct config *config, const struct msg_archive_task *task)
+{
+    const struct log log = {.level = LOG_WARN, .proc = "sierradb"};
+    struct process_spec spec = {
+        .link_path = "", .gets_credentials = true, .opens = opener_paths_of_archive(config)};
+    struct buf attached = {0};
+    uv_loop_t loop;
+    int status = EXIT_NOT_RUN;
+    if (process_find_program("sierradb-archived", "archived", &spec.program) != ERR_OK) {
+        fprintf(stderr,
+                "sierradb: sierradb-archived is missing: expected it beside this program or "
+                "in " SIERRADB_LIBEXEC_DIR "\n");
+        return status;
+    }
+    msg_pack_archive_task(&attached, task);
+    spec.config_fd = process_config_fd(config, false, buf_span(&attached));
+    ASSERT(uv_loop_init(&loop) == 0);
+    (void)process_start(&loop, &spec, on_task_exit, &status, &log);
+    uv_run(&loop, UV_RUN_DEFAULT);
+    uv_loop_close(&loop);
+    close(spec.config_fd);
+    close(spec.program.fd);
+    free(spec.program.path);
+    buf_release(&attached);
+    return status;
+}

@@ -1,0 +1,13 @@
+/* The command line lets sierradb-archived do all that needs the archive's storage. */
+#pragma once
+
+#include "common/config.h"
+#include "proto/archive.h"
+
+/* An s3:// URL, or a directory that has generations or is one. */
+bool tasks_is_archive(const char *text);
+/* Makes URL or URL/GENERATION the configuration's archive. *ret_generation: GENERATION_NONE if it
+ * names none. False: a message went to stderr. */
+bool tasks_set_url(struct config *config, const char *text, uint64_t *ret_generation);
+/* Waits for the process, and returns its exit status. */
+int tasks_run(const struct config *config, const struct msg_archive_task *task);

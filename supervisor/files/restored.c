@@ -1,0 +1,84 @@
+/* meta.json is moved last, because no node starts on buckets without it. */
+#include "supervisor/files/restored.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "common/layout.h"
+#include "supervisor/files/tree.h"
+#include "supervisor/files/unused.h"
+#include "supervisor/node/datadir.h"
+#include "supervisor/node/meta.h"
+
+static enum err take(const struct config *config, const char *from, struct buf *error);
+
+enum err restored_take(const struct config *config, struct buf *error)
+{
+    const struct layout_path from = layout_path(config->dir, DATADIR_RESTORED_DIR);
+    struct datadir *datadir;
+    (void)restored_remove_incoming(config->dir);
+    if (access(from.text, F_OK) != 0)
+        return ERR_OK;
+    enum err err = datadir_open(config, &datadir, error);
+    if (err != ERR_OK)
+        return err;
+    if (access(layout_path(from.text, "meta.json").text, F_OK) == 0)
+        err = take(config, from.text, error);
+    if (err == ERR_EXISTS)
+        fprintf(stderr,
+                "sierradb: warning: %s has stored events meanwhile, so it keeps its data "
+                "instead of the restored store\n",
+                config->dir);
+    if (err == ERR_OK || err == ERR_EXISTS) {
+        (void)tree_remove(from.text);
+        err = ERR_OK;
+    }
+    datadir_close(datadir);
+    return err;
+}
+
+bool restored_remove_incoming(const char *dir)
+{
+    const struct layout_path path = layout_path(dir, DATADIR_INCOMING_DIR);
+    const int fd = open(path.text, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return true;
+    const bool is_free = flock(fd, LOCK_EX | LOCK_NB) == 0; /* see target_take */
+    if (is_free)
+        (void)tree_remove(path.text);
+    close(fd);
+    return is_free;
+}
+
+/* It may have been moved before. */
+static enum err move(const char *from, const char *to, const char *name, struct buf *error)
+{
+    const struct layout_path path = layout_path(from, name);
+    const int fd = open(to, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const bool is_moved = fd >= 0 &&
+                          (rename(path.text, layout_path(to, name).text) == 0 || errno == ENOENT) &&
+                          fsync(fd) == 0;
+    if (!is_moved)
+        buf_printf(error, "%s can't be moved to %s: %s\n", path.text, to, strerror(errno));
+    if (fd >= 0)
+        close(fd);
+    return is_moved ? ERR_OK : ERR_IO;
+}
+
+static enum err take(const struct config *config, const char *from, struct buf *error)
+{
+    struct meta *meta;
+    enum err err = meta_read(from, &meta, error);
+    if (err != ERR_OK)
+        return err;
+    meta_make_member(meta, config);
+    err = meta_save(meta, error);
+    meta_close(meta);
+    if (err == ERR_OK)
+        err = unused_clear_eventless(config->dir, error);
+    if (err == ERR_OK)
+        err = move(from, config->dir, "buckets", error);
+    return err == ERR_OK ? move(from, config->dir, "meta.json", error) : err;
+}

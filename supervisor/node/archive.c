@@ -1,0 +1,191 @@
+/* Stands between archived and the other processes. It knows the lag by itself, from the buckets'
+ * counters, so the lag also grows while archived is down. */
+#include "common/clock.h"
+#include "supervisor/node/internal.h"
+#include "supervisor/node/stats.h"
+
+#define NS_PER_MS 1000000U
+
+struct backlog {
+    uint64_t lag_ms, bytes;
+    bool is_current; /* each bucket that it leads has been shipped, and there is one */
+};
+
+static bool is_on(const struct node *node)
+{
+    return node->config->archive.url[0] != '\0';
+}
+
+/* 0: it hasn't told it. */
+static uint64_t stat_of(const struct node_child *child, const char *name)
+{
+    uint64_t value = 0;
+    (void)stats_find(buf_span(&child->stats.text), name, &value);
+    return value;
+}
+
+static uint32_t bucket_of_child(const struct node *node, const struct node_child *child)
+{
+    return node->supervisor.children[child->number].index;
+}
+
+static struct rec_shipped_bucket find_shipped(const struct node *node,
+                                              const struct node_child *child)
+{
+    const uint32_t bucket = bucket_of_child(node, child);
+    struct span list = buf_span(&node->archive.buckets);
+    struct rec_shipped_bucket shipped;
+    while (rec_next_shipped_bucket(&list, &shipped) == ERR_OK) {
+        if (shipped.bucket == bucket)
+            return shipped;
+    }
+    return (struct rec_shipped_bucket){.bucket = bucket, .waits = ARCHIVE_WAIT_CHECK};
+}
+
+static void replace(struct buf *kept, struct span text)
+{
+    kept->len = 0;
+    buf_append_span(kept, text);
+}
+
+void archive_on_report(struct node *node, const struct msg_archive_req *report)
+{
+    struct archive_report *kept = &node->archive;
+    replace(&kept->buckets, report->buckets);
+    replace(&kept->error, report->error);
+    replace(&kept->stats, report->stats);
+    kept->prefix = report->prefix <= ARCHIVE_PREFIX_USED ? (enum archive_prefix)report->prefix
+                                                         : ARCHIVE_PREFIX_UNKNOWN;
+    kept->are_positions_off = report->are_positions_off;
+    helper_on_report(node->helpers[HELPER_ARCHIVE]);
+    for (unsigned i = 1; i < node->supervisor.count; i++)
+        archive_on_stats(node, &node->children[i]);
+    archive_tell_note(node);
+}
+
+/* A bucket whose process is down keeps its time. */
+void archive_on_stats(struct node *node, struct node_child *child)
+{
+    if (!is_on(node) || child->stats.text.len == 0)
+        return;
+    const struct rec_shipped_bucket shipped = find_shipped(node, child);
+    if (stat_of(child, "leads") == 0)
+        child->archived_ms = 0;
+    else if (child->archived_ms == 0 || shipped.idx >= stat_of(child, "commit_idx"))
+        child->archived_ms = max_u64(child->archived_ms, child->stats.answered_ms);
+    else
+        child->archived_ms = max_u64(child->archived_ms, shipped.current_ms);
+}
+
+void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer)
+{
+    struct buf points = {0};
+    for (unsigned i = 1; i < node->supervisor.count; i++) {
+        const struct node_child *child = &node->children[i];
+        const uint64_t by_ns = stat_of(child, "backup_by_ns");
+        const struct rec_archive_point point = {
+            .bucket = bucket_of_child(node, child),
+            .term = stat_of(child, "term"),
+            .idx = child->stats.answered_id >= req_id && by_ns != 0 &&
+                           stat_of(child, "backup_idx") >= LOG_BEGUN_IDX
+                       ? stat_of(child, "backup_idx")
+                       : 0,
+            .segment = stat_of(child, "backup_segment"),
+            .offset = stat_of(child, "backup_offset"),
+            .confirmed_ms = by_ns / NS_PER_MS,
+            .erased_idx = stat_of(child, "erased_idx"),
+            .rewrites = node->supervisor.children[i].boot + stat_of(child, "rewritten_segments") +
+                        stat_of(child, "repairs")};
+        if (stat_of(child, "leads") != 0)
+            rec_pack_archive_point(&points, &point);
+    }
+    msg_pack_archive_reply(answer, &(struct msg_archive_reply){.is_waiting = node->meta->is_unborn,
+                                                               .generation = node->meta->generation,
+                                                               .format = node->meta->format,
+                                                               .points = buf_span(&points)});
+    buf_release(&points);
+}
+
+/* The bytes are estimated from the mean size of an entry. */
+static struct backlog find_backlog(const struct node *node, struct buf *buckets)
+{
+    const uint64_t now_ms = node_now_ms();
+    struct backlog backlog = {.is_current = true};
+    for (unsigned i = 1; i < node->supervisor.count; i++) {
+        const struct node_child *child = &node->children[i];
+        if (child->archived_ms == 0 || node->supervisor.children[i].released)
+            continue;
+        const struct rec_shipped_bucket shipped = find_shipped(node, child);
+        const uint64_t commit_idx = stat_of(child, "commit_idx");
+        rec_pack_shipped_bucket(buckets, &shipped);
+        backlog.is_current &= shipped.current_ms != 0;
+        if (shipped.idx >= commit_idx)
+            continue;
+        backlog.lag_ms = max_u64(backlog.lag_ms, now_ms - min_u64(now_ms, child->archived_ms));
+        backlog.bytes += (uint64_t)((double)stat_of(child, "log_bytes") / (double)commit_idx *
+                                    (double)(commit_idx - shipped.idx));
+    }
+    backlog.is_current &= buckets->len > 0;
+    return backlog;
+}
+
+bool archive_is_empty(const struct node *node)
+{
+    for (unsigned i = 1; i < node->supervisor.count; i++) {
+        const struct node_child *child = &node->children[i];
+        if (!node->supervisor.children[i].released &&
+            (stat_of(child, "events") > 0 || stat_of(child, "segments") != 1 ||
+             stat_of(child, "log_damaged") != 0))
+            return false;
+    }
+    return true;
+}
+
+void archive_pack_note(const struct node *node, struct buf *out)
+{
+    struct buf buckets = {0};
+    struct helper_state archived;
+    struct rec_archive_note note = {.is_empty = archive_is_empty(node),
+                                    .archives = is_on(node),
+                                    .are_positions_off = node->archive.are_positions_off,
+                                    .lag_ms = find_backlog(node, &buckets).lag_ms,
+                                    .error = buf_span(&node->archive.error)};
+    note.buckets = buf_span(&buckets);
+    if (is_on(node) && node->stop_ms == 0 &&
+        (!helper_state(node->helpers[HELPER_ARCHIVE], &archived) || archived.pid == 0 ||
+         archived.silent))
+        note.error = span_str("sierradb-archived doesn't run, or doesn't report: see the log");
+    if (note.is_empty || note.archives)
+        rec_pack_archive_note(out, &note);
+    buf_release(&buckets);
+}
+
+void archive_tell_note(struct node *node)
+{
+    struct node_child *netd = &node->children[0];
+    struct buf note = {0};
+    archive_pack_note(node, &note);
+    if (netd->link_up && !span_equal(buf_span(&note), buf_span(&node->archive.note))) {
+        msg_pack_node_note(link_outbox(netd->link),
+                           &(struct msg_node_note){.note = buf_span(&note)});
+        replace(&node->archive.note, buf_span(&note));
+    }
+    buf_release(&note);
+}
+
+uint64_t archive_print_stats(const struct node *node, struct buf *out)
+{
+    struct buf buckets = {0};
+    struct rec_shipped_bucket shipped;
+    unsigned diverged = 0;
+    if (!is_on(node))
+        return 0;
+    const struct backlog backlog = find_backlog(node, &buckets);
+    for (struct span list = buf_span(&buckets); rec_next_shipped_bucket(&list, &shipped) == ERR_OK;)
+        diverged += archive_state_text(shipped.state) != NULL;
+    buf_printf(out, "lag_ms %lu\npending_bytes %lu\ndiverged %u\n", backlog.lag_ms, backlog.bytes,
+               diverged);
+    buf_append_span(out, buf_span(&node->archive.stats));
+    buf_release(&buckets);
+    return backlog.is_current && diverged == 0 ? clock_wall_ms() - backlog.lag_ms : 0;
+}

@@ -1,0 +1,134 @@
+/* An empty node must not bootstrap a new store where the old one was lost. So with archive.url it
+ * is unborn: it has no meta.json and runs no bucket, until the archive proves to be empty, or
+ * another node has logs. And any node without events follows a restored one. */
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/generation.h"
+#include "common/layout.h"
+#include "supervisor/node/internal.h"
+#include "supervisor/node/stats.h"
+
+/* So long clients wait in the port's backlog for the storage's first answer. */
+#define FIRST_ANSWER_MS_MAX 3000U
+
+static bool save_meta(struct node *node);
+static void follow(struct node *node, uint64_t generation, const struct uuid *log_id);
+
+bool birth_turn(struct node *node, uint64_t now_ms)
+{
+    const struct archive_report *archive = &node->archive;
+    uint64_t peers_have_logs = 0;
+    if (!node->meta->is_unborn || node->stop_ms != 0)
+        return node->stop_ms == 0;
+    helper_on_report(node->helpers[HELPER_ARCHIVE]); /* it may wait for the storage */
+    (void)stats_find(buf_span(&node->children[0].stats.text), "peers_have_logs", &peers_have_logs);
+    if ((archive->prefix == ARCHIVE_PREFIX_EMPTY || peers_have_logs != 0) &&
+        now_ms >= node->meta_save_ms && save_meta(node)) {
+        node->meta->is_unborn = node->is_started;
+        if (node->is_started)
+            life_reload(node,
+                        peers_have_logs != 0 ? "another node has logs" : "the archive is empty");
+        return true;
+    }
+    const bool is_answered = archive->prefix != ARCHIVE_PREFIX_UNKNOWN || archive->error.len > 0;
+    if (!node->is_started && !is_answered && now_ms - node->started_ms < FIRST_ANSWER_MS_MAX)
+        return false;
+    if (!node->is_started)
+        log_warn(&node->log, "node.waiting", "reason=\"%s\"", birth_waits_for(node));
+    return true;
+}
+
+static bool save_meta(struct node *node)
+{
+    struct buf error = {0};
+    const bool is_saved = meta_save(node->meta, &error) == ERR_OK;
+    if (!is_saved) {
+        log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
+                 (char *)error.ptr);
+        node->meta_save_ms = node_now_ms() + FIRST_ANSWER_MS_MAX;
+    }
+    buf_release(&error);
+    return is_saved;
+}
+
+const char *birth_waits_for(const struct node *node)
+{
+    return node->archive.prefix == ARCHIVE_PREFIX_USED
+               ? "this node is empty, but its archive isn't. It waits for a node with data, or for "
+                 "`sierradb archive restore`. A new store needs a new archive.url"
+               : "this node is empty, and begins no new store until it can list its archive";
+}
+
+/* --- Restored nodes --- */
+
+void birth_on_peers(struct node *node)
+{
+    const struct span stats = buf_span(&node->children[0].stats.text);
+    struct generation_name name = {0};
+    struct span text;
+    struct uuid log_id;
+    uint64_t generation;
+    if (node->meta->generation != GENERATION_INITIAL || node->stop_ms != 0 ||
+        !stats_find_text(stats, "peer_generation", &text) || text.len >= sizeof name.text)
+        return;
+    memcpy(name.text, text.ptr, text.len);
+    if (!generation_parse(name.text, &generation) ||
+        !stats_find_text(stats, "peer_log_id", &text) || !uuid_parse(text, &log_id))
+        return;
+    if (node->meta->directory != 0)
+        meta_set_generation(node->meta, generation);
+    else if (archive_is_empty(node) && node->config->node.count > 1)
+        follow(node, generation, &log_id);
+}
+
+static void follow(struct node *node, uint64_t generation, const struct uuid *log_id)
+{
+    const struct layout_path dir = layout_path(node->config->dir, DATADIR_RESTORED_DIR);
+    struct buf error = {0};
+    if (mkdir(dir.text, 0700) != 0 && errno != EEXIST)
+        buf_printf(&error, "%s: %s\n", dir.text, strerror(errno));
+    else if (access(layout_path(dir.text, "meta.json").text, F_OK) == 0 ||
+             meta_create_follower(node->config, dir.text, generation, log_id, &error) == ERR_OK)
+        life_reload(node, "another node was restored");
+    if (error.len > 0)
+        log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
+                 (char *)error.ptr);
+    buf_release(&error);
+}
+
+static bool knows_all_buckets(const struct node *node)
+{
+    for (unsigned i = 1; i < node->supervisor.count; i++) {
+        if (!node->supervisor.children[i].released && node->children[i].stats.text.len == 0)
+            return false;
+    }
+    return true;
+}
+
+void birth_answer_reload(struct node *node, const struct msg_reload_req *request,
+                         struct buf *answer)
+{
+    const struct config *config = node->config;
+    if (!knows_all_buckets(node)) {
+        control_refuse(answer, ARCHIVE_STILL_STARTING);
+    } else if (!archive_is_empty(node)) {
+        control_refuse(answer, "this node has events. Only a store that has lost all its data is "
+                               "restored in place; for a second one, use `sierradb restore`");
+    } else if (node->meta->directory != 0 || node->meta->generation != GENERATION_INITIAL ||
+               (config->node.count == 1 && node->meta->listed)) {
+        control_refuse(answer,
+                       "this node has joined other nodes, which may have data: see `sierradb "
+                       "cluster status`. Only if that is lost, start all nodes of "
+                       "network.peers with empty data directories");
+    } else {
+        msg_pack_reload_reply(answer,
+                              &(struct msg_reload_reply){.node = config->node.index,
+                                                         .bucket_count = config->bucket.count,
+                                                         .partition_count = config->partition.count,
+                                                         .url = span_str(config->archive.url)});
+        if (!request->only_asks)
+            life_reload(node, "a restore is ready");
+    }
+}

@@ -1,0 +1,91 @@
+/* Adds up the nodes' notes. What is wrong with the archive is no problem of the cluster: a rolling
+ * restart that waits for "nothing is wrong" may be what repairs it. */
+#include "supervisor/operator/archive_json.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+struct summary {
+    uint64_t position; /* the lowest of the buckets'; UINT64_MAX: there is no bucket */
+    uint64_t lag_ms;
+    uint64_t state; /* the worst */
+    bool are_positions_off;
+    json_t *errors, *unshipped;
+};
+
+static struct summary begin(void)
+{
+    return (struct summary){
+        .position = UINT64_MAX, .errors = json_array(), .unshipped = json_array()};
+}
+
+static void add_node(struct summary *summary, const struct rec_archive_note *note, const char *name)
+{
+    summary->lag_ms = max_u64(summary->lag_ms, note->lag_ms);
+    summary->are_positions_off |= note->are_positions_off;
+    if (note->error.len > 0)
+        json_array_append_new(summary->errors, json_sprintf("%s%.*s", name, (int)note->error.len,
+                                                            (const char *)note->error.ptr));
+}
+
+static void add_bucket(struct summary *summary, const struct rec_shipped_bucket *bucket)
+{
+    summary->position = min_u64(summary->position, bucket->position);
+    summary->state = max_u64(summary->state, bucket->state);
+}
+
+static json_t *end(struct summary *summary)
+{
+    const char *divergence = archive_state_text(summary->state);
+    const bool has_cut = summary->position != 0 && summary->position != UINT64_MAX;
+    if (divergence != NULL)
+        json_array_append_new(summary->errors, json_string(divergence));
+    if (summary->are_positions_off)
+        json_array_append_new(summary->errors,
+                              json_string("positions are off, so it gets no consistent cut: "
+                                          "`sierradb run EPOSITION` turns them on"));
+    return json_pack("{s:o, s:I, s:b, s:b, s:o, s:o}", "position",
+                     has_cut ? json_sprintf("%" PRIu64, summary->position) : json_null(), "lag_ms",
+                     (json_int_t)summary->lag_ms, "ships", summary->position != UINT64_MAX,
+                     "diverged", divergence != NULL, "errors", summary->errors, "unshipped",
+                     summary->unshipped);
+}
+
+json_t *archive_json_of_node(const struct msg_status_reply *status)
+{
+    const struct rec_archive_note note = archive_note_of(status->note);
+    struct rec_shipped_bucket bucket;
+    if (!note.archives)
+        return NULL;
+    struct summary summary = begin();
+    add_node(&summary, &note, "");
+    for (struct span list = note.buckets; rec_next_shipped_bucket(&list, &bucket) == ERR_OK;)
+        add_bucket(&summary, &bucket);
+    return end(&summary);
+}
+
+json_t *archive_json_of_cluster(const struct msg_cluster_reply *cluster)
+{
+    struct rec_report_node node;
+    struct rec_report_replica replica;
+    uint64_t bucket_count = 0;
+    if (!archive_is_on(cluster))
+        return NULL;
+    struct summary summary = begin();
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        const struct rec_archive_note note = archive_note_of(node.note);
+        char name[32];
+        (void)snprintf(name, sizeof name, "node %" PRIu64 ": ", node.node);
+        if (node.alive)
+            add_node(&summary, &note, name);
+    }
+    for (struct span list = cluster->replicas; rec_next_report_replica(&list, &replica) == ERR_OK;)
+        bucket_count = max_u64(bucket_count, replica.bucket + 1);
+    for (uint64_t i = 0; i < bucket_count; i++) {
+        struct rec_shipped_bucket bucket = {0};
+        if (!archive_find_bucket(cluster, i, &bucket))
+            json_array_append_new(summary.unshipped, json_integer((json_int_t)i));
+        add_bucket(&summary, &bucket);
+    }
+    return end(&summary);
+}

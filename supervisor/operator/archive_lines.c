@@ -1,0 +1,47 @@
+/* The cut and the lag, and a note for all that needs an operator. */
+#include "supervisor/operator/archive_lines.h"
+
+#include <stdlib.h>
+
+#include "common/position.h"
+#include "supervisor/operator/table.h"
+#include "supervisor/operator/text.h"
+#include "supervisor/operator/time_text.h"
+
+static void print_unshipped(const json_t *buckets, unsigned columns, struct buf *out)
+{
+    struct buf list = {0};
+    for (size_t i = 0; i < json_array_size(buckets); i++)
+        buf_printf(&list, "%s%lld", i > 0 ? ", " : "",
+                   json_integer_value(json_array_get(buckets, i)));
+    if (list.len > 0)
+        text_print(out, columns,
+                   "note: archive: no node ships bucket%s %.*s. A bucket needs a leader with "
+                   "archive.url, of version 0.4.0 or newer",
+                   json_array_size(buckets) > 1 ? "s" : "", (int)list.len, (char *)list.ptr);
+    buf_release(&list);
+}
+
+void archive_lines_print(const json_t *status, unsigned columns, struct buf *out)
+{
+    const json_t *archive = json_object_get(status, "archive");
+    const json_t *errors = json_object_get(archive, "errors");
+    const char *text = json_string_value(json_object_get(archive, "position"));
+    const uint64_t position = text != NULL ? strtoull(text, NULL, 10) : 0;
+    char time[TIME_TEXT_LEN];
+    char lag[TABLE_CELL_LEN];
+    if (archive == NULL)
+        return;
+    table_duration(lag, json_integer_value(json_object_get(archive, "lag_ms")));
+    if (!json_is_true(json_object_get(archive, "ships")))
+        text_print(out, columns, "archive: this node leads no bucket");
+    else if (position >= POSITION_FLOOR)
+        text_print(out, columns, "archive: has the events up to position %s (%s); lag %s", text,
+                   time_text_print(position / POSITIONS_PER_MS, time), lag);
+    else
+        text_print(out, columns, "archive: %s; lag %s",
+                   position != 0 ? "no event has a position yet" : "no consistent cut yet", lag);
+    for (size_t i = 0; i < json_array_size(errors); i++)
+        text_print(out, columns, "note: archive: %s", json_string_value(json_array_get(errors, i)));
+    print_unshipped(json_object_get(archive, "unshipped"), columns, out);
+}

@@ -1,0 +1,8 @@
+/* The lines of `status` and `cluster status` about the archive (archive_json.h). */
+#pragma once
+
+#include <jansson.h>
+
+#include "common/buf.h"
+
+void archive_lines_print(const json_t *status, unsigned columns, struct buf *out);

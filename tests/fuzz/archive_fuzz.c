@@ -1,0 +1,93 @@
+/* All that the archive's storage and its operator supply: each input is tried as a name, a URL, a
+ * credentials file, an XML reply, and as the entries and the blocks of an object. Objects get a
+ * right tag, as anybody can make without a key. */
+#include <stdlib.h>
+
+#include "archived/object/object.h"
+#include "archived/storage/credentials.h"
+#include "archived/storage/reply.h"
+#include "common/archive_url.h"
+#include "common/assert.h"
+#include "common/generation.h"
+
+#define FRONT_BYTES (sizeof(struct object_envelope) + sizeof(struct object_head))
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
+
+static void try_text(const char *text)
+{
+    struct object_name object;
+    struct marker_name marker;
+    struct archive_url url;
+    struct span host;
+    uint64_t generation;
+    char printed[OBJECT_NAME_SIZE];
+    if (object_name_parse(text, &object)) {
+        object_name_print(&object, printed);
+        ASSERT(strcmp(printed, text) == 0);
+    }
+    if (marker_name_parse(text, &marker)) {
+        marker_name_print(&marker, printed);
+        ASSERT(strcmp(printed, text) == 0);
+    }
+    if (generation_parse(text, &generation))
+        ASSERT(strcmp(generation_name(generation).text, text) == 0);
+    if (archive_url_is_s3(text) && archive_url_parse(text, &url) == NULL)
+        ASSERT(strpbrk(text, "?#@% \r\n") == NULL);
+    if (archive_endpoint_parse(text, &host) == NULL)
+        ASSERT(strpbrk(text, "?#@% \r\n") == NULL);
+}
+
+static void on_item(void *ctx, const struct reply_item *item)
+{
+    (void)ctx;
+    ASSERT(strlen(item->key) < sizeof item->key);
+}
+
+static void try_blocks(struct span blocks)
+{
+    const struct archive_key none = {0};
+    const struct object_name name = {.last = UINT32_MAX, .size = 1U << 20};
+    struct object_reader reader = {0};
+    struct wal_record record;
+    buf_append_zeros(&reader.bytes, FRONT_BYTES);
+    buf_append_span(&reader.bytes, blocks);
+    object_seal(&reader.bytes, &none, &name, (struct object_envelope){0}, &(struct object_head){0});
+    const char *wrong = object_open(&reader, &none, 0, &name, true);
+    while (wrong == NULL)
+        wrong = object_next(&reader, &record);
+    object_reader_release(&reader);
+}
+
+/* As one run of literals. */
+static void try_entries(struct span entries)
+{
+    struct buf blocks = {0};
+    buf_append_zeros(&blocks, sizeof(struct object_block));
+    BUF_PUSH(uint8_t, &blocks, (uint8_t)(min_u64(entries.len, 15) << 4U));
+    for (size_t done = 15; done <= entries.len; done += 255)
+        BUF_PUSH(uint8_t, &blocks, (uint8_t)min_u64(entries.len - done, 255));
+    buf_append_span(&blocks, entries);
+    const struct object_block block = {.plain_len = (uint32_t)entries.len,
+                                       .packed_len = (uint32_t)(blocks.len - sizeof block)};
+    memcpy(blocks.ptr, &block, sizeof block);
+    try_blocks(buf_span(&blocks));
+    buf_release(&blocks);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    const struct span input = span_of(len > 0 ? bytes : (const uint8_t *)"", len);
+    struct credentials credentials;
+    char *text = strndup((const char *)input.ptr, len);
+    ASSERT(text != NULL);
+    try_text(text);
+    free(text);
+    if (credentials_parse(input, span_str("default"), &credentials))
+        ASSERT(strpbrk(credentials.id, "\r\n") == NULL &&
+               strpbrk(credentials.token, "\r\n") == NULL);
+    (void)reply_parse(input, &(struct reply){.on_item = on_item});
+    try_blocks(input);
+    try_entries(input);
+    return 0;
+}

@@ -1,0 +1,162 @@
+/* archive-sim [--seed S] [--seeds N] [--trace] [--plant NAME|list], for tests/sim/run --archive. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "tests/sim/archive/world.h"
+
+#define TICK_MS     1000
+#define FAULTS_MS   1500000
+#define HOUR_MS     3600000
+#define PLANT_SEEDS 600U
+
+static void disturb(struct world *world)
+{
+    struct shipper *leader = &world->shippers[world->leader];
+    struct shipper *copy = &world->shippers[REPLICAS];
+    for (uint64_t i = draw(world, 100) == 0 ? 60 : draw(world, 3) / 2; i > 0; i--)
+        log_append(world, &world->histories[0]);
+    if (world->has_deletions && draw(world, 60) == 0)
+        log_compact(world, &world->shippers[draw(world, REPLICAS)]);
+    if (draw(world, 100) == 0) { /* a failover or a restart */
+        const bool all_compact = world->has_deletions && draw(world, 2) == 0;
+        for (unsigned i = 0; i < REPLICAS && all_compact; i++)
+            log_compact(world, &world->shippers[i]);
+        leader->deposed_ms = world->now_ms + 1 + (int64_t)draw(world, 25000);
+        world->leader = (unsigned)draw(world, REPLICAS);
+        shipper_lead(world, &world->shippers[world->leader]);
+    }
+    if (world->has_losses && stored_count(world) > 0 && draw(world, 300) == 0) {
+        *stored_at(world, draw(world, stored_count(world))) =
+            *stored_at(world, stored_count(world) - 1);
+        world->objects.len -= sizeof(struct stored);
+    }
+    if (copy->history != 0 && draw(world, 2) == 0)
+        log_append(world, &world->histories[1]);
+    if (world->has_fork && copy->history == 0 && draw(world, 300) == 0) {
+        world->histories[1] = world->histories[0];
+        world->histories[1].shared_idx = world->histories[0].last;
+        copy->history = 1;
+        copy->edition = copy->told = leader->edition;
+        shipper_lead(world, copy);
+    }
+}
+
+static int64_t earlier(int64_t one, int64_t other)
+{
+    return one < other ? one : other;
+}
+
+static void run_for(struct world *world, int64_t ms)
+{
+    const int64_t end_ms = world->now_ms + ms;
+    int64_t tick_ms = world->has_faults ? world->now_ms : end_ms;
+    while (world->now_ms < end_ms && world->failure == NULL) {
+        storage_turn(world);
+        if (world->now_ms >= tick_ms) {
+            disturb(world);
+            tick_ms += TICK_MS;
+        }
+        int64_t next_ms = earlier(tick_ms, end_ms);
+        for (unsigned i = 0; i < SHIPPERS; i++) {
+            shipper_turn(world, &world->shippers[i]);
+            if (world->shippers[i].ships)
+                next_ms = earlier(next_ms, world->shippers[i].wake_ms);
+        }
+        for (size_t i = 0; i < BUF_COUNT(struct request, &world->requests); i++)
+            next_ms = earlier(next_ms, BUF_ITEMS(struct request, &world->requests)[i].at_ms);
+        world->now_ms = next_ms > world->now_ms ? next_ms : world->now_ms + 1;
+    }
+}
+
+/* Returns what went wrong, or NULL. */
+static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
+{
+    struct world *world = calloc(1, sizeof *world);
+    ASSERT(world != NULL);
+    world->random = seed * 0x9e3779b97f4a7c15U;
+    world->plant = plant;
+    world->traces = traces;
+    world->now_ms = 1;
+    world->has_faults = true;
+    world->has_fork = draw(world, 5) == 0;
+    world->has_losses = !world->has_fork && draw(world, 6) == 0;
+    world->has_deletions = draw(world, 4) > 0;
+    world->undo_ms = draw(world, 2) == 0 ? UNDO_MS : 0;
+    world->keeps_ms = draw(world, 3) == 0 ? 200000 : 0;
+    while (world->histories[0].position < 2)
+        log_append(world, &world->histories[0]);
+    shipper_lead(world, &world->shippers[0]);
+    run_for(world, FAULTS_MS);
+    world->has_faults = false;
+    for (unsigned i = 0; i < REPLICAS && world->has_deletions; i++)
+        log_compact(world, &world->shippers[i]);
+    run_for(world, HOUR_MS + (3 * UNDO_MS)); /* a listing finds losses and late objects */
+    oracle_at_rest(world);
+    const uint64_t puts = world->puts;
+    const uint64_t lists = world->lists;
+    run_for(world, HOUR_MS);
+    if (world->failure == NULL && !world->has_fork &&
+        (world->puts > puts || world->lists > lists + 1))
+        world->failure = "an idle store makes requests";
+    const char *failure = world->failure;
+    for (unsigned i = 0; i < SHIPPERS; i++) {
+        plan_release(&world->shippers[i].plan);
+        listing_release(&world->shippers[i].listing);
+    }
+    buf_release(&world->objects);
+    buf_release(&world->requests);
+    free(world);
+    return failure;
+}
+
+/* With "list", prints the names. */
+static int find_plant(const char *name)
+{
+    static const char *const names[PLANTS] = {"",        "no-rewrites", "all-own",  "no-doubt",
+                                              "no-undo", "own-erased",  "no-parts", "false-stored"};
+    const char *failure = NULL;
+    for (enum plant plant = PLANT_NONE + 1; plant < PLANTS; plant++) {
+        uint64_t seed = 0;
+        if (strcmp(name, "list") == 0)
+            printf("%s\n", names[plant]);
+        if (strcmp(name, names[plant]) != 0)
+            continue;
+        while (failure == NULL && seed < PLANT_SEEDS)
+            failure = run_seed(++seed, plant, false);
+        printf("%s: seed %" PRIu64 ": %s\n%d passed, %d failed\n", name, seed,
+               failure != NULL ? failure : "NOT FOUND", failure != NULL, failure == NULL);
+    }
+    return failure == NULL && strcmp(name, "list") != 0;
+}
+
+int main(int argc, char **argv)
+{
+    uint64_t first = 1;
+    uint64_t count = 1;
+    bool traces = false;
+    for (int i = 1; i < argc; i++) {
+        if (strcmp(argv[i], "--plant") == 0 && i + 1 < argc)
+            return find_plant(argv[i + 1]);
+        if (strcmp(argv[i], "--seed") == 0 && i + 1 < argc) {
+            first = strtoull(argv[++i], NULL, 10);
+        } else if (strcmp(argv[i], "--seeds") == 0 && i + 1 < argc) {
+            count = strtoull(argv[++i], NULL, 10);
+        } else if (strcmp(argv[i], "--trace") == 0) {
+            traces = true;
+        } else {
+            fprintf(stderr, "archive-sim: unknown option %s\n", argv[i]);
+            return 2;
+        }
+    }
+    uint64_t failed = 0;
+    for (uint64_t seed = first; seed < first + count; seed++) {
+        const char *failure = run_seed(seed, PLANT_NONE, traces);
+        if (failure != NULL)
+            printf("seed %" PRIu64 " FAILED: %s\n", seed, failure);
+        failed += failure != NULL;
+    }
+    printf("%" PRIu64 " passed, %" PRIu64 " failed\n", count - failed, failed);
+    return failed > 0;
+}

@@ -1,0 +1,163 @@
+/* What must hold for the storage, whatever the shippers believe. */
+#include "tests/sim/archive/world.h"
+
+static void check_parts(struct world *world);
+
+static void expect(struct world *world, bool holds, const char *what)
+{
+    if (!holds && world->failure == NULL)
+        world->failure = what;
+}
+
+/* The last entry of this history that the object has. */
+static uint64_t last_of(const struct world *world, const struct stored *stored, unsigned history)
+{
+    return stored->history == history
+               ? stored->object.last
+               : min_u64(stored->object.last, world->histories[1].shared_idx);
+}
+
+static void check_history(struct world *world, unsigned number)
+{
+    struct history *history = &world->histories[number];
+    bool is_stored[ENTRIES_MAX + 1] = {0};
+    bool has_content[ENTRIES_MAX + 1] = {0};
+    uint64_t latest_cut = 0;
+    for (size_t i = 0; i < stored_count(world); i++) {
+        const struct stored *stored = stored_at(world, i);
+        for (uint64_t idx = stored->object.after + 1; idx <= last_of(world, stored, number);
+             idx++) {
+            is_stored[idx] = true;
+            has_content[idx] |= log_has_content(&history->entries[idx], stored->edition);
+        }
+        latest_cut = max_u64(latest_cut, stored->object.position);
+    }
+    for (uint64_t idx = 1; idx <= history->last; idx++) {
+        const struct entry *entry = &history->entries[idx];
+        const bool may_undo =
+            entry->emptied_ms == 0 || world->now_ms < entry->emptied_ms + world->undo_ms;
+        expect(world, is_stored[idx] || !entry->was_stored, "an entry has left the archive");
+        expect(world, has_content[idx] || !entry->had_content || !may_undo || world->has_fork,
+               "content has left the archive before undo_ms");
+    }
+    expect(world, latest_cut >= history->latest_cut || world->has_fork, "the cut has gone back");
+}
+
+/* After a loss, shippers delete in favour of objects that are no longer there. */
+void oracle_on_change(struct world *world)
+{
+    for (unsigned i = 0; i < (world->has_fork ? 2U : 1U) && !world->has_losses; i++)
+        check_history(world, i);
+    check_parts(world);
+}
+
+/* The log up to the object's end is the bucket's part of its cut. */
+static void check_cut(struct world *world, const struct stored *stored)
+{
+    const struct history *history = &world->histories[stored->history];
+    const struct object_name *name = &stored->object;
+    for (uint64_t idx = 1; idx <= history->last; idx++) {
+        const uint64_t position = history->entries[idx].position;
+        expect(world, position == 0 || (position <= name->position) == (idx <= name->last),
+               "an object doesn't end at its cut");
+    }
+}
+
+static bool has_content_anywhere(const struct world *world, uint64_t idx)
+{
+    for (size_t i = 0; i < stored_count(world); i++) {
+        const struct stored *stored = stored_at(world, i);
+        if (stored->object.after < idx && idx <= stored->object.last &&
+            log_has_content(&world->histories[0].entries[idx], stored->edition))
+            return true;
+    }
+    return false;
+}
+
+/* A restore to the latest cut finds each prepare with its content, or else its parts. */
+static void check_parts(struct world *world)
+{
+    uint64_t end = 0;
+    uint64_t cut_idx = 0;
+    for (size_t i = 0; i < stored_count(world); i++) {
+        const struct object_name *name = &stored_at(world, i)->object;
+        end = max_u64(end, name->last);
+        cut_idx = max_u64(cut_idx, name->position != 0 ? name->last : 0);
+    }
+    for (uint64_t idx = 1; idx <= cut_idx && !world->has_fork && !world->has_losses; idx++)
+        expect(world,
+               world->histories[0].entries[idx].settled_by <= end ||
+                   has_content_anywhere(world, idx),
+               "a cut has an emptied prepare without its parts");
+}
+
+static void check_erasures(struct world *world, const struct stored *stored)
+{
+    for (uint64_t idx = stored->object.after + 1; idx <= stored->object.last && !world->has_fork;
+         idx++) {
+        const struct entry *entry = &world->histories[0].entries[idx];
+        expect(world,
+               entry->erased_by == 0 || entry->erased_by > world->confirmed_idx ||
+                   !log_has_content(entry, stored->edition),
+               "an erasure is confirmed while an object has its content");
+    }
+}
+
+void oracle_on_put(struct world *world, const struct stored *stored)
+{
+    struct history *history = &world->histories[stored->history];
+    for (uint64_t idx = stored->object.after + 1; idx <= stored->object.last; idx++) {
+        struct entry *entry = &history->entries[idx];
+        entry->was_stored = true;
+        /* Content that was uploaded after a compaction elsewhere may be replaced at once. */
+        entry->had_content |= entry->emptied_ms == 0;
+    }
+    history->latest_cut = max_u64(history->latest_cut, stored->object.position);
+    if (stored->object.position != 0)
+        check_cut(world, stored);
+    check_parts(world);
+    check_erasures(world, stored);
+}
+
+void oracle_on_status(struct world *world, const struct plan_status *status)
+{
+    if (status->erased_idx <= world->confirmed_idx)
+        return;
+    world->confirmed_idx = status->erased_idx;
+    for (size_t i = 0; i < stored_count(world); i++)
+        check_erasures(world, stored_at(world, i));
+}
+
+void oracle_at_rest(struct world *world)
+{
+    const struct history *history = &world->histories[0];
+    const struct shipper *leader = &world->shippers[world->leader];
+    const struct plan_status status = plan_status(&leader->plan, world->now_ms);
+    struct listing listing = {0};
+    uint64_t entries = 0;
+    oracle_on_change(world);
+    if (world->has_fork) {
+        expect(world, status.state == ARCHIVE_BLOCKED || status.idx == history->last,
+               "beside a copy, the store neither ships nor says so");
+        return;
+    }
+    for (size_t i = 0; i < stored_count(world); i++) {
+        const struct stored *stored = stored_at(world, i);
+        listing_collect(&listing, stored->name, 1, 0);
+        entries += stored->object.last - stored->object.after;
+    }
+    listing_sort(&listing);
+    uint64_t idx = 0;
+    for (uint64_t last = 0; listing_choose(&listing, idx, &last) != NULL;)
+        idx = last;
+    const struct listed *latest = listing_latest_cut(&listing, idx);
+    expect(world, status.state == ARCHIVE_SHIPS, "a store takes its own objects for foreign ones");
+    expect(world, idx == history->last && status.idx == idx, "a restore lacks entries");
+    expect(world, latest != NULL && latest->name.position == history->position,
+           "the archive hasn't reached the last cut");
+    expect(world, status.erased_idx == leader->edition.erased_idx, "an erasure isn't confirmed");
+    expect(world, entries <= 2 * history->last, "duplicates stay");
+    expect(world, listing_count(&listing) <= 30 + (history->last / 6), "small objects stay");
+    expect(world, BUF_COUNT(struct listed_marker, &listing.markers) <= 3, "markers stay");
+    listing_release(&listing);
+}

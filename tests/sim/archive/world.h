@@ -1,0 +1,134 @@
+/* A world for the archive's planner (archived/core/plan.h): one bucket's log, its replicas with a
+ * shipper each, perhaps a copy of the store that goes its own way, and a storage whose requests are
+ * slow, fail, lose their replies or take effect late. Time is virtual. */
+#pragma once
+
+#include "archived/core/plan.h"
+
+#define ENTRIES_MAX 1500U
+#define REPLICAS    3U
+#define SHIPPERS    (REPLICAS + 1) /* the last one is the copy's */
+#define INTERVAL_MS 5000
+#define DOUBT_MS    60000
+#define UNDO_MS     600000
+
+/* Each is a mistake of the planner's caller, or a wrong setting, which the oracles must find. */
+enum plant {
+    PLANT_NONE,
+    PLANT_NO_REWRITES,  /* compaction isn't told */
+    PLANT_ALL_OWN,      /* every chain is found in the log */
+    PLANT_NO_DOUBT,     /* late requests aren't waited for */
+    PLANT_NO_UNDO,      /* replaced objects go at once */
+    PLANT_OWN_ERASED,   /* the leader's compaction counts for all replicas */
+    PLANT_NO_PARTS,     /* emptied prepares aren't told */
+    PLANT_FALSE_STORED, /* a failed put counts as stored */
+    PLANTS
+};
+
+struct entry {
+    uint64_t position; /* 0: it is no transaction */
+    uint64_t size;
+    uint64_t erased_by, trimmed_by; /* entries; 0: none */
+    uint64_t settled_by;            /* of a prepare, which the next erasure then empties */
+    int64_t emptied_ms;             /* first on any replica; 0: never */
+    /* For the oracles. */
+    bool was_stored, had_content;
+};
+
+struct history {
+    struct entry entries[ENTRIES_MAX + 1]; /* by idx */
+    uint64_t last, position;
+    uint64_t shared_idx; /* with the first history */
+    uint64_t latest_cut; /* that the storage has had */
+};
+
+/* How far a replica has compacted, and so what an object that was read from it lacks. */
+struct edition {
+    uint64_t erased_idx, trimmed_idx;
+};
+
+struct stored {
+    char name[OBJECT_NAME_SIZE];
+    struct object_name object; /* zeroed for a marker */
+    unsigned history;
+    struct edition edition;
+    int64_t stored_ms;
+};
+
+struct request {
+    int64_t at_ms;
+    bool deletes;
+    struct stored stored;
+};
+
+struct shipper {
+    struct plan plan;
+    unsigned history;
+    struct edition edition, told;
+    bool ships; /* it believes that it leads */
+    int64_t round_ms, wake_ms;
+    /* The step that waits for its reply. */
+    struct step step;
+    struct reading reading;
+    struct listing listing;
+    char listed_to[OBJECT_NAME_SIZE];
+    bool fails;
+    int64_t deposed_ms; /* it stops then at the latest; 0: it hasn't been deposed */
+};
+
+struct world {
+    uint64_t random;
+    enum plant plant;
+    bool traces;
+    const char *failure;
+    int64_t now_ms;
+
+    bool has_faults, has_fork, has_deletions, has_losses;
+    uint64_t keeps_ms;
+    int64_t undo_ms;
+    struct history histories[2];
+    struct shipper shippers[SHIPPERS];
+    unsigned leader;
+
+    struct buf objects;  /* struct stored */
+    struct buf requests; /* struct request: on their way */
+    uint64_t puts, lists;
+    uint64_t confirmed_idx; /* the highest erasure that a leader has called gone */
+};
+
+static inline uint64_t draw(struct world *world, uint64_t bound)
+{
+    world->random = world->random * 6364136223846793005U + 1442695040888963407U;
+    return (world->random >> 33U) % bound;
+}
+
+static inline size_t stored_count(const struct world *world)
+{
+    return BUF_COUNT(struct stored, &world->objects);
+}
+
+static inline struct stored *stored_at(const struct world *world, size_t i)
+{
+    return &BUF_ITEMS(struct stored, &world->objects)[i];
+}
+
+/* --- log.c --- */
+void log_append(struct world *world, struct history *history);
+void log_compact(struct world *world, struct shipper *shipper);
+bool log_has_content(const struct entry *entry, struct edition edition);
+uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx);
+struct reading log_read(const struct world *world, const struct shipper *shipper,
+                        const struct step *step);
+
+/* --- shipper.c --- */
+void shipper_lead(struct world *world, struct shipper *shipper);
+void shipper_turn(struct world *world, struct shipper *shipper);
+/* Carries out the requests that are due. */
+void storage_turn(struct world *world);
+
+/* --- oracle.c --- */
+void oracle_on_change(struct world *world);
+void oracle_on_put(struct world *world, const struct stored *stored);
+void oracle_on_status(struct world *world, const struct plan_status *status);
+/* The faults have ended, and enough time has passed. */
+void oracle_at_rest(struct world *world);
