@@ -2,6 +2,7 @@
 trial.expect, trial.goal and trial.say."""
 
 import discovery  # noqa: F401
+import scenarios_archive  # noqa: F401
 import scenarios_backup  # noqa: F401
 import scenarios_catchup  # noqa: F401
 import scenarios_client  # noqa: F401

@@ -17,10 +17,10 @@ def place_programs(folder: Path, data: str, real: dict[str, str], seen: str, als
     seen: the folder as the node sees it. also: one more library to preload."""
     subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", f'-DDATA_DIR="{data}"',
                     "-o", folder / "acts.so", Path(__file__).with_suffix(".c")], check=True)
-    for program in PROGRAMS:
+    for program, path in real.items():
         script = folder / program
         script.write_text(f'#!/bin/sh\nexport ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"\n'
-                          f'LD_PRELOAD={seen}/acts.so:{also} exec {real[program]} "$@"\n')
+                          f'LD_PRELOAD={seen}/acts.so:{also} exec {path} "$@"\n')
         script.chmod(0o755)
 
 

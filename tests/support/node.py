@@ -208,6 +208,8 @@ class Node:
                 out["netd"] = pid
             elif any(arg.endswith("sierradb-webd") for arg in argv[:2]):
                 out["webd"] = pid
+            elif any(arg.endswith("sierradb-archived") for arg in argv[:2]):
+                out["archived"] = pid
             elif any(arg.endswith("sierradb-bucketd") for arg in argv[:2]) and index:
                 out[index[0]] = pid
         return out

@@ -10,6 +10,7 @@ def wrapped_build(build, directory, script, netd_script=None):
     for part in ("supervisor", "netd", "bucketd"):
         os.makedirs(os.path.join(directory, part))
     shutil.copy(os.path.join(build, "supervisor", "sierradb"), os.path.join(directory, "supervisor", "sierradb"))
+    os.symlink(os.path.join(build, "archived"), os.path.join(directory, "archived"))
     for name, content in (("bucketd", script), ("netd", netd_script)):
         path, real = (os.path.join(at, name, f"sierradb-{name}") for at in (directory, build))
         if content is None:

@@ -7,6 +7,7 @@ import random
 from collections.abc import Callable, Iterator
 
 import access
+import archiving
 import directories
 import formats
 import growth
@@ -26,7 +27,7 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "access", "rolling", "formats", "positions", "growth", "zones", "transactions",
-         "tags", "runs", "workers", "mixed"]
+         "tags", "runs", "workers", "archive", "mixed"]
 QUICK_PARTS = PARTS[:2]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
 BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
@@ -79,6 +80,8 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{BEFORE_RUNS.version}/runs", BEFORE_RUNS, runs.run, BEFORE_RUNS)
         case "workers":
             yield case(f"{BEFORE_WORKERS.version}/workers", BEFORE_WORKERS, workers.run, BEFORE_WORKERS)
+        case "archive":
+            yield from (case(f"{each.version}/archive", each, archiving.run, each, options.seed) for each in RELEASES)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:

@@ -16,6 +16,7 @@ from support.node import Node, build_dir, sanitized, wait_for
 
 SECRET = "a secret that only netd needs to know"
 PASSWORD = "a password that only netd compares"
+PROGRAMS = (*acts.PROGRAMS, "sierradb-archived")
 
 
 @pytest.fixture(scope="module")
@@ -26,13 +27,13 @@ def start_spied(tmp_path_factory: pytest.TempPathFactory,
     build, data = folder / "build", folder / "data"
     (build / "supervisor").mkdir(parents=True)
     shutil.copy(Path(build_dir()) / "supervisor" / "sierradb", build / "supervisor")
-    real = {program: f"{build_dir()}/{program.removeprefix('sierradb-')}/{program}" for program in acts.PROGRAMS}
+    real = {program: f"{build_dir()}/{program.removeprefix('sierradb-')}/{program}" for program in PROGRAMS}
     acts.place_programs(build / "supervisor", str(data), real, f"{build}/supervisor")
     nodes = []
 
-    def start(**options: object) -> Node:
+    def start(more: dict[str, object] | None = None, **options: object) -> Node:
         config = {"bucket.count": 2, "http.address": f"127.0.0.1:{next_port()}", "cluster.secret": SECRET,
-                  "network.password": PASSWORD}
+                  "network.password": PASSWORD} | (more or {})
         log_path = str(folder / f"{len(nodes)}.log")
         nodes.append(Node(data, next_port(), config, build=str(build), password=PASSWORD, log_path=log_path, **options))
         (data / "password").write_text(PASSWORD)
@@ -64,6 +65,23 @@ def test_each_process_has_only_the_rights_that_it_needs(start_spied):
             text = Path(status).read_text()
             for wanted in ("NoNewPrivs:\t1", "Seccomp:\t2", f"CapPrm:\t{0:016}", f"CapEff:\t{0:016}"):
                 assert f"\n{wanted}\n" in text, (name, status, wanted)
+    node.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_s3", [False, True])
+def test_archived_reads_the_logs_and_reaches_only_its_storage(start_spied, tmp_path, next_port, is_s3):
+    start_spied().stop()  # it has a store, so it doesn't wait for the storage
+    s3 = {"archive.url": "s3://shop", "archive.endpoint": f"http://127.0.0.1:{next_port()}"}
+    variables = ["env", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=key"]
+    node = start_spied(s3 if is_s3 else {"archive.url": tmp_path}, prefix=variables)
+    if "sandbox.partial" in node.log_text():
+        pytest.skip("this kernel has no Landlock")
+    pid = node.child("archived")
+    wait_for("its sandbox", lambda: len(os.listdir(f"/proc/{pid}/task")) > 1)  # threads come after it
+    os.kill(pid, signal.SIGUSR1)
+    done = wait_for("it has tried", lambda: acts.done(node.log_text()))
+    assert done == {"sierradb-archived": {"bucket_0", "bucket_1"} | ({"tcp", "netlink"} if is_s3 else set())}
     node.stop()
 
 

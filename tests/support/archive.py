@@ -1,0 +1,124 @@
+"""An archive as tests see it: its objects, read by docs/archive-format.md alone, and waiting until it is current."""
+
+import json
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from .marks import MARK
+from .node import Node, wait_for
+
+FRONT_BYTES, TAG_BYTES = 48 + 64, 16
+BLOCK = struct.Struct("<IIQQ")
+# All other times of the shipper follow its interval.
+QUICK = {"archive.interval_ms": 50, "segment.size_bytes": 131072, "segment.compression": False}
+
+
+class Name(NamedTuple):
+    """The numbers in the name of an object."""
+
+    after: int
+    last: int
+    after_chain: int
+    last_chain: int
+    number: int
+    level: int
+    position: int
+    erased_idx: int
+    size: int
+    key_id: int
+
+
+def name_of(path: Path | str) -> Name:
+    """Of a file or a key."""
+    return Name(*(int(field, 16) for field in Path(path).name.split("-")[: len(Name._fields)]))
+
+
+def objects(folder: Path | str, bucket: int | None = None) -> list[Path]:
+    """Of all generations, in the order of their entries. The node may be writing meanwhile."""
+    found = Path(folder).glob(f"*/{'*' if bucket is None else f'{bucket:05}'}/0*")
+    return sorted(path for path in found if path.suffix != ".part")
+
+
+def unpack_lz4(packed: bytes) -> bytes:
+    """One block."""
+    plain, at = bytearray(), 0
+
+    def length(short: int) -> int:
+        nonlocal at
+        goes_on = short == 15
+        while goes_on:
+            short, goes_on, at = short + packed[at], packed[at] == 255, at + 1
+        return short
+
+    while True:
+        token, at = packed[at], at + 1
+        count = length(token >> 4)
+        plain += packed[at : at + count]
+        at += count
+        if at == len(packed):
+            return bytes(plain)
+        back, at = int.from_bytes(packed[at : at + 2], "little"), at + 2
+        count = length(token & 15) + 4
+        plain += (plain[-back:] * (count // back + 1))[:count] if back < count else plain[-back:][:count]
+
+
+def blocks(content: bytes) -> Iterator[bytes]:
+    """The plain entries of an object that isn't encrypted."""
+    at = FRONT_BYTES
+    while at < len(content) - TAG_BYTES:
+        plain_len, packed_len, _, _ = BLOCK.unpack_from(content, at)
+        at += BLOCK.size + packed_len
+        plain = unpack_lz4(content[at - packed_len : at])
+        assert len(plain) == plain_len
+        yield plain
+
+
+def marks_of(content: bytes) -> set[int]:
+    """Those of marks.py in one object."""
+    return {int(mark) for plain in blocks(content) for mark in MARK.findall(plain)}
+
+
+def marks_in(folder: Path | str) -> set[int]:
+    """In all objects. It looks again if one is deleted meanwhile."""
+    while True:
+        try:
+            return {mark for path in objects(folder) for mark in marks_of(path.read_bytes())}
+        except FileNotFoundError:
+            continue
+
+
+def state_of(node: Node) -> dict[str, Any]:
+    """The archive in `cluster status`; empty while the node doesn't tell."""
+    said = node.cli("cluster", "status", "--json", "-d", node.dir, check=False).stdout
+    return dict(json.loads(said).get("archive", {})) if said else {}
+
+
+def wait_archived(node: Node) -> int:
+    """Until a restore would have all that is stored now. Returns the archive's cut."""
+    with node.client() as client:
+        wanted = int(wait_for("a position", lambda: isinstance(it := client.cmd("EPOSITION"), bytes | int) and it))
+    state: dict[str, Any] = {}
+
+    def is_current() -> bool:
+        state.update(state_of(node))
+        return int(state.get("position") or 0) >= wanted and state["lag_ms"] == 0
+
+    try:
+        wait_for(f"the archive has position {wanted}", is_current, every=0.05)
+    except TimeoutError as error:
+        raise TimeoutError(f"{error}: {state}\n{node.log_tail()}") from None
+    return int(state["position"])
+
+
+def gauge(node: Node, name: str) -> float:
+    """A metric without labels."""
+    lines = node.cli("metrics", "-d", node.dir).stdout.splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith(f"sierradb_{name} "))
+
+
+def deletions(node: Node) -> list[dict[str, Any]]:
+    """The erasures that `sierradb deletions` lists."""
+    rows = map(json.loads, node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines())
+    return [row for row in rows if row["command"].split()[0] != "XTRIM"]

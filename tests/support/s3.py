@@ -1,0 +1,251 @@
+"""Real S3 servers on loopback, a client for them, and a proxy that counts requests and disturbs them."""
+
+import contextlib
+import datetime
+import hashlib
+import hmac
+import html
+import http.client
+import http.server
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import threading
+import urllib.parse
+from base64 import b64encode
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+from .node import ROOT, wait_for
+from .timing import DEADLINE_S
+
+ACCESS_KEY, SECRET_KEY = "tests", "secret-of-the-tests"
+PROGRAMS = {"minio": "minio", "seaweedfs": "weed"}
+WEED_PORTS = "master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc"
+
+
+def program_of(kind: str) -> str | None:
+    """`tests/install --s3` puts both beside the builds."""
+    return shutil.which(PROGRAMS[kind], path=f"{os.environ['PATH']}:{ROOT}/build/s3/bin")
+
+
+def signed(method: str, host: str, target: str, body: bytes) -> dict[str, str]:
+    """The headers of a request whose target is encoded already."""
+    path, _, query = target.partition("?")
+    now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
+    headers = {"host": host, "x-amz-content-sha256": hashlib.sha256(body).hexdigest(), "x-amz-date": now}
+    names, scope = ";".join(headers), f"{now[:8]}/us-east-1/s3/aws4_request"
+    lines = [method, path, "&".join(sorted(query.split("&"))), *(f"{name}:{value}" for name, value in headers.items())]
+    request = "\n".join([*lines, "", names, headers["x-amz-content-sha256"]])
+    key = f"AWS4{SECRET_KEY}".encode()
+    for part in *scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}":
+        key = hmac.digest(key, part.encode(), "sha256")
+    credential = f"Credential={ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+    md5 = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
+    return headers | {"authorization": f"AWS4-HMAC-SHA256 {credential}", "content-md5": md5}
+
+
+class Reply(NamedTuple):
+    """Of a server."""
+
+    status: int
+    body: bytes
+
+
+def refusal(status: int, code: str) -> Reply:
+    """As S3 words it."""
+    return Reply(status, f"<Error><Code>{code}</Code><Message>said by the proxy</Message></Error>".encode())
+
+
+class Server:
+    """kind: a key of PROGRAMS. It makes no connection to any other address."""
+
+    def __init__(self, kind: str, folder: Path, next_port: Callable[[], int]) -> None:
+        self.kind, self.port = kind, next_port()
+        self.buckets = 0
+        (folder / "data").mkdir(parents=True)
+        self.credentials = folder / "credentials"
+        self.credentials.write_text(
+            f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n", encoding="ascii"
+        )
+        if kind == "minio":
+            words = ["server", "--quiet", "--address", f"127.0.0.1:{self.port}", "data"]
+            variables = {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY}
+            variables |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+        else:
+            words = ["server", "-s3", "-dir=data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-s3.port={self.port}"]
+            words += ["-s3.port.iceberg=0", "-volume.max=500", "-master.volumeSizeLimitMB=1024"]
+            words += ["-master.telemetry=false", *(f"-{name}={next_port()}" for name in WEED_PORTS.split())]
+            variables = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+        with (folder / "log").open("wb") as log:
+            self.process = subprocess.Popen(
+                [str(program_of(kind)), *words],
+                cwd=folder,
+                env=variables | {"HOME": str(folder), "PATH": os.environ["PATH"]},
+                stdout=log,
+                stderr=log,
+            )
+        wait_for(f"{kind} stores an object", self.is_ready, every=0.2)
+
+    def is_ready(self) -> bool:
+        """SeaweedFS answers before it has a volume."""
+        assert self.process.poll() is None, f"{self.kind} has ended"
+        with contextlib.suppress(OSError):
+            self.ask("PUT", "/first")
+            return self.ask("PUT", "/first/object", b"x" * 10000).status == http.client.OK
+        return False
+
+    def send(self, method: str, target: str, body: bytes, headers: dict[str, str]) -> Reply:
+        """As it is."""
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)) as connection:
+            connection.request(method, target, body, headers)
+            response = connection.getresponse()
+            return Reply(response.status, response.read())
+
+    def ask(self, method: str, target: str, body: bytes = b"") -> Reply:
+        """With the tests' own signature."""
+        return self.send(method, target, body, signed(method, f"127.0.0.1:{self.port}", target, body))
+
+    def ok(self, method: str, target: str, body: bytes = b"") -> bytes:
+        """The same, where it must work."""
+        reply = self.ask(method, target, body)
+        assert reply.status < http.client.MULTIPLE_CHOICES, reply
+        return reply.body
+
+    def make_bucket(self) -> str:
+        """A new one's name."""
+        self.buckets += 1
+        self.ok("PUT", f"/backups-{self.buckets}")
+        return f"backups-{self.buckets}"
+
+    def keys(self, bucket: str) -> list[str]:
+        """Of all its objects."""
+        found: list[str] = []
+        while True:
+            after = f"&start-after={urllib.parse.quote(found[-1], safe='')}" if found else ""
+            page = self.ok("GET", f"/{bucket}?list-type=2{after}").decode()
+            found += map(html.unescape, re.findall("<Key>(.*?)</Key>", page))
+            if "<IsTruncated>true" not in page:
+                return found
+
+    def config(self, bucket: str, port: int | None = None) -> dict[str, Any]:
+        """For a node. port: that of a proxy."""
+        return {
+            "archive.url": f"s3://{bucket}/shop/production",
+            "archive.endpoint": f"http://127.0.0.1:{port or self.port}",
+            "archive.credentials_file": self.credentials,
+        }
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+class Request(NamedTuple):
+    """As the proxy got it."""
+
+    method: str
+    target: str
+    body: bytes
+    headers: dict[str, str]
+
+    @property
+    def kind(self) -> str:
+        """As it is billed."""
+        return "LIST" if "?" in self.target else self.method
+
+
+Behaviour = Callable[[Request], Reply | None]
+
+
+class Proxy:
+    """`behaviour` answers each request; None breaks the connection. certificate: its file and that of its key."""
+
+    def __init__(self, server: Server, certificate: tuple[str, str] | None = None) -> None:
+        self.server, self.behaviour = server, self.forward
+        self.requests, self.sent_bytes = Counter[str](), 0
+        self.is_released = threading.Event()
+        self.listener = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.listener.proxy = self  # type: ignore[attr-defined]
+        self.port = self.listener.server_address[1]
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate)
+            self.listener.socket = context.wrap_socket(self.listener.socket, server_side=True)
+        threading.Thread(target=self.listener.serve_forever, args=(0.05,), daemon=True).start()
+
+    def forward(self, request: Request) -> Reply | None:
+        """With the signature that it has."""
+        return self.server.send(*request)
+
+    def hang(self, _: Request) -> None:
+        """Until this behaviour ends."""
+        self.is_released.wait()
+
+    def lose_reply(self, request: Request) -> None:
+        """The request takes effect."""
+        self.forward(request)
+
+    def page(self, request: Request) -> Reply | None:
+        """Listings have three keys a page."""
+        if "list-type" not in request.target:
+            return self.forward(request)
+        return self.server.ask("GET", request.target + "&max-keys=3")
+
+    @contextlib.contextmanager
+    def behaving(self, behaviour: Behaviour) -> Iterator[None]:
+        """Afterwards it forwards again."""
+        self.is_released.clear()
+        self.behaviour = behaviour  # type: ignore[assignment]
+        try:
+            yield
+        finally:
+            self.behaviour = self.forward
+            self.is_released.set()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.listener.shutdown()
+        self.listener.server_close()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    """One connection of the proxy."""
+
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def handle(self) -> None:
+        """A node may be killed at any time."""
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            super().handle()
+
+    def answer(self) -> None:
+        """Any method."""
+        proxy: Proxy = self.server.proxy  # type: ignore[attr-defined]
+        length = int(self.headers.get("Content-Length", 0))
+        request = Request(self.command, self.path, self.rfile.read(length), dict(self.headers))
+        proxy.requests[request.kind] += 1
+        proxy.sent_bytes += length
+        reply = proxy.behaviour(request) if len(request.body) == length else None
+        if reply is None:
+            self.close_connection = True
+            return
+        self.send_response(reply.status)
+        self.send_header("Content-Length", str(len(reply.body)))
+        self.end_headers()
+        self.wfile.write(reply.body)
+
+    do_GET = do_PUT = do_DELETE = answer  # noqa: N815
+
+    def log_message(self, *_: object) -> None:
+        """Nothing is printed."""

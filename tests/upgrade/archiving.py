@@ -1,0 +1,48 @@
+"""Each node gets today's version and archive.url in one restart, under load. Meanwhile the status names the buckets
+that an older node leads. In the end a restore has what the cluster has."""
+
+import os
+
+from loaded import RETRIED, SMALL, trial_of
+from nodes import BUCKETS, ClusterNode, leaders_of, wait_for
+from released import Release
+from support.archive import wait_archived
+from support.node import Node
+from support.report import Result
+from trial import scan
+from workload import ACTIVE
+
+
+def names_the_unshipped(node: ClusterNode, upgraded: int) -> bool:
+    """The nodes up to this index ship."""
+    report = node.report() or {}
+    if "archive" not in report or len(leaders := leaders_of(report)) < BUCKETS:
+        return False
+    wanted = [bucket for bucket, leader in leaders.items() if leader > upgraded]
+    said = node.cli("cluster", "status", "-d", node.dir, check=False).stdout
+    return report["archive"]["unshipped"] == wanted and ("no node ships bucket" in said) == bool(wanted)
+
+
+def run(release: Release, seed: int, build: str, port: int, result: Result) -> None:
+    """The oldest release has no positions until a client asks for one."""
+    with trial_of(port, seed, result, config=SMALL, build=release.build()) as trial:
+        nodes, url = trial.begin().cluster.nodes, os.path.join(trial.base, "archive")
+        for node in nodes:
+            trial.fault(f"node {node.index} is upgraded")
+            node.stop()
+            node.build = build
+            node.config |= {"archive.url": url, "archive.interval_ms": 200}
+            node.start()
+            trial.cluster.wait_settled()
+            wait_for("the status names them", lambda last=node.index: names_the_unshipped(nodes[0], last), every=0.1)
+            trial.wait_progress(f"after node {node.index}")
+        trial.healed()
+        trial.finish()
+        result.expect(set(trial.refusals()) <= RETRIED, f"clients were told {trial.refusals()}")
+        wait_archived(trial.cluster.start().nodes[0])
+        stored = scan(nodes[0], range(ACTIVE))
+        trial.cluster.stop()
+        with Node(os.path.join(trial.base, "restored"), nodes[0].port, build=build, wait=None) as restored:
+            restored.host = "127.0.0.1"  # type: ignore[attr-defined]
+            restored.cli("restore", url, "-d", restored.dir)
+            result.expect(scan(restored.start(), range(ACTIVE)) == stored, "the restore has the cluster's events")

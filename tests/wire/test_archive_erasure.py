@@ -1,0 +1,173 @@
+"""Erasure and retention reach the archive, and `gone` is never said too early."""
+
+import json
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.archive import deletions, marks_in, objects, wait_archived
+from support.marks import Marks, on_disk
+from support.node import Node, wait_for
+from support.ordered import read_all
+from test_archive import archiving
+from test_cluster import Cluster
+from test_order_backup import restore, spread
+
+pytestmark = pytest.mark.slow
+Start = Callable[..., Node]
+ERASING = {"deletion.streams": "*", "deletion.within_ms": 200}
+STREAMS = [f"person-{number}" for number in range(8)]
+HOUR_MS = 3600000
+
+
+def wait_gone(node: Node, url: Path, erased: set[int]) -> None:
+    """Whenever it says `gone`, no object may have a mark."""
+    wait_for("gone", lambda: {row["on_disk"] for row in deletions(node)} == {"gone"}, every=0.05)
+    assert not marks_in(url) & erased
+
+
+def wait_reason(node: Node, text: str) -> None:
+    def is_the_reason() -> bool:
+        rows = deletions(node)
+        assert all(row["on_disk"] == "waits" for row in rows)
+        return bool(rows) and all(row["waits_for"] == [] and text in row["archive"] for row in rows)
+
+    wait_for(f"the deletions wait for {text}", is_the_reason, every=0.05)
+
+
+def marked(start: Start, url: Path, **more: Any) -> tuple[Node, Marks]:
+    node, marks = start(archiving(url, **more) | ERASING), Marks(STREAMS, 2000)
+    with node.client() as client:
+        marks.store(client)
+    wait_archived(node)
+    assert marks_in(url) == marks.kept()
+    return node, marks
+
+
+def test_erased_payloads_tags_and_prepares_leave_the_archive(start: Start, tmp_path: Path) -> None:
+    node, marks = marked(start, tmp_path, undo_ms=0)
+    with node.client() as client:
+        client.ok("EAPPEND", "tagged", "E", "TAGS", "<mark 9000>")
+        parts = [("XADD", f"part-{n}", "*", "event_name", "E", "payload", f"<mark {9001 + n}>") for n in range(8)]
+        client.pipeline([("MULTI",), *parts, ("EXEC",)])
+        wait_archived(node)
+        others = set(range(9000, 9009))
+        assert marks_in(tmp_path) > others
+        marks.erase(client, range(0, 2000, 97))
+        client.ok("XDEL", "tagged", "0-1")
+        for number in range(8):
+            client.ok("DEL", f"part-{number}")
+        wait_gone(node, tmp_path, marks.erased | others)
+        stored = read_all(client)
+    assert marks_in(tmp_path) == marks.kept()
+    wait_archived(node)
+    assert node.cli("verify", str(tmp_path)).returncode == 0
+    restored = restore(start, tmp_path)[0]
+    assert on_disk(restored.dir) == marks.kept()
+    with restored.start().client() as client:
+        assert marks.shown(client) == marks.kept() and read_all(client) == stored
+
+
+def test_until_undoes_a_mistaken_deletion(start: Start, tmp_path: Path) -> None:
+    node, marks = marked(start, tmp_path, undo_ms=HOUR_MS)
+    before = wait_archived(node)
+    with node.client() as client:
+        client.ok("DEL", STREAMS[0])
+    lost = set(range(0, 2000, len(STREAMS)))
+    wait_reason(node, "archive.undo_ms")
+    assert not on_disk(node.dir) & lost
+    assert "waits: archive" in node.cli("deletions", "-d", node.dir).stdout
+    wait_archived(node)
+    with restore(start, tmp_path, "--until", before)[0].start() as undone, undone.client() as client:
+        assert marks.shown(client) == marks.kept()
+    with restore(start, tmp_path)[0].start() as latest, latest.client() as client:
+        assert client.ok("XLEN", STREAMS[0]) == 0
+    node.stop()
+    node.config["archive.undo_ms"] = 0
+    wait_gone(node.start(), tmp_path, lost)
+
+
+def test_the_storage_s_own_retention_counts(start: Start, tmp_path: Path) -> None:
+    node, marks = marked(start, tmp_path, undo_ms=0, storage_keeps_ms=HOUR_MS)
+    with node.client() as client:
+        marks.erase(client, [5])
+    wait_reason(node, "archive.storage_keeps_ms")
+    assert marks_in(tmp_path) == marks.kept()
+    node.stop()
+    age(tmp_path)
+    wait_gone(node.start(), tmp_path, marks.erased)
+
+
+def age(folder: Path) -> None:
+    then = time.time() - 2 * HOUR_MS / 1000
+    for path in folder.rglob("*"):
+        os.utime(path, (then, then))
+
+
+def test_an_old_generation_keeps_an_erasure_open(start: Start, tmp_path: Path) -> None:
+    first, marks = marked(start, tmp_path, undo_ms=0)
+    first.stop()
+    node = restore(start, tmp_path, config=first.config)[0].start()
+    wait_archived(node)
+    with node.client() as client:
+        marks.erase(client, [5])
+    wait_reason(node, "another generation")
+    age(tmp_path / "initial")
+    assert json.loads(node.cli("archive", "remove", "initial", "--json", "-d", node.dir).stdout)["objects"] > 0
+    wait_gone(node, tmp_path, marks.erased)
+
+
+def test_retention_shrinks_the_archive(start: Start, tmp_path: Path) -> None:
+    url, fresh = tmp_path / "archive", tmp_path / "fresh"
+    node = start(archiving(url, undo_ms=0) | ERASING)
+    with node.client() as client:
+        for _ in range(100):
+            client.pipeline(("EAPPEND", *event, "PAYLOAD", os.urandom(2000)) for event in spread(50))
+        wait_archived(node)
+        full = size_of(url)
+        for number in range(50):
+            client.ok("XTRIM", f"order-{number}", "MAXLEN", 10)
+        kept = client.ok("XRANGE", "order-7", "-", "+")
+    wait_for("a smaller archive", lambda: size_of(url) < full / 6, every=0.1)
+    wait_archived(node)
+    node.stop()
+    node.config["archive.url"] = fresh
+    wait_archived(node.start())
+    assert size_of(url) <= 1.5 * size_of(fresh)
+    with restore(start, url)[0].start() as restored, restored.client() as client:
+        assert client.ok("XRANGE", "order-7", "-", "+") == kept
+
+
+def size_of(url: Path) -> int:
+    while True:
+        try:
+            return sum(path.stat().st_size for path in objects(url))
+        except FileNotFoundError:
+            continue
+
+
+def test_an_erasure_outlasts_a_failover_and_waits_for_a_node(tmp_path: Path, next_port: Callable[[], int]) -> None:
+    url, ports, marks = tmp_path / "archive", [next_port() for _ in range(6)], Marks(STREAMS, 2000)
+    cluster = Cluster(str(tmp_path), ports[:3], ports[3:])
+    for node in cluster.nodes:
+        node.config = archiving(url, undo_ms=0) | ERASING
+    try:
+        cluster.start()
+        away = cluster.nodes[cluster.leaders(0)[0]]
+        here = next(node for node in cluster.nodes if node is not away)
+        with here.client() as client:
+            marks.store(client)
+            wait_archived(here)
+            away.kill()
+            marks.erase(client, range(0, 2000, 97))
+        wait_for("compaction", lambda: not on_disk(here.dir) & marks.erased, every=0.1)
+        wait_archived(here)
+        assert all(row["on_disk"] == "waits" and "archive" in row for row in deletions(here))
+        away.start()
+        wait_gone(here, url, marks.erased)
+        assert marks_in(url) == marks.kept()
+    finally:
+        cluster.close()

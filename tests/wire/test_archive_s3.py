@@ -1,0 +1,201 @@
+"""The archive on real S3 servers, behind a proxy that counts and disturbs."""
+
+import queue
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support import s3
+from support.archive import QUICK, gauge, marks_of, name_of, state_of, wait_archived
+from support.certificate import Certificate
+from support.marks import Marks
+from support.node import Node, process_peak, sanitized, wait_for
+from support.ordered import append
+from support.s3 import Proxy, Reply, Request, Server, refusal
+from test_archive import KEY, events_of, fill
+from test_archive_erasure import ERASING, STREAMS, wait_reason
+from test_order_backup import CONFIG, load, refused, spread
+
+pytestmark = pytest.mark.slow
+Start = Callable[..., Node]
+
+
+@pytest.fixture(scope="module", params=list(s3.PROGRAMS))
+def server(request: Any, tmp_path_factory: pytest.TempPathFactory, next_port: Callable[[], int]) -> Iterator[Server]:
+    if not s3.program_of(request.param):
+        pytest.skip(f"{s3.PROGRAMS[request.param]} isn't installed: see tests/install")
+    with Server(request.param, tmp_path_factory.mktemp("s3"), next_port) as made:
+        yield made
+
+
+@pytest.fixture
+def proxy(server: Server) -> Iterator[Proxy]:
+    with Proxy(server) as made:
+        yield made
+
+
+@pytest.fixture
+def config(server: Server, proxy: Proxy) -> dict[str, Any]:
+    return QUICK | server.config(server.make_bucket(), proxy.port)
+
+
+def bucket_of(config: dict[str, Any]) -> str:
+    return config["archive.url"].split("/")[2]
+
+
+def restored(start: Start, config: dict[str, Any]) -> list[Any]:
+    reach = {key: value for key, value in config.items() if key != "archive.url"}
+    return events_of(start, config["archive.url"], config=CONFIG | reach)
+
+
+def wait_error(node: Node, text: str) -> None:
+    wait_for(f"the status names {text}", lambda: text in str(state_of(node).get("errors")), every=0.05)
+
+
+def test_a_restore_by_pages_of_three_keys(start: Start, proxy: Proxy, config: dict[str, Any], tmp_path: Path) -> None:
+    config["archive.key_file"] = tmp_path / "key"
+    config["archive.key_file"].write_text(KEY)
+    with proxy.behaving(proxy.page):
+        node = start(config)
+        stored = fill(node, 5, 100)
+        node.stop()
+        stored += fill(node.start(), 1, 100)
+        node.kill()
+        assert proxy.requests["GET"] == 0
+        assert "All is well" in node.cli("verify", config["archive.url"]).stdout
+        assert restored(start, config) == stored
+
+
+def test_appends_go_on_whatever_the_storage_does(start: Start, proxy: Proxy, config: dict[str, Any]) -> None:
+    late: queue.Queue[Request] = queue.Queue()
+
+    def delay(request: Request) -> Reply | None:
+        return late.put(request) if request.method == "PUT" else proxy.forward(request)
+
+    troubles = [
+        (lambda _: None, "127.0.0.1"),
+        (lambda _: refusal(503, "SlowDown"), "503 SlowDown"),
+        (lambda _: refusal(403, "AccessDenied"), "403 AccessDenied: said by the proxy; check the credentials"),
+        (lambda _: refusal(301, "PermanentRedirect"), "check archive.endpoint and archive.region"),
+        (lambda _: Reply(500, b"<html>\x1b[2J\xff"), " 500 "),
+        (proxy.lose_reply, "127.0.0.1"),
+        (delay, "127.0.0.1"),
+        (proxy.hang, None),
+    ]
+    node = start(config)
+    with load(node, 0.005, 1000) as stored:
+        for behaviour, named in troubles:
+            wait_for("no error", lambda: (state := state_of(node))["errors"] == [] and state["lag_ms"] < 500, every=0.1)
+            with proxy.behaving(behaviour):
+                count = len(stored)
+                wait_for("the alert's metric", lambda: gauge(node, "archive_lag_seconds") > 1, every=0.1)
+                if named:
+                    wait_error(node, named)
+                assert len(stored) > count
+                assert "nothing is wrong" in node.cli("cluster", "status", "-d", node.dir).stdout
+        while not late.empty():
+            proxy.forward(late.get())
+    wait_archived(node)
+    assert sanitized() or process_peak(node.child("archived")) <= 128 << 20
+    assert "archive.failed" in node.log_text() and "process=archived how" not in node.log_text()
+    node.kill()
+    assert "All is well" in node.cli("verify", config["archive.url"]).stdout
+    assert restored(start, config) == stored
+
+
+def test_a_storage_that_hangs_delays_no_stop(start: Start, proxy: Proxy, config: dict[str, Any]) -> None:
+    node = start(config)
+    stored = fill(node, 1, 10)
+    with proxy.behaving(proxy.hang):
+        for _ in range(2):
+            with node.client() as client:
+                stored += append(client, spread(10))
+            node.stop()
+            node.start()
+    wait_archived(node)
+    assert restored(start, config) == sorted(stored)
+
+
+def test_new_credentials_need_no_restart(start: Start, server: Server, config: dict[str, Any], tmp_path: Path) -> None:
+    path = config["archive.credentials_file"] = tmp_path / "credentials"
+    right = server.credentials.read_text()
+    path.write_text(right)
+    node = start(config)
+    stored = fill(node, 1, 10)
+    pid = node.child("archived")
+    path.write_text(right.replace(s3.SECRET_KEY, "expired"))
+    with node.client() as client:
+        wait_for("a refusal", lambda: stored.extend(append(client, spread(4))) or state_of(node)["errors"], every=0.05)
+    wait_error(node, "SignatureDoesNotMatch")
+    (tmp_path / "new").write_bytes(b"\xef\xbb\xbf# renewed\r\n" + right.replace("\n", "\r\n").encode())
+    (tmp_path / "new").rename(path)
+    wait_archived(node)
+    assert node.child("archived") == pid and s3.SECRET_KEY not in node.log_text()
+    assert restored(start, config) == sorted(stored)
+
+
+def test_credentials_from_variables_reach_only_archived(start: Start, config: dict[str, Any]) -> None:
+    del config["archive.credentials_file"]
+    variables = ["env", f"AWS_ACCESS_KEY_ID={s3.ACCESS_KEY}", f"AWS_SECRET_ACCESS_KEY={s3.SECRET_KEY}"]
+    node = start(config, prefix=variables)
+    fill(node, 1, 10)
+    having = {name for name, pid in node.children().items() if b"AWS_" in Path(f"/proc/{pid}/environ").read_bytes()}
+    assert having == {"archived"}
+    assert "needs credentials" in node.cli("verify", config["archive.url"], check=False).stderr
+    subprocess.run([*variables, node.binary, "verify", config["archive.url"]], env=node.environment(), check=True)
+
+
+def test_certificates_are_verified(start: Start, server: Server, config: dict[str, Any], tmp_path: Path) -> None:
+    certificate = Certificate(tmp_path / "tls")
+    with Proxy(server, (str(certificate.cert), str(certificate.key))) as proxy:
+        config["archive.endpoint"] = f"https://localhost:{proxy.port}"
+        node = start(config, wait=False)
+        wait_for("the log", lambda: "see archive.ca_file" in node.log_text())
+        assert not proxy.requests
+        node.stop()
+        config["archive.ca_file"] = node.config["archive.ca_file"] = certificate.cert
+        stored = fill(node.start(), 1, 10)
+        assert restored(start, config) == stored
+
+
+def test_a_missing_bucket_is_named(start: Start, config: dict[str, Any], tmp_path: Path) -> None:
+    node = start(config | {"archive.url": "s3://missing/shop"}, wait=False)
+    wait_for("the log", lambda: "create the bucket first" in node.log_text())
+    assert "create the bucket first" in refused(node, tmp_path, "s3://missing/shop")[1]
+    assert "has no archive" in refused(node, tmp_path, config["archive.url"])[1]
+
+
+def test_a_damaged_object_is_named(start: Start, server: Server, config: dict[str, Any], tmp_path: Path) -> None:
+    node = start(config)
+    fill(node, 2, 100)
+    node.stop()
+    key = next(key for key in server.keys(bucket_of(config)) if name_of(key).size > 1000)
+    target = f"/{bucket_of(config)}/{key}"
+    server.ok("PUT", target, server.ok("GET", target)[:-1])
+    assert Path(key).name in refused(node, tmp_path, config["archive.url"])[1]
+    server.ok("DELETE", target)
+    assert "no object has the entries" in refused(node, tmp_path, config["archive.url"])[1]
+
+
+@pytest.mark.parametrize("keeps_versions", [False, True])
+def test_erasure(start: Start, server: Server, config: dict[str, Any], keeps_versions: bool) -> None:
+    bucket, marks = bucket_of(config), Marks(STREAMS, 500)
+    if keeps_versions:
+        enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+        server.ok("PUT", f"/{bucket}?versioning=", enabled)
+    node = start(config | ERASING | {"archive.undo_ms": 0})
+    with node.client() as client:
+        marks.store(client)
+        wait_archived(node)
+        marks.erase(client, range(0, 500, 41))
+    if keeps_versions:
+        wait_reason(node, "set archive.storage_keeps_ms")
+        node.stop()
+        node.config["archive.storage_keeps_ms"] = 1000
+        node.start()
+    wait_for("gone", lambda: "waits" not in node.cli("deletions", "-d", node.dir).stdout, every=0.1)
+    node.stop()
+    keys = [key for key in server.keys(bucket) if "clean" not in key]
+    assert {mark for key in keys for mark in marks_of(server.ok("GET", f"/{bucket}/{key}"))} == marks.kept()
