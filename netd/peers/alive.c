@@ -20,9 +20,11 @@ void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *he
     node->listed = hello->listed;
     node->directory = hello->directory;
     struct peer_settings theirs = peer_settings_of(hello);
-    if (peer_settings_are_restored(&peers->own.settings, &theirs)) {
-        peers->restored = theirs;
+    if (!peer_settings_have_generation(&peers->own.settings) &&
+        peer_settings_have_generation(&theirs)) {
+        peers->model = theirs;
         peers->own.settings.generation = theirs.generation;
+        peers->own.settings.log_id = theirs.log_id;
     }
     node->knows = theirs.knows;
     peers_take_format(node, theirs.format, 0);

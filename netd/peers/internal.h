@@ -94,7 +94,7 @@ struct peers {
     uint64_t users, rules, faults, overloads, clock;
     struct endpoints endpoints;
     struct buf buckets, silences, note;
-    struct peer_settings restored; /* of a node with a generation, if this one began without */
+    struct peer_settings model; /* of a node whose generation this one has taken, or might */
     struct node_set neighbours, detoured; /* as of the last tick */
     uint64_t format_heard;
 };

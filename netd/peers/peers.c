@@ -6,6 +6,7 @@
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/data_format.h"
+#include "common/generation.h"
 #include "netd/peers/internal.h"
 
 /* Without a session, hellos go out so often. */
@@ -75,9 +76,10 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
         .roster = config->roster != NULL ? config->roster : &none,
         .ticked_ms = netd_env_ms(env),
     };
-    peers->own.settings.generation = config->generation;
-    peers->own.settings.log_id = config->log_id;
-    peers->own.settings.has_joined = config->directory != 0;
+    if (config->generation != GENERATION_NONE) {
+        peers->own.settings.generation = config->generation;
+        peers->own.settings.log_id = config->log_id;
+    }
     peers->hello_key = peer_hello_key_new(&peers->own);
     peers->nodes = calloc(NODE_COUNT_MAX, sizeof *peers->nodes); /* untouched pages cost nothing */
     ASSERT(peers->nodes != NULL);

@@ -55,8 +55,8 @@ struct peers_config {
      * borrowed. */
     const struct config *config;
     const struct log *log;
-    uint64_t generation;
-    struct uuid log_id;     /* both as in peer_hello */
+    uint64_t generation;    /* GENERATION_NONE: it takes that of its cluster */
+    struct uuid log_id;     /* as in peer_hello */
     struct uuid cluster_id; /* the same on all nodes: uuid_of_cluster(cluster.name) */
     uint64_t boot;          /* of this netd: grows with each start */
     uint64_t age_ms;        /* when this node started, ms since the epoch: smaller is older */
@@ -147,7 +147,7 @@ void peers_set_gossip(struct peers *peers, enum node_health health, uint64_t loa
 void peers_set_silences(struct peers *peers, struct span silences);
 void peers_set_note(struct peers *peers, struct span note);
 /* What an empty node must know of the others, as lines of stats_reply: "peers_have_logs", and of a
- * restored store that this node hasn't got, "peer_generation" and "peer_log_id". */
+ * generation that this node has taken or might take, "peer_generation" and "peer_log_id". */
 void peers_print_others_data(const struct peers *peers, struct buf *out);
 /* The list has changed: new nodes are dialled, and all get it. Sessions with machines that have
  * lost their index end, with on_node. */

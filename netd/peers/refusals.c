@@ -34,7 +34,7 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
     struct peer_settings theirs = peer_settings_of(hello);
     struct buf text = {0};
     if (peer_settings_are_restored(own, &theirs))
-        node->peers->restored = theirs;
+        node->peers->model = theirs;
     peer_settings_explain(own, &theirs, node->node, hello->version, &text);
     keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
 }
@@ -49,11 +49,11 @@ void peers_print_others_data(const struct peers *peers, struct buf *out)
             have_logs |= node->buckets[k].last_idx >= LOG_BEGUN_IDX;
     }
     buf_printf(out, "peers_have_logs %d\n", have_logs);
-    if (peers->restored.generation == GENERATION_INITIAL)
+    if (!peer_settings_have_generation(&peers->model))
         return;
-    uuid_format(&peers->restored.log_id, id);
+    uuid_format(&peers->model.log_id, id);
     buf_printf(out, "peer_generation %s\npeer_log_id %.*s\n",
-               generation_name(peers->restored.generation).text, (int)sizeof id, id);
+               generation_name(peers->model.generation).text, (int)sizeof id, id);
 }
 
 void peers_take_rival(struct peer_node *node, const char *ip)

@@ -28,19 +28,18 @@ struct peer_settings peer_settings_of(const struct msg_peer_hello *hello)
                                   .knows = max_u64(hello->knows, DATA_FORMAT_FIRST),
                                   .format = max_u64(hello->format, DATA_FORMAT_FIRST),
                                   .generation = hello->generation,
-                                  .log_id = hello->log_id,
-                                  .has_joined = hello->directory != 0};
+                                  .log_id = hello->log_id};
 }
 
-static bool takes_any_generation(const struct peer_settings *settings)
+bool peer_settings_have_generation(const struct peer_settings *settings)
 {
-    return settings->generation == GENERATION_INITIAL &&
-           (settings->has_joined || uuid_equal(&settings->log_id, &(struct uuid){0}));
+    return !uuid_equal(&settings->log_id, &(struct uuid){0});
 }
 
 static bool are_of_one_store(const struct peer_settings *a, const struct peer_settings *b)
 {
-    return a->generation == b->generation || takes_any_generation(a) || takes_any_generation(b);
+    return a->generation == b->generation || !peer_settings_have_generation(a) ||
+           !peer_settings_have_generation(b);
 }
 
 static bool fit(const struct peer_settings *a, const struct peer_settings *b)
@@ -82,8 +81,7 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
     if (fit(own, theirs) && !are_of_one_store(own, theirs)) {
         buf_printf(to,
                    "this node has the generation %s, and node %u has %s: one of them was restored. "
-                   "A node without events follows it by itself; give any other an empty data "
-                   "directory",
+                   "Unless the other one follows it by itself, give that an empty data directory",
                    generation_name(own->generation).text, node,
                    generation_name(theirs->generation).text);
         return;

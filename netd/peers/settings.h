@@ -12,16 +12,16 @@ struct peer_settings {
     /* common/data_format.h: the newest that its program knows, and the one of its data directory.
      * Who doesn't know the other's format has no session with it. */
     uint64_t knows, format;
-    /* Of its store (common/generation.h). A node that has joined takes its cluster's. Any other one
-     * has no session with a restored node, until its supervisor has given up its empty logs. */
+    /* Of its store (common/generation.h). Nodes of two generations have no session. One that has
+     * just joined, or joined under an older program, has none yet and takes the first it meets. */
     uint64_t generation;
-    struct uuid log_id; /* zero: its program tells no generation */
-    bool has_joined;
+    struct uuid log_id; /* zero: it has no generation */
 };
 
 struct peer_settings peer_settings_own(const struct config *config, bool has_data, uint64_t format);
 struct peer_settings peer_settings_of(const struct msg_peer_hello *hello);
 bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b);
+bool peer_settings_have_generation(const struct peer_settings *settings);
 /* They are of a restored store, and this node would fit into it. */
 bool peer_settings_are_restored(const struct peer_settings *own,
                                 const struct peer_settings *theirs);

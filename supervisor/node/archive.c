@@ -5,6 +5,8 @@
 #include "supervisor/node/stats.h"
 
 #define NS_PER_MS 1000000U
+/* A node that has joined learns its generation by then, unless its cluster was never restored. */
+#define GENERATION_MS_MAX 10000U
 
 struct backlog {
     uint64_t lag_ms, bytes;
@@ -80,7 +82,9 @@ void archive_on_stats(struct node *node, struct node_child *child)
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer)
 {
     struct buf points = {0};
-    for (unsigned i = 1; i < node->supervisor.count; i++) {
+    const bool may_ship =
+        meta_has_generation(node->meta) || node_now_ms() - node->started_ms >= GENERATION_MS_MAX;
+    for (unsigned i = 1; i < node->supervisor.count && may_ship; i++) {
         const struct node_child *child = &node->children[i];
         const uint64_t by_ns = stat_of(child, "backup_by_ns");
         const struct rec_archive_point point = {

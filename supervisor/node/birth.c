@@ -77,9 +77,9 @@ void birth_on_peers(struct node *node)
     if (!generation_parse(name.text, &generation) ||
         !stats_find_text(stats, "peer_log_id", &text) || !uuid_parse(text, &log_id))
         return;
-    if (node->meta->directory != 0)
+    if (!meta_has_generation(node->meta))
         meta_set_generation(node->meta, generation);
-    else if (archive_is_empty(node) && node->config->node.count > 1)
+    else if (node->meta->directory == 0 && archive_is_empty(node) && node->config->node.count > 1)
         follow(node, generation, &log_id);
 }
 

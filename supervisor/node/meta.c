@@ -224,6 +224,11 @@ void meta_raise_format(struct meta *meta, uint64_t format)
     meta->unsaved = true;
 }
 
+bool meta_has_generation(const struct meta *meta)
+{
+    return meta->directory == 0 || json_object_get(meta->json, "generation") != NULL;
+}
+
 void meta_set_generation(struct meta *meta, uint64_t generation)
 {
     json_object_set_new(meta->json, "generation", json_string(generation_name(generation).text));

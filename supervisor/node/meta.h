@@ -50,6 +50,8 @@ void meta_drop_log(struct meta *meta, uint32_t bucket);
 void meta_on_roster(struct meta *meta);
 /* Something of this format (common/data_format.h) is to be stored, after the next meta_save. */
 void meta_raise_format(struct meta *meta, uint64_t format);
+/* False: the node has joined, and hasn't learned its cluster's yet. */
+bool meta_has_generation(const struct meta *meta);
 void meta_set_generation(struct meta *meta, uint64_t generation);
 /* Makes the file of a restored single node that of the node which the configuration describes. In a
  * cluster it gets a list of nodes, so that no bucket begins a new log. */

@@ -12,6 +12,7 @@
 
 #include "common/assert.h"
 #include "common/clock.h"
+#include "common/generation.h"
 #include "common/operator_key.h"
 #include "common/placement.h"
 #include "common/resources.h"
@@ -323,7 +324,9 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         .listed = netd ? meta->roster.count > 0 : meta->listed,
         .sharers = node->sharers,
         .directory = meta->directory,
-        .generation = netd ? meta->generation : 0,
+        .generation = !netd                       ? 0
+                      : meta_has_generation(meta) ? meta->generation
+                                                  : GENERATION_NONE,
         .config_fd = netd ? netd_config_fd(node) : node->open_config_fd,
     };
     if (netd) {

@@ -10,7 +10,7 @@ import time
 import bank_load
 from bank_checker import DEBITED, Checker, Event, History, Restored
 from bank_load import GROUP, BankLoad, holds, scan
-from nodes import BUCKETS, Cluster, ClusterNode, wait_for
+from nodes import BUCKETS, Cluster, ClusterNode, replicas_of, wait_for
 from ordered_load import RESTLESS, kill
 from scenario import busiest, led_by, scenario
 from scenarios_grow import command, join, wait_placed
@@ -244,3 +244,26 @@ def archive_lost(trial: Trial) -> None:
 def archive_lost_five(trial: Trial) -> None:
     """The same with five nodes"""
     run_lost(trial)
+
+
+@scenario(prepare=archiving, config={"archive.interval_ms": 200}, **LIGHT)
+def archive_old_node(trial: Trial) -> None:
+    """A node that had joined the lost cluster returns with its data: the restored one refuses it until it is empty"""
+    cluster, first = trial.cluster, trial.cluster.nodes[0]
+    trial.healed()
+    trial.finish()
+    old = join(cluster.start(), 3)
+    wait_placed(cluster, *range(4))
+    wait_archived(first)
+    old.kill()
+    start_empty(cluster.nodes[:3])
+    first.cli("archive", "restore", "-d", first.dir)
+    wait_placed(cluster, *range(3))
+    old.start()
+    wait_for("the refusal", lambda: "one of them was restored" in old.log_text(), every=0.1)
+    trial.expect(all(replica["node"] != old.index for replica in replicas_of(first.report())), "it has a replica")
+    start_empty([old])
+    wait_placed(cluster, *range(4))
+    wait_archived(old)
+    own = [json.loads(line)["own"] for line in old.cli("archive", "--json", "-d", old.dir).stdout.splitlines()]
+    trial.expect(own == [False, True], f"it hasn't taken the restored generation: {own}")

@@ -64,7 +64,7 @@ START_TEST(an_old_program_is_told_what_to_do)
 }
 END_TEST
 
-/* A node that has joined, or has no logs yet, takes the generation of the others. */
+/* Only a node that tells no generation fits both. */
 START_TEST(a_restored_store_is_another_one)
 {
     struct peer_settings old = usual;
@@ -75,8 +75,6 @@ START_TEST(a_restored_store_is_another_one)
     ck_assert(!peer_settings_agree(&old, &restored) && !peer_settings_agree(&restored, &old));
     ck_assert(peer_settings_are_restored(&old, &restored));
     ck_assert(!peer_settings_are_restored(&restored, &old));
-    old.has_joined = true;
-    ck_assert(peer_settings_agree(&old, &restored));
     old.generation = restored.generation + 1;
     ck_assert(!peer_settings_agree(&old, &restored) &&
               !peer_settings_are_restored(&old, &restored));
