@@ -38,7 +38,7 @@ groups:
           summary: "new clients can't use {{ $labels.instance }}: {{ $labels.reason }}"
 
       - alert: ProcessDown
-        expr: sierradb_process_up{process!="webd"} == 0
+        expr: sierradb_process_up{process!~"webd|archived"} == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -159,3 +159,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the last backup of {{ $labels.job }} is older than two days, or there is none"
+
+      # The lag also grows while archived is down.
+      - alert: ArchiveLags
+        expr: sierradb_archive_lag_seconds > 300 or sierradb_archive_diverged > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "the archive lacks events of {{ $labels.instance }}, or has another history: see `sierradb status`"

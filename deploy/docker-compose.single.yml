@@ -10,6 +10,11 @@
 # read, and name both: SIERRADB_NETWORK_TLS_CERT_FILE, SIERRADB_NETWORK_TLS_KEY_FILE (docs/security.md). `down` keeps the
 # data, `down -v` removes it. The image brings its own health check: a node is healthy when it answers a client's PING and
 # has recovered its buckets. Any configuration key can be set under `environment`.
+#
+# For a continuous backup, put SIERRADB_ARCHIVE_URL and the other variables below into deploy/.env. Once all data is
+# lost, `up` and `exec sierradb sierradb archive restore` bring it back. /backups is for `sierradb backup /backups`, or for
+# an archive there. `down -v` removes that volume too, so set SIERRADB_BACKUPS to a folder of the host that user 10001 can
+# write to. SIERRADB_KEYS is a folder with the archive's key, seen as /keys.
 services:
   sierradb:
     image: sierradb
@@ -19,11 +24,23 @@ services:
     stop_grace_period: 30s
     environment:
       SIERRADB_NETWORK_PASSWORD: ${SIERRADB_NETWORK_PASSWORD:-}
+      # Off without a URL (docs/archive.md).
+      SIERRADB_ARCHIVE_URL: ${SIERRADB_ARCHIVE_URL:-}
+      SIERRADB_ARCHIVE_ENDPOINT: ${SIERRADB_ARCHIVE_ENDPOINT:-}
+      SIERRADB_ARCHIVE_REGION: ${SIERRADB_ARCHIVE_REGION:-us-east-1}
+      SIERRADB_ARCHIVE_KEY_FILE: ${SIERRADB_ARCHIVE_KEY_FILE:-}
+      SIERRADB_ARCHIVE_CA_FILE: ${SIERRADB_ARCHIVE_CA_FILE:-}
+      SIERRADB_ARCHIVE_CREDENTIALS_FILE: ${SIERRADB_ARCHIVE_CREDENTIALS_FILE:-}
+      SIERRADB_ARCHIVE_STORAGE_KEEPS_MS: ${SIERRADB_ARCHIVE_STORAGE_KEEPS_MS:-}
+      AWS_ACCESS_KEY_ID: ${SIERRADB_AWS_ACCESS_KEY_ID:-}
+      AWS_SECRET_ACCESS_KEY: ${SIERRADB_AWS_SECRET_ACCESS_KEY:-}
     ports: ["${SIERRADB_PORT:-9090}:9090", "${SIERRADB_HTTP_PORT:-9290}:9290"]
-    volumes: ["data:/data"]
+    volumes: ["data:/data", "${SIERRADB_BACKUPS:-backups}:/backups", "${SIERRADB_KEYS:-keys}:/keys:ro"]
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
 volumes:
   data:
+  backups:
+  keys:

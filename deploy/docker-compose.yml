@@ -15,6 +15,11 @@
 # Clients in Sentinel mode are given the containers' IPs, which other containers and a Linux host reach. For clients
 # elsewhere, as with Docker Desktop, put SIERRADB_ANNOUNCED0=localhost:9091 and so on into deploy/.env.
 #
+# For a continuous backup, put SIERRADB_ARCHIVE_URL and the other variables below into deploy/.env. Once all data is
+# lost, `up` and `exec node0 sierradb archive restore` bring it back. /backups is for `sierradb backup /backups`, or for
+# an archive there. `down -v` removes that volume too, so set SIERRADB_BACKUPS to a folder of the host that user 10001 can
+# write to. SIERRADB_KEYS is a folder with the archive's key, seen as /keys.
+#
 # A further node is one more service like node2, with the next SIERRADB_NODE_INDEX and a volume and ports of its own. It
 # joins by itself; SIERRADB_NETWORK_PEERS stays as it is.
 #
@@ -38,6 +43,16 @@ x-environment: &environment
   SIERRADB_CLUSTER_SECRET_FILE: /secret/cluster
   SIERRADB_NETWORK_PASSWORD: ${SIERRADB_NETWORK_PASSWORD:-}
   SIERRADB_NETWORK_PASSWORD_FILE: /secret/password
+  # Off without a URL (docs/archive.md).
+  SIERRADB_ARCHIVE_URL: ${SIERRADB_ARCHIVE_URL:-}
+  SIERRADB_ARCHIVE_ENDPOINT: ${SIERRADB_ARCHIVE_ENDPOINT:-}
+  SIERRADB_ARCHIVE_REGION: ${SIERRADB_ARCHIVE_REGION:-us-east-1}
+  SIERRADB_ARCHIVE_KEY_FILE: ${SIERRADB_ARCHIVE_KEY_FILE:-}
+  SIERRADB_ARCHIVE_CA_FILE: ${SIERRADB_ARCHIVE_CA_FILE:-}
+  SIERRADB_ARCHIVE_CREDENTIALS_FILE: ${SIERRADB_ARCHIVE_CREDENTIALS_FILE:-}
+  SIERRADB_ARCHIVE_STORAGE_KEEPS_MS: ${SIERRADB_ARCHIVE_STORAGE_KEEPS_MS:-}
+  AWS_ACCESS_KEY_ID: ${SIERRADB_AWS_ACCESS_KEY_ID:-}
+  AWS_SECRET_ACCESS_KEY: ${SIERRADB_AWS_SECRET_ACCESS_KEY:-}
 
 services:
   # Makes the nodes' secret and the clients' password where there are none yet, and ends.
@@ -65,7 +80,7 @@ services:
       SIERRADB_NODE_INDEX: 0
       SIERRADB_NETWORK_ANNOUNCED_ADDRESS: ${SIERRADB_ANNOUNCED0:-}
     ports: ["${SIERRADB_PORT0:-9091}:9090", "${SIERRADB_HTTP_PORT0:-9291}:9290"]
-    volumes: ["data0:/data", "secret:/secret:ro"]
+    volumes: ["data0:/data", "secret:/secret:ro", "${SIERRADB_BACKUPS:-backups}:/backups", "${SIERRADB_KEYS:-keys}:/keys:ro"]
   node1:
     <<: *node
     environment:
@@ -73,7 +88,7 @@ services:
       SIERRADB_NODE_INDEX: 1
       SIERRADB_NETWORK_ANNOUNCED_ADDRESS: ${SIERRADB_ANNOUNCED1:-}
     ports: ["${SIERRADB_PORT1:-9092}:9090", "${SIERRADB_HTTP_PORT1:-9292}:9290"]
-    volumes: ["data1:/data", "secret:/secret:ro"]
+    volumes: ["data1:/data", "secret:/secret:ro", "${SIERRADB_BACKUPS:-backups}:/backups", "${SIERRADB_KEYS:-keys}:/keys:ro"]
   node2:
     <<: *node
     environment:
@@ -81,10 +96,12 @@ services:
       SIERRADB_NODE_INDEX: 2
       SIERRADB_NETWORK_ANNOUNCED_ADDRESS: ${SIERRADB_ANNOUNCED2:-}
     ports: ["${SIERRADB_PORT2:-9093}:9090", "${SIERRADB_HTTP_PORT2:-9293}:9290"]
-    volumes: ["data2:/data", "secret:/secret:ro"]
+    volumes: ["data2:/data", "secret:/secret:ro", "${SIERRADB_BACKUPS:-backups}:/backups", "${SIERRADB_KEYS:-keys}:/keys:ro"]
 
 volumes:
   secret:
+  backups:
+  keys:
   data0:
   data1:
   data2:

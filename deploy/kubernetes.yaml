@@ -10,6 +10,14 @@
 # Clients inside the cluster connect to sierradb:9090 and log in with the secret's `password`, which their pods can take
 # as a variable (valueFrom: secretKeyRef). In Sentinel mode, that address is enough: they are given the pods' IPs.
 #
+# For a continuous backup (docs/archive.md), make one more secret before the pods start. An encryption key goes into the
+# first one, and is then a file in /etc/sierradb:
+#
+#   kubectl create secret generic sierradb-archive --from-literal=SIERRADB_ARCHIVE_URL=s3://BUCKET/PREFIX \
+#       --from-literal=SIERRADB_ARCHIVE_ENDPOINT=https://... --from-literal=SIERRADB_ARCHIVE_REGION=... \
+#       --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
+#   kubectl exec sierradb-0 -- sierradb archive restore        # once all volumes are lost
+#
 # For a new image, other settings or more pods, edit this file, and let the script wait for a healthy cluster before
 # each pod. `kubectl apply` doesn't, and it undoes an earlier `kubectl scale`:
 #
@@ -106,6 +114,8 @@ spec:
         - name: sierradb
           image: sierradb:latest
           imagePullPolicy: IfNotPresent
+          envFrom:
+            - secretRef: {name: sierradb-archive, optional: true}
           env:
             - name: SIERRADB_NODE_INDEX
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
@@ -158,12 +168,16 @@ spec:
             - {name: data, mountPath: /data}
             - {name: run, mountPath: /run/sierradb}
             - {name: secret, mountPath: /etc/sierradb, readOnly: true}
+            - {name: backups, mountPath: /backups}
       volumes:
         # Mode 0440 in the end: fsGroup lets the group read it, others may not.
         - name: secret
           secret: {secretName: sierradb-cluster, defaultMode: 0400}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 16Mi}
+        # For `sierradb backup /backups`. It ends with the pod: fetch backups by `kubectl cp`, or claim a volume here.
+        - name: backups
+          emptyDir: {}
   # Kept when the StatefulSet is removed or made smaller.
   volumeClaimTemplates:
     - metadata:

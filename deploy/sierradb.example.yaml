@@ -38,3 +38,11 @@ cache:
   # By default 256MiB, plus a quarter of the memory above 2.5 GiB as long as the machine can spare it.
   # capacity_bytes: 1GiB
   index_capacity_bytes: 512MiB
+
+# Continuous backup to S3 or a directory: docs/archive.md.
+# archive:
+#   url: s3://my-bucket/sierradb
+#   endpoint: https://s3.eu-central-1.amazonaws.com
+#   region: eu-central-1
+#   credentials_file: /etc/sierradb/credentials
+#   key_file: /etc/sierradb/archive.key

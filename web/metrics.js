@@ -73,7 +73,7 @@ export function facts() {
       "Disk free",
       `${bytes(value("disk_free_bytes"))}, ${Math.round((100 * value("disk_free_bytes")) / value("disk_size_bytes"))} %`
     ]);
-  if (value("last_backup_timestamp_seconds") > 0)
+  if (value("last_backup_timestamp_seconds") > 0 && value("archive_lag_seconds") == null)
     found.push(["Last backup", seconds(Date.now() / 1000 - value("last_backup_timestamp_seconds")) + " ago"]);
   return found;
 }

@@ -1,5 +1,6 @@
 // Is all well, and how do events flow?
 
+import {archiveFacts, archiveNotes} from "./archive.js";
 import {holds} from "./holds.js";
 import {facts} from "./metrics.js";
 import {buckets, isStuck, netd, node, rates, redisCli, run, sierradb, verdict} from "./node.js";
@@ -23,7 +24,7 @@ export function update(main) {
         make("path", {d: SIGNS[level]})),
       make("div", make("h1", how), make("p", meaning || (node.status ? calm() : "")),
         problems.length > 0 && list(problems))),
-    node.status && [netd()?.stats && stored() === 0 && first(), holds(), flow(), small()]);
+    node.status && [netd()?.stats && stored() === 0 && first(), holds(), archiveNotes(), flow(), small()]);
 }
 
 const stored = () => buckets().reduce((sum, b) => sum + (b.events ?? 0), 0);
@@ -86,7 +87,7 @@ const scheduled = () => node.schedules ?
 const small = () => make("dl.facts", [
   ["Node", `${node.status.node}, ${node.status.client_address}`], ["Version", node.status.version],
   ["Clients", count(netd()?.stats?.clients ?? 0)], ["Memory", bytes(node.samples.at(-1)?.memory ?? 0)], ...facts(),
-  ...scheduled()
+  ...archiveFacts(), ...scheduled()
 ].map(([name, value]) => make("div", make("dt", name), make("dd", value))));
 
 const first = () => make("section.first", make("h2", "Append your first event"),

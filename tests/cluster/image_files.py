@@ -13,6 +13,8 @@ import image_schema
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 DEPLOY = os.path.join(ROOT, "deploy")
 LABEL = "app.kubernetes.io/name"
+BACKUPS = "/backups"
+CREDENTIALS = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
 PROBE_SECONDS = 7       # what sierradb-health may take: two steps of 3 s, and some
 
 
@@ -65,6 +67,11 @@ def seconds(text):
     return int(match[1]) * (60 if match[2] == "m" else 1) if match else 0
 
 
+def by_default(text):
+    """As compose has it without any variable."""
+    return re.sub(r"\$\{\w+:-(.*?)\}", r"\1", str(text))
+
+
 def target_port(text):
     """HOST:CONTAINER, where HOST may be ${NAME:-default}."""
     match = re.fullmatch(r"(?:\$\{\w+:-(\d+)\}|(\d+)):(\d+)", str(text))
@@ -90,10 +97,12 @@ def check_service(name, service, document, facts, problems):
     problems.unless(seconds(service.get("stop_grace_period")) > 2 * facts.stop_seconds, f"{name}: stop_grace_period")
     problems.unless("healthcheck" not in service, f"{name}: the image brings its own healthcheck")
     for key in service.get("environment", {}):
-        problems.unless(key in facts.keys, f"{name}: {key} is no configuration key")
-    mounts = [mount.split(":") for mount in service.get("volumes", [])]
-    problems.unless([mount[1] for mount in mounts if mount[2:] != ["ro"]] == [facts.volume],
-                    f"{name}: the data isn't on a volume")
+        problems.unless(key in facts.keys or key in CREDENTIALS, f"{name}: {key} is no configuration key")
+    url = service.get("environment", {}).get("SIERRADB_ARCHIVE_URL")
+    problems.unless(url == "${SIERRADB_ARCHIVE_URL:-}", f"{name}: the archive isn't off unless it is given")
+    mounts = [by_default(mount).split(":") for mount in service.get("volumes", [])]
+    problems.unless([mount[1] for mount in mounts if mount[2:] != ["ro"]] == [facts.volume, BACKUPS],
+                    f"{name}: the data and the backups aren't on volumes")
     for mount in mounts:
         problems.unless(mount[0] in document.get("volumes", {}), f"{name}: volume {mount[0]} isn't declared")
     return mounts[0][0] if mounts else None
@@ -414,8 +423,7 @@ def cluster_environments():
         if "environment" not in service:
             continue  # no node: it makes the secret
         environment = dict(service["environment"], SIERRADB_CLUSTER_SECRET=secret, SIERRADB_NETWORK_PASSWORD="right")
-        found.append((name, {key: re.sub(r"\$\{\w+:-(.*?)\}", r"\1", str(value))  # as compose does without the variable
-                             for key, value in environment.items()}))
+        found.append((name, {key: by_default(value) for key, value in environment.items()}))
     spec = next(document for document in load("kubernetes.yaml") if document["kind"] == "StatefulSet")["spec"]
     variables = spec["template"]["spec"]["containers"][0]["env"]
     for index in range(spec["replicas"]):

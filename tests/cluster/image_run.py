@@ -7,6 +7,7 @@
   - the environments of all compose and Kubernetes nodes are configurations that sierradb accepts
   - one node by compose: healthy; down and up; SIGKILL of the whole container under load; a clean stop; a netd that
     hangs is seen by the health check; no process left behind
+  - both compose files after `down -v`: one command restores them, from the archive or from a backup
 """
 
 import argparse
@@ -28,6 +29,7 @@ from support.node import wait_for  # noqa: E402
 from support.report import Result  # noqa: E402
 
 import image_acts  # noqa: E402
+import image_archive  # noqa: E402
 import image_files  # noqa: E402
 import image_health  # noqa: E402
 import image_scenarios  # noqa: E402
@@ -69,7 +71,9 @@ def main():
         result.case("sandbox", image_acts.check, result, PROJECT + "-acts")
         if os.geteuid() == 0:
             result.case("kubernetes-volume", kubernetes_volume, result)
+            result.case("lost-volumes", image_archive.check, result, PROJECT, options.port)
         else:
+            result.skip("lost-volumes", "it needs root")
             result.skip("kubernetes-volume", "it needs root")
         result.case("configurations", configurations, result)
         result.case("composed", composed, options, result)

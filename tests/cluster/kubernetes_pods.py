@@ -103,6 +103,6 @@ class Kubernetes:
             address = f"127.0.0.1:{self.port + 20 + ordinal}"
             peers = ",".join(f"127.0.0.1:{self.port + 20 + index}" for index in range(FIRST_NODES))
             config = {"node.index": ordinal, "network.peers": peers, "network.cluster_address": address,
-                      "cluster.secret": "x" * 16}
+                      "cluster.secret": "x" * 16, "archive.url": self.base / "archive"}
             self.nodes[ordinal] = Node(self.base / f"sierradb-{ordinal}", self.port + 10 + ordinal, config, wait=None)
         return self.nodes[ordinal]

@@ -8,10 +8,12 @@ import tempfile
 from pathlib import Path
 
 from kubernetes_pods import PROGRAMS, Kubernetes
+from support.archive import wait_archived
 from support.node import ROOT, wait_for
 from support.report import Result
 
 APPLY = f"{ROOT}/deploy/kubernetes-apply"
+IN_POD = "exec", "sierradb-0", "--", "sierradb"
 DEADLINE_S = 600  # for five pods in turn
 
 
@@ -85,6 +87,21 @@ def takes_back_a_broken_image(cluster, result):
     result.expect([ordinal for ordinal, _ in cluster.replaced] == [4], f"only the broken one: {cluster.replaced}")
 
 
+def comes_back_without_its_volumes(cluster, result):
+    wait_archived(cluster.node(0))
+    for node in cluster.nodes.values():
+        node.remove()
+    until(cluster, "no pod is ready", lambda: not cluster.ready())
+    until(cluster, "the node says why",
+          lambda: "sierradb archive restore" in cluster.run("kubectl", *IN_POD, "status").stdout)
+    cluster.kubectl(*IN_POD, "archive", "restore")
+    until(cluster, "five pods are ready", lambda: len(cluster.ready()) == 5)
+    until(cluster, "nothing is wrong",
+          lambda: "nothing is wrong" in cluster.run("kubectl", *IN_POD, "cluster", "status").stdout)
+    with cluster.node(4).client() as client:
+        result.expect(client.ok("XLEN", "order-17") == 1, "the event is there")
+
+
 def plain_rollouts_do_not_wait(cluster, result):
     """Why there is a script, and that this test would see what it prevents."""
     cluster.broken.add(0)
@@ -104,7 +121,7 @@ def main():
         try:
             cluster.start()
             for case in grows_and_is_not_shrunk, waits_for_a_pod_that_is_down, takes_back_a_broken_image, \
-                    plain_rollouts_do_not_wait:
+                    comes_back_without_its_volumes, plain_rollouts_do_not_wait:
                 result.case(case.__name__.replace("_", "-"), case, cluster, result)
         finally:
             cluster.end()

@@ -69,3 +69,14 @@ def test_a_full_disk(start, open_page, tmp_path):
         page = open_page(node.url)
         page.wait_for_selector("h1:text('No bucket accepts appends.')")
         page.wait_for_selector("li:has-text('the disk is full')")
+
+
+def test_the_archive_and_its_trouble(start, open_page, tmp_path):
+    with start({"archive.url": tmp_path / "archive", "archive.interval_ms": 100}) as node, node.client() as client:
+        client.ok("EAPPEND", "order-1", "Placed")
+        page = open_page(node.url)
+        page.wait_for_selector("dd:has-text('events up to')")
+        (tmp_path / "archive").rename(tmp_path / "unmounted")
+        client.ok("EAPPEND", "order-1", "Paid")
+        page.wait_for_selector(".advice:has-text(\"Archive: node 0: can't write to\")")
+        assert page.inner_text("h1") == "All is well." and findings(page, None) == []

@@ -351,3 +351,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: orders}
             exp_annotations: {summary: "the last backup of orders is older than two days, or there is none"}
+
+  - name: one archive is away, one has a short outage, and one has another store's objects
+    interval: 1m
+    input_series:
+      - series: 'sierradb_archive_lag_seconds{instance="a"}'
+        values: '5+60x10'
+      - series: 'sierradb_archive_lag_seconds{instance="b"}'
+        values: '5+60x4 5x5'
+      - series: 'sierradb_archive_diverged{instance="c"}'
+        values: '0x4 1x5'
+      - series: 'sierradb_process_up{instance="a", process="archived"}'
+        values: '0x10'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ArchiveLags}
+      - {eval_time: 10m, alertname: ProcessDown}
+      - eval_time: 5m
+        alertname: ArchiveLags
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "the archive lacks events of a, or has another history: see `sierradb status`"}
+          - exp_labels: {severity: critical, instance: c}
+            exp_annotations: {summary: "the archive lacks events of c, or has another history: see `sierradb status`"}
