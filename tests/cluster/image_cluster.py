@@ -110,7 +110,8 @@ class Container:
         try:
             with Direct(self, ANSWER_SECONDS) as direct:
                 return {"nodes": text_of(direct.cmd("ECLUSTER", "NODES")),
-                        "buckets": text_of(direct.cmd("ECLUSTER", "PARTITIONS"))}
+                        "buckets": text_of(direct.cmd("ECLUSTER", "PARTITIONS")),
+                        "problems": text_of(direct.cmd("ECLUSTER"))["problems"]}
         except (OSError, hiredis.ProtocolError):
             return None
 
