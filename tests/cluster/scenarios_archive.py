@@ -17,7 +17,7 @@ from scenarios_grow import command, join, wait_placed
 from support.archive import state_of, wait_archived
 from support.groups import Group
 from support.node import Node
-from support.ordered import PER_MS, id_of, read_all
+from support.ordered import PER_MS, read_all
 from support.timing import now_ms
 from trial import Trial
 
@@ -53,9 +53,9 @@ def expect_intact(trial: Trial, url: str) -> int:
 
 def lose_all_disks(trial: Trial, loss_s_max: int) -> tuple[str, int]:
     """Returns a copy of the archive of that moment, and its cut. The nodes go on, to tell what they had."""
-    lost_ms = now_ms()
     for node in trial.cluster.alive():
         node.kill()
+    lost_ms = now_ms()
     copy = shutil.copytree(url_of(trial), f"{url_of(trial)}-{lost_ms}")
     cut = expect_intact(trial, copy)
     loss_s = (lost_ms - cut // PER_MS) / 1000
@@ -74,10 +74,15 @@ def restore_bank(trial: Trial, url: str, history: History) -> list[Event]:
             wait_for("the restored holds are settled", lambda: holds(client) == set(), every=0.1)
             events = list(scan(client, "$all"))
             group = Group(client, *GROUP)
-            waiting = {held.id for held in group.pending()} | set(group.drain())
+            for held in group.pending():
+                group.nack("SILENT", held.id)
+            waiting = set()
+            while entries := group.read("drain"):
+                waiting |= {fields["payload"].split()[0].decode() for _, fields in entries}
+                group.ack(*(entry for entry, _ in entries))
     names = {event.name for event in events}
     handled = {one.cause for one in history.operations if one.name in names}
-    wanted = {id_of(event.position) for event in events if event.kind == DEBITED and event.name not in handled}
+    wanted = {event.name for event in events if event.kind == DEBITED} - handled
     trial.expect(waiting == wanted, f"the group's acknowledgements differ: {sorted(waiting ^ wanted)[:5]}")
     return events
 
