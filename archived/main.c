@@ -1,5 +1,6 @@
-/* sierradb-archived: ships the buckets that its node leads to the archive (docs/archive.md). The
- * command line also starts it for single tasks, so that no other program links an HTTP client. */
+/* sierradb-archived: ships the buckets that its node leads to the archive
+ * (docs/operate/archive.md). The command line also starts it for single tasks, so that no other
+ * program links an HTTP client. */
 #include <curl/curl.h>
 #include <malloc.h>
 #include <signal.h>

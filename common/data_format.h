@@ -3,7 +3,7 @@
  * Each change that an older program can't read, on disk or in messages between nodes, takes the
  * next number. meta.json has the highest that may be in the data directory, and nodes tell one
  * another theirs. It rises only when a command stores something newer, so until then one can go
- * back to an older program. docs/upgrading.md lists the numbers for operators. */
+ * back to an older program. docs/operate/upgrading.md lists the numbers for operators. */
 #pragma once
 
 enum data_format {

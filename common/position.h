@@ -1,4 +1,4 @@
-/* Positions: one order over the events of all buckets (docs/order.md). Pure.
+/* Positions: one order over the events of all buckets (docs/guides/order.md). Pure.
  *
  * A position is about the nanoseconds since 1970 at which a node received the append. The numbers
  * are cut into ticks, and each bucket owns a lane in every tick, so no two buckets choose the same

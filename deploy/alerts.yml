@@ -1,5 +1,5 @@
-# Alerts for Prometheus: copy this file to the folder that `rule_files` names. docs/monitoring.md says how to scrape
-# nodes, and what to do when one of these fires.
+# Alerts for Prometheus: copy this file to the folder that `rule_files` names. docs/operate/monitoring.md says how to
+# scrape nodes, and what to do when one of these fires.
 groups:
   - name: sierradb
     rules:

@@ -7,9 +7,9 @@
 #
 # Clients log in with the password that the node makes at its first start, or with yours, if SIERRADB_NETWORK_PASSWORD
 # is set (in the environment or in deploy/.env). For TLS, mount a folder with certificate and key, which user 10001 can
-# read, and name both: SIERRADB_NETWORK_TLS_CERT_FILE, SIERRADB_NETWORK_TLS_KEY_FILE (docs/security.md). `down` keeps the
-# data, `down -v` removes it. The image brings its own health check: a node is healthy when it answers a client's PING and
-# has recovered its buckets. Any configuration key can be set under `environment`.
+# read, and name both: SIERRADB_NETWORK_TLS_CERT_FILE, SIERRADB_NETWORK_TLS_KEY_FILE (docs/operate/security.md). `down`
+# keeps the data, `down -v` removes it. The image brings its own health check: a node is healthy when it answers a
+# client's PING and has recovered its buckets. Any configuration key can be set under `environment`.
 #
 # For a continuous backup, put SIERRADB_ARCHIVE_URL and the other variables below into deploy/.env. Once all data is
 # lost, `up` and `exec sierradb sierradb archive restore` bring it back. /backups is for `sierradb backup /backups`, or for
@@ -24,7 +24,7 @@ services:
     stop_grace_period: 30s
     environment:
       SIERRADB_NETWORK_PASSWORD: ${SIERRADB_NETWORK_PASSWORD:-}
-      # Off without a URL (docs/archive.md).
+      # Off without a URL (docs/operate/archive.md).
       SIERRADB_ARCHIVE_URL: ${SIERRADB_ARCHIVE_URL:-}
       SIERRADB_ARCHIVE_ENDPOINT: ${SIERRADB_ARCHIVE_ENDPOINT:-}
       SIERRADB_ARCHIVE_REGION: ${SIERRADB_ARCHIVE_REGION:-us-east-1}

@@ -24,7 +24,7 @@
 # joins by itself; SIERRADB_NETWORK_PEERS stays as it is.
 #
 # All three on one machine survive the death of processes and containers, not of the machine: for that give each node
-# a machine of its own (docs/cluster.md, deploy/kubernetes.yaml).
+# a machine of its own (docs/operate/cluster.md, deploy/kubernetes.yaml).
 x-node: &node
   image: sierradb
   build: {context: .., dockerfile: deploy/Dockerfile}
@@ -43,7 +43,7 @@ x-environment: &environment
   SIERRADB_CLUSTER_SECRET_FILE: /secret/cluster
   SIERRADB_NETWORK_PASSWORD: ${SIERRADB_NETWORK_PASSWORD:-}
   SIERRADB_NETWORK_PASSWORD_FILE: /secret/password
-  # Off without a URL (docs/archive.md).
+  # Off without a URL (docs/operate/archive.md).
   SIERRADB_ARCHIVE_URL: ${SIERRADB_ARCHIVE_URL:-}
   SIERRADB_ARCHIVE_ENDPOINT: ${SIERRADB_ARCHIVE_ENDPOINT:-}
   SIERRADB_ARCHIVE_REGION: ${SIERRADB_ARCHIVE_REGION:-us-east-1}

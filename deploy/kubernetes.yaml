@@ -10,8 +10,8 @@
 # Clients inside the cluster connect to sierradb:9090 and log in with the secret's `password`, which their pods can take
 # as a variable (valueFrom: secretKeyRef). In Sentinel mode, that address is enough: they are given the pods' IPs.
 #
-# For a continuous backup (docs/archive.md), make one more secret before the pods start. An encryption key goes into the
-# first one, and is then a file in /etc/sierradb:
+# For a continuous backup (docs/operate/archive.md), make one more secret before the pods start. An encryption key goes
+# into the first one, and is then a file in /etc/sierradb:
 #
 #   kubectl create secret generic sierradb-archive --from-literal=SIERRADB_ARCHIVE_URL=s3://BUCKET/PREFIX \
 #       --from-literal=SIERRADB_ARCHIVE_ENDPOINT=https://... --from-literal=SIERRADB_ARCHIVE_REGION=... \

@@ -13,7 +13,7 @@ network:
   # private (chmod 640), or put it in a file of its own.
   # password: change-me
   # password_file: /etc/sierradb/password
-  # TLS, users and permissions: docs/security.md shows how to create these files.
+  # TLS, users and permissions: docs/operate/security.md shows how to create these files.
   # tls_cert_file: /etc/sierradb/tls/server.crt
   # tls_key_file: /etc/sierradb/tls/server.key
   # users_file: /etc/sierradb/tls/users
@@ -39,7 +39,7 @@ cache:
   # capacity_bytes: 1GiB
   index_capacity_bytes: 512MiB
 
-# Continuous backup to S3 or a directory: docs/archive.md.
+# Continuous backup to S3 or a directory: docs/operate/archive.md.
 # archive:
 #   url: s3://my-bucket/sierradb
 #   endpoint: https://s3.eu-central-1.amazonaws.com

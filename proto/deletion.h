@@ -1,4 +1,5 @@
-/* Deletions, as netd asks for them and as clients read them. docs/deletion.md has their rules.
+/* Deletions, as netd asks for them and as clients read them. docs/guides/deletion.md has their
+ * rules.
  *
  * XDEL, DEL, XTRIM and their like are appends of one event to the stream `$deletions` of the
  * partition. netd writes its name and its payload, which says who asked. The leader finds out what

@@ -2,19 +2,22 @@
 """Checks the documents: README.md, ARCHITECTURE.md, docs/ and the others.
 
 Their tables of commands, configuration keys and errors come from the code's own lists, as do each command's syntax and
-permission in docs/reference.md; `--write` renews them. Links must lead somewhere. Commands, keys and files that a
-document names must exist. `--snippets` lists the programs in the documents, and why some aren't run;
+permission in docs/reference/reference.md; `--write` renews them. Links must lead somewhere. Commands, keys and files
+that a document names must exist. `--snippets` lists the programs in the documents, and why some aren't run;
 tests/wire/test_documents.py runs the others."""
 
 import glob
 import os
 import re
+import subprocess
 import sys
 import textwrap
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-DOCUMENTS = sorted(os.path.relpath(path, ROOT) for pattern in ("*.md", "docs/*.md")
+DOCUMENTS = sorted(os.path.relpath(path, ROOT) for pattern in ("*.md", "docs/*.md", "docs/*/*.md")
                    for path in glob.glob(os.path.join(ROOT, pattern)))
+SOURCES = sorted(name for name in os.listdir(ROOT)
+                 if not name.startswith((".", "build", "data")) and not name.endswith((".deb", ".gz")))
 LINE_COLUMNS_MAX = 120
 README_LINES_MAX = 200
 
@@ -106,10 +109,11 @@ def options():
 
 
 # Table -> the document that has it.
-TABLES = {"commands": (commands, "docs/commands.md"), "configuration": (config, "docs/configuration.md"),
-          "errors": (errors, "docs/retries.md"), "metrics": (metrics, "docs/monitoring.md"),
-          "operator commands": (operator_commands, "docs/command-line.md"),
-          "options": (options, "docs/command-line.md")}
+TABLES = {"commands": (commands, "docs/reference/commands.md"),
+          "configuration": (config, "docs/reference/configuration.md"),
+          "errors": (errors, "docs/guides/retries.md"), "metrics": (metrics, "docs/operate/monitoring.md"),
+          "operator commands": (operator_commands, "docs/reference/command-line.md"),
+          "options": (options, "docs/reference/command-line.md")}
 
 
 def replace_table(document, name, lines):
@@ -136,7 +140,7 @@ def check_tables(write):
             yield f"{document}: the table {name} is out of step: tests/doc_tables.py --write"
 
 
-REFERENCE = "docs/reference.md"
+REFERENCE = "docs/reference/reference.md"
 KEY_RIGHTS = {"KEY_READ": "read", "KEY_WRITE": "write", "KEY_READ | KEY_WRITE": "read and write", "0": "read or write"}
 
 
@@ -273,6 +277,20 @@ def check_names(document, words, keys):
             yield f"{document}: {path} doesn't speak of {word}"
 
 
+def check_mentions():
+    """Pages that the programs print, or that comments, scripts and tests name."""
+    found = subprocess.run(["grep", "-rIHoE", "--exclude-dir=__pycache__", "--exclude-dir=target",
+                            r"\bdocs/[a-z/-]+\.md(#[a-z0-9-]+)?", *SOURCES],
+                           cwd=ROOT, capture_output=True, text=True, check=False)
+    if found.returncode != 0:
+        yield f"no page is named in the sources: {found.stderr}"
+    for line in sorted(set(found.stdout.splitlines())):
+        source, _, target = line.partition(":")
+        path, _, anchor = target.partition("#")
+        if not os.path.exists(os.path.join(ROOT, path)) or (anchor and anchor not in anchors(path)):
+            yield f"{source}: {target} leads nowhere"
+
+
 def check_lines(document):
     lines = read(document).splitlines()
     if document == "README.md" and len(lines) > README_LINES_MAX:
@@ -296,6 +314,7 @@ def main():
         return 0
     words, keys = known_words(), {row.split("`")[1] for row in config()[2:]}
     results = [list(check("--write" in sys.argv[1:])) for check in (check_tables, check_reference)]
+    results.append(list(check_mentions()))
     for document in DOCUMENTS:
         results += [list(check) for check in (check_links(document), check_names(document, words, keys),
                                               check_lines(document))]

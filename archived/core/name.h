@@ -1,5 +1,5 @@
-/* The names in a bucket's folder of the archive (docs/archive-format.md). They are all that the
- * planner knows of the archive. Pure. */
+/* The names in a bucket's folder of the archive (docs/internals/archive-format.md). They are all
+ * that the planner knows of the archive. Pure. */
 #pragma once
 
 #include "common/bytes.h"

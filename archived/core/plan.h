@@ -1,5 +1,5 @@
 /* Makes one bucket's objects agree with the log of its leader. Pure: facts and results go in, and
- * one step at a time comes out. docs/archive-format.md gives the reasons for its rules.
+ * one step at a time comes out. docs/internals/archive-format.md gives the reasons for its rules.
  *
  * It needs no lease. Former leaders may run their own plans meanwhile, with outdated listings, and
  * their requests may arrive late. All times are milliseconds of one monotonic clock. */

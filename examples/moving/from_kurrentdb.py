@@ -7,7 +7,7 @@
 $all keeps deleted, truncated and expired events until a scavenge. So it is read twice: first to learn what readers of
 each stream see, then to print that. Run it again whenever you like: what is stored already is recognised by its id.
 
-The order of $all is kept if the target is a single node: docs/moving.md."""
+The order of $all is kept if the target is a single node: docs/guides/moving.md."""
 
 import json
 import sys

@@ -1,6 +1,6 @@
 /* Where copies belong, and where they are. Tells the local buckets the first, the router the
  * second, and asks wanted nodes to run the buckets that are led here. The leader of each bucket
- * does the rest (docs/replication.md). */
+ * does the rest (docs/internals/replication.md). */
 #include <stdlib.h>
 
 #include "common/assert.h"

@@ -1,4 +1,4 @@
-/* When positions begin (docs/order.md).
+/* When positions begin (docs/guides/order.md).
  *
  * The router proposes positions once the data has DATA_FORMAT_ORDER. Any command may raise that
  * format. This module does so only for a new store: all nodes know the format, and all buckets are

@@ -1,4 +1,4 @@
-/* Advice for `sierradb cluster status` on the number of buckets (docs/cluster.md). Pure. */
+/* Advice for `sierradb cluster status` on the number of buckets (docs/operate/cluster.md). Pure. */
 #pragma once
 
 #include "netd/cluster/view.h"

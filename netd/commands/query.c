@@ -1,4 +1,4 @@
-/* EQUERY: a filtered range of one partition, by positions (docs/tags.md). */
+/* EQUERY: a filtered range of one partition, by positions (docs/guides/tags.md). */
 #include "netd/commands/args/query.h"
 #include "netd/commands/block.h"
 #include "netd/commands/order/ordered.h"

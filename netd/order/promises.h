@@ -1,4 +1,4 @@
-/* What this netd knows of the ends of all logs (docs/replication.md). Pure.
+/* What this netd knows of the ends of all logs (docs/internals/replication.md). Pure.
  *
  * A reader may deliver an event only when no bucket can store an earlier one any more. A bucket
  * says so by a later event, or else its leader promises it when asked. Only positions that some

@@ -1,4 +1,4 @@
-/* The clock by which a netd proposes positions (docs/order.md). Pure.
+/* The clock by which a netd proposes positions (docs/guides/order.md). Pure.
  *
  * It is a hybrid logical clock: each proposal lies above the time, above all earlier proposals, and
  * above every position that this netd has learned of. The time is the median of the nodes' wall

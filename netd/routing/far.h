@@ -1,5 +1,5 @@
 /* Conditions that their leader won't check, because it would have to read too much (ERR_FAR;
- * docs/replication.md 5.12). Pure.
+ * docs/internals/replication.md 5.12). Pure.
  *
  * Their queries run as ordinary reads, which hold up no append. Committed history only loses
  * matches, so each condition can be moved behind what was read. The leader is then asked again,

@@ -1,4 +1,5 @@
-/* What makes a read as fresh as its call asks (enum consistency; docs/replication.md 5.7). Pure.
+/* What makes a read as fresh as its call asks (enum consistency; docs/internals/replication.md
+ * 5.7). Pure.
  *
  * A read of one partition gets a `need`: the watermark that a replica, or its shelf, must have.
  * - For CONSISTENCY_NODE that is the end of the last write through this netd which the read can

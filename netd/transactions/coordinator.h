@@ -1,4 +1,5 @@
-/* Transactions over several partition keys, by two-phase commit (docs/transactions.md). Pure.
+/* Transactions over several partition keys, by two-phase commit (docs/guides/transactions.md).
+ * Pure.
  *
  * The coordinator prepares one bucket after the other, in ascending order, so that transactions
  * can't deadlock. Then it appends the part of the commit key, which is the last key with events:

@@ -188,8 +188,9 @@ static const char *find_obstacle(const struct msg_cluster_reply *cluster, uint64
         if (!node.self && !node.alive)
             return "doesn't answer, and may still have data. Start all nodes of network.peers";
         if (!node.self && !archive_note_of(node.note).is_empty)
-            return "has data, which may be newer than the backup. Rescue it (docs/operations.md, "
-                   "Disasters), or start it with an empty data directory";
+            return "has data, which may be newer than the backup. Rescue it "
+                   "(docs/operate/operations.md#disasters), or start it with an empty data "
+                   "directory";
     }
     return NULL;
 }

@@ -1,5 +1,5 @@
 /* What `sierradb dump --json` prints: one object in a line, whose "type" says what it is.
- * docs/command-line.md has the types. */
+ * docs/reference/command-line.md has the types. */
 #pragma once
 
 #include "supervisor/files/dump_line.h"

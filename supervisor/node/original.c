@@ -13,7 +13,7 @@
 
 #define ENV_PREFIX    "SIERRA_"
 #define CONTAINER_DIR "/app/data"
-#define MANUAL        "docs/choosing.md#the-original"
+#define MANUAL        "docs/start/choosing.md#the-original"
 
 static bool has_data(const char *dir);
 static bool begins_with_magic(const char *path);

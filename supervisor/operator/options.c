@@ -183,7 +183,8 @@ static bool check_paths(const struct options *options)
         const bool is_s3 = archive_url_is_s3(options->words[i]);
         if (strcmp(command, "backup") == 0 && is_s3) {
             fprintf(stderr, "sierradb: backup: expected a path on this machine, but got a URL. For "
-                            "continuous backup to s3://, set archive.url (docs/archive.md)\n");
+                            "continuous backup to s3://, set archive.url "
+                            "(docs/operate/archive.md)\n");
             return false;
         }
         if (is_s3 && strcmp(command, "dump") != 0)

@@ -10,7 +10,7 @@ from support.node import ROOT, Node, port_free
 
 PACKAGE = Path(ROOT, "adapters", "python")
 README = (PACKAGE / "README.md").read_text(encoding="utf-8")
-FRAMEWORKS = Path(ROOT, "docs", "frameworks.md").read_text(encoding="utf-8")
+FRAMEWORKS = Path(ROOT, "docs", "guides", "frameworks.md").read_text(encoding="utf-8")
 APPLICATIONS = ["Application", "Bank", "BankAccounts", "Counters", "Receipts", "School"]
 TENANTS = 200
 

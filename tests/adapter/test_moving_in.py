@@ -18,7 +18,7 @@ def deposit(runner, *amounts):
 
 
 def test_the_program_of_the_manual_moves_an_application_in(env, tmp_path):
-    page, program = Path(ROOT, "docs", "moving.md").read_text(encoding="utf-8"), {}
+    page, program = Path(ROOT, "docs", "guides", "moving.md").read_text(encoding="utf-8"), {}
     exec(re.search(r"^```python.*?\n(.*?)^```", page, re.M | re.S)[1], program)  # noqa: S102
     sqlite = {"PERSISTENCE_MODULE": "eventsourcing.sqlite", "BANK_SQLITE_DBNAME": str(tmp_path / "bank"),
               "RECEIPTS_SQLITE_DBNAME": str(tmp_path / "receipts")}

@@ -132,7 +132,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=2, help="for each row in a round; default 2")
     parser.add_argument("--slices", type=int, default=12,
                         help="all take turns so often within these seconds, each time at the next node; default 12")
-    parser.add_argument("--publish", action="store_true", help="put the tables into docs/performance.md")
+    parser.add_argument("--publish", action="store_true", help="put the tables into docs/reference/performance.md")
     parser.add_argument("--only", action="append", metavar="TEXT", help="cases whose name holds TEXT; may be repeated")
     parser.add_argument("--nodes", type=int, default=3, help="default 3")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
@@ -191,7 +191,7 @@ def show(options, name, table, columns):
     print_table(table)
     if options.publish:
         lines = [f"| {' | '.join(line[:columns])} |" for line in table]
-        replace_table("docs/performance.md", name, [
+        replace_table("docs/reference/performance.md", name, [
             f"{time.strftime('%Y-%m-%d')}, {hardware(options.folder or ROOT)}; medians of {options.rounds} rounds:", "",
             lines[0], "|---" * columns + "|", *lines[1:]])
 

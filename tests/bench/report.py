@@ -1,4 +1,4 @@
-"""Results of tests/bench/run: their file, and their tables for the terminal and for docs/performance.md."""
+"""Results of tests/bench/run: their file, and their tables for the terminal and for docs/reference/performance.md."""
 
 import json
 import os
@@ -103,8 +103,8 @@ def print_rows(results):
 
 
 def markdown(results, compared):
-    """The table of docs/performance.md: the rows that others can do, too. The best figure of a row is bold, and the
-    first store's is divided by those of the `compared` ones."""
+    """The table of docs/reference/performance.md: the rows that others can do, too. The best figure of a row is bold,
+    and the first store's is divided by those of the `compared` ones."""
     stores = stores_of(results)
     compared = [store for store in compared if store in stores]
     heads = [*stores, *(f"× {store}" for store in compared)]

@@ -1,5 +1,5 @@
-"""Runs the client programs of this folder, those of docs/clients.md, and README.md's follower, against nodes of their
-own. See `run`."""
+"""Runs the client programs of this folder, those of docs/guides/clients.md, and README.md's follower, against nodes of
+their own. See `run`."""
 
 import os
 import re
@@ -99,7 +99,8 @@ def follow(node, python, environment):
 
 
 def run_page():
-    """docs/clients.md: here all of its languages are installed, but those whose libraries Debian doesn't have."""
+    """docs/guides/clients.md: here all of its languages are installed, but those whose libraries Debian doesn't
+    have."""
     done = subprocess.run([sys.executable, "-m", "pytest", "-qs", "-k", "clients",
                            "tests/wire/test_documents.py"], cwd=ROOT, capture_output=True, text=True,
                           timeout=5 * DEADLINE_S, check=False)
@@ -109,7 +110,7 @@ def run_page():
 
 
 def make_certificate(folder):
-    """As docs/clients.md says; returns the node's settings."""
+    """As docs/guides/clients.md says; returns the node's settings."""
     files = {"network.tls_cert_file": os.path.join(folder, "server.crt"),
              "network.tls_key_file": os.path.join(folder, "server.key")}
     cert, key = files.values()
@@ -168,7 +169,7 @@ def main():
                 results.append(attempt(f"README's follower, redis-py {version}",
                                        lambda: follow(node, python, environment)))
         if programs is PROGRAMS:
-            results.append(attempt("programs of docs/clients.md", run_page))
+            results.append(attempt("programs of docs/guides/clients.md", run_page))
     if not is_quick:
         libraries = failover.RUST if is_rust else failover.LIBRARIES
         results += [attempt(name, trial) for name, trial in failover.trials(libraries, port + 1)]

@@ -1,4 +1,4 @@
-"""What the clients of a bank have seen, and the check of the guarantees of transactions (docs/transactions.md).
+"""What the clients of a bank have seen, and the check of the guarantees of transactions (docs/guides/transactions.md).
 
 G1 atomic, G2 serializable, G3 reads of streams, G4 snapshots, G5 feeds, G6 backups, G7 retries."""
 

@@ -1,4 +1,5 @@
-"""What deciders have seen, and the check of their conditions (docs/tags.md) against the events that are stored."""
+"""What deciders have seen, and the check of their conditions (docs/guides/tags.md) against the events that are
+stored."""
 
 import copy
 import graphlib

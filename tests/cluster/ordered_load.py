@@ -1,4 +1,4 @@
-"""Clients that depend on the order of all events, and the check of its guarantees, G1 to G5 (docs/order.md).
+"""Clients that depend on the order of all events, and the check of its guarantees, G1 to G5 (docs/guides/order.md).
 
 Writers send each transaction until it is acknowledged. Readers keep one number, and go on from it at any node."""
 

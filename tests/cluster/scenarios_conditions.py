@@ -1,4 +1,5 @@
-"""Conditions (docs/tags.md): deciders compete for few tags (deciders_load.py) while processes fail or nodes join."""
+"""Conditions (docs/guides/tags.md): deciders compete for few tags (deciders_load.py) while processes fail or nodes
+join."""
 
 from pathlib import Path
 

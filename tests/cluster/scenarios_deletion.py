@@ -1,4 +1,4 @@
-"""Erased events leave all disks of a cluster (docs/deletion.md)."""
+"""Erased events leave all disks of a cluster (docs/guides/deletion.md)."""
 
 import json
 import random

@@ -1,4 +1,4 @@
-"""Consumer groups while their workers, the buckets' processes and whole nodes are killed (docs/groups.md)."""
+"""Consumer groups while their workers, the buckets' processes and whole nodes are killed (docs/guides/groups.md)."""
 
 import collections
 import itertools
@@ -33,7 +33,7 @@ Note = Callable[[str, object], None]
 
 
 def bill(db: redis.Redis, name: str, _: Note) -> None:
-    """The process manager of docs/groups.md."""
+    """The process manager of docs/guides/groups.md."""
     for _, events in db.xreadgroup("billing", name, {KEY: ">"}, count=100, block=1000):
         for id, event in events:
             time.sleep(WORK_S)

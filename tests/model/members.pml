@@ -1,5 +1,5 @@
-/* One bucket's Raft group whose voters change, by the rules of docs/replication.md, "Members".
- * README.md says which function of the code each step stands for, and what was left out.
+/* One bucket's Raft group whose voters change, by the rules of docs/internals/replication.md,
+ * "Members". README.md says which function of the code each step stands for, and what was left out.
  *
  * The command line gives the sizes: REPLICAS 3..4, FIRST (the first voters, a bit for each replica),
  * TERMS 2..3, ENTRIES 2..4 (behind the first one, which all have). APPENDS: there are other entries

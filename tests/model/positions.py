@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The rules behind the order of all events (docs/order.md), in all their interleavings.
+"""The rules behind the order of all events (docs/guides/order.md), in all their interleavings.
 
 tests/model/positions.py [--trace RULE]
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The two-phase commit of transactions over several keys (docs/transactions.md), in all its interleavings.
+"""The two-phase commit of transactions over several keys (docs/guides/transactions.md), in all its interleavings.
 
 tests/model/transactions.py [--deep] [--trace RULE]
 

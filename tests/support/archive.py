@@ -1,4 +1,5 @@
-"""An archive as tests see it: its objects, read by docs/archive-format.md alone, and waiting until it is current."""
+"""An archive as tests see it: its objects, read by docs/internals/archive-format.md alone, and waiting until it is
+current."""
 
 import json
 import struct

@@ -16,8 +16,8 @@ PAUSE_S_MAX = 1.5  # on a machine that does nothing else
 
 
 def replace(trial: Trial, nodes: list[ClusterNode], build: str, name: str, release: Release) -> tuple[int, int]:
-    """Each node in turn, as docs/upgrading.md says. One has lost its disk, and gets everything from nodes of both
-    versions. Returns when it began and ended."""
+    """Each node in turn, as docs/operate/upgrading.md says. One has lost its disk, and gets everything from nodes of
+    both versions. Returns when it began and ended."""
     begin = now()
     for node in nodes:
         trial.fault(f"node {node.index} becomes {name}")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.node import Node, wait_for
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[2] / "docs" / "reference"
 
 
 @pytest.mark.parametrize(("page", "word", "says"), [("redis", "$all", "carts opened: 1"),

@@ -1,4 +1,5 @@
-"""EUNLESS: conditions of transactions (docs/tags.md). tests/cluster/scenarios_conditions.py has them under faults."""
+"""EUNLESS: conditions of transactions (docs/guides/tags.md). tests/cluster/scenarios_conditions.py has them under
+faults."""
 
 import concurrent.futures
 import itertools

@@ -1,5 +1,5 @@
-"""The ways out in docs/operations.md, "Disasters": whatever survives gets back into service, and what may be missing
-is said."""
+"""The ways out in docs/operate/operations.md, "Disasters": whatever survives gets back into service, and what may be
+missing is said."""
 
 import json
 import os

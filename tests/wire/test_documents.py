@@ -28,7 +28,7 @@ def needs_postgresql(document):
 
 def is_slow(document):
     """A change of a document runs all of them: tests/run --changed."""
-    return document.removeprefix("docs/") not in ("README.md", "concepts.md", "redis.md", "reference.md", "tags.md")
+    return document.rpartition("/")[2] not in ("README.md", "concepts.md", "redis.md", "reference.md", "tags.md")
 
 
 @pytest.mark.parametrize("document", [
@@ -57,10 +57,11 @@ def test_snippets(document, tmp_path, request):
 
 @pytest.mark.slow
 def test_the_projection_counts_once(tmp_path, postgresql):  # noqa: F811
-    """The first program of docs/groups.md. Its workers are killed, or so slow that others get their events, too."""
+    """The first program of docs/guides/groups.md. Its workers are killed, or so slow that others get their events,
+    too."""
     page, chance = Page(tmp_path), random.Random(1)
     page.use_postgresql(postgresql)
-    program = page.text(next(s.body for s in doc_tables.snippets("docs/groups.md") if "psycopg" in s.body))
+    program = page.text(next(s.body for s in doc_tables.snippets("docs/guides/groups.md") if "psycopg" in s.body))
     workers, rounds = [], []
 
     def has_printed(output):

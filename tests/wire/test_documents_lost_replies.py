@@ -22,7 +22,7 @@ LOSSES_MAX = 12  # in each example: some append hundreds of times
 # These retry by themselves. A program in another language stops at the error.
 RETRYING = {"python"}
 ACCOUNTS = "examples/accounts/README.md"
-QUICK = {"docs/transactions.md"}
+QUICK = {"docs/guides/transactions.md"}
 
 
 def is_played(snippet):

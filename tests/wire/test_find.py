@@ -1,4 +1,4 @@
-"""EFIND, ESTREAMS and ENAMES against a list of what was stored: docs/commands.md, "Looking things up"."""
+"""EFIND, ESTREAMS and ENAMES against a list of what was stored: docs/reference/commands.md, "Looking things up"."""
 
 import contextlib
 import glob

@@ -1,4 +1,4 @@
-"""A group never stands still in silence, and its figures count only what a consumer can get (docs/groups.md)."""
+"""A group never stands still in silence, and its figures count only what a consumer can get (docs/guides/groups.md)."""
 
 import pytest
 from support import ids

@@ -1,4 +1,5 @@
-"""Groups of keys with $: the order within a stream, leases, parked events; and XACK beside appends (docs/groups.md)."""
+"""Groups of keys with $: the order within a stream, leases, parked events; and XACK beside appends
+(docs/guides/groups.md)."""
 
 import time
 from collections.abc import Callable, Iterator

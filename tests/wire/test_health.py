@@ -1,4 +1,4 @@
-"""The states in which a node can't serve (docs/monitoring.md): readiness, `cluster status` and the metrics that
+"""The states in which a node can't serve (docs/operate/monitoring.md): readiness, `cluster status` and the metrics that
 alerts use agree on each, and on its end."""
 
 import contextlib

@@ -1,4 +1,4 @@
-"""--json of metrics, append, restart, stop, backup, restore and dump: docs/command-line.md, "For scripts"."""
+"""--json of metrics, append, restart, stop, backup, restore and dump: docs/reference/command-line.md, "For scripts"."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""ELEADER, and what nodes do for each other's clients (docs/connecting.md)."""
+"""ELEADER, and what nodes do for each other's clients (docs/guides/connecting.md)."""
 
 from collections.abc import Callable
 from pathlib import Path

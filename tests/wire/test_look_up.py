@@ -1,4 +1,4 @@
-"""`sierradb streams`, `events` and `find`, and --json of the other commands: docs/command-line.md."""
+"""`sierradb streams`, `events` and `find`, and --json of the other commands: docs/reference/command-line.md."""
 
 import json
 import time

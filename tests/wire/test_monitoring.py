@@ -231,4 +231,4 @@ def test_the_dashboard_asks_for_what_there_is(tmp_path):
 
 def test_each_alert_is_explained():
     alerts = re.findall(r"- alert: (\w+)", doc_tables.read("deploy", "alerts.yml"))
-    assert alerts == re.findall(r"^\| `([A-Z]\w+)` \|", doc_tables.read("docs", "monitoring.md"), re.M)
+    assert alerts == re.findall(r"^\| `([A-Z]\w+)` \|", doc_tables.read("docs", "operate", "monitoring.md"), re.M)

@@ -1,4 +1,5 @@
-"""Reading by tags: EQUERY, the filter TAGS, and the keys $tag-T with their subscriptions and groups (docs/tags.md)."""
+"""Reading by tags: EQUERY, the filter TAGS, and the keys $tag-T with their subscriptions and groups
+(docs/guides/tags.md)."""
 
 import itertools
 import random

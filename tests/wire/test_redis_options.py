@@ -1,4 +1,4 @@
-"""Each option of Redis's commands works, or is refused with a way forward and listed in docs/redis.md."""
+"""Each option of Redis's commands works, or is refused with a way forward and listed in docs/reference/redis.md."""
 
 import time
 import uuid
@@ -9,7 +9,7 @@ import redis
 from support.node import ROOT, wait_for
 from support.resp import Error, as_dict
 
-PAGE = Path(ROOT, "docs", "redis.md").read_text(encoding="utf-8")
+PAGE = Path(ROOT, "docs", "reference", "redis.md").read_text(encoding="utf-8")
 
 
 @pytest.fixture(scope="module")

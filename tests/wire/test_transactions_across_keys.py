@@ -1,4 +1,5 @@
-"""MULTI and EXEC over several partition keys (docs/transactions.md). test_transactions_held.py stops them halfway."""
+"""MULTI and EXEC over several partition keys (docs/guides/transactions.md). test_transactions_held.py stops them
+halfway."""
 
 import concurrent.futures
 import itertools

@@ -1,6 +1,6 @@
 /* The leader gives each event its position, and promises that none will come below a given one
- * (docs/order.md). Positions come from no clock here: netd proposes, and the leader keeps the log
- * sorted.
+ * (docs/guides/order.md). Positions come from no clock here: netd proposes, and the leader keeps
+ * the log sorted.
  *
  * A promise must outlive its leader. So the log has a bound at or above it, and each term begins
  * above all bounds. A bound lies far enough ahead that most promises write nothing. While readers

@@ -1,4 +1,4 @@
-/* The rules of consumer groups; docs/groups.md tells them to users.
+/* The rules of consumer groups; docs/guides/groups.md tells them to users.
  *
  * A rule looks at a request and at the groups, and alters neither. What it decides are changes, and
  * an answer. So a decision that the log has no room for, or that needs events from the disk, is

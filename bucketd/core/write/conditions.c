@@ -1,6 +1,6 @@
 /* Conditions: a transaction is stored only if no event that passes a filter has come after some
- * position (docs/replication.md 5.12). All other appends wait while one is checked, so the search
- * has a budget. Where that is spent, netd reads and asks again. */
+ * position (docs/internals/replication.md 5.12). All other appends wait while one is checked, so
+ * the search has a budget. Where that is spent, netd reads and asks again. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>

@@ -1,4 +1,5 @@
-/* The grammar of EQUERY and EUNLESS (docs/tags.md). Pure, and with the conventions of args.h.
+/* The grammar of EQUERY and EUNLESS (docs/guides/tags.md). Pure, and with the conventions of
+ * args.h.
  *
  *   key    {text}, or a UUID
  *   query  [MATCH pattern ...] [item [OR item ...]]

@@ -1,4 +1,4 @@
-"""The table and the picture of docs/performance.md, from the results of tests/bench/scale/run."""
+"""The table and the picture of docs/reference/performance.md, from the results of tests/bench/scale/run."""
 
 from tests.bench import plot, report
 

@@ -1,6 +1,7 @@
-/* The order of all events (docs/order.md). Every position that shows itself is binding for ever. So
- * is every gap: a range of positions of which a leader has promised, or a reader was shown, that it
- * has no event. A gap is compared with the events that are known, and with each later one. */
+/* The order of all events (docs/guides/order.md). Every position that shows itself is binding for
+ * ever. So is every gap: a range of positions of which a leader has promised, or a reader was
+ * shown, that it has no event. A gap is compared with the events that are known, and with each
+ * later one. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"

@@ -1,5 +1,5 @@
-/* How the voters change (docs/replication.md, "Members"): each CONFIG that a leader writes, what it
- * sends meanwhile, and whose copy is removed. */
+/* How the voters change (docs/internals/replication.md, "Members"): each CONFIG that a leader
+ * writes, what it sends meanwhile, and whose copy is removed. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"

@@ -1,5 +1,5 @@
-/* What filters, queries and conditions mean (docs/tags.md), by brute force. Nothing here uses the
- * evaluation of proto/filter.c, which is under test. */
+/* What filters, queries and conditions mean (docs/guides/tags.md), by brute force. Nothing here
+ * uses the evaluation of proto/filter.c, which is under test. */
 #pragma once
 
 #include "tests/sim/cluster/model.h"

@@ -1,5 +1,5 @@
-/* Checks what must be true, whatever happens: the promises of docs/replication.md. The world tells
- * the oracle of everything at the moment it happens. Violations go to trace_fail. */
+/* Checks what must be true, whatever happens: the promises of docs/internals/replication.md. The
+ * world tells the oracle of everything at the moment it happens. Violations go to trace_fail. */
 #pragma once
 
 #include "proto/messages.h"

@@ -177,7 +177,7 @@ START_TEST(no_copy_moves_without_need)
 }
 END_TEST
 
-/* docs/cluster.md has these. */
+/* docs/operate/cluster.md has these. */
 static const struct {
     uint32_t buckets, nodes, leads_min, leads_max;
 } shares[] = {{4, 3, 1, 2}, {4, 5, 0, 1}, {16, 5, 2, 4}, {16, 10, 1, 2}, {64, 10, 5, 7}};
