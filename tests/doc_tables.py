@@ -2,9 +2,10 @@
 """Checks the documents: README.md, ARCHITECTURE.md, docs/ and the others.
 
 Their tables of commands, configuration keys and errors come from the code's own lists, as do each command's syntax and
-permission in docs/reference/reference.md; `--write` renews them. Links must lead somewhere. Commands, keys and files
-that a document names must exist. `--snippets` lists the programs in the documents, and why some aren't run;
-tests/wire/test_documents.py runs the others."""
+permission in docs/reference/commands.md; `--write` renews them. Links must lead somewhere, and so must the pages that
+programs print. Commands, keys and files that a document names must exist. The manual has a limit of words.
+`--snippets` lists the programs in the documents, and why some aren't run; tests/wire/test_documents.py runs the
+others."""
 
 import glob
 import os
@@ -20,6 +21,11 @@ SOURCES = sorted(name for name in os.listdir(ROOT)
                  if not name.startswith((".", "build", "data")) and not name.endswith((".deb", ".gz")))
 LINE_COLUMNS_MAX = 120
 README_LINES_MAX = 200
+MANUAL_WORDS_MAX = 50_000  # docs/ without its internals, as `wc -w` counts
+# These commands have a row in the reference, and no section.
+AS_IN_REDIS = ["MULTI", "DISCARD", "UNWATCH", "UNLINK", "TYPE", "TTL", "PTTL", "OBJECT", "MEMORY", "AUTH", "PING",
+               "ECHO", "SELECT", "ROLE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "RESET", "QUIT", "CONFIG",
+               "COMMAND", "HELP", "TIME"]
 
 
 def read(*path):
@@ -47,25 +53,36 @@ def cell(text):
 def commands():
     groups = {}
     for _, row in rows(read("netd", "commands", "commands.def"), "COMMAND"):
-        groups.setdefault(row[6], []).append(f"[`{row[0]}`](reference.md#{row[0].lower()})")
+        anchor = "as-in-redis" if row[0] in AS_IN_REDIS else row[0].lower()
+        groups.setdefault(row[6], []).append(f"[`{row[0]}`](#{anchor})")
     lines = [f"| {group} | {', '.join(links)} |" for group, links in groups.items()]
     return ["| group | commands |", "|---|---|", *lines]
 
 
-def config():
-    out = ["| key | type | default | description |", "|---|---|---|---|"]
+def config_keys():
+    """Each key with its type, default and meaning."""
     for macro, row in rows(read("common", "config.def"), "TOP", "KEY"):
         section, row = ("", row) if macro == "TOP" else (row[0] + ".", row[1:])
-        name, kind, default, meaning = row[0], row[1], row[2], row[5]
-        shown = f"`{default}`" if default else ""
-        out.append(f"| `{section}{name}` | {kind} | {shown} | {cell(meaning)} |")
-    return out
+        yield section + row[0], row[1], row[2], row[5]
+
+
+def config():
+    out, idle = ["| key | type | default | description |", "|---|---|---|---|"], []
+    for key, kind, default, meaning in config_keys():
+        if meaning.startswith("accepted for compatibility"):
+            idle.append(f"`{key}`")
+        else:
+            out.append(f"| `{key}` | {kind} | {f'`{default}`' if default else ''} | {cell(meaning)} |")
+    note = f"{', '.join(idle)} are accepted only for compatibility with the original SierraDB: leave them out."
+    return [*out, "", *wrap(note, LINE_COLUMNS_MAX, "")]
 
 
 def metrics():
-    out = ["| metric | type | label | description |", "|---|---|---|---|"]
+    out = ["| metric | description |", "|---|---|"]
     for _, (name, kind, label, _, _, meaning) in rows(read("common", "metrics.def"), "METRIC"):
-        out.append(f"| `{name}` | {kind.lower()} | {label} | {cell(meaning)} |")
+        implied = kind.lower() == ("counter" if name.endswith("_total") else "gauge")
+        shown = f"`{name}{{{label}}}`" if label else f"`{name}`"
+        out.append(f"| {shown}{'' if implied else f' ({kind.lower()})'} | {cell(meaning)} |")
     return out
 
 
@@ -100,20 +117,25 @@ def operator_commands():
     return out
 
 
-def options():
-    out = ["| option | description |", "|---|---|"]
-    for _, (name, letter, value, _, meaning) in rows(read("supervisor", "operator", "commands.def"), "OPTION"):
-        short = f"-{letter[1]}, " if letter != "0" else ""
-        out.append(f"| `{cell(f'{short}--{name} {value}'.strip())}` | {cell(meaning)} |")
+def as_in_redis():
+    """The commands that need no section of their own."""
+    out = ["| command | description | categories |", "|---|---|---|"]
+    table = read("netd", "commands", "commands.def")
+    known = {row[0]: row for _, row in rows(table, "COMMAND")}
+    for name in AS_IN_REDIS:
+        row = known[name]
+        flags = [sub[2] for _, sub in rows(table, "SUBCOMMAND") if sub[0] == name and sub[1] != "HELP"] or [row[9]]
+        needs = "none" if "COMMAND_NO_AUTH" in row[4] else " or ".join(dict.fromkeys(map(categories, flags)))
+        out.append(f"| `{cell(f'{name} {row[8]}'.strip())}` | {cell(row[7])} | {needs} |")
     return out
 
 
+REFERENCE = "docs/reference/commands.md"
 # Table -> the document that has it.
-TABLES = {"commands": (commands, "docs/reference/commands.md"),
+TABLES = {"commands": (commands, REFERENCE), "as in Redis": (as_in_redis, REFERENCE),
           "configuration": (config, "docs/reference/configuration.md"),
-          "errors": (errors, "docs/guides/retries.md"), "metrics": (metrics, "docs/operate/monitoring.md"),
-          "operator commands": (operator_commands, "docs/reference/command-line.md"),
-          "options": (options, "docs/reference/command-line.md")}
+          "errors": (errors, "docs/guides/connecting.md"), "metrics": (metrics, "docs/operate/monitoring.md"),
+          "operator commands": (operator_commands, "docs/reference/command-line.md")}
 
 
 def replace_table(document, name, lines):
@@ -140,7 +162,6 @@ def check_tables(write):
             yield f"{document}: the table {name} is out of step: tests/doc_tables.py --write"
 
 
-REFERENCE = "docs/reference/reference.md"
 KEY_RIGHTS = {"KEY_READ": "read", "KEY_WRITE": "write", "KEY_READ | KEY_WRITE": "read and write", "0": "read or write"}
 
 
@@ -185,7 +206,7 @@ def wrap(text, columns, indent):
 def check_reference(write):
     """Each command has a section: a head from commands.def, then its reply, errors and cost in prose."""
     table = read("netd", "commands", "commands.def")
-    known = {row[0]: row for _, row in rows(table, "COMMAND")}
+    known = {row[0]: row for _, row in rows(table, "COMMAND") if row[0] not in AS_IN_REDIS}
     text = before = read(REFERENCE)
     for name in sorted(set(re.findall(r"^### ([A-Z]+)$", text, re.M)) - set(known)):
         yield f"{REFERENCE}: there is no command {name}"
@@ -302,6 +323,13 @@ def check_lines(document):
             yield f"{document}:{number}: {len(line)} columns, {LINE_COLUMNS_MAX} are allowed"
 
 
+def check_words():
+    words = sum(len(read(document).split()) for document in DOCUMENTS
+                if document.startswith("docs/") and not document.startswith("docs/internals/"))
+    if words > MANUAL_WORDS_MAX:
+        yield f"the manual has {words:,} words, {MANUAL_WORDS_MAX:,} are allowed: cut what it says twice"
+
+
 def list_snippets():
     for document in DOCUMENTS:
         for snippet in snippets(document):
@@ -312,9 +340,9 @@ def main():
     if "--snippets" in sys.argv[1:]:
         list_snippets()
         return 0
-    words, keys = known_words(), {row.split("`")[1] for row in config()[2:]}
+    words, keys = known_words(), {key for key, *_ in config_keys()}
     results = [list(check("--write" in sys.argv[1:])) for check in (check_tables, check_reference)]
-    results.append(list(check_mentions()))
+    results += [list(check_mentions()), list(check_words())]
     for document in DOCUMENTS:
         results += [list(check) for check in (check_links(document), check_names(document, words, keys),
                                               check_lines(document))]

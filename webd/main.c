@@ -1,5 +1,5 @@
 /* sierradb-webd: the web console's server, a client of its node like any other
- * (docs/operate/console.md). One thread for each connection. */
+ * (docs/operate/monitoring.md). One thread for each connection. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

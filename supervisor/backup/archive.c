@@ -189,7 +189,7 @@ static const char *find_obstacle(const struct msg_cluster_reply *cluster, uint64
             return "doesn't answer, and may still have data. Start all nodes of network.peers";
         if (!node.self && !archive_note_of(node.note).is_empty)
             return "has data, which may be newer than the backup. Rescue it "
-                   "(docs/operate/operations.md#disasters), or start it with an empty data "
+                   "(docs/operate/backup.md#disasters), or start it with an empty data "
                    "directory";
     }
     return NULL;

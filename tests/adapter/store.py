@@ -10,7 +10,8 @@ from support.node import ROOT, Node, port_free
 
 PACKAGE = Path(ROOT, "adapters", "python")
 README = (PACKAGE / "README.md").read_text(encoding="utf-8")
-FRAMEWORKS = Path(ROOT, "docs", "guides", "frameworks.md").read_text(encoding="utf-8")
+CLIENTS = Path(ROOT, "docs", "guides", "clients.md").read_text(encoding="utf-8")
+FRAMEWORKS = CLIENTS.partition("\n## Python's eventsourcing library\n")[2].partition("\n## ")[0]
 APPLICATIONS = ["Application", "Bank", "BankAccounts", "Counters", "Receipts", "School"]
 TENANTS = 200
 

@@ -40,7 +40,7 @@ def versions(events):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("document", [README, FRAMEWORKS], ids=["README.md", "frameworks.md"])
+@pytest.mark.parametrize("document", [README, FRAMEWORKS], ids=["README.md", "clients.md"])
 def test_the_examples_of_the_documents_run(tmp_path, document):
     program, examples = tmp_path / "program.py", re.findall(r"^```python.*?\n(.*?)^```", document, re.M | re.S)
     assert examples

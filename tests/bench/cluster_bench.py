@@ -21,11 +21,10 @@ from concurrent.futures import ThreadPoolExecutor
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [ROOT, os.path.join(ROOT, "tests"), os.path.join(ROOT, "tests", "cluster")]
 
-from doc_tables import replace_table  # noqa: E402
 from network import Loopback  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from support.node import build_dir, first_port  # noqa: E402
-from tests.bench.report import hardware, paired, print_table  # noqa: E402
+from tests.bench.report import paired, print_table  # noqa: E402
 from tests.bench.stores import READ_EVENTS, READ_STREAMS, Commands, as_time, bench_load, other_build  # noqa: E402
 
 # name: connections, in flight on each
@@ -132,7 +131,6 @@ def main():
     parser.add_argument("--seconds", type=float, default=2, help="for each row in a round; default 2")
     parser.add_argument("--slices", type=int, default=12,
                         help="all take turns so often within these seconds, each time at the next node; default 12")
-    parser.add_argument("--publish", action="store_true", help="put the tables into docs/reference/performance.md")
     parser.add_argument("--only", action="append", metavar="TEXT", help="cases whose name holds TEXT; may be repeated")
     parser.add_argument("--nodes", type=int, default=3, help="default 3")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
@@ -155,8 +153,8 @@ def main():
             parser.error(f"--only matches none of: {'; '.join(APPENDS | READS)}")
         for number in range(1, options.rounds + 1):
             run_round(number, sizes + ([strict] if strict.results else []), options.port, options.slices)
-    show(options, "cluster", append_table(options, one, many, before), 5)
-    show(options, "cluster-reads", read_table(options, one, many, strict, before), 6)
+    show(append_table(options, one, many, before))
+    show(read_table(options, one, many, strict, before))
 
 
 def latencies(size, case):
@@ -183,17 +181,11 @@ def read_table(options, one, many, strict, before):
     return table
 
 
-def show(options, name, table, columns):
-    """columns: so many are published, which leaves out an older build."""
+def show(table):
     if len(table) == 1:
         return
     print()
     print_table(table)
-    if options.publish:
-        lines = [f"| {' | '.join(line[:columns])} |" for line in table]
-        replace_table("docs/reference/performance.md", name, [
-            f"{time.strftime('%Y-%m-%d')}, {hardware(options.folder or ROOT)}; medians of {options.rounds} rounds:", "",
-            lines[0], "|---" * columns + "|", *lines[1:]])
 
 
 if __name__ == "__main__":

@@ -102,42 +102,26 @@ def print_rows(results):
     print("\n" + ", ".join(results["about"]["versions"].values()))
 
 
-def markdown(results, compared):
-    """The table of docs/reference/performance.md: the rows that others can do, too. The best figure of a row is bold,
-    and the first store's is divided by those of the `compared` ones."""
-    stores = stores_of(results)
-    compared = [store for store in compared if store in stores]
+def shown(row):
+    """Each store's figure, rounded as it is printed."""
+    return {store: float(number(result["rate"]).replace(",", "")) for store, result in row["stores"].items()}
+
+
+def winners(row):
+    figures = shown(row)
+    best = (min if row["unit"] in LOWER_IS_BETTER else max)(figures.values())
+    return [store for store, figure in figures.items() if figure == best]
+
+
+def markdown(rows, stores, compared):
+    """A table for the documents. The best figure of a row is bold. The first store's is divided by those of the
+    `compared` ones as they are printed, and not pair by pair, so that a reader can check the ratio."""
     heads = [*stores, *(f"× {store}" for store in compared)]
     lines = [f"| | {' | '.join(heads)} |", "|---" * (len(heads) + 1) + "|"]
-    for name, row in results["rows"].items():
-        rates = {store: result["rate"] for store, result in row["stores"].items()}
-        if len(rates) > 1:
-            best = (min if row["unit"] in LOWER_IS_BETTER else max)(rates.values())
-            cells = ["–" if store not in rates else f"**{number(best)}**" if rates[store] == best else
-                     number(rates[store]) for store in stores]
-            cells += [ratio(row, stores[0], store) for store in compared]
-            lines.append(f"| {name}, {row['unit']} | {' | '.join(cells)} |")
-    return lines
-
-
-def hop_markdown(hops):
-    """What a second process on the way costs."""
-    ways = {way: {hop["connections"]: hop["per_second"] for hop in hops if hop["way"] == way}
-            for way in ("direct", "passed on")}
-    lines = ["", "| requests/s of processes that do no work | " +
-             " | ".join(f"{count} connection{'s' if count > 1 else ''}" for count in ways["direct"]) + " |",
-             "|---" * (len(ways["direct"]) + 1) + "|"]
-    lines += [f"| {name} | {' | '.join(number(rate) for rate in rates.values())} |"
-              for name, rates in zip(("direct", "with one hop"), ways.values(), strict=True)]
-    shares = (ways["passed on"][count] / rate for count, rate in ways["direct"].items())
-    return lines + [f"| ratio | {' | '.join(f'{share:.2f}' for share in shares)} |"]
-
-
-def own_markdown(results, store):
-    lines = ["", f"| {store} alone | | p99 |", "|---|---|---|"]
-    for name, row in results["rows"].items():
-        if len(row["stores"]) == 1:
-            result = row["stores"][store]
-            p99 = f"{number(result['p99_ms'])} ms" if "p99_ms" in result else ""
-            lines.append(f"| {name} | {number(result['rate'])} {row['unit']} | {p99} |")
+    for name, row in rows.items():
+        figures = shown(row)
+        cells = ["–" if store not in figures else f"**{number(figures[store])}**" if store in winners(row) else
+                 number(figures[store]) for store in stores]
+        cells += [f"{figures[stores[0]] / figures[store]:.2f}" if figures.get(store) else "–" for store in compared]
+        lines.append(f"| {name}, {row['unit']} | {' | '.join(cells)} |")
     return lines

@@ -80,7 +80,7 @@ def new_seed():
 
 
 def default_cache_bytes():
-    """Of a node on this machine (docs/operate/operations.md#memory)."""
+    """Of a node on this machine (docs/operate/production.md#memory)."""
     return (256 << 20) + max(0, os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") - (2560 << 20)) // 4
 
 

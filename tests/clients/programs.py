@@ -99,9 +99,9 @@ def follow(node, python, environment):
 
 
 def run_page():
-    """docs/guides/clients.md: here all of its languages are installed, but those whose libraries Debian doesn't
-    have."""
-    done = subprocess.run([sys.executable, "-m", "pytest", "-qs", "-k", "clients",
+    """docs/guides/clients.md, and the TLS clients of docs/operate/security.md. Here all their languages are installed,
+    but those whose libraries Debian doesn't have."""
+    done = subprocess.run([sys.executable, "-m", "pytest", "-qs", "-k", "clients or security",
                            "tests/wire/test_documents.py"], cwd=ROOT, capture_output=True, text=True,
                           timeout=5 * DEADLINE_S, check=False)
     missing = set(re.findall(r"not run: no Redis client for (\w+)", done.stdout))
@@ -110,7 +110,7 @@ def run_page():
 
 
 def make_certificate(folder):
-    """As docs/guides/clients.md says; returns the node's settings."""
+    """As docs/operate/security.md says; returns the node's settings."""
     files = {"network.tls_cert_file": os.path.join(folder, "server.crt"),
              "network.tls_key_file": os.path.join(folder, "server.key")}
     cert, key = files.values()

@@ -1,4 +1,4 @@
-"""Whether reads are as fresh as docs/guides/consistency.md says, while leaders are killed, paused and cut off.
+"""Whether reads are as fresh as docs/guides/connecting.md says, while leaders are killed, paused and cut off.
 
 Each stream is a counter that only grows. So a history is linearizable if each read returns at least what any append or
 read had returned before it was sent, and at most what had been sent when it returned. That is checked as it goes."""

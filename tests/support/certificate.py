@@ -9,7 +9,7 @@ from support.resp import Client
 
 
 class Certificate:
-    """The files of a certificate and its key, made as docs/guides/clients.md says."""
+    """The files of a certificate and its key, made as docs/operate/security.md says."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(exist_ok=True)

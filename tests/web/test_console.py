@@ -1,5 +1,5 @@
-"""The console in a real browser: docs/operate/console.md. With SIERRADB_PICTURES=docs/images, the documents' pictures
-are made anew."""
+"""The console in a real browser: docs/operate/monitoring.md. With SIERRADB_PICTURES=docs/images, the documents'
+pictures are made anew."""
 
 import json
 import os

@@ -2,17 +2,19 @@
 
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from support.node import Node, wait_for
 
-DOCS = Path(__file__).resolve().parents[2] / "docs" / "reference"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 
-@pytest.mark.parametrize(("page", "word", "says"), [("redis", "$all", "carts opened: 1"),
-                                                    ("subscriptions", "state.json", "cart-2 1")])
-def test_a_binary_payload(node: Node, tmp_path: Path, page: str, word: str, says: str) -> None:
+@pytest.mark.parametrize(("page", "word", "says"), [("guides/modelling", "$all", "rebuilt.db ['bob@example.org']"),
+                                                    ("reference/subscriptions", "state.json", "cart-2 1")])
+def test_a_binary_payload(start: Callable[..., Node], tmp_path: Path, page: str, word: str, says: str) -> None:
+    node = start({"deletion.streams": "person-*"})
     programs = [text.split("```")[0] for text in (DOCS / f"{page}.md").read_text().split("```python\n")[1:]]
     program = next(text for text in programs if word in text).replace("9090", str(node.port))
     with node.client() as client:

@@ -1,4 +1,4 @@
-"""What a read sees (docs/guides/consistency.md). tests/cluster/scenarios_fresh.py has the same under faults."""
+"""What a read sees (docs/guides/connecting.md). tests/cluster/scenarios_fresh.py has the same under faults."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""The ways out in docs/operate/operations.md, "Disasters": whatever survives gets back into service, and what may be
+"""The ways out in docs/operate/backup.md, "Disasters": whatever survives gets back into service, and what may be
 missing is said."""
 
 import json

@@ -28,7 +28,7 @@ def needs_postgresql(document):
 
 def is_slow(document):
     """A change of a document runs all of them: tests/run --changed."""
-    return document.rpartition("/")[2] not in ("README.md", "concepts.md", "redis.md", "reference.md", "tags.md")
+    return document.rpartition("/")[2] not in ("README.md", "commands.md", "tags.md")
 
 
 @pytest.mark.parametrize("document", [

@@ -50,9 +50,8 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
     users.chmod(0o600)
     node = start({"network.users_file": str(users), "deletion.streams": "person-*"})
     programs = [snippet.body.replace("port=9090", f"port={node.port}")
-                for page in ("reference/redis", "guides/modelling")
-                for snippet in doc_tables.snippets(f"docs/{page}.md") if '"$all"' in snippet.body]
-    assert len(programs) == 2
+                for snippet in doc_tables.snippets("docs/guides/modelling.md") if '"$all"' in snippet.body]
+    assert len(programs) == 1
     for words in *(["-c", program] for program in programs), \
             [str(ACCOUNTS / "bank.py"), "--url", f"redis://127.0.0.1:{node.port}", "richest"]:
         done = subprocess.run([sys.executable, "-B", *words], cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -62,8 +61,8 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
 @pytest.mark.slow
 def test_the_process_manager_with_any_partition_key(start: Callable[..., Node]) -> None:
     node, key = start(), "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
-    invoices = {"order-17": "invoice-{order-17}", "order-{cart-9}": "invoice-order-{cart-9}",
-                "{acme}order-18": "invoice-{acme}order-18", f"{key}order-19": f"{key}invoice-order-19"}
+    invoices = {"order-17": "invoice-order-17", "order-{cart-9}": "invoice-order-{cart-9}",
+                "{acme}order-18": "invoice-{acme}order-18", f"{key}order-19": f"invoice-{key}order-19"}
     [program] = [snippet.body for snippet in doc_tables.snippets("docs/guides/groups.md")
                  if "InvoiceSent" in snippet.body]
     with node.client() as client, \

@@ -1,4 +1,4 @@
-"""EFIND, ESTREAMS and ENAMES against a list of what was stored: docs/reference/commands.md, "Looking things up"."""
+"""EFIND, ESTREAMS and ENAMES against a list of what was stored: docs/reference/commands.md, "Searching"."""
 
 import contextlib
 import glob

@@ -1,5 +1,5 @@
-"""The states in which a node can't serve (docs/operate/monitoring.md): readiness, `cluster status` and the metrics that
-alerts use agree on each, and on its end."""
+"""The states in which a node can't serve (docs/operate/troubleshooting.md): readiness, `cluster status` and the
+metrics that alerts use agree on each, and on its end."""
 
 import contextlib
 import json

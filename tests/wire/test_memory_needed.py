@@ -1,4 +1,4 @@
-"""What docs/operate/operations.md says a node needs: all processes together, under large and tiny events."""
+"""What docs/operate/production.md says a node needs: all processes together, under large and tiny events."""
 
 import os
 import threading

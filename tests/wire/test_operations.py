@@ -71,7 +71,7 @@ def test_a_folder_whose_name_is_no_text(own, tmp_path):
 
 
 def test_events_of_the_log_that_the_page_names():
-    with open(os.path.join(ROOT, "docs", "operate", "operations.md"), encoding="utf-8") as file:
+    with open(os.path.join(ROOT, "docs", "operate", "troubleshooting.md"), encoding="utf-8") as file:
         section = file.read().partition("## The log\n")[2].partition("\n## ")[0]
     named = set(re.findall(r"`event=(\w+\.\w+)`", section))
     written = set()

@@ -1,4 +1,4 @@
-"""Tags on the command line: docs/reference/command-line.md, "Tags"."""
+"""Tags on the command line: docs/reference/command-line.md."""
 
 import json
 from collections.abc import Callable

@@ -1,6 +1,6 @@
-"""The table and the picture of docs/reference/performance.md, from the results of tests/bench/scale/run."""
+"""The picture of docs/reference/performance.md, from the results of tests/bench/scale/run."""
 
-from tests.bench import plot, report
+from tests.bench import plot
 
 Results = dict[str, dict[str, dict[str, float]]]
 
@@ -13,8 +13,6 @@ LINES = (("8 to 32 buckets, clients at the leader", "#1a9e5a",
           ("6x8+zone+direct", "12x16+zone+direct", "24x32+zone+direct")),
          ("4 to 32 buckets, clients anywhere", "#218bff", (DEFAULT, "6x8+zone", "12x16+zone", "24x32+zone")),
          ("always 64 buckets, clients anywhere", "#bf8700", ("3x64", "6x64", "12x64", "24x64")))
-LOADS = {"append": "append", "cycle": "load 10 events, then append", "transfer": "transfer between two keys"}
-READERS = {"one": "no reader", "one+all": "a subscriber of `$all`", "one+group": "48 blocked consumers"}
 
 
 def nodes_of(shape: str) -> int:
@@ -55,22 +53,3 @@ def write(results: Results, path: str) -> None:
         parts.append(text(RIGHT + 12, label_y + 4, label))
     with open(path, "w", encoding="utf-8") as file:
         file.write("".join(parts) + "</svg>\n")
-
-
-def table(results: Results) -> list[str]:
-    rows = [(f"{label}{beside}", "24x64", f"{load}{readers}") for readers, beside in
-            (("", ""), ("+all+group", ", beside a subscriber of `$all` and a group")) for load, label in LOADS.items()]
-    rows += [("append, clients at the leader", "24x64+direct", "append"),
-             ("append, 32 buckets and a zone", "24x32+zone", "append"),
-             ("the same, clients at the leader", "24x32+zone+direct", "append")]
-    lines = ["| 24 nodes, 64 buckets | × 3 nodes | efficiency | syncs | frames | bytes |", "|---|---|---|---|---|---|"]
-    for label, shape, row in rows:
-        found = results[shape][row]
-        lines.append(f"| {label} | {times_of(results, shape, row):.1f} | {found['efficiency']:.2f} | "
-                     f"{found['syncs']:.2f} | {found['frames']:.2f} | {report.number(found['bytes'])} |")
-    light = results["12x64"]
-    lines += ["", "| 12 nodes, 64 buckets, 100 appends/s | syncs | frames | bytes |", "|---|---|---|---|"]
-    for row, label in READERS.items():
-        lines.append(f"| {label} | {light[row]['syncs']:.1f} | {light[row]['frames']:.0f} | "
-                     f"{report.number(light[row]['bytes'])} |")
-    return lines

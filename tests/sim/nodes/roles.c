@@ -38,7 +38,7 @@ void roles_wander(struct actor *actor)
     actor->node = (uint32_t)prng_below(&actor->prng, actor->world->node_count);
 }
 
-/* The length that a read which is sent now must see (docs/guides/consistency.md). */
+/* The length that a read which is sent now must see (docs/guides/connecting.md). */
 static uint64_t due_length(const struct actor *actor, uint32_t stream)
 {
     const struct world *world = actor->world;
