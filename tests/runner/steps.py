@@ -93,6 +93,7 @@ def full() -> list[Step]:
         Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), load=BACKGROUND),
         *checks(RELEASE, "tests/lint --full"),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
+        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
         *tsan(TSAN_PROGRAMS),
         on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
         on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
