@@ -10,15 +10,14 @@ others."""
 import glob
 import os
 import re
-import subprocess
 import sys
 import textwrap
+
+import tidy
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 DOCUMENTS = sorted(os.path.relpath(path, ROOT) for pattern in ("*.md", "docs/*.md", "docs/*/*.md")
                    for path in glob.glob(os.path.join(ROOT, pattern)))
-SOURCES = sorted(name for name in os.listdir(ROOT)
-                 if not name.startswith((".", "build", "data")) and not name.endswith((".deb", ".gz")))
 LINE_COLUMNS_MAX = 120
 README_LINES_MAX = 200
 MANUAL_WORDS_MAX = 50_000  # docs/ without its internals, as `wc -w` counts
@@ -300,16 +299,14 @@ def check_names(document, words, keys):
 
 def check_mentions():
     """Pages that the programs print, or that comments, scripts and tests name."""
-    found = subprocess.run(["grep", "-rIHoE", "--exclude-dir=__pycache__", "--exclude-dir=target",
-                            r"\bdocs/[a-z/-]+\.md(#[a-z0-9-]+)?", *SOURCES],
-                           cwd=ROOT, capture_output=True, text=True, check=False)
-    if found.returncode != 0:
-        yield f"no page is named in the sources: {found.stderr}"
-    for line in sorted(set(found.stdout.splitlines())):
-        source, _, target = line.partition(":")
-        path, _, anchor = target.partition("#")
-        if not os.path.exists(os.path.join(ROOT, path)) or (anchor and anchor not in anchors(path)):
-            yield f"{source}: {target} leads nowhere"
+    for source in tidy.files():
+        with open(os.path.join(ROOT, source), encoding="utf-8", errors="replace") as file:
+            named = set(re.findall(r"(?<![\w/])(docs/[a-z/-]+\.md)(?:#([a-z0-9-]+))?", file.read()))
+        for path, anchor in sorted(named):
+            if not os.path.exists(os.path.join(ROOT, path)):
+                yield f"{source}: {path} leads nowhere"
+            elif anchor and anchor not in anchors(path):
+                yield f"{source}: {path} has no heading #{anchor}"
 
 
 def check_lines(document):
