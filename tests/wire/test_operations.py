@@ -75,7 +75,7 @@ def test_events_of_the_log_that_the_page_names():
         section = file.read().partition("## The log\n")[2].partition("\n## ")[0]
     named = set(re.findall(r"`event=(\w+\.\w+)`", section))
     written = set()
-    for folder in "supervisor", "netd", "bucketd", "proto":
+    for folder in "supervisor", "netd", "bucketd", "archived", "proto":
         for parent, _, names in os.walk(os.path.join(ROOT, folder)):
             for name in names:
                 with open(os.path.join(parent, name), encoding="utf-8") as file:

@@ -137,7 +137,8 @@ def test_a_backup_goes_only_to_a_path(shop, tmp_path, path):
     "restore {} -d new", "restore old -d {}", "verify {}", "dump {}", "--check-config -d {}", "--check-config -c {}",
     "--check-config --cluster-secret-file {}", "run --connect 127.0.0.1:{port} --password-file {} PING"])
 def test_every_path_is_checked(shop, tmp_path, command):
-    for path in "s3://company/events", "~/events":
+    takes_an_archive = command.startswith(("restore {}", "verify"))
+    for path in "gs://company/events" if takes_an_archive else "s3://company/events", "~/events":
         words = command.format(path, port=shop.port).split()
         assert "expected a path on this machine" in refusal(shop, *words, cwd=tmp_path, here=False)
     assert not list(tmp_path.iterdir())
