@@ -212,8 +212,8 @@ static const struct {
      "f.yaml:4: nodes[1]: bucket.count: expected a number from 1 to 1024, got 'x'\n"},
     {"nodes:\n- nodes: []\n",
      "f.yaml:2: nodes[0]: nodes: unknown key; expected one of dir, run_dir, log_level, append, "
-     "bucket, cache, cluster, deletion, groups, heartbeat, http, network, node, partition, "
-     "replication, runs, segment, sync, threads, supervisor, nodes\n"},
+     "archive, bucket, cache, cluster, deletion, groups, heartbeat, http, network, node, "
+     "partition, replication, runs, segment, sync, threads, supervisor, nodes\n"},
 };
 
 START_TEST(parse_errors_name_line_key_and_expectation)
