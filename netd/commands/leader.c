@@ -5,6 +5,7 @@
 #include "netd/commands/sentinel.h"
 
 static void write_leader(struct request *request, uint32_t bucket);
+static void write_boots(struct request *request);
 
 enum handled cmd_eleader(struct request *request, struct args *args)
 {
@@ -12,13 +13,14 @@ enum handled cmd_eleader(struct request *request, struct args *args)
     struct key key;
     if (args->left == 0) {
         struct buf *out = request_out(request);
-        resp_map(out, request->proto, 2);
+        resp_map(out, request->proto, 4);
         resp_bulk_str(out, "partitions");
         resp_number(out, config->partition.count);
         resp_bulk_str(out, "leaders");
         resp_array(out, config->bucket.count);
         for (uint32_t bucket = 0; bucket < config->bucket.count; bucket++)
             write_leader(request, bucket);
+        write_boots(request);
         return HANDLED_DONE;
     }
     if (!args_key(args, config->partition.count, &key) || !args_end(args))
@@ -58,4 +60,19 @@ static void write_leader(struct request *request, uint32_t bucket)
         resp_number(out, at.port);
     else
         resp_null(out, request->proto);
+}
+
+/* By these, a client knows whether an address leads to that node, and not to another store's. */
+static void write_boots(struct request *request)
+{
+    struct buf *out = request_out(request);
+    struct cluster_view view;
+    cluster_get_view(request->services->cluster, &view);
+    resp_bulk_str(out, "node");
+    resp_number(out, request->services->config->node.index);
+    resp_bulk_str(out, "boots");
+    resp_array(out, view.node_count);
+    for (uint32_t node = 0; node < view.node_count; node++)
+        resp_number(out, (int64_t)view.nodes[node].boot);
+    view_release(&view);
 }

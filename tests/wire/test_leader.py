@@ -18,7 +18,7 @@ def test_a_single_node_leads_all_buckets(node: Node, protocol: int) -> None:
     with Client(node.port, protocol) as client:
         table = as_dict(client.ok("ELEADER"))
         here = {"node": 0, "host": b"127.0.0.1", "port": node.port}
-        assert table["partitions"] == 32
+        assert table["partitions"] == 32 and table["node"] == 0 and len(table["boots"]) == 1
         assert list(map(as_dict, table["leaders"])) == [{"bucket": bucket, **here} for bucket in range(BUCKETS)]
         for key, partition in ((ids.stream_in_partition("order", 13), 13), ("$partition-6", 6),
                                ("invoice-{%s}" % ids.stream_in_partition("order", 7), 7),

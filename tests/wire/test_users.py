@@ -189,6 +189,7 @@ def every_way(secret: str, event: str) -> dict[str, list[str]]:
         "XACKDEL": ["S g IDS 1 0-1"],
         "XCFGSET": ["S MAXLEN 1", "order-1 MAXAGE 1"],
         "ELEADER": ["S"],
+        "EERASED": ["S"],
     }
     plain = [
         "PING", "ECHO", "HELLO", "AUTH", "SELECT", "MULTI", "DISCARD", "UNWATCH", "EXEC", "CLIENT", "COMMAND",

@@ -1,0 +1,30 @@
+/* EERASED: how far erasures have left all disks and the archive, as `sierradb deletions` judges it.
+ * It asks nobody, so it may learn that a second late. */
+#include "common/partition_map.h"
+#include "netd/commands/command.h"
+#include "proto/archive.h"
+
+enum handled cmd_eerased(struct request *request, struct args *args)
+{
+    const struct config *config = request->services->config;
+    struct msg_report_reply report;
+    struct key key;
+    if (!args_key(args, config->partition.count, &key) || !args_end(args))
+        return HANDLED_FAILED;
+    if (key.kind != KEY_STREAM && key.kind != KEY_PARTITION) {
+        args_fail(args, "this key spans all buckets: expected a stream, or $partition-N");
+        return HANDLED_FAILED;
+    }
+    cluster_get_report(request->services->cluster, &report);
+    const struct msg_cluster_reply cluster = {.nodes = report.nodes, .replicas = report.replicas};
+    const uint32_t bucket = bucket_of(key.partition, config->bucket.count);
+    struct rec_shipped_bucket shipped = {.erased_idx = archive_is_on(&cluster) ? 0 : UINT64_MAX};
+    (void)archive_find_bucket(&cluster, bucket, &shipped);
+    struct buf *out = request_out(request);
+    resp_map(out, request->proto, 2);
+    resp_bulk_str(out, "partition");
+    resp_number(out, key.partition);
+    resp_bulk_str(out, "entry");
+    resp_number(out, (int64_t)min_u64(erased_idx_everywhere(&cluster, bucket), shipped.erased_idx));
+    return HANDLED_DONE;
+}
