@@ -4,7 +4,7 @@ import re
 import uuid
 from pathlib import Path
 
-from eventsourcing_sierradb.datastore import PARTITION_KEYS
+from sierradb.keys import NAMESPACE
 from support.loopback import LoopbackCluster, Ports
 from support.node import ROOT, Node, port_free
 
@@ -20,7 +20,9 @@ def users_line(tenant):
     """The README's line, with its patterns repeated for each application."""
     patterns, commands = re.search(r"^user bank on >password (~.*\}) (.*)$", README, re.M).groups()
     repeated = " ".join(patterns.replace("{Bank}", f"{{{tenant}:{name}}}") for name in APPLICATIONS)
-    return f"user {tenant} on >password {repeated} {commands}\n"
+    told = re.search(r"`(%R~\S+)` to a restricted user", README)[1]
+    return (f"user {tenant} on >password {repeated} {commands}\n"
+            f"user {tenant}-told on >password {repeated} {told} {commands}\n")
 
 
 class Store:
@@ -28,7 +30,8 @@ class Store:
         users = folder / "users"
         users.touch(0o600)
         users.write_text("".join(users_line(f"t{number}") for number in range(TENANTS))
-                         + "user no-multi on >password ~* +@all -multi\n")
+                         + "user no-multi on >password ~* +@all -multi\n"
+                         + "user shop on >password ~* +@all -@admin -@dangerous\n")
         config = {"partition.count": 256, "bucket.count": 2, "network.users_file": users, "deletion.streams": "*",
                   "network.password": LoopbackCluster.PASSWORD, "append.strict_versioning": True,
                   "deletion.rules": "snapshot-trimmed*=1 tracking-*=1"}
@@ -56,10 +59,14 @@ class Store:
             client.ok("ECONSISTENCY", "LINEARIZABLE")
             return client.ok(*command)
 
+    def urls(self):
+        """For the client library."""
+        return [f"redis://shop:password@{node.listen}:{node.port}" for node in self.nodes]
+
     def environment(self, application="Application"):
         """The variables of a new tenant. That application's partition is empty, so its notifications count from 1."""
         tenant = next(tenant for tenant in self.tenants
-                      if self.admin("EPSEQ", str(uuid.uuid5(PARTITION_KEYS, f"{tenant}:{application}"))) is None)
+                      if self.admin("EPSEQ", str(uuid.uuid5(NAMESPACE, f"{tenant}:{application}"))) is None)
         first = int(tenant[1:]) % len(self.nodes)
         nodes = self.nodes[first:] + self.nodes[:first]
         return {"PERSISTENCE_MODULE": "eventsourcing_sierradb", "SIERRADB_PREFIX": f"{tenant}:",

@@ -18,6 +18,7 @@ TOUCHES = [
     ("tests/model/*", "model"),
     ("examples/*", "example wire:examples"),
     ("adapters/*", "adapter"),
+    ("clients/*", "adapter wire:examples wire:doc_tables"),
     ("README.md", "clients wire:doc_tables"),
     ("docs/guides/clients.md", "clients manual wire:doc_tables"),
     ("docs/guides/connecting.md", "clients manual wire:doc_tables"),

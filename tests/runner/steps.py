@@ -68,7 +68,7 @@ def full() -> list[Step]:
         on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
         on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
         adapter("adapter-node", RELEASE),
-        adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not test_faults and not test_install'"),
+        adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
         on(RELEASE, "cluster-2", SCENARIOS, f"{cluster} 2/2", selection=[], load=WAITING, minutes=120),
         on(RELEASE, "web", CASES, f"tests/web/run {PYTEST}", load=WAITING, needs=("install-web",), selection=[]),

@@ -1,0 +1,195 @@
+"""The client for asyncio. Each method is that of the blocking client, which describes it."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, Self
+
+import redis
+import redis.asyncio
+
+from . import deciding, erasing
+from .blocking import Decided
+from .effects import Call, Command, Node, NotSentError, Operation, Repeat, Send, Sleep, T
+from .model import Batch, Event, Group, NewEvent, Outcome, Query
+from .nodes import Nodes
+from .reading import Cursor, Projection
+from .session import Session
+from .working import Worker
+
+
+class AsyncView:
+    """See View."""
+
+    def __init__(self, client: "AsyncClient", decision: deciding.Decision) -> None:
+        self._client, self._decision = client, decision
+
+    async def read(self, source: str | Query, after: int | None = None) -> list[Event]:
+        """See View.read."""
+        return await self._client.run(self._decision.read(source, after))
+
+
+class AsyncClient:
+    """The tasks of one event loop may share it. If one is cancelled in an append, that may be stored."""
+
+    def __init__(self, *urls: str, timeout: float = 30, routes: bool = True, **options: Any) -> None:
+        self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout)
+        self._pools: dict[Node, redis.asyncio.ConnectionPool] = {}
+
+    async def read(
+        self, source: str | Query, after: int | None = None, *, backwards: bool = False, limit: int | None = None
+    ) -> AsyncIterator[Event]:
+        """See Client.read."""
+        cursor = Cursor(source, after, backwards=backwards, limit=limit)
+        while cursor.has_more:
+            for event in await self.run(cursor.page(self._session)):
+                yield event
+
+    async def append(
+        self,
+        *events: NewEvent,
+        expected: Mapping[str, int | None] | None = None,
+        unless: Query | None = None,
+        key: str | None = None,
+    ) -> list[int]:
+        """See Client.append."""
+        conditions = [(unless, 0)] if unless else []
+        return await self.run(deciding.append(self._session, events, expected or {}, conditions, key=key))
+
+    async def decide(
+        self, function: Callable[[AsyncView], Awaitable[Decided] | Decided], command_id: str | None = None
+    ) -> Outcome:
+        """See Client.decide."""
+        return await self.run(deciding.decide(self._session, function, command_id))
+
+    async def project(
+        self, key: str, after: int = 0, *, follow: bool = True, erasures: bool = True
+    ) -> AsyncIterator[Batch]:
+        """See Client.project."""
+        projection = Projection(key, after, follows=follow, erasures=erasures)
+        while batch := await self.run(projection.next_batch(self._session)):
+            yield batch
+
+    async def work(
+        self, group: Group, handler: Callable[[AsyncView, Event], Awaitable[Decided] | Decided], *, follow: bool = True
+    ) -> None:
+        """See Client.work."""
+        await self.run(Worker(self._session, group, handler).run(follows=follow))
+
+    async def cancel(self, stream: str) -> bool:
+        """See Client.cancel."""
+        return await self.run(deciding.cancel(self._session, stream))
+
+    async def erase(self, stream: str, versions: Iterable[int] | None = None) -> None:
+        """See Client.erase."""
+        await self.run(erasing.erase(self._session, stream, versions))
+
+    async def erase_tag(self, tag: str) -> list[str]:
+        """See Client.erase_tag."""
+        return await self.run(erasing.erase_tag(self._session, tag))
+
+    async def wait_until_gone(self, *streams: str, timeout: float | None = None) -> bool:
+        """See Client.wait_until_gone."""
+        return await self.run(erasing.wait_until_gone(self._session, streams, timeout))
+
+    async def execute(self, *commands: Command, stream: str | None = None, writes: bool = True) -> list[Any]:
+        """See Client.execute."""
+        return await self.run(self._session.request(commands, stream, writes=writes))
+
+    async def ping(self) -> None:
+        """See Client.ping."""
+        await self.run(self._session.ping())
+
+    async def close(self) -> None:
+        """See Client.close."""
+        self._session.is_closed = True
+        for pool in list(self._pools.values()):
+            await pool.disconnect(inuse_connections=False)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def run(self, operation: Operation[T]) -> T:
+        """For this package's own use: see effects.py."""
+        resume: Callable[[Any], Any] = operation.send
+        value = None
+        try:
+            while True:
+                effect = resume(value)
+                try:
+                    resume, value = operation.send, await self._carry_out(effect)
+                except Exception as error:
+                    resume, value = operation.throw, error
+        except StopIteration as end:
+            return end.value  # type: ignore[no-any-return]
+        finally:
+            operation.close()
+
+    async def _carry_out(self, effect: Send | Sleep | Call | Repeat) -> Any:
+        if isinstance(effect, Send):
+            return await self._send(effect)
+        if isinstance(effect, Call):
+            value = effect.function(AsyncView(self, effect.decision), *effect.arguments)
+            return await value if inspect.isawaitable(value) else value
+        if isinstance(effect, Sleep):
+            return await asyncio.sleep(effect.seconds)
+
+        async def repeat() -> None:
+            while True:
+                await asyncio.sleep(effect.seconds)
+                await self.run(effect.operation())
+
+        return asyncio.create_task(repeat()).cancel
+
+    async def _send(self, send: Send) -> list[Any]:
+        pool = self._pools.get(send.node) or self._pools.setdefault(send.node, open_pool(send.node))
+        try:
+            connection = await pool.get_connection()
+        except redis.RedisError as error:
+            raise NotSentError from error
+        try:
+            replies = await exchange(connection, send.commands)
+            return await exchange(connection, send.then(replies)) if send.then else replies
+        except BaseException:
+            await connection.disconnect(nowait=True)
+            raise
+        finally:
+            await pool.release(connection)
+            if self._session.is_closed:
+                await pool.disconnect(inuse_connections=False)
+
+
+def open_pool(node: Node) -> redis.asyncio.ConnectionPool:
+    """The node's options name the blocking class of a TLS connection."""
+    tls: dict[str, Any] = {"connection_class": redis.asyncio.SSLConnection}
+    options = node.options | tls if "connection_class" in node.options else node.options
+    return redis.asyncio.ConnectionPool(**options, redis_connect_func=greet)
+
+
+async def greet(connection: Any) -> None:
+    """As in blocking.py."""
+    try:
+        await connection.on_connect()
+        await connection.send_command("ECONSISTENCY", "LINEARIZABLE")
+        await connection.read_response()
+    except BaseException:
+        await connection.disconnect(nowait=True)
+        raise
+
+
+async def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
+    """As in blocking.py."""
+    await connection.send_packed_command(connection.pack_commands(commands))
+    replies, has_failed = [], False
+    for _ in commands:
+        try:
+            replies.append(await connection.read_response())
+        except redis.ResponseError as error:
+            replies.append(error)
+            has_failed = True
+    if has_failed and len(commands) > 1:
+        await exchange(connection, [["UNWATCH"]])
+    return replies

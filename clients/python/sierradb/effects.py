@@ -1,0 +1,58 @@
+"""The protocol's logic does no I/O. An operation is a generator that yields effects, and gets their results back.
+
+blocking.py and asynchronous.py carry them out. An effect that fails raises its error inside the operation.
+"""
+
+from collections.abc import Callable, Generator, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+
+from .model import Word
+
+T = TypeVar("T")
+Command: TypeAlias = Sequence[Word]
+Operation: TypeAlias = Generator["Send | Sleep | Call | Repeat", Any, T]
+
+
+@dataclass(frozen=True, eq=False)
+class Node:
+    """An address, and redis-py's options for it."""
+
+    address: str
+    options: dict[str, Any]
+
+
+class Send(NamedTuple):
+    """One pipeline. The result is the list of its replies, with errors among them as values.
+
+    `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result.
+    """
+
+    node: Node
+    commands: Sequence[Command]
+    then: Callable[[list[Any]], Sequence[Command]] | None = None
+
+
+class NotSentError(Exception):
+    """A Send has got no connection. The cause is redis-py's error."""
+
+
+class Sleep(NamedTuple):
+    """The result is None."""
+
+    seconds: float
+
+
+class Call(NamedTuple):
+    """A function of the application, with a view of this decision and these arguments. The result is its value."""
+
+    function: Callable[..., Any]
+    decision: Any
+    arguments: tuple[Any, ...] = ()
+
+
+class Repeat(NamedTuple):
+    """Runs an operation again and again in the background. The result is a function that ends this."""
+
+    seconds: float
+    operation: Callable[[], "Operation[Any]"]

@@ -1,0 +1,58 @@
+"""Partition keys, as the server derives them from the names of streams."""
+
+import functools
+import hashlib
+import re
+from uuid import UUID
+
+NAMESPACE = UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
+EXPLICIT = re.compile(r"\{([0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})\}(?=.)", re.DOTALL)
+HASH_TAG = re.compile(r"[^{]*\{([^}]+)\}")
+
+
+def encode(text: str) -> bytes:
+    """Other clients may store names that aren't UTF-8."""
+    return text.encode(errors="surrogateescape")
+
+
+def decode(name: bytes) -> str:
+    """The reverse of `encode`."""
+    return name.decode(errors="surrogateescape")
+
+
+def hashed_part(stream: str) -> str:
+    """Its hash tag, or else all of its name."""
+    found = HASH_TAG.match(stream)
+    return found[1] if found else stream
+
+
+def derived_key(stream: str) -> UUID:
+    """The key of a stream that has no explicit one."""
+    digest = hashlib.sha1(NAMESPACE.bytes + encode(hashed_part(stream)), usedforsecurity=False).digest()
+    return UUID(bytes=digest[:16], version=5)
+
+
+@functools.lru_cache(maxsize=4096)
+def key_of(stream: str) -> UUID:
+    """Also of `{UUID}name`."""
+    explicit = EXPLICIT.match(stream)
+    return UUID(explicit[1]) if explicit else derived_key(stream)
+
+
+def partition_of(stream: str, partition_count: int) -> int:
+    """Its bucket is this number modulo that of the buckets."""
+    return (key_of(stream).int >> 46 & 0xFFFF) % partition_count
+
+
+@functools.lru_cache(maxsize=4096)
+def full_name(stream: bytes, key: bytes) -> str:
+    """The name under which a stream of this key is read."""
+    name = decode(stream)
+    is_plain = name.startswith("$deletions") or str(derived_key(name)) == key.decode()
+    return name if is_plain else f"{{{key.decode()}}}{name}"
+
+
+def beside(stream: str, name: str) -> str:
+    """A stream with this name, which has no braces, and the other's partition key."""
+    tag = hashed_part(stream)
+    return f"{{{key_of(stream)}}}{name}" if EXPLICIT.match(stream) or "}" in tag else f"{name}{{{tag}}}"

@@ -1,0 +1,223 @@
+"""What applications pass in and get back."""
+
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import KW_ONLY, dataclass, replace
+from datetime import datetime, timedelta
+from typing import Any, NamedTuple, Self
+
+from .keys import decode, encode, full_name
+
+Word = bytes | str | int
+# A row of a reply has these. That of a single stream has only the first eight.
+FIELDS = (
+    "stream_version",
+    "position",
+    "event_name",
+    "payload",
+    "metadata",
+    "tags",
+    "event_id",
+    "timestamp",
+    "stream_id",
+    "partition_key",
+)
+
+
+def to_bytes(content: object) -> bytes:
+    """Bytes and strings as they are, and anything else as JSON."""
+    if isinstance(content, bytes):
+        return content
+    if isinstance(content, str):
+        return encode(content)
+    return b"" if content is None else json.dumps(content, separators=(",", ":"), allow_nan=False).encode()
+
+
+def join_tags(tags: Iterable[str]) -> str:
+    """A comma would make two tags of one, and a bare string one of each letter."""
+    if isinstance(tags, str):
+        raise TypeError(f"expected a list of tags, not the string {tags!r}")
+    tags = list(tags)
+    if wrong := [tag for tag in tags if "," in tag or not tag]:
+        raise ValueError(f"a tag must not be empty or have a comma, so encode or hash {wrong[0]!r}")
+    return ",".join(tags)
+
+
+def milliseconds(time: timedelta | datetime) -> int:
+    """Of a duration, or since 1970."""
+    return round(1000 * (time.total_seconds() if isinstance(time, timedelta) else time.timestamp()))
+
+
+@dataclass(frozen=True, slots=True)
+class NewEvent:
+    """An event to append. With `due` it is a schedule: the server appends it then, unless its stream has gone on."""
+
+    stream: str
+    type: str
+    payload: Any = None
+    _: KW_ONLY
+    metadata: Any = None
+    tags: Sequence[str] = ()
+    due: timedelta | datetime | None = None
+
+    def options(self) -> list[Word]:
+        """As XADD and EAPPEND take them."""
+        words: list[Word] = ["payload", to_bytes(self.payload)]
+        if self.metadata is not None:
+            words += "metadata", to_bytes(self.metadata)
+        if self.tags:
+            words += "tags", join_tags(self.tags)
+        if self.due is not None:
+            words += "delay" if isinstance(self.due, timedelta) else "due", milliseconds(self.due)
+        return words
+
+
+class Event:
+    """A stored event. Its fields are decoded when they are asked for."""
+
+    __slots__ = "_row", "_stream"
+
+    def __init__(self, row: Sequence[Any], stream: str | None = None) -> None:
+        self._row, self._stream = row, stream
+
+    @property
+    def stream(self) -> str:
+        """With its partition key in front, if that was given explicitly."""
+        return self._stream or full_name(self._row[8], self._row[9])
+
+    @property
+    def version(self) -> int:
+        """In its stream, from 0."""
+        return int(self._row[0])
+
+    @property
+    def position(self) -> int:
+        """In the global order. It is 0 for an event from a consumer group, which doesn't tell it."""
+        return int(self._row[1])
+
+    @property
+    def type(self) -> str:
+        """`$erased` for an erased event, and `$scheduled` for a schedule."""
+        return decode(self._row[2])
+
+    @property
+    def payload(self) -> bytes:
+        """As it is stored."""
+        return self._row[3]  # type: ignore[no-any-return]
+
+    @property
+    def data(self) -> Any:
+        """The payload, parsed as JSON. None if it is empty."""
+        return json.loads(self._row[3] or "null")
+
+    @property
+    def metadata(self) -> bytes:
+        """As it is stored."""
+        return self._row[4]  # type: ignore[no-any-return]
+
+    @property
+    def tags(self) -> list[str]:
+        """In the order in which they were given."""
+        return decode(self._row[5]).split(",") if self._row[5] else []
+
+    @property
+    def id(self) -> str:
+        """A UUID."""
+        return decode(self._row[6])
+
+    @property
+    def timestamp(self) -> int:
+        """In milliseconds since 1970."""
+        return int(self._row[7])
+
+    @property
+    def is_erased(self) -> bool:
+        """It then has no payload, metadata or tags."""
+        return bool(self._row[2] == b"$erased")
+
+    def __repr__(self) -> str:
+        return f"<{self.type} {self.stream} version {self.version}: {self.payload[:60]!r}>"
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    """The events of one partition key that have one of the types and all of the tags. `a | b` has those of both.
+
+    `key` is any stream with that partition key. `match` has patterns for the names of streams.
+    """
+
+    key: str
+    _: KW_ONLY
+    types: Sequence[str] = ()
+    tags: Sequence[str] = ()
+    match: Sequence[str] = ()
+    # Its key may differ from that of all appended events, although it then never matches any of them.
+    elsewhere: bool = False
+    others: tuple["Query", ...] = ()
+
+    def __or__(self, other: Self) -> Self:
+        if (other.key, list(other.match)) != (self.key, list(self.match)):
+            raise ValueError("the alternatives of a query need the same key and the same patterns")
+        return replace(self, others=(*self.others, other, *other.others))
+
+    def words(self) -> list[Word]:
+        """As EQUERY and EUNLESS take it."""
+        alternatives: list[Query] = [self, *self.others]
+        if isinstance(self.match, str) or any(isinstance(item.types, str) for item in alternatives):
+            raise TypeError("expected a list for `types` and `match`, not a string")
+        patterns: list[Word] = [word for pattern in self.match for word in ("MATCH", pattern)]
+        items: list[Word] = []
+        for item in alternatives:
+            if not item.types and not item.tags:
+                return patterns
+            items.append("OR")
+            if item.types:
+                items += "EVENT", len(item.types), *item.types
+            if item.tags:
+                items += "TAGS", join_tags(item.tags)
+        return patterns + items[1:]
+
+
+class Outcome(NamedTuple):
+    """Of a decision. For a repeated command, both lists are empty."""
+
+    events: list[NewEvent]
+    versions: list[int]
+    is_repeat: bool = False
+
+
+class Erasure(NamedTuple):
+    """Events of this stream have lost their content, so a read model must drop what it took from them."""
+
+    stream: str
+    versions: Sequence[int]
+    position: int
+
+
+class Batch(NamedTuple):
+    """Apply its items in order, and store the checkpoint in the same transaction."""
+
+    items: list[Event | Erasure]
+    checkpoint: int
+    is_caught_up: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """A consumer group on a stream, or on a key such as `$et-OrderPlaced`. Workers create it and apply its settings."""
+
+    key: str
+    name: str
+    _: KW_ONLY
+    lease: timedelta = timedelta(seconds=30)
+    backoff: timedelta = timedelta(seconds=1)
+    backoff_max: timedelta = timedelta(minutes=5)
+    max_deliveries: int = 20
+    # The next two count only when the group is created.
+    order_by_stream: bool = False
+    skips_history: bool = False
+
+    def settings(self) -> list[Word]:
+        """As XGROUP takes them."""
+        backoff = milliseconds(self.backoff), milliseconds(max(self.backoff, self.backoff_max))
+        return ["LEASE", milliseconds(self.lease), "MAXDELIVERIES", self.max_deliveries, "BACKOFF", *backoff]

@@ -1,0 +1,124 @@
+"""Which node gets a request: a listed one, or its bucket's leader. Any node is correct, so threads need no lock."""
+
+import time
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import urlsplit
+
+import redis
+from redis.connection import parse_url
+
+from .effects import Node, NotSentError, Operation, Send
+from .keys import partition_of
+
+# A URL overrides these.
+DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 10_000}
+FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
+TABLE_S = 5.0
+SHUN_S_MIN, SHUN_S_MAX = 5.0, 600.0
+
+
+def as_map(reply: list[Any]) -> dict[bytes, Any]:
+    """RESP2 sends a map as a flat array."""
+    return dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def boot_of(table: dict[bytes, Any]) -> int:
+    """Of the node that has replied to ELEADER. 0 if it doesn't tell."""
+    return int(table[b"boots"][table[b"node"]]) if b"boots" in table else 0
+
+
+def parse_node(url: str, defaults: dict[str, Any]) -> Node:
+    """Neither the URL nor the parser's message is shown in an error: they can contain the password."""
+    try:
+        parts = urlsplit(url)
+        options = DEFAULT_OPTIONS | defaults | parse_url(url) | FIXED_OPTIONS
+        pool = redis.ConnectionPool(**options)
+        pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
+    except (ValueError, TypeError, redis.RedisError):
+        options = {}
+    if "host" not in options:
+        raise ValueError(
+            "a URL must look like redis://user:password@host:9090, or rediss://... for TLS, with only redis-py's "
+            "options in its query. Percent-encode special characters in the password"
+        )
+    return Node(parts.netloc.rpartition("@")[2], options)
+
+
+class Nodes:
+    """A leader's address may lead elsewhere from here, even to another store. So a node is asked who it is first."""
+
+    def __init__(self, urls: Sequence[str], defaults: dict[str, Any], *, routes: bool) -> None:
+        self.listed = [parse_node(url, defaults) for text in urls for url in text.split()]
+        if not self.listed:
+            raise ValueError("expected the URL of at least one node, such as redis://localhost:9090")
+        self.current = self.listed[0]
+        self._routes = routes
+        self._table: dict[bytes, Any] = {}
+        self._table_until = 0.0
+        self._announced: dict[tuple[str, int], Node] = {}
+        self._by_boot: dict[int, Node] = {}
+        self._shunned: dict[Node, tuple[float, float]] = {}  # until when, and for how long
+
+    def choose(self, stream: str | None) -> Operation[Node]:
+        """For a request about this stream."""
+        if stream is None or not self._routes or stream.startswith("$"):
+            return self.current
+        if time.monotonic() >= self._table_until:
+            self._table_until = time.monotonic() + TABLE_S
+            self._table = yield from self._ask(self.current)
+        table = self._table
+        if len(table.get(b"boots", ())) < 2:
+            return self.current
+        leaders = table[b"leaders"]
+        _, _, _, index, _, host, _, port = leaders[partition_of(stream, table[b"partitions"]) % len(leaders)][:8]
+        if index is None:
+            return self.current
+        boot = table[b"boots"][index]
+        if boot not in self._by_boot:
+            yield from self._search(boot, host, port)
+        return self._by_boot.get(boot, self.current)
+
+    def on_failure(self, node: Node) -> None:
+        """The next request goes to another one."""
+        if node is self.current:
+            self.current = self.listed[(self.listed.index(node) + 1) % len(self.listed)]
+        self._by_boot = {boot: known for boot, known in list(self._by_boot.items()) if known is not node}
+        self._shun(node)
+
+    def _shun(self, node: Node) -> None:
+        until, seconds = self._shunned.get(node, (0.0, 0.0))
+        if time.monotonic() >= until:
+            seconds = min(max(2 * seconds, SHUN_S_MIN), SHUN_S_MAX)
+            self._shunned[node] = time.monotonic() + seconds, seconds
+
+    def _search(self, boot: int, host: bytes | None, port: int | None) -> Operation[None]:
+        """The listed nodes first, since they are known to be meant."""
+        candidates = list(self.listed)
+        if host is not None and port is not None:
+            place = host.decode(), port
+            options = self.listed[0].options | {"host": place[0], "port": port}
+            candidates.append(self._announced.setdefault(place, Node(f"{place[0]}:{port}", options)))
+        is_live = set(self._table.get(b"boots", ())).__contains__
+        self._by_boot = {known: node for known, node in list(self._by_boot.items()) if is_live(known)}
+        for node in candidates:
+            if node in self._by_boot.values() or time.monotonic() < self._shunned.get(node, (0.0, 0.0))[0]:
+                continue
+            self._shun(node)  # beforehand, so that other threads don't wait for it as well
+            own = boot_of((yield from self._ask(node)))
+            if own and is_live(own):
+                self._shunned.pop(node, None)
+            if own == boot:
+                return
+
+    def _ask(self, node: Node) -> Operation[dict[bytes, Any]]:
+        """Empty where it doesn't tell, as with an older version or without the permission."""
+        try:
+            [reply] = yield Send(node, [["ELEADER"]])
+        except (NotSentError, redis.RedisError):
+            self.on_failure(node)
+            return {}
+        table = as_map(reply) if isinstance(reply, list) else {}
+        if (boot := boot_of(table)) and (node in self.listed or boot in self._table.get(b"boots", ())):
+            self._by_boot[boot] = node
+        return table

@@ -1,0 +1,68 @@
+"""An application of the client library: transfers, enrolments, a read model and a worker. `shop.py ROLE PATH URL...`
+runs one of the last two, and prints a line whenever it has done something."""
+
+import sqlite3
+import sys
+from datetime import timedelta
+
+from sierradb import Client, Erasure, Group, NewEvent, Query
+
+PLACES = 3
+SCHOOL = "*{school}"
+QUICK = {"lease": timedelta(seconds=0.6), "backoff": timedelta(seconds=0.05), "max_deliveries": 1000}
+
+
+class Refusal(Exception):
+    pass
+
+
+def balance(events):
+    return sum(event.data for event in events)
+
+
+def transfer(source, target, amount):
+    def decide(view):
+        if balance(view.read(source)) < amount:
+            raise Refusal
+        return [NewEvent(source, "Debited", -amount), NewEvent(target, "Credited", amount)]
+
+    return decide
+
+
+def enrol(student, course):
+    def decide(view):
+        if len(view.read(Query("school", tags=[course], match=[SCHOOL]))) >= PLACES:
+            raise Refusal
+        return NewEvent(student + "{school}", "Enrolled", tags=[course])
+
+    return decide
+
+
+def project(db, path, follow):
+    """A second application of an event fails on the primary key."""
+    sql = sqlite3.connect(path)
+    sql.executescript("PRAGMA synchronous = OFF; PRAGMA secure_delete = ON;"
+                      "CREATE TABLE IF NOT EXISTS mail (stream, version, address, PRIMARY KEY (stream, version));"
+                      "CREATE TABLE IF NOT EXISTS checkpoint AS SELECT 0 AS position")
+    for batch in db.project("$ce-person", *sql.execute("SELECT position FROM checkpoint").fetchone(), follow=follow):
+        with sql:
+            for item in batch.items:
+                if isinstance(item, Erasure):
+                    sql.execute("UPDATE mail SET address = '' WHERE stream = ?", (item.stream,))
+                else:
+                    sql.execute("INSERT INTO mail VALUES (?, ?, ?)", (item.stream, item.version, item.payload.decode()))
+            sql.execute("UPDATE checkpoint SET position = ?", (batch.checkpoint,))
+        print(flush=True)
+    return sql
+
+
+def welcome(view, event):
+    print(flush=True)
+    return NewEvent("letters", "Sent", [event.stream, event.version, len(view.read("letters"))])
+
+
+WELCOME = Group("$et-Moved", "welcome", **QUICK)
+
+if __name__ == "__main__":
+    client = Client(*sys.argv[3:], timeout=120)
+    project(client, sys.argv[2], True) if sys.argv[1] == "project" else client.work(WELCOME, welcome)

@@ -1,0 +1,425 @@
+"""The client library, blocking and for asyncio, as a restricted user. The numbers are those of clients/SCENARIOS.md."""
+
+import asyncio
+import inspect
+import os
+import threading
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+import shop
+import sierradb
+from sierradb import (
+    AsyncClient,
+    Client,
+    ConflictError,
+    Erasure,
+    Group,
+    NewEvent,
+    Query,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+    keys,
+)
+from support import marks
+from support.certificate import Certificate
+from support.node import wait_for
+from support.proxy import Proxy
+from support.timing import DEADLINE_S
+
+
+class Driven:
+    """An AsyncClient behind the blocking interface, with its loop in a thread. Functions run in further threads."""
+
+    def __init__(self, *urls, **options):
+        self.client, self.loop = AsyncClient(*urls, **options), asyncio.new_event_loop()
+        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+
+    def wait(self, value):
+        async def finish():
+            return [item async for item in value] if inspect.isasyncgen(value) else await value
+
+        return asyncio.run_coroutine_threadsafe(finish(), self.loop).result(DEADLINE_S)
+
+    def threaded(self, function):
+        class View:
+            def __init__(view, inner):
+                view.read = lambda *args, **options: self.wait(inner.read(*args, **options))
+
+        return lambda inner, *args: asyncio.to_thread(function, View(inner), *args)
+
+    def __getattr__(self, name):
+        def call(*args, **options):
+            args = [self.threaded(arg) if inspect.isfunction(arg) else arg for arg in args]
+            return self.wait(getattr(self.client, name)(*args, **options))
+
+        return call
+
+
+@pytest.fixture(params=[Client, pytest.param(Driven, marks=pytest.mark.slow)], ids=["blocking", "asyncio"])
+def connect(request, store):
+    made = []
+
+    def make(*urls, **options):
+        made.append(request.param(*(urls or store.urls()), **{"timeout": DEADLINE_S} | options))
+        return made[-1]
+
+    yield make
+    for client in made:
+        client.close()
+
+
+@pytest.fixture
+def db(connect):
+    return connect()
+
+
+@pytest.fixture
+def name():
+    return "t" + uuid.uuid4().hex[:12]
+
+
+@pytest.fixture
+def lossy(store):
+    """A proxy, and the URL that leads through it."""
+    node = store.nodes[0]
+    with Proxy(node.port, target_host=node.listen) as proxy:
+        yield proxy, f"redis://shop:password@127.0.0.1:{proxy.port}"
+
+
+def test_both_clients_have_the_same_methods():
+    def methods(kind):
+        return {name: list(inspect.signature(method).parameters) for name, method in vars(kind).items()
+                if not name.startswith("_")}
+
+    assert methods(Client) == methods(AsyncClient) and methods(sierradb.View) == methods(sierradb.AsyncView)
+
+
+def test_reads_page_in_both_directions(db, name):
+    stream, count = f"{name}-1{{school}}", 2300 if isinstance(db, Client) else 1100
+    events = [NewEvent(stream, name, {"n": n}, metadata=b"\xff", tags=[name, "b"]) for n in range(count)]
+    assert db.append(*events) == list(range(count))
+    query = Query("school", tags=[name], match=[shop.SCHOOL])
+    for source in stream, f"$ce-{name}", f"$et-{name}", f"$tag-{name}", query:
+        found = list(db.read(source))
+        assert [(one.stream, one.version, one.data["n"]) for one in found] == [(stream, n, n) for n in range(count)]
+        assert (found[0].type, found[0].metadata, found[0].tags) == (name, b"\xff", [name, "b"])
+        place = found[5].version if source == stream else found[5].position
+        assert [one.version for one in db.read(source, place, limit=3)] == [6, 7, 8]
+        assert [one.version for one in db.read(source, place, backwards=True)] == [4, 3, 2, 1, 0]
+        assert [one.version for one in db.read(source, backwards=True, limit=1002)] == [*range(count)][:-1003:-1]
+    assert list(db.read(name)) == list(db.read(f"$ce-no{name}", backwards=True)) == []
+
+
+def test_partition_keys_are_the_server_s(db, store, name):
+    explicit = "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
+    for stream in name, f"a{{{name}}}b{{c}}", f"{{}}{name}{{x}}", f"{name}}}{{", f"{name}ä", explicit + name:
+        db.append(NewEvent(stream, name), NewEvent(keys.beside(stream, "next" + name), "Next"))
+        for each in stream, keys.beside(stream, "next" + name):
+            [[key]] = store.admin("ESCAN", each, "+", "-", "COUNT", 1, "FIELDS", 1, "partition_key")["events"]
+            assert key.decode() == str(keys.key_of(stream))
+        assert [event.stream for event in db.read(f"$et-{name}", backwards=True, limit=1)] == [stream]
+
+
+def test_appends_with_guards(db, name):
+    event, other = NewEvent(name, "E"), f"{name}-other"
+    assert db.append(event, event, expected={name: None, other: None}, key="first") == [0, 1]
+    assert db.append(event, event, expected={name: None, other: None}, key="first") == [0, 1]
+    for wrong in {name: None}, {name: 0}, {name: 2}, {other: 0}:
+        with pytest.raises(ConflictError):
+            db.append(event, expected=wrong)
+    db.erase(name)
+    assert db.append(event, expected={name: None}) == [2]
+    claim, taken = NewEvent(name + "{school}", "E", tags=[name]), Query("school", tags=[name], match=[shop.SCHOOL])
+    db.append(claim, unless=taken)
+    with pytest.raises(ConflictError):
+        db.append(claim, unless=Query("school", types=["None"], match=[shop.SCHOOL]) | taken)
+
+
+def test_mistakes_are_named(db, connect, store, name):
+    """10, and others."""
+    query = Query("school", tags=[name], match=[shop.SCHOOL])
+    with pytest.raises(ValueError, match="append to 'NAME{school}'"):
+        db.append(NewEvent(name, "E", tags=[name]), unless=query)
+    with pytest.raises(ValueError, match="would never see"):
+        db.decide(lambda view: view.read(query) or NewEvent(name, "E"), command_id=name)
+    db.append(NewEvent(name, "E"), unless=Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True))
+    for mistake, kind, text in [
+        (lambda: db.append(), ValueError, "at least one event"),
+        (lambda: db.append(NewEvent(name, "E", tags="ann")), TypeError, "a list of tags"),
+        (lambda: db.append(NewEvent(name, "E", tags=["ann,admin"])), ValueError, "a comma"),
+        (lambda: db.decide(lambda view: "done"), TypeError, "expected a NewEvent"),
+        (lambda: db.decide(lambda view: view.read("$all")), ValueError, "conditional on"),
+        (lambda: list(db.read("$ALL")), ValueError, "expected a stream"),
+        (lambda: db.append(NewEvent("x" * 5000, "E")), RefusedError, "between 1 and 255"),
+        (lambda: db.execute(["ECLUSTER"]), RefusedError, "NOPERM"),
+        (lambda: connect(store.urls()[0].replace("password", "wrong")).ping(), RefusedError, "WRONGPASS"),
+        (lambda: connect("localhost:9090"), ValueError, "redis://"),
+    ]:
+        with pytest.raises(kind, match=text):
+            mistake()
+    assert len(list(db.read(name))) == 1
+
+
+def commands(name):
+    def guarded(view):
+        view.read(f"{name}-rules")
+        return NewEvent(name, "Noted", 0)
+
+    def deadline(view):
+        view.read(f"{name}-due")
+        return NewEvent(f"{name}-due", "Due", due=timedelta(hours=1))
+
+    return [(shop.transfer(name, name, 1), name, 2), (shop.transfer(name, f"{name}-to", 1), f"{name}-to", 1),
+            (guarded, name, 1), (deadline, f"{name}-due", 1), (shop.enrol(name, name), name + "{school}", 1)]
+
+
+@pytest.mark.parametrize("has_id", [False, True])
+def test_each_reply_is_lost_in_turn(db, connect, lossy, name, has_id):
+    """1."""
+    proxy, url = lossy
+    client, lost = connect(url, routes=False), set()
+    for word in "ESCAN", "EQUERY", "WATCH", "ESVER", "EAPPEND", "XADD", "EXEC":
+        db.append(NewEvent(name + word, "Opened", 100))
+        for function, stream, count in commands(name + word):
+            before, calls = len(list(db.read(stream))), []
+            proxy.lose_reply_to = word
+            outcome = client.decide(lambda view, f=function, calls=calls: calls.append(1) or f(view),
+                                    uuid.uuid4().hex if has_id else None)
+            assert (len(calls), outcome.is_repeat, len(list(db.read(stream)))) == (1, False, before + count)
+            lost |= {word} if proxy.lose_reply_to is None else set()
+    assert len(lost) == 7
+
+
+@pytest.mark.parametrize("reads_own", [False, True])
+def test_a_stream_that_was_read_changes_after_a_lost_reply(db, connect, lossy, name, reads_own):
+    """2."""
+    proxy, url = lossy
+    rules, seen = f"{name}-rules", []
+
+    def decide(view):
+        seen.append(len(view.read(rules)))
+        if seen == [0]:
+            db.append(NewEvent(rules, "Changed"))
+            return NewEvent(name, "Outdated")
+        proxy.lose_reply_to = "EXEC"
+        return NewEvent(name, "Noted")
+
+    def with_own(view):
+        view.read(name)
+        return decide(view)
+
+    proxy.before_break = lambda: db.append(NewEvent(rules, "Changed"))
+    assert connect(url, routes=False).decide(with_own if reads_own else decide).versions == [0]
+    assert seen == [0, 1] and [event.type for event in db.read(name)] == ["Noted"]
+    assert len(list(db.read(rules))) == 2
+
+
+def test_a_command_s_id_counts_once(db, name):
+    """3."""
+    db.append(NewEvent(name, "Opened", 10))
+
+    def open_order(view):
+        return NewEvent(f"{name}-{uuid.uuid4()}", name)
+
+    for function in shop.transfer(name, f"{name}-to", 10), open_order:
+        with ThreadPoolExecutor(4) as threads:
+            outcomes = list(threads.map(lambda _, f=function: db.decide(f, "a {b}/" + name * 30), range(8)))
+        assert sorted(outcome.is_repeat for outcome in outcomes) == [False] + [True] * 7
+    assert shop.balance(db.read(name)) == 0 and len(list(db.read(f"$et-{name}"))) == 1
+    with pytest.raises(shop.Refusal):
+        db.decide(shop.transfer(name, f"{name}-to", 10), "another")
+
+
+def test_errors_say_what_is_true(db, connect, lossy, name):
+    """5."""
+    proxy, url = lossy
+    client = connect(url, timeout=0, routes=False)
+    proxy.lose_reply_to = "XADD"
+    with pytest.raises(UnknownOutcomeError):
+        client.append(NewEvent(name, "E"), key="once")
+    assert client.append(NewEvent(name, "E"), key="once") == [0]
+    proxy.lose_reply_to = "ESCAN"
+    with pytest.raises(UnavailableError):
+        client.decide(shop.transfer(name, name, 0))
+    with Proxy(1) as closed:
+        pass
+    with pytest.raises(UnavailableError):
+        connect(f"redis://127.0.0.1:{closed.port}", timeout=0.05).append(NewEvent(name, "E"))
+    assert connect(f"redis://127.0.0.1:{closed.port}", url).append(NewEvent(name, "E")) == [1]
+
+
+@pytest.mark.parametrize("key", ["$all", "$ce-"])
+def test_a_projection_resumes_and_reports_erasures(db, name, key):
+    key, first, second = key + name * (key != "$all"), f"{name}-1", f"{name}-2"
+
+    def own(after, **options):
+        batches = list(db.project(key, after, follow=False, **options))
+        assert [batch.is_caught_up for batch in batches] == [False] * (len(batches) - 1) + [True]
+        items = [item for batch in batches for item in batch.items if item.stream.startswith(name)]
+        return [(item.stream, list(item.versions) if isinstance(item, Erasure) else item.type) for item in items], \
+            batches[-1].checkpoint
+
+    db.append(NewEvent(f"quiet{name}", "E"))
+    [begin] = db.read("$all", backwards=True, limit=1)
+    db.append(NewEvent(first, "A"), NewEvent(first, "B"))
+    items, checkpoint = own(begin.position)
+    assert items == [(first, "A"), (first, "B")]
+    db.erase(first, [1])
+    db.append(NewEvent(second, "C"))
+    db.erase(first)
+    assert own(checkpoint, erasures=False)[0] == [(second, "C")]
+    items, checkpoint = own(checkpoint)
+    assert items == [(first, [1]), (second, "C"), (first, [0, 1])]
+    db.append(NewEvent(f"quiet{name}", "E"))
+    assert own(checkpoint)[0] == [] and own(checkpoint)[1] > checkpoint
+
+
+@pytest.mark.slow
+def test_a_live_projection_ends_with_its_client(store, name):
+    with Client(*store.urls()) as db:
+        batches = db.project(f"$ce-{name}")
+        assert next(batch for batch in batches if batch.is_caught_up).items == []
+        db.append(NewEvent(f"{name}-1", "A"))
+        assert [event.type for event in next(batch for batch in batches if batch.items).items] == ["A"]
+    assert list(batches) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["$et-{}", "{}"])
+def test_workers_renew_leases_and_retry(connect, db, name, key):
+    """8."""
+    group, seen, workers = Group(key.format(name), "g", **shop.QUICK | {"lease": timedelta(seconds=1.5)}), [], []
+    db.append(*(NewEvent(name, name, number) for number in range(3)))
+
+    def handle(view, event):
+        seen.append(event.data)
+        if event.data == 0:
+            time.sleep(4)
+        if seen.count(1) < 3 and event.data == 1:
+            raise ConnectionError("the provider is down")
+        return NewEvent(f"{name}-out", "Done", [event.stream, event.version, len(view.read(f"{name}-out"))])
+
+    with ThreadPoolExecutor(2) as threads:
+        workers = [connect(), connect()]
+        jobs = [threads.submit(worker.work, group, handle) for worker in workers]
+        try:
+            wait_for("all are done", lambda: len(list(db.read(f"{name}-out"))) == 3, every=0.1)
+        finally:
+            for worker in workers:
+                worker.close()
+        assert [job.result() for job in jobs] == [None, None]
+    done = [event.data for event in db.read(f"{name}-out")]
+    assert sorted(version for _, version, _ in done) == [0, 1, 2] and [count for *_, count in done] == [0, 1, 2]
+    assert (seen.count(0), seen.count(1)) == (1, 3)
+    assert key == "{}" or done == [[name, number, number] for number in range(3)]
+
+
+@pytest.mark.slow
+def test_a_worker_loses_each_reply_in_turn(connect, db, lossy, name):
+    """1."""
+    proxy, url = lossy
+    group, client = Group(f"$et-{name}", "g", **shop.QUICK), connect(url, routes=False)
+
+    def handle(view, event):
+        return NewEvent(f"{name}-out", "Done")
+
+    for number, word in enumerate(["XGROUP", "XREADGROUP", "EXEC"], 1):
+        db.append(NewEvent(name, name))
+        proxy.lose_reply_to = word
+        wait_for("it is handled", lambda n=number: client.work(group, handle, follow=False)
+                 or len(list(db.read(f"{name}-out"))) == n)
+        assert proxy.lose_reply_to is None
+    assert [db.execute(["XPENDING", group.key, "g"])[0][0], len(list(db.read(f"{name}-out")))] == [0, 3]
+
+
+def test_a_schedule_comes_or_is_cancelled(db, name):
+    """12."""
+    for number in range(10):
+        stream = f"{name}-{number}"
+        db.append(NewEvent(stream, "Due", "late", due=timedelta(milliseconds=number if number < 9 else 3600000)))
+        wanted = "ScheduleCancelled" if db.cancel(stream) else "Due"
+        assert [event.type for event in db.read(stream)] == ["$scheduled", wanted] and not db.cancel(stream)
+    assert wanted == "ScheduleCancelled"
+
+
+@pytest.mark.slow
+def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, tmp_path):
+    """13."""
+    with own_store(request.config.getoption("nodes")) as store:
+        for node in store.nodes:
+            node.config |= {"deletion.within_ms": 2000, "archive.url": tmp_path, "archive.interval_ms": 50,
+                            "archive.undo_ms": 0}
+        store.start()
+        db = connect(*store.urls())
+        streams = ["person-1", "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}order-2", "order-3"]
+        db.append(*(NewEvent(stream, "E", f"<mark {n}>", tags=["ann"] * (n < 2)) for n, stream in enumerate(streams)))
+        db.append(NewEvent("kept", "E", "<mark 9>"))
+        assert db.wait_until_gone(*streams, timeout=0)
+        assert db.erase_tag("ann") == sorted(streams[:2])
+        db.erase("order-3")
+        assert db.wait_until_gone(*streams, timeout=DEADLINE_S)
+        assert all(marks.on_disk(folder) == {9} for folder in [tmp_path, *(node.dir for node in store.nodes)])
+        assert [event.is_erased for event in db.read("person-1")] == [True]
+
+
+@pytest.mark.slow
+def test_tls(connect, own_store, tmp_path):
+    certificate = Certificate(tmp_path)
+    with own_store(1) as store:
+        store.nodes[0].config |= certificate.config
+        store.nodes[0].start(wait=False)
+        url = store.urls()[0].replace("redis://", "rediss://").replace("127.0.0.1", "localhost")
+        assert connect(f"{url}?ssl_ca_certs={certificate.cert}").append(NewEvent("a", "E")) == [0]
+        with pytest.raises(UnavailableError, match="certificate"):
+            connect(url).ping()
+
+
+def test_cancelled_tasks_leave_no_replies_behind(store, name):
+    """9."""
+    async def main():
+        async with AsyncClient(*store.urls()) as db:
+            await db.append(NewEvent(name, "Opened", 1000))
+
+            async def pay(view):
+                await view.read(f"{name}-rules")
+                return [NewEvent(name, "Debited", -1), NewEvent(f"{name}-to", "Credited", 1)]
+
+            for turns in range(60):
+                task = asyncio.create_task(db.decide(pay))
+                for _ in range(turns):
+                    await asyncio.sleep(0.0001 * (turns % 2))
+                task.cancel()
+                await asyncio.gather(task, return_exceptions=True)
+                assert await db.execute(["ECHO", turns], ["ECONSISTENCY"]) == [b"%d" % turns, b"linearizable"]
+                await db.append(NewEvent(f"{name}-rules", "Changed"), NewEvent(f"{name}-rules", "Changed"))
+
+    asyncio.run(main())
+
+
+def test_a_fork_in_a_command_gets_its_own_connections(store, name):
+    """9."""
+    db, children = Client(*store.urls()), []
+
+    def echoes(text):
+        return all(db.execute(["ECHO", f"{text} {n}"]) == [f"{text} {n}".encode()] for n in range(100))
+
+    def decide(view):
+        view.read(name)
+        children.append(os.fork())
+        if children == [0]:
+            try:
+                is_right = echoes("child")
+                db.close()
+                os._exit(not is_right)
+            finally:
+                os._exit(2)
+        assert echoes("parent")
+        return NewEvent(name, "E")
+
+    assert db.decide(decide).versions == [0]
+    assert os.waitpid(children[0], 0)[1] == 0 and echoes("later")

@@ -1,0 +1,160 @@
+"""The client library while nodes and its own processes fail. The numbers are those of clients/SCENARIOS.md."""
+
+import contextlib
+import os
+import random
+import select
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import shop
+from sierradb import Client, NewEvent, UnavailableError, UnknownOutcomeError
+from support.node import wait_for
+from support.timing import DEADLINE_S
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(params=[1, 3])
+def nodes(request, own_store):
+    with own_store(request.param) as made:
+        made.start()
+        yield made
+
+
+def test_a_node_stands_still_for_7_s(nodes):
+    """4."""
+    node, db = nodes.nodes[0], Client(*nodes.urls(), timeout=DEADLINE_S, routes=False)
+    pids, calls = [node.pid, *node.children().values()], []
+    going_on = threading.Timer(7, lambda: [os.kill(pid, signal.SIGCONT) for pid in pids])
+    db.append(NewEvent("a", "Opened", 100))
+
+    def decide(view):
+        calls.append(shop.transfer("a", "b", 10)(view))
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        going_on.start()
+        return calls[0]
+
+    assert db.decide(decide).versions == [1, 0]
+    going_on.join()
+    assert (len(calls), shop.balance(db.read("a")), shop.balance(db.read("b"))) == (1, 90, 10)
+
+
+def test_without_a_quorum_errors_are_true(own_store):
+    """5."""
+    with own_store(3) as store:
+        store.start()
+        db, told = Client(store.urls()[0], timeout=0.2, socket_timeout=1), {}
+        db.append(NewEvent("first", "E"))
+        for node in store.nodes[1:]:
+            node.kill()
+        while list(told.values()).count(UnavailableError) < 5:
+            with pytest.raises((UnavailableError, UnknownOutcomeError)) as raised:
+                db.append(NewEvent(f"s-{len(told)}", "E"), key="once")
+            told[f"s-{len(told)}"] = raised.type
+        store.start()
+        db = Client(*store.urls(), timeout=DEADLINE_S)
+        for stream, error in told.items():
+            assert error is UnknownOutcomeError or not list(db.read(stream))
+            assert db.append(NewEvent(stream, "E"), key="once") == [0]
+
+
+def test_16_workers_keep_the_rules_through_kills(nodes):
+    """6."""
+    db, until = Client(*nodes.urls(), timeout=DEADLINE_S), time.monotonic() + 60
+    accounts = [f"account-{number}" for number in range(40)]
+    db.append(*(NewEvent(account, "Opened", 100) for account in accounts))
+
+    def work(seed):
+        chance, done = random.Random(seed), Counter()
+        while time.monotonic() < until:
+            source, target = chance.sample(accounts, 2)
+            with contextlib.suppress(shop.Refusal):
+                db.decide(shop.transfer(source, target, 40), str(chance.random()) if seed % 2 else None)
+                done.update({source: -40, target: 40, "transfers": 1})
+            with contextlib.suppress(shop.Refusal):
+                course = f"course:{int(time.monotonic() * 10)}"
+                db.decide(shop.enrol(f"student-{seed}", course))
+                done[course] += 1
+            time.sleep(0.05)
+        return done
+
+    with ThreadPoolExecutor(16) as threads:
+        jobs, kills = [threads.submit(work, seed) for seed in range(16)], 0
+        while time.monotonic() < until - 3:
+            time.sleep(3)
+            nodes.nodes[kills % len(nodes.nodes)].kill()
+            nodes.start()
+            kills += 1
+        done = Counter()
+        for job in jobs:
+            done.update(job.result())
+    assert {account: shop.balance(db.read(account)) for account in accounts} == \
+        {account: 100 + done[account] for account in accounts}
+    assert min(done[account] for account in accounts) >= -100 and done["transfers"] > kills > 0
+    enrolled = Counter(event.tags[0] for event in db.read("$et-Enrolled"))
+    assert enrolled == {key: count for key, count in done.items() if key.startswith("course:")}
+    assert max(enrolled.values()) == shop.PLACES
+    print(f"{done['transfers']} transfers, {enrolled.total()} enrolments, {kills} kills")
+
+
+def test_a_projection_and_a_worker_are_killed_again_and_again(nodes, tmp_path):
+    """7."""
+    db, path, count = Client(*nodes.urls(), timeout=DEADLINE_S), tmp_path / "mail.db", 0
+    for round_ in range(12):
+        with contextlib.ExitStack() as stack:
+            for role in "project", "work":
+                words = [sys.executable, shop.__file__, role, path, *nodes.urls()]
+                process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE))
+                stack.callback(process.kill)
+                while not select.select([process.stdout], [], [], 0.02)[0]:
+                    db.append(NewEvent(f"person-{count % 5}", "Moved", f"street {count % 5}"))
+                    count += 1
+                assert process.stdout.readline(), f"the {role} process has ended"
+            if round_ % 4 == 1:
+                nodes.nodes[0].kill()
+                nodes.start()
+    wait_for("all letters", lambda: db.work(shop.WELCOME, shop.welcome, follow=False)
+             or len(list(db.read("letters"))) >= count, every=0.1)
+    wanted = sorted([f"person-{number % 5}", number // 5] for number in range(count))
+    letters = [event.data for event in db.read("letters")]
+    assert sorted(letter[:2] for letter in letters) == wanted and [each[2] for each in letters] == list(range(count))
+    shop.project(db, path, follow=False).close()
+    assert b"street 3" in path.read_bytes()
+    db.erase("person-3")
+    assert sorted(map(list, shop.project(db, path, follow=False).execute("SELECT stream, version FROM mail"))) == wanted
+    assert b"street 3" not in path.read_bytes() and b"street 4" in path.read_bytes()
+
+
+@pytest.mark.parametrize("announced", ["right", "nowhere", "another store"])
+def test_appends_go_to_the_leader_only_at_its_true_address(own_store, store, announced):
+    """11."""
+    with own_store(3) as own:
+        stranger = store.nodes[0]
+        for node in own.nodes[1:] if announced != "right" else []:
+            port = stranger.port if announced == "another store" else node.ports.http + 10
+            node.config["network.announced_address"] = f"{stranger.listen}:{port}"
+        own.start()
+
+        def leaders_now():
+            return {leader["node"] for leader in own.admin("ELEADER")["leaders"]}
+
+        if leaders_now() == {0}:  # its address is true
+            own.nodes[0].stop()
+            own.start()
+        leaders = leaders_now()
+        listed = next(index for index in range(3) if leaders - {index, 0})
+        db, streams = Client(own.urls()[listed]), [f"routed-{number}" for number in range(40)]
+        before = [node.total("append_seconds_count") for node in own.nodes]
+        for stream in streams:
+            db.append(NewEvent(stream, "E"))
+        assert own.admin("EXISTS", *streams) == 40 and store.admin("EXISTS", *streams) == 0
+        used = {index for index, node in enumerate(own.nodes) if node.total("append_seconds_count") > before[index]}
+        assert used & (leaders - {listed}) if announced == "right" else used <= {0, listed}
