@@ -196,3 +196,12 @@ def test_the_user_is_kept_to_its_applications():
         Other().recorder.append([tagged("a")], DCBAppendCondition(having("a")))
     with pytest.raises(ProgrammingError, match="users file"):
         Other().recorder.read(having("a"), limit=1)
+
+
+def test_events_are_erased_by_their_tags(dcb_env):
+    recorder, ann = School().recorder, DCBQuery([DCBQueryItem(tags=["name:ann"])])
+    recorder.append([DCBEvent("Registered", b"", [tag]) for tag in ("name:ann", "name:bob", "name:ann")])
+    with pytest.raises(ProgrammingError, match="needs a tag"):
+        recorder.erase(DCBQuery([DCBQueryItem(types=["Registered"])]))
+    assert (recorder.erase(ann), recorder.erase(ann)) == (2, 0)
+    assert [found.position for found in recorder.read()] == [2]

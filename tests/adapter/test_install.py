@@ -30,6 +30,15 @@ assert School({"PERSISTENCE_MODULE": "eventsourcing_sierradb.dcb"}).recorder.app
 package = importlib.resources.files("eventsourcing_sierradb")
 assert package.is_relative_to(sys.prefix) and (package / "py.typed").is_file()
 """
+LIBRARY_PROGRAM = """
+import asyncio, importlib.resources, sys, sierradb
+
+stream, *urls = sys.argv[1:]
+assert sierradb.Client(*urls).decide(lambda view: view.read(stream) or sierradb.NewEvent(stream, "E")).versions == [0]
+assert asyncio.run(sierradb.AsyncClient(*urls).append(sierradb.NewEvent(stream, "E"))) == [1]
+package = importlib.resources.files("sierradb")
+assert package.is_relative_to(sys.prefix) and (package / "py.typed").is_file()
+"""
 
 
 def run(folder, *command):
@@ -45,7 +54,8 @@ def wheel(folder):
 def git_url(folder):
     """A repository of its own, so that uncommitted changes are tested too. With the oldest redis-py that is allowed."""
     repository = folder / "repository"
-    shutil.copytree(PACKAGE, repository / "adapters" / "python", ignore=shutil.ignore_patterns("__pycache__"))
+    for folder in "adapters/python", "clients/python":
+        shutil.copytree(f"{ROOT}/{folder}", repository / folder, True, shutil.ignore_patterns("__pycache__"))
     run(repository, "git", "init", "--quiet")
     run(repository, "git", "add", ".")
     run(repository, "git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "-qm", "All")
@@ -59,3 +69,17 @@ def test_installs_and_runs(env, tmp_path, source):
     run(tmp_path, sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile",
         *source(tmp_path))
     run(tmp_path, python, "-c", PROGRAM)
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_the_client_library_installs_beside_it(store, tmp_path, source):
+    python, folder = tmp_path / "venv" / "bin" / "python", f"{ROOT}/clients/python"
+    if source == "wheel":
+        run(tmp_path, sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", folder)
+        wanted = [*tmp_path.glob("sierradb-*-py3-none-any.whl"), *wheel(tmp_path)]
+    else:
+        wanted = git_url(tmp_path)
+        wanted.append(wanted[0].replace("adapters/", "clients/"))
+    run(tmp_path, sys.executable, "-m", "venv", "--without-pip", "venv")
+    run(tmp_path, sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", *wanted)
+    run(tmp_path, python, "-c", LIBRARY_PROGRAM, f"installed-{source}", *store.urls())

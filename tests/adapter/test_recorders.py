@@ -25,6 +25,8 @@ from eventsourcing.persistence import (
     Tracking,
 )
 from eventsourcing.popo import POPOAggregateRecorder, POPOTrackingRecorder
+from eventsourcing.projection import ApplicationSubscription
+from eventsourcing_sierradb import ERASED_TOPIC, Erased
 from store import FRAMEWORKS, README
 from support.timing import DEADLINE_S
 
@@ -41,7 +43,8 @@ def versions(events):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("document", [README, FRAMEWORKS], ids=["README.md", "clients.md"])
-def test_the_examples_of_the_documents_run(tmp_path, document):
+def test_the_examples_of_the_documents_run(tmp_path, document, env, monkeypatch):
+    monkeypatch.setenv("SIERRADB_URL", env["SIERRADB_URL"].replace(":password@", "-told:password@"))
     program, examples = tmp_path / "program.py", re.findall(r"^```python.*?\n(.*?)^```", document, re.M | re.S)
     assert examples
     program.write_text("".join(examples))
@@ -275,3 +278,21 @@ def test_an_older_server_is_named(proxy):
 def test_a_view_of_another_database_is_explained():
     with pytest.raises(InfrastructureFactoryError, match="BANK_PERSISTENCE_MODULE"):
         Bank().factory.tracking_recorder(POPOTrackingRecorder)
+
+
+@pytest.mark.parametrize("secret", [{}, {"COMPRESSOR_TOPIC": "zlib"}])
+def test_projections_are_told_of_erasures_if_they_ask(store, env, secret):
+    bank, account, other = Bank(secret), Account(), Account()
+    bank.save(account, other)
+    bank.take_snapshot(account.id)
+    bank.recorder.erase(account.id)
+    store.admin("XDEL", bank.recorder.datastore.stream("aggregate", other.id), "0-1")
+    assert bank.snapshots.recorder.select_events(account.id) == bank.recorder.select_events(account.id) == []
+    assert bank.recorder.select_notifications(None, 10) == []
+    with pytest.raises(ProgrammingError, match="users file"):
+        bank.recorder.select_notifications(None, 10, topics=[ERASED_TOPIC])
+    told = Bank(secret | {"SIERRADB_URL": env["SIERRADB_URL"].replace(":password@", "-told:password@")})
+    with ApplicationSubscription(told, topics=[ERASED_TOPIC]) as subscription:
+        (first, tracking), (second, later) = next(subscription), next(subscription)
+    assert [first, second] == [Erased(account.id, is_whole=True), Erased(other.id, is_whole=False)]
+    assert tracking.notification_id < later.notification_id

@@ -1,5 +1,6 @@
 """SierraDB as a persistence module of the eventsourcing library: PERSISTENCE_MODULE=eventsourcing_sierradb."""
 
+from .erasures import ERASED_TOPIC, Erased
 from .factory import SierraDBFactory
 from .recorders import (
     SierraDBAggregateRecorder,
@@ -10,6 +11,8 @@ from .recorders import (
 )
 
 __all__ = [
+    "ERASED_TOPIC",
+    "Erased",
     "SierraDBAggregateRecorder",
     "SierraDBApplicationRecorder",
     "SierraDBFactory",

@@ -1,27 +1,66 @@
 """An application's place in SierraDB: one partition key, and the names of its streams."""
 
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
 from urllib.parse import quote, unquote
-from uuid import UUID, uuid5
+from uuid import UUID
 
-from .client import Client
+from eventsourcing import persistence
 
-# A stream's partition key is the UUID of its hash tag in this namespace.
-PARTITION_KEYS = UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
+from ._sierradb import Client, ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, keys
+from ._sierradb.effects import Command
+
 # The type of the placeholder that an erased event leaves.
 ERASED = b"$erased"
 # Events per request, where the number that is needed isn't known.
 PAGE_EVENTS = 1000
 # How long a subscription's read blocks, and so how long it can take to notice stop().
 BLOCK_MS = 250
+SOCKET_TIMEOUT_S = 10.0
 
 
 class Datastore:
     """All streams of an application share a hash tag, so a save is one atomic append."""
 
-    def __init__(self, client: Client, name: str) -> None:
-        self.client = client
+    def __init__(self, urls: Sequence[str], timeout_s: float, name: str) -> None:
+        try:
+            self.client = Client(*urls, timeout=timeout_s, routes=False, socket_timeout=SOCKET_TIMEOUT_S)
+        except ValueError as error:
+            raise OSError(str(error).replace("a URL", "SIERRADB_URL", 1)) from None
+        self._timeout_s, self._has_connected = timeout_s, False
         self.hash_tag = "{" + escape(name) + "}"
-        self.partition_key = str(uuid5(PARTITION_KEYS, escape(name)))
+        self.partition_key = str(keys.derived_key(self.hash_tag))
+
+    def connect(self) -> None:
+        """A wrong address fails when the application starts, and without delay."""
+        if not self._has_connected:
+            with self.errors():
+                try:
+                    self.client.ping()
+                except UnavailableError as error:
+                    raise persistence.OperationalError(f"{error}. Start it, or correct SIERRADB_URL") from None
+        self._has_connected = True
+
+    def execute(self, *commands: Command) -> list[Any]:
+        """One pipeline. After a temporary error it is sent again, so each append needs an idempotency key."""
+        with self.errors():
+            return self.client.execute(*commands)
+
+    @contextmanager
+    def errors(self) -> Iterator[None]:
+        """Turns those of the client into the library's."""
+        try:
+            yield
+        except ConflictError as error:
+            raise persistence.IntegrityError(f"WRONGVER {error}") from error
+        except RefusedError as error:
+            raise translate(error) from error
+        except (UnavailableError, UnknownOutcomeError) as error:
+            raise persistence.OperationalError(
+                f"SierraDB was unavailable for {self._timeout_s:g} s (SIERRADB_TIMEOUT). If this was a save, "
+                f"it may have been stored. The last error: {error.__cause__}"
+            ) from error
 
     def stream(self, kind: str, name: UUID | str) -> str:
         return f"{kind}-{escape(str(name))}{self.hash_tag}"
@@ -37,3 +76,18 @@ class Datastore:
 def escape(name: str) -> str:
     """Braces would change the partition key, and wildcards or spaces the meaning of a pattern."""
     return quote(name, safe=":/@")
+
+
+def translate(error: RefusedError) -> persistence.PersistenceError:
+    if error.code == "WRONGPASS":
+        advice = "Check the user and password in SIERRADB_URL"
+        return persistence.OperationalError(f"{error.address} refused the login: {error.text}. {advice}")
+    if error.code == "NOPERM":
+        advice = "The README of eventsourcing-sierradb has the line for the users file"
+        return persistence.ProgrammingError(f"{error.text}. {advice}")
+    if error.code == "PROTOCOL":
+        return persistence.InterfaceError(f"{error.address} is not SierraDB's port for clients. Correct SIERRADB_URL")
+    if error.text.startswith("unknown command"):
+        advice = "must run SierraDB 0.3 or newer"
+        return persistence.NotSupportedError(f"{error.address} {advice}. It replied: {error.text}")
+    return (persistence.DataError if error.code in ("MAXSIZE", "INVALIDARG") else persistence.DatabaseError)(str(error))

@@ -1,13 +1,13 @@
 """Builds recorders from an application's environment variables."""
 
 import math
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from eventsourcing.persistence import InfrastructureFactory, InfrastructureFactoryError
+from eventsourcing.persistence import InfrastructureFactory, InfrastructureFactoryError, Mapper
 from eventsourcing.utils import Environment, EnvType, resolve_topic
 
-from .client import Client
 from .datastore import Datastore
+from .erasures import with_erasures
 from .recorders import (
     SierraDBAggregateRecorder,
     SierraDBApplicationRecorder,
@@ -32,7 +32,7 @@ class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
             keys = " or ".join(self.env.create_keys(self.SIERRADB_URL))
             raise OSError(f"Set {keys} to the address of SierraDB, such as redis://localhost:9090")
         name = self.env.get(self.SIERRADB_PREFIX, "") + (self.env.name or "Application")
-        self.datastore = Datastore(Client(urls, self._timeout_s()), name)
+        self.datastore = Datastore(urls, self._timeout_s(), name)
 
     def aggregate_recorder(self, purpose: str = "events") -> SierraDBAggregateRecorder:
         if purpose == "snapshots":
@@ -49,6 +49,9 @@ class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
         self, tracking_recorder_class: type[SierraDBTrackingRecorder] | None = None
     ) -> SierraDBTrackingRecorder:
         return self._construct(SierraDBTrackingRecorder, self.TRACKING_RECORDER_TOPIC, tracking_recorder_class)
+
+    def mapper(self, *args: Any, **kwargs: Any) -> Mapper[Any]:
+        return with_erasures(super().mapper(*args, **kwargs))
 
     def close(self) -> None:
         self.datastore.client.close()

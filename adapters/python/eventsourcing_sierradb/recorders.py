@@ -18,8 +18,10 @@ from eventsourcing.persistence import (
 )
 
 from . import streams
-from .client import Command, as_map
+from ._sierradb.effects import Command
+from ._sierradb.nodes import as_map
 from .datastore import BLOCK_MS, ERASED, PAGE_EVENTS, Datastore
+from .erasures import ERASED_TOPIC, notification_of
 from .streams import NewEvent
 
 # The most event types that the server accepts in a filter.
@@ -28,7 +30,7 @@ FILTER_TOPICS_MAX = 100
 
 class SierraDBRecorder:
     def __init__(self, datastore: Datastore) -> None:
-        datastore.client.connect()
+        datastore.connect()
         self.datastore = datastore
 
 
@@ -50,11 +52,17 @@ class SierraDBAggregateRecorder(SierraDBRecorder, AggregateRecorder):
         desc: bool = False,
         limit: int | None = None,
     ) -> Sequence[StoredEvent]:
-        reader = streams.Reader(self.datastore.client, self.datastore.stream(self.kind, originator_id))
+        reader = streams.Reader(self.datastore, self.datastore.stream(self.kind, originator_id))
         return [
             StoredEvent(originator_id, event.number, event.name, event.payload)
             for event in reader.select(gt, lte, desc, limit)
         ]
+
+    def erase(self, originator_id: UUID | str) -> None:
+        """Erases an aggregate's events and snapshots. A snapshot alone would still be loaded, so these go first."""
+        snapshots, events = (self.datastore.stream(kind, originator_id) for kind in ("snapshot", "aggregate"))
+        for stream in snapshots, events, snapshots:  # a save may have taken another meanwhile
+            self.datastore.execute(["DEL", stream])
 
     def _new_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> list[NewEvent]:
         return [
@@ -85,7 +93,7 @@ class SierraDBSnapshotRecorder(SierraDBAggregateRecorder):
         try:
             streams.append(self.datastore, [snapshot])
         except IntegrityError:
-            newest = streams.find_ends(self.datastore.client, [snapshot.stream])[snapshot.stream].number
+            newest = streams.find_ends(self.datastore, [snapshot.stream])[snapshot.stream].number
             return newest is not None and newest >= snapshot.number
         return True
 
@@ -137,14 +145,19 @@ class SierraDBApplicationRecorder(SierraDBAggregateRecorder, ApplicationRecorder
         command += ["MATCH", self.datastore.pattern(self.kind)]
         command += ["FIELDS", 6, "partition_sequence", "stream_id", "stream_version", "event_name"]
         command += ["metadata", "payload"]
-        if 0 < len(topics) <= FILTER_TOPICS_MAX:
-            command += ["EVENT", len(topics), *topics]
-        reply = as_map(self.datastore.client.execute(command)[0])
+        names = [*topics, "Erased", "Deleted"] if ERASED_TOPIC in topics else topics
+        if ERASED_TOPIC in topics:
+            command += ["MATCH", "$deletions"]
+        if 0 < len(names) <= FILTER_TOPICS_MAX:
+            command += ["EVENT", len(names), *names]
+        reply = as_map(self.datastore.execute(command)[0])
         notifications = [self._notification(*row) for row in reply[b"events"] if row[3] != ERASED]
-        wanted = [each for each in notifications if not topics or each.topic in topics]
+        wanted = [each for each in notifications if each and (not topics or each.topic in topics)]
         return Page(wanted, reply.get(b"next", 0), bool(reply[b"has_more"]))
 
-    def _notification(self, sequence: int, stream: bytes, *fields: Any) -> Notification:
+    def _notification(self, sequence: int, stream: bytes, *fields: Any) -> Notification | None:
+        if stream == b"$deletions":
+            return notification_of(self.datastore, sequence, fields[1:])
         event = streams.parse(stream.decode(), *fields)
         name = self.datastore.name_in(stream.decode())
         originator_id = name if event.text_id else UUID(name)
@@ -177,7 +190,7 @@ class SierraDBTrackingRecorder(SierraDBRecorder, TrackingRecorder):
 
     def max_tracking_id(self, application_name: str) -> int | None:
         stream = self.datastore.stream("tracking", application_name)
-        return streams.find_ends(self.datastore.client, [stream])[stream].number
+        return streams.find_ends(self.datastore, [stream])[stream].number
 
     def _tracking_event(self, tracking: Tracking) -> NewEvent:
         stream = self.datastore.stream("tracking", tracking.application_name)

@@ -13,7 +13,8 @@ from uuid import uuid4
 
 from eventsourcing.persistence import DataError, IntegrityError
 
-from .client import Client, Command, as_map
+from ._sierradb.effects import Command
+from ._sierradb.nodes import as_map
 from .datastore import ERASED, PAGE_EVENTS, Datastore
 
 WRONG_VERSION = re.compile(r"current stream version is (\d+) but expected \d+ for .*? and stream id (.*)")
@@ -50,15 +51,15 @@ def parse(stream: str, version: int, name: bytes, metadata: bytes, payload: byte
         raise DataError(f"Version {version} of {stream} was not written by eventsourcing-sierradb") from error
 
 
-def find_ends(client: Client, streams: Sequence[str]) -> dict[str, End]:
+def find_ends(datastore: Datastore, streams: Sequence[str]) -> dict[str, End]:
     """One round trip, unless a stream ends with an erased event."""
     fields: Command = ["FIELDS", 3, "stream_version", "event_name", "metadata"]
-    replies = client.execute(*(["ESCAN", stream, "+", "-", "COUNT", 1, *fields] for stream in streams))
+    replies = datastore.execute(*(["ESCAN", stream, "+", "-", "COUNT", 1, *fields] for stream in streams))
     ends = dict.fromkeys(streams, End(None, None))
     for stream, reply in zip(streams, replies, strict=True):
         for version, name, metadata in as_map(reply)[b"events"]:
             if name == ERASED:
-                last = next(Reader(client, stream).backwards(version, count=1), None)
+                last = next(Reader(datastore, stream).backwards(version, count=1), None)
             else:
                 last = parse(stream, version, name, metadata)
             ends[stream] = End(version, last.number if last else None)
@@ -72,7 +73,7 @@ def append(datastore: Datastore, events: Sequence[NewEvent]) -> range:
     """
     if not events:
         return range(0)
-    ends = find_ends(datastore.client, list({event.stream for event in events}))
+    ends = find_ends(datastore, list({event.stream for event in events}))
     firsts: dict[str, int] = {}
     while True:
         try:
@@ -100,15 +101,15 @@ def send(datastore: Datastore, events: Sequence[NewEvent], ends: dict[str, End],
         command += [event.stream, event.name, "PAYLOAD", event.payload, "METADATA", json.dumps(metadata)]
         command += ["EXPECTED_VERSION", "empty" if version is None else version, "IDEMPOTENCY_KEY", f"{token}-{index}"]
         ends[event.stream] = End(firsts.get(event.stream, 0) if version is None else version + 1, event.number)
-    reply = as_map(datastore.client.execute(command)[0])
+    reply = as_map(datastore.execute(command)[0])
     return range(reply[b"first_partition_sequence"], reply[b"last_partition_sequence"] + 1)
 
 
 class Reader:
     """Reads a stream by its events' numbers, and skips erased events."""
 
-    def __init__(self, client: Client, stream: str) -> None:
-        self._client = client
+    def __init__(self, datastore: Datastore, stream: str) -> None:
+        self._datastore = datastore
         self._stream = stream
 
     def select(self, gt: int | None, lte: int | None, desc: bool, limit: int | None) -> list[Event]:
@@ -176,7 +177,7 @@ class Reader:
 
     def _page(self, start: int | str, end: str, count: int) -> tuple[list[Any], bool]:
         fields: Command = ["FIELDS", 4, "stream_version", "event_name", "metadata", "payload"]
-        reply = as_map(self._client.execute(["ESCAN", self._stream, start, end, "COUNT", count, *fields])[0])
+        reply = as_map(self._datastore.execute(["ESCAN", self._stream, start, end, "COUNT", count, *fields])[0])
         return reply[b"events"], bool(reply[b"has_more"])
 
     def _events(self, rows: list[Any]) -> Iterator[Event]:

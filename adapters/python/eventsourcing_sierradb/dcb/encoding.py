@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 from eventsourcing.dcb.api import DCBEvent, DCBQuery
 from eventsourcing.persistence import DataError
 
-from ..client import Command
+from .._sierradb.effects import Command
 
 NAME_BYTES_MAX = 255
 EVENT_TAGS_MAX = 1000

@@ -20,7 +20,8 @@ from eventsourcing.dcb.api import (
 )
 from eventsourcing.persistence import IntegrityError, ProgrammingError
 
-from ..client import Command, as_map
+from .._sierradb.effects import Command
+from .._sierradb.nodes import as_map
 from ..datastore import BLOCK_MS, PAGE_EVENTS, Datastore
 from ..recorders import SierraDBRecorder
 from .encoding import decode_event, encode_event, encode_query
@@ -70,18 +71,27 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
         # Unlike EAPPEND, XADD needs no expected version where append.strict_versioning is set.
         token = uuid4().hex
         commands += [["XADD", self.stream, "IDMP", token, i, "*", *encode_event(e)] for i, e in enumerate(events)]
-        replies = self.datastore.client.execute(["MULTI"], *commands, ["EXEC"])[-1]
+        replies = self.datastore.execute(["MULTI"], *commands, ["EXEC"])[-1]
         if replies is None:
             raise IntegrityError(condition)
         version, _ = replies[-1].split(b"-")
         return int(version) + 1
+
+    def erase(self, query: DCBQuery) -> int:
+        """Erases the events that match, and returns their number. Each item needs a tag, lest a mistake erase all."""
+        if not query.items or not all(item.tags for item in query.items):
+            raise ProgrammingError("Each item of a query for erasure needs a tag")
+        versions = [found.position - 1 for found in self.read(query)]
+        with self.datastore.errors():
+            self.datastore.client.erase(self.stream, versions)
+        return len(versions)
 
     def subscribe(self, query: DCBQuery | None = None, *, after: int | None = None) -> DCBSubscription[Self]:
         return SierraDBDCBSubscription(self, query, after)
 
     def _read_all(self, query: DCBQuery | None, after: int) -> tuple[list[DCBSequencedEvent], Place]:
         first = self._query(query, self._cursor_of(after), PAGE_EVENTS)
-        replies = self.datastore.client.execute(self._last_up_to("+"), first)
+        replies = self.datastore.execute(self._last_up_to("+"), first)
         head, page = parse_place(replies[0]), parse_page(replies[1], after)
         events, head = page.events, max(head, page.last)
         # Pipelined reads can run in any order. The query must reach the head, or a condition would miss a match.
@@ -101,7 +111,7 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
         return events, head
 
     def _page(self, query: DCBQuery | None, after: int, cursor: int, count: int, options: Command = ()) -> Page:
-        return parse_page(self.datastore.client.execute(self._query(query, cursor, count, options))[0], after)
+        return parse_page(self.datastore.execute(self._query(query, cursor, count, options))[0], after)
 
     def _cursor_of(self, position: int) -> int:
         """That of the last event up to this position: the event itself may be trimmed, or not exist yet."""
@@ -109,7 +119,7 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
             return 0
         if (cursor := self._cursors.get(position)) is not None:
             return cursor
-        return parse_place(self.datastore.client.execute(self._last_up_to(position - 1))[0]).cursor
+        return parse_place(self.datastore.execute(self._last_up_to(position - 1))[0]).cursor
 
     def _last_up_to(self, version: int | str) -> Command:
         return ["ESCAN", self.stream, version, "-", "COUNT", 1, "FIELDS", 2, "stream_version", "position"]

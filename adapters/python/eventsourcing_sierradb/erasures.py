@@ -1,0 +1,54 @@
+"""Tells projections of erasures, as notifications from the server's deletion log."""
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+from uuid import UUID
+
+from eventsourcing.persistence import Mapper, Notification, StoredEvent
+
+from .datastore import Datastore
+
+ERASED_TOPIC = "eventsourcing_sierradb:Erased"
+
+
+@dataclass(frozen=True)
+class Erased:
+    """Events of this aggregate were erased: all so far, or only some. A projection gets it only if its topics say so.
+
+    An id that has the form of a UUID is one, even if the aggregate had it as a string.
+    """
+
+    originator_id: UUID | str
+    is_whole: bool
+    originator_version: int = 0
+
+
+def notification_of(datastore: Datastore, sequence: int, record: Sequence[bytes]) -> Notification | None:
+    """record: its type and metadata. That of an erasure names one stream, which may be another application's."""
+    if record[0] not in (b"Erased", b"Deleted"):
+        return None
+    done = json.loads(record[1])["streams"][0]
+    stream = done["stream"]
+    if not stream.startswith("aggregate-") or stream != datastore.stream("aggregate", datastore.name_in(stream)):
+        return None
+    name = datastore.name_in(stream)
+    try:
+        originator_id: UUID | str = UUID(name) if str(UUID(name)) == name else name
+    except ValueError:
+        originator_id = name
+    return Notification(originator_id, 0, ERASED_TOPIC, record[0], sequence + 1)
+
+
+def with_erasures(mapper: Mapper[Any]) -> Mapper[Any]:
+    """Such a notification is neither compressed nor encrypted, so the application's own mapper can't read it."""
+    usual = mapper.to_domain_event
+
+    def to_domain_event(stored_event: StoredEvent) -> Any:
+        if stored_event.topic != ERASED_TOPIC:
+            return usual(stored_event)
+        return Erased(stored_event.originator_id, is_whole=stored_event.state == b"Deleted")
+
+    mapper.to_domain_event = to_domain_event  # type: ignore[method-assign]
+    return mapper
