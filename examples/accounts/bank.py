@@ -12,9 +12,9 @@ from decimal import Decimal, InvalidOperation
 from functools import partial
 
 import account
-import redis
+import sierradb
 from overview import Overview
-from store import Accounts, Customers, connect
+from store import Accounts, Customers
 
 
 def cents(text: str) -> int:
@@ -48,7 +48,7 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def decision(db: redis.Redis, options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
+def decision(db: sierradb.Client, options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
     match options.command:
         case "open":
             customer = Customers(db).find(options.owner)
@@ -61,11 +61,10 @@ def decision(db: redis.Redis, options: argparse.Namespace) -> Callable[[account.
 
 
 def run(options: argparse.Namespace) -> None:
-    db = connect(options.url)
+    db = sierradb.Client(options.url)
     if options.command == "richest":
         overview = Overview(db, options.file)
-        while overview.update():
-            pass
+        overview.update()
         for stream, name, amount in overview.richest():
             print(f"{amount / 100:10.2f}  {name or 'unknown'}, {stream}")
         return
@@ -80,7 +79,7 @@ def run(options: argparse.Namespace) -> None:
     elif options.command != "show":
         accounts.handle(streams[0], options.cause, decision(db, options))
     for stream in streams:
-        state, _ = accounts.load(stream)
+        state = accounts.get(stream)
         print(f"{stream}: {state.cents / 100:.2f}" if state.is_open else f"{stream} isn't open")
 
 
@@ -89,5 +88,5 @@ if __name__ == "__main__":
         run(arguments())
     except account.Refused as reason:
         sys.exit(f"refused: {reason}")
-    except redis.RedisError as error:
+    except sierradb.Error as error:
         sys.exit(f"SierraDB: {error}")

@@ -7,20 +7,19 @@ is then rebuilt from all events."""
 
 from __future__ import annotations
 
-import json
 import sqlite3
-from typing import Any
 
-import redis
+import sierradb
+from account import Event
 from store import event_of
 
-FORM = 1
+FORM = 2
 TABLES = f"""
     BEGIN;
     DROP TABLE IF EXISTS accounts;
     DROP TABLE IF EXISTS customers;
     DROP TABLE IF EXISTS checkpoint;
-    CREATE TABLE checkpoint AS SELECT '0' AS id;
+    CREATE TABLE checkpoint AS SELECT 0 AS position;
     CREATE TABLE customers (stream TEXT PRIMARY KEY, name TEXT);
     CREATE TABLE accounts (stream TEXT PRIMARY KEY, customer TEXT REFERENCES customers, owner TEXT,
                            cents INTEGER DEFAULT 0, open INTEGER, version INTEGER);
@@ -30,36 +29,32 @@ TABLES = f"""
 
 
 class Overview:
-    def __init__(self, db: redis.Redis, path: str) -> None:
+    def __init__(self, db: sierradb.Client, path: str) -> None:
         self.db = db
         self.sql = sqlite3.connect(path)
         self.sql.executescript("PRAGMA secure_delete = ON; PRAGMA foreign_keys = ON")
         if self.sql.execute("PRAGMA user_version").fetchone() != (FORM,):
             self.sql.executescript(TABLES)
 
-    def update(self, wait_ms: int | None = None) -> bool:
-        """Takes in the next events, and says whether there were any. Without `wait_ms`, False means that the tables
-        have every event that was acknowledged before the call."""
-        (checkpoint,) = self.sql.execute("SELECT id FROM checkpoint").fetchone()
-        news: Any = self.db.xread({"$all": checkpoint}, count=1000, block=wait_ms)
-        with self.sql:
-            for _, entries in news:
-                for _, entry in entries:
-                    self.take(entry)
-                self.sql.execute("UPDATE checkpoint SET id = ?", (entries[-1][0],))
-        return bool(news)
+    def update(self) -> None:
+        """Afterwards the tables have every event that was acknowledged before the call."""
+        (checkpoint,) = self.sql.execute("SELECT position FROM checkpoint").fetchone()
+        for batch in self.db.project("$all", checkpoint, follow=False):
+            with self.sql:
+                for item in batch.items:
+                    self.take(item)
+                self.sql.execute("UPDATE checkpoint SET position = ?", (batch.checkpoint,))
 
-    def take(self, entry: dict[str, str]) -> None:
-        stream = entry["stream_id"]
-        if stream.startswith("$deletions") and entry["event_name"] in ("Deleted", "Erased"):
-            for deleted in json.loads(entry["metadata"])["streams"]:
-                self.forget(deleted["stream"])
+    def take(self, item: sierradb.Event | sierradb.Erasure) -> None:
+        stream = item.stream
+        if isinstance(item, sierradb.Erasure):
+            self.forget(stream)
         elif stream.startswith("customer-"):  # an erased event has no name, but accounts still refer to its customer
             self.sql.execute("INSERT INTO customers VALUES (?, ?) ON CONFLICT DO UPDATE SET name = excluded.name",
-                             (stream, event_of(entry).data.get("name")))
+                             (stream, event_of(item).data.get("name")))
         elif stream.startswith("account-"):
-            self.apply(stream, entry)
-            self.sql.execute("UPDATE accounts SET version = ? WHERE stream = ?", (entry["stream_version"], stream))
+            self.apply(stream, event_of(item))
+            self.sql.execute("UPDATE accounts SET version = ? WHERE stream = ?", (item.version, stream))
 
     def forget(self, stream: str) -> None:
         """Something of this stream was erased. An account's row is rebuilt from what is left of the events that it had
@@ -67,13 +62,12 @@ class Overview:
         self.sql.execute("UPDATE customers SET name = NULL WHERE stream = ?", (stream,))
         for (version,) in self.sql.execute("SELECT version FROM accounts WHERE stream = ?", (stream,)).fetchall():
             self.sql.execute("DELETE FROM accounts WHERE stream = ?", (stream,))
-            entries: Any = self.db.xrange(stream, max=str(version))
-            for _, entry in entries:
-                self.apply(stream, entry)
+            for stored in self.db.read(stream):
+                if stored.version <= version:
+                    self.apply(stream, event_of(stored))
             self.sql.execute("UPDATE accounts SET version = ? WHERE stream = ?", (version, stream))
 
-    def apply(self, stream: str, entry: dict[str, str]) -> None:
-        event = event_of(entry)
+    def apply(self, stream: str, event: Event) -> None:
         match event.name:
             case "Opened":
                 self.sql.execute("INSERT INTO accounts (stream, customer, owner, open) VALUES (?, ?, ?, 1)"

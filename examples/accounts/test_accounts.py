@@ -13,10 +13,10 @@ from itertools import compress, permutations
 from pathlib import Path
 
 import pytest
-import redis
 from account import Account, Event, Refused, apply, as_today, close, deposit, open_for, transfer, withdraw
 from overview import Overview
-from store import SNAPSHOT_EVERY, Accounts, Customers, connect
+from sierradb import Client, NewEvent, RefusedError
+from store import SNAPSHOT_EVERY, Accounts, Customers
 
 OPENED = Event("Opened", {"customer": "customer-7"})
 
@@ -44,8 +44,8 @@ def test_amounts_were_euros_once() -> None:
 
 
 @pytest.fixture
-def db() -> redis.Redis:
-    return connect(os.environ.get("ACCOUNTS_URL", "redis://127.0.0.1:9090"))
+def db() -> Client:
+    return Client(os.environ.get("ACCOUNTS_URL", "redis://127.0.0.1:9090"))
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def stream() -> str:
     return f"account-{uuid.uuid4()}"
 
 
-def registered(db: redis.Redis, name: str) -> str:
+def registered(db: Client, name: str) -> str:
     customer = f"customer-{uuid.uuid4()}"
     Customers(db).register(customer, name)
     return customer
@@ -61,21 +61,20 @@ def registered(db: redis.Redis, name: str) -> str:
 
 def rows(overview: Overview) -> dict[str, tuple[str | None, int]]:
     """Name and cents by account, once all events are taken in."""
-    while overview.update():
-        pass
+    overview.update()
     return {stream: (name, cents) for stream, name, cents in overview.richest(1_000_000)}
 
 
-def test_a_command_is_carried_out_once(db: redis.Redis, stream: str) -> None:
+def test_a_command_is_carried_out_once(db: Client, stream: str) -> None:
     accounts = Accounts(db)
     accounts.handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     accounts.handle(stream, "payment 1", lambda account: deposit(account, 1000))
     for _ in range(2):  # the second time there wouldn't be enough
         accounts.handle(stream, "payment 2", lambda account: withdraw(account, 600))
-    assert accounts.load(stream) == (Account(is_open=True, cents=400), 3)
+    assert accounts.get(stream) == Account(is_open=True, cents=400) and len(list(db.read(stream))) == 3
 
 
-def test_rules_hold_beside_others(db: redis.Redis, stream: str) -> None:
+def test_rules_hold_beside_others(db: Client, stream: str) -> None:
     """Ten programs want 3.00 each, and there are 10.00."""
     Accounts(db).handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     Accounts(db).handle(stream, "payment 0", lambda account: deposit(account, 1000))
@@ -89,27 +88,27 @@ def test_rules_hold_beside_others(db: redis.Redis, stream: str) -> None:
 
     with ThreadPoolExecutor(10) as programs:
         assert sum(programs.map(spend, range(1, 11))) == 3
-    assert Accounts(db).load(stream) == (Account(is_open=True, cents=100), 5)
+    assert Accounts(db).get(stream) == Account(is_open=True, cents=100) and len(list(db.read(stream))) == 5
 
 
-def opened_with(db: redis.Redis, cents: int) -> str:
+def opened_with(db: Client, cents: int) -> str:
     stream = f"account-{uuid.uuid4()}"
     Accounts(db).handle(stream, "form 1", lambda account: open_for(account, owner="Ann"))
     Accounts(db).handle(stream, "payment 0", lambda account: deposit(account, cents))
     return stream
 
 
-def test_a_transfer_is_carried_out_once_or_not_at_all(db: redis.Redis, stream: str) -> None:
+def test_a_transfer_is_carried_out_once_or_not_at_all(db: Client, stream: str) -> None:
     accounts, source, target = Accounts(db), opened_with(db, 1000), opened_with(db, 1)
     for _ in range(2):
         accounts.handle_all([source, target], "transfer 1", partial(transfer, cents=600))
     for other, cents, reason in (target, 401, "only 4.00"), (stream, 1, "isn't open"), (source, 1, "must differ"):
         with pytest.raises(Refused, match=reason):
             accounts.handle_all([source, other], "transfer 2", partial(transfer, cents=cents))
-    assert [accounts.load(one)[0].cents for one in (source, target, stream)] == [400, 601, 0]
+    assert [accounts.get(one).cents for one in (source, target, stream)] == [400, 601, 0]
 
 
-def test_transfers_neither_lose_nor_make_money(db: redis.Redis, tmp_path: Path) -> None:
+def test_transfers_neither_lose_nor_make_money(db: Client, tmp_path: Path) -> None:
     """Eight programs move money between four accounts, in all directions, and often want more than there is."""
     streams = [opened_with(db, 500) for _ in range(4)]
     expected = dict.fromkeys(streams, 500)
@@ -128,36 +127,36 @@ def test_transfers_neither_lose_nor_make_money(db: redis.Redis, tmp_path: Path) 
         expected[source] -= 300
         expected[target] += 300
     assert moved and min(expected.values()) >= 0
-    assert {stream: Accounts(db).load(stream)[0].cents for stream in streams} == expected
+    assert {stream: Accounts(db).get(stream).cents for stream in streams} == expected
     found = rows(Overview(db, str(tmp_path / "overview.db")))
     assert {stream: found[stream][1] for stream in streams} == expected
 
 
-def test_snapshots_change_nothing(db: redis.Redis, stream: str) -> None:
+def test_snapshots_change_nothing(db: Client, stream: str) -> None:
     accounts = Accounts(db)
     accounts.handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     for number in range(SNAPSHOT_EVERY):
         accounts.handle(stream, f"payment {number}", lambda account: deposit(account, 1))
-    expected = Account(is_open=True, cents=SNAPSHOT_EVERY), SNAPSHOT_EVERY + 1
-    assert accounts.load(stream) == expected
-    assert accounts.snapshot(stream)[1] >= SNAPSHOT_EVERY
-    db.xadd(f"snapshot-{stream}", {"event_name": "Snapshot", "payload": '{"form": 0, "of": "an older program"}'})
-    assert accounts.load(stream) == expected
+    expected = Account(is_open=True, cents=SNAPSHOT_EVERY)
+    assert accounts.get(stream) == expected
+    assert accounts.snapshot(stream)[1] == SNAPSHOT_EVERY - 1
+    db.append(NewEvent(f"snapshot-{stream}", "Snapshot", '{"form": 0, "of": "an older program"}'))
+    assert accounts.get(stream) == expected
 
 
-def test_the_overview_counts_each_event_once(db: redis.Redis, stream: str, tmp_path: Path) -> None:
-    db.xadd(stream, {"event_name": "Opened", "payload": '{"owner": "Ann"}'})
-    db.xadd(stream, {"event_name": "Deposited", "payload": '{"euros": 1e9}'})  # as the first version stored it
+def test_the_overview_counts_each_event_once(db: Client, stream: str, tmp_path: Path) -> None:
+    db.append(NewEvent(stream, "Opened", '{"owner": "Ann"}'))
+    db.append(NewEvent(stream, "Deposited", '{"euros": 1e9}'))  # as the first version stored it
 
     def cents() -> int:
         return rows(Overview(db, str(tmp_path / "overview.db")))[stream][1]  # it goes on where the one before ended
 
     assert cents() == 10**11
-    db.xadd(stream, {"event_name": "Withdrawn", "payload": '{"cents": 99999999995}', "metadata": '{"form": 2}'})
+    db.append(NewEvent(stream, "Withdrawn", '{"cents": 99999999995}', metadata='{"form": 2}'))
     assert [cents(), cents()] == [5, 5]
 
 
-def test_customers_come_before_their_accounts(db: redis.Redis, tmp_path: Path) -> None:
+def test_customers_come_before_their_accounts(db: Client, tmp_path: Path) -> None:
     """They are in different partitions. SQLite would refuse an account without its customer, live or in a rebuild."""
     def open_one(number: int) -> str:
         stream, customer = f"account-{uuid.uuid4()}", registered(db, f"Ann {number}")
@@ -168,54 +167,54 @@ def test_customers_come_before_their_accounts(db: redis.Redis, tmp_path: Path) -
     with ThreadPoolExecutor(4) as programs:
         opened = [programs.submit(open_one, number) for number in range(40)]
         while not all(one.done() for one in opened):
-            live.update(wait_ms=10)
+            live.update()
     for overview in live, Overview(db, str(tmp_path / "rebuilt.db")):
         found = rows(overview)
         assert [found[one.result()] for one in opened] == [(f"Ann {number}", 0) for number in range(40)]
     with pytest.raises(sqlite3.IntegrityError):
-        live.apply("account-0", {"event_name": "Opened", "payload": '{"customer": "customer-0"}', "metadata": ""})
+        live.apply("account-0", Event("Opened", {"customer": "customer-0"}))
     with pytest.raises(Refused, match="there is no customer-0"):
         Customers(db).find("0")
 
 
-def test_an_owner_needs_no_registration(db: redis.Redis, stream: str, tmp_path: Path) -> None:
+def test_an_owner_needs_no_registration(db: Client, stream: str, tmp_path: Path) -> None:
     assert Customers(db).find("Ann") is None
     Accounts(db).handle(stream, "form 1", lambda account: open_for(account, owner="Ann"))
     assert rows(Overview(db, str(tmp_path / "overview.db")))[stream] == ("Ann", 0)
 
 
-def test_tables_of_an_earlier_form_are_rebuilt(db: redis.Redis, stream: str, tmp_path: Path) -> None:
+def test_tables_of_an_earlier_form_are_rebuilt(db: Client, stream: str, tmp_path: Path) -> None:
     path = str(tmp_path / "overview.db")
     sqlite3.connect(path).executescript("CREATE TABLE accounts (stream TEXT PRIMARY KEY, owner TEXT)")
-    db.xadd(stream, {"event_name": "Opened", "payload": '{"owner": "Ann"}'})
+    db.append(NewEvent(stream, "Opened", '{"owner": "Ann"}'))
     assert rows(Overview(db, path))[stream] == ("Ann", 0)
 
 
 @pytest.fixture
-def erasable(db: redis.Redis, stream: str) -> str:
+def erasable(db: Client, stream: str) -> str:
     try:
-        db.delete(stream)
-    except redis.exceptions.NoPermissionError:
+        db.erase(stream)
+    except RefusedError:
         pytest.skip("deletion.streams doesn't cover account-*")
     return stream
 
 
 @pytest.mark.parametrize("deposits", [1, SNAPSHOT_EVERY])
-def test_a_deleted_account_begins_anew(db: redis.Redis, erasable: str, deposits: int) -> None:
+def test_a_deleted_account_begins_anew(db: Client, erasable: str, deposits: int) -> None:
     accounts = Accounts(db)
     accounts.handle(erasable, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     for _ in range(deposits):
-        db.xadd(erasable, {"event_name": "Deposited", "payload": '{"cents": 1}'})
-    assert accounts.load(erasable)[0].cents == deposits
-    db.delete(erasable)
-    assert accounts.load(erasable) == (Account(), 0)
+        db.append(NewEvent(erasable, "Deposited", '{"cents": 1}'))
+    assert accounts.get(erasable).cents == deposits
+    db.erase(erasable)
+    assert accounts.get(erasable) == Account()
     accounts.handle(erasable, "form 2", lambda account: open_for(account, registered(db, "Bob")))
     accounts.handle(erasable, "payment 1", lambda account: deposit(account, 500))
-    assert accounts.load(erasable) == (Account(is_open=True, cents=500), deposits + 3)
+    assert accounts.get(erasable) == Account(is_open=True, cents=500)
 
 
-@pytest.mark.parametrize("command", [["DEL"], ["XDEL", "0-1", "1-1"]])
-def test_the_overview_forgets(db: redis.Redis, erasable: str, tmp_path: Path, command: list[str]) -> None:
+@pytest.mark.parametrize("versions", [None, [0, 1]])
+def test_the_overview_forgets(db: Client, erasable: str, tmp_path: Path, versions: list[int] | None) -> None:
     overview = Overview(db, str(tmp_path / "overview.db"))
 
     def open_with(owner: str, cents: int) -> None:
@@ -224,15 +223,15 @@ def test_the_overview_forgets(db: redis.Redis, erasable: str, tmp_path: Path, co
 
     open_with("Annabel", 2000)
     assert rows(overview)[erasable] == ("Annabel", 2000)
-    db.execute_command(command[0], erasable, *command[1:])
+    db.erase(erasable, versions)
     open_with("Bob", 500)
     assert rows(overview)[erasable] == ("Bob", 500)
 
 
-def test_an_erased_customer_leaves_the_account(db: redis.Redis, erasable: str, tmp_path: Path) -> None:
+def test_an_erased_customer_leaves_the_account(db: Client, erasable: str, tmp_path: Path) -> None:
     customer, overview = registered(db, "Erasmus"), Overview(db, str(tmp_path / "overview.db"))
     Accounts(db).handle(erasable, "form 1", lambda account: open_for(account, customer))
     assert rows(overview)[erasable] == ("Erasmus", 0)
-    db.delete(customer)
+    db.erase(customer)
     assert rows(overview)[erasable] == rows(Overview(db, str(tmp_path / "rebuilt.db")))[erasable] == (None, 0)
     assert b"Erasmus" not in (tmp_path / "overview.db").read_bytes()

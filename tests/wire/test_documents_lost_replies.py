@@ -18,6 +18,7 @@ from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
 APPEND = re.compile(r"xadd|em?append", re.IGNORECASE)
+RANDOM_ID = re.compile(rb"^command-[0-9a-f-]{36}")  # of the example application
 LOSSES_MAX = 12  # in each example: some append hundreds of times
 # These retry by themselves. A program in another language stops at the error.
 RETRYING = {"python"}
@@ -39,7 +40,8 @@ def appends(snippet):
 def events_of(node):
     with node.client() as client:
         pages = client.pipeline(("EPSCAN", partition, "-", "+", "COUNT", 10000) for partition in range(32))
-    return sorted((event["stream_id"], event["stream_version"], event["event_name"], event["payload"],
+    return sorted((RANDOM_ID.sub(b"command-", event["stream_id"]),
+                   event["stream_version"], event["event_name"], event["payload"],
                    event.get("tags")) for page in pages for event in resp.scan(page)[1]
                   if not event["stream_id"].startswith(b"$deletions"))
 
