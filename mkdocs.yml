@@ -34,8 +34,10 @@ nav:
   - Start:
       - Choosing SierraDB: start/choosing.md
       - Installation: start/install.md
+      - Tutorial: start/tutorial.md
       - Concepts and glossary: start/concepts.md
   - Guides:
+      - The Python client: guides/python.md
       - Redis clients and frameworks: guides/clients.md
       - Connecting and retries: guides/connecting.md
       - Modelling: guides/modelling.md

@@ -91,6 +91,10 @@ class Page:
 
     def run(self, snippet, may_fail=False):
         """False: it has ended with an error, as it may."""
+        if name := snippet.note.partition("file: ")[2]:  # the block is the next part of that file
+            with open(self.folder / name, "a", encoding="utf-8") as file:
+                file.write(self.text(snippet.body))
+            return True
         path = self.folder / f"program.{snippet.language}"
         path.write_text(self.text(snippet.body))
         command = [part.format(path) for part in RUNNERS[snippet.language]]
