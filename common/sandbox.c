@@ -130,6 +130,9 @@ void sandbox_enter_archived(const struct config *config, const char *readable, c
     if (is_s3) {
         allow_resolver(&sandbox);
         allow(&sandbox, "/usr/share/ca-certificates", READ);
+        const char *bundle = getenv("SSL_CERT_FILE"); /* common/portable.c has found it */
+        if (bundle != NULL && bundle[0] == '/')
+            allow_target_of(&sandbox, bundle);
     } else {
         allow_own(&sandbox, config->archive.url, WRITE);
     }
