@@ -91,6 +91,7 @@ def full() -> list[Step]:
         on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
         Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",), load=BACKGROUND),
         Step("platforms", SCENARIOS, "tests/platforms/run clang debian13", needs=("install",), load=BACKGROUND),
+        Step("platforms-tarball", SCENARIOS, "tests/platforms/run tarball", needs=("install",), load=BACKGROUND),
         *checks(RELEASE, "tests/lint --full"),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
         Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
