@@ -119,10 +119,12 @@ def test_a_transaction_over_several_keys_schedules(client, names):
 
 def test_operators_see_what_waits(node, client, name):
     client.ok("XADD", name, "*", "event_name", "Due", "due", due := now_ms() + HOUR_MS // 2, "payload", "p")
-    assert f"next_due_ms={due}".encode() in client.ok("INFO", "groups")
+    wait_for("it is the next", lambda: f"next_due_ms={due}".encode() in client.ok("INFO", "groups"))
     wait_for("the metric shows it", lambda: node.total("timers") > 0)
+    # Other tests' schedules may fire meanwhile, and dump calls a batch that is being written torn.
     lines = [json.loads(line) for paths in node.segments().values() for path in paths
-             for line in node.cli("dump", "--json", path).stdout.splitlines()]
+             for line in node.cli("dump", "--json", path, check=False).stdout.splitlines()]
+    assert "damaged" not in {line["type"] for line in lines}
     assert [(line["due"], line["due_name"]) for line in lines if line.get("stream") == name] == [(due, "Due")]
 
 
