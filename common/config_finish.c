@@ -117,7 +117,10 @@ enum err config_finish_archive(struct config *config, struct buf *error)
     const char *expected = archive_url_parse(config->archive.url, &url);
     if (expected != NULL)
         return config_refuse(config, error, "archive", "url", "%s", expected);
-    if (is_s3 || config->archive.endpoint[0] != '\0')
+    if (is_s3 && config->archive.endpoint[0] == '\0')
+        expected = "the storage's address, such as https://HOST, got nothing: an s3:// URL names "
+                   "only the bucket. Set it in the configuration, or as SIERRADB_ARCHIVE_ENDPOINT";
+    else if (config->archive.endpoint[0] != '\0')
         expected = archive_endpoint_parse(config->archive.endpoint, &host);
     if (expected != NULL)
         return config_refuse(config, error, "archive", "endpoint", "%s", expected);

@@ -352,7 +352,7 @@ def test_a_directory_that_is_not_mounted_begins_no_store(start: Start, tmp_path:
 
 
 @pytest.mark.parametrize(("config", "named"), [
-    ({"archive.url": "s3://shop/events"}, "archive.endpoint"),
+    ({"archive.url": "s3://shop/events"}, "archive.endpoint: .* got nothing"),
     ({"archive.url": "s3://shop/a b", "archive.endpoint": "http://127.0.0.1:1"}, "archive.url"),
     ({"archive.url": "s3://shop", "archive.endpoint": "127.0.0.1:1"}, "archive.endpoint"),
     ({"archive.url": "gs://shop/events"}, "archive.url"),
