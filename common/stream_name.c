@@ -27,6 +27,15 @@ static struct span tag_of(struct span name)
                                               : span_of(open + 1, (size_t)(close - open - 1));
 }
 
+bool stream_name_parse_tag(struct span text, struct uuid *ret_key)
+{
+    const struct span tag = tag_of(text);
+    if (tag.len + 2 != text.len)
+        return false;
+    *ret_key = uuid_partition_key(tag);
+    return true;
+}
+
 struct uuid stream_name_key(const struct uuid *told, struct span name)
 {
     return uuid_is_nil(told) ? uuid_partition_key(tag_of(name)) : *told;

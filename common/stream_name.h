@@ -12,6 +12,8 @@
 
 /* Splits the text as written. *ret_name is a view into it. */
 void stream_name_parse(struct span text, struct uuid *ret_key, struct span *ret_name);
+/* `{school}` alone stands for the partition key of the names with that hash tag. */
+bool stream_name_parse_tag(struct span text, struct uuid *ret_key);
 /* Stored events, and those on their way to clients, have the nil UUID for a partition key that is
  * the one of their stream's name. This is the key itself. */
 struct uuid stream_name_key(const struct uuid *told, struct span name);

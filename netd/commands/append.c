@@ -39,6 +39,7 @@ static bool answer_event(struct request *request, const struct msg_append_reply 
 static bool answer_events(struct request *request, const struct msg_append_reply *reply);
 static bool answer_entry(struct request *request, const struct msg_append_reply *reply);
 static bool is_of_other_key(struct span text);
+static enum handled refuse_untagged(struct span stream, struct span tag, struct buf *error);
 static void print_wrong_version(struct buf *error, const struct rec_new_event *event,
                                 uint64_t length);
 static bool ids_differ(struct request *request, struct buf *error);
@@ -60,11 +61,13 @@ enum handled cmd_emappend(struct request *request, struct args *args)
 {
     struct uuid key;
     uint32_t index = 0;
-    if (!args_uuid(args, "partition key", &key))
+    const struct span spelling = args->left > 0 ? args->at->value : span_str("");
+    const bool is_tag = args_take_tag(args, &key);
+    if (!is_tag && !args_uuid(args, "partition key", &key))
         return HANDLED_FAILED;
     request->append.write = answer_events;
     request->append.partition_key = key;
-    request->append.given_key = true;
+    request->append.given_key = !is_tag;
     do {
         struct append_args event;
         if (!args_multi_event(args, &event) ||
@@ -75,6 +78,8 @@ enum handled cmd_emappend(struct request *request, struct args *args)
                                     "argument's: expected it, or none");
             return HANDLED_FAILED;
         }
+        if (is_tag && !uuid_equal(&event.partition_key, &key))
+            return refuse_untagged(event.stream, spelling, args->error);
         event.partition_key = key;
         if (index > 0)
             mistakes_in_next_stream(request, event.stream);
@@ -83,6 +88,17 @@ enum handled cmd_emappend(struct request *request, struct args *args)
             return handled;
     } while (args->left > 0);
     return HANDLED_LATER;
+}
+
+/* Under this key, the stream couldn't be read by its name. */
+static enum handled refuse_untagged(struct span stream, struct span tag, struct buf *error)
+{
+    buf_printf(error, "stream ");
+    text_quote(error, stream);
+    buf_printf(error, " doesn't have the hash tag ");
+    text_quote(error, tag);
+    buf_printf(error, ": put it into each stream's name, or use MULTI");
+    return HANDLED_FAILED;
 }
 
 enum handled cmd_xadd(struct request *request, struct args *args)

@@ -190,10 +190,24 @@ bool args_uuid(struct args *args, const char *what, struct uuid *ret_uuid)
     return true;
 }
 
+bool args_take_tag(struct args *args, struct uuid *ret_key)
+{
+    if (args->left == 0 || args->at->type != RESP_STRING ||
+        !stream_name_parse_tag(args->at->value, ret_key))
+        return false;
+    args->at++;
+    args->left--;
+    return true;
+}
+
 bool args_partition(struct args *args, uint32_t partition_count, uint32_t *ret_partition)
 {
     struct uuid key;
     uint64_t id;
+    if (args_take_tag(args, &key)) {
+        *ret_partition = uuid_hash(&key) % partition_count;
+        return true;
+    }
     if (args->left > 0 && args->at->type == RESP_STRING && uuid_parse(args->at->value, &key)) {
         *ret_partition = uuid_hash(&key) % partition_count;
         args->at++;

@@ -138,7 +138,9 @@ bool args_event_name(struct args *args, struct span *ret_name);
 bool args_stream(struct args *args, struct uuid *ret_key, struct span *ret_name);
 /* what: "event id" etc., for the error's text. */
 bool args_uuid(struct args *args, const char *what, struct uuid *ret_uuid);
-/* An id or a key's UUID; partition.count bounds it. */
+/* Takes a partition key if it is written as a hash tag: `{school}`. */
+bool args_take_tag(struct args *args, struct uuid *ret_key);
+/* An id, a key's UUID or a hash tag; partition.count bounds it. */
 bool args_partition(struct args *args, uint32_t partition_count, uint32_t *ret_partition);
 /* A version or a sequence. False where the number can only be a time, as Redis has them in ids,
  * or a position. */

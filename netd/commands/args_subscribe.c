@@ -391,7 +391,7 @@ static bool select_item(struct args *args, struct span item, uint32_t partition_
 {
     struct uuid key;
     uint64_t first, last;
-    if (uuid_parse(item, &key)) {
+    if (uuid_parse(item, &key) || stream_name_parse_tag(item, &key)) {
         select_range(edges, uuid_hash(&key) % partition_count, uuid_hash(&key) % partition_count);
         return true;
     }

@@ -204,7 +204,7 @@ static bool keys_emappend(struct args *args, struct keys *keys)
 {
     struct uuid partition_key;
     struct append_args event;
-    if (!args_uuid(args, "partition key", &partition_key))
+    if (!args_take_tag(args, &partition_key) && !args_uuid(args, "partition key", &partition_key))
         return false;
     do {
         if (!args_multi_event(args, &event))

@@ -1,6 +1,7 @@
 /* A query becomes a filter (proto/filter.h): its key, its patterns, then its items. */
 #include "netd/commands/args/query.h"
 
+#include "common/stream_name.h"
 #include "netd/commands/args/order.h"
 #include "proto/filter.h"
 
@@ -71,10 +72,8 @@ static bool parse_key(struct args *args, uint32_t partition_count, struct query_
     if (args->left == 0 || args->at->type != RESP_STRING)
         return args_unexpected(args, what);
     const struct span text = args->at->value;
-    if (text.len > 2 && text.ptr[0] == '{' &&
-        memchr(text.ptr, '}', text.len) == text.ptr + text.len - 1)
-        query->key = uuid_partition_key(span_of(text.ptr + 1, text.len - 2));
-    else if (!uuid_parse(text, &query->key) || uuid_is_nil(&query->key))
+    if (!stream_name_parse_tag(text, &query->key) &&
+        (!uuid_parse(text, &query->key) || uuid_is_nil(&query->key)))
         return args_unexpected(args, what);
     query->spelling = text;
     args->at++;
